@@ -81,7 +81,7 @@ impl BrokerConfig {
         let access = Access::read(&mut reader, &quorum);
         let (tls, tls_client) = (ServerSettings::read(&mut reader), ClientSettings::read(&mut reader));
         if quorum.checks_certificates && (tls.identity.is_none() || tls.trust.is_none()) {
-            let reason = "it needs tls.server.certPath, tls.server.keyPath and tls.server.trustCertPath";
+            let reason = "this requires tls.server.certPath, tls.server.keyPath and tls.server.trustCertPath";
             reader.reject(&["peerTls"], reason);
         }
         let values = reader.finish()?;
@@ -140,7 +140,7 @@ impl BrokerConfig {
 
 fn format_properties<'a>(values: impl Iterator<Item = &'a EffectiveValue>) -> String {
     values.fold(String::new(), |mut text, entry| {
-        writeln!(text, "{entry}").expect("a String takes all");
+        writeln!(text, "{entry}").expect("writing to a String cannot fail");
         text
     })
 }

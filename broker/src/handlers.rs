@@ -78,7 +78,7 @@ const fn at_most_once(spec: HandlerSpec) -> HandlerSpec {
 /// The retry policy for a single state change whose response carries nothing but success.
 const RETRY_CHANGE: RetryPolicy = RetryPolicy::BySequence(success_response, &RetryPolicy::Never);
 
-#[expect(clippy::unnecessary_wraps, reason = "as others have it, which read what applying gave")]
+#[expect(clippy::unnecessary_wraps, reason = "must match the signature of `RebuildResponse`")]
 fn success_response(request: &Request, _: &[Bytes]) -> Option<Command> {
     Some(success(request))
 }

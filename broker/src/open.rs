@@ -107,7 +107,7 @@ pub enum RunError {
         source: std::io::Error,
     },
     /// The TLS configuration is unusable.
-    #[error("cannot speak TLS")]
+    #[error("cannot set up TLS")]
     Tls(#[from] tls::TlsError),
     /// The Raft node did not start.
     #[error("cannot start the node")]

@@ -53,7 +53,7 @@ pub fn run(
         // The watchdog only matters if the node hangs, so serve without it if necessary.
         let watchdog = Watchdog::start(node);
         if let Err(error) = &watchdog {
-            warn!(%error, "no watchdog: a broker that hangs would keep the lead");
+            warn!(%error, "failed to start the watchdog; a hung broker will not give up leadership");
         }
         print_boot_line(&node.config);
         watchdog
@@ -132,7 +132,7 @@ async fn run_until_shutdown<Guard>(
             stop.send_replace(true);
             tasks.shutdown().await;
             if let Err(error) = node.group.raft.shutdown().await {
-                error!(%error, "the log was not closed cleanly");
+                error!(%error, "failed to close the log cleanly");
             }
             return Err(error);
         }
@@ -144,7 +144,7 @@ async fn run_until_shutdown<Guard>(
         biased;
         _ = shutdown.wait_for(|stop| *stop) => None,
         fatal = views.wait_for(|view| view.fatal.is_some()) => {
-            Some(fatal.map_or_else(|_| "its thread is gone".to_owned(), |view| view.fatal.clone().unwrap_or_default()))
+            Some(fatal.map_or_else(|_| "the Raft thread has exited".to_owned(), |view| view.fatal.clone().unwrap_or_default()))
         }
     };
     info!(group = node.group.name(), node = node_name(node.group.node_id()), "stopping");
@@ -159,7 +159,7 @@ async fn run_until_shutdown<Guard>(
     stop.send_replace(true);
     // Leave the routes first, then stop accepting requests, then close the log.
     if let Err(error) = registration.await {
-        warn!(%error, "registration task ended badly");
+        warn!(%error, "the registration task failed");
     }
     for server in servers {
         server.shutdown().await;
@@ -167,12 +167,12 @@ async fn run_until_shutdown<Guard>(
     client.shutdown().await;
     tasks.shutdown().await;
     if let Err(error) = node.group.queues.flush().and_then(|()| node.group.index.flush()) {
-        warn!(%error, "consume queues not flushed; they are built from the log at the next start");
+        warn!(%error, "failed to flush the consume queues; they will be rebuilt from the log at the next start");
     }
     if let Err(error) = node.group.raft.shutdown().await {
-        error!(%error, "the log was not closed cleanly");
+        error!(%error, "failed to close the log cleanly");
     }
-    node.events.record_exit(fatal.as_deref().unwrap_or("stopped as it was told to"));
+    node.events.record_exit(fatal.as_deref().unwrap_or("clean shutdown"));
     info!(group = node.group.name(), node = node_name(node.group.node_id()), "stopped");
     fatal.map_or(Ok(()), |reason| Err(RunError::Fatal(reason)))
 }
@@ -194,7 +194,7 @@ async fn serve(
         let node = Arc::clone(node);
         tasks.spawn(platform::in_current_group(async move {
             if let Err(error) = http::serve(listener, node, stopping).await {
-                error!(%error, "HTTP ended");
+                error!(%error, "the HTTP server failed");
             }
         }));
     }
@@ -263,10 +263,10 @@ async fn transfer_leadership(node: &Node) {
     tokio::select! {
         biased;
         done = node.group.transfer_leadership(target, TRANSFER_TIMEOUT) => if let Err(error) = done {
-            warn!(to = node_name(target), %error, "lead not handed over; the others will elect");
+            warn!(to = node_name(target), %error, "failed to transfer leadership; the other nodes will hold an election");
         },
         _ = target_down => info!(
-            to = node_name(target), "lead not handed over: that node is not heard of any more"
+            to = node_name(target), "did not transfer leadership: the target node is down"
         ),
     }
 }

@@ -18,7 +18,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let admin = Admin::start(namesrv.as_str()).await?;
     let clusters = admin.cluster_info().await?.cluster_addr_table;
     let (cluster, groups) = clusters.iter().next().ok_or("no broker has registered")?;
-    println!("cluster {cluster} of {}", groups.join(", "));
+    println!("cluster {cluster}: {}", groups.join(", "));
     for (group, broker_id, addr) in admin.nodes_of_cluster(cluster).await? {
         println!("  {group} {broker_id} at {addr}");
     }
@@ -40,7 +40,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let found = admin.messages_by_key(&topic, "invoice-4711", 32, TimeRange::ALL).await?;
     println!("{} messages have the key, one of them is {}", found.len(), sent.msg_id);
     let message = admin.message_by_offset_id(&sent.offset_msg_id).await?;
-    println!("it was stored at {} ms and says {:?}", message.store_timestamp_ms, message.body);
+    println!("stored at {} ms with body {:?}", message.store_timestamp_ms, message.body);
     admin.shutdown().await;
     Ok(())
 }

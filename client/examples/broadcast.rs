@@ -60,7 +60,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         };
     }
     let (first, second) = (first.len(), second.len());
-    println!("{MESSAGES} messages sent, {first} came to the first member and {second} to the second");
+    println!("{MESSAGES} messages sent; the first member received {first} and the second {second}");
     for member in members {
         member.shutdown().await;
     }

@@ -28,7 +28,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     let to_recall = Message::new(&topic, "never").with_delay(Duration::from_secs(2));
     if let Some(handle) = producer.send(to_recall).await?.recall_handle {
-        println!("taken back: {:?}", producer.recall(&topic, &handle).await?);
+        println!("recalled: {:?}", producer.recall(&topic, &handle).await?);
     }
 
     let (sender, mut receiver) = mpsc::unbounded_channel();
@@ -42,7 +42,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .await?;
     for _ in 0..3 {
         let message = tokio::time::timeout(TIMEOUT, receiver.recv()).await?.ok_or("the consumer is gone")?;
-        println!("{} came after {:?}", String::from_utf8_lossy(&message.body), start.elapsed());
+        println!("{} arrived after {:?}", String::from_utf8_lossy(&message.body), start.elapsed());
     }
     consumer.shutdown().await;
     producer.shutdown().await;

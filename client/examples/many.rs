@@ -24,7 +24,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // A batch is one request. It is stored atomically, at consecutive offsets in one queue.
     let batch = (0..100).map(|number| Message::new(&topic, format!("batched {number}"))).collect();
     let sent = producer.send_batch(batch).await?;
-    println!("100 messages from offset {} of {} on", sent.queue_offset, sent.queue);
+    println!("100 messages starting at offset {} of {}", sent.queue_offset, sent.queue);
 
     // Large bodies are compressed, which is transparent to consumers.
     let sent = producer.send(Message::new(&topic, "all work and no play ".repeat(50_000))).await?;
@@ -33,7 +33,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // Up to 64 sends are in flight at once. Beyond that, `send_async` waits.
     let mut in_flight = Vec::new();
     for number in 0..1_000 {
-        in_flight.push(producer.send_async(Message::new(&topic, format!("in passing {number}"))).await?);
+        in_flight.push(producer.send_async(Message::new(&topic, format!("async {number}"))).await?);
     }
     let mut stored = 0;
     for sending in in_flight {

@@ -59,7 +59,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     consumer.shutdown().await;
     producer.shutdown().await;
     let received = received.lock().expect("no handler panics");
-    println!("all came, {} of them out of turn, {} again", received.out_of_turn, received.again);
+    println!("all steps received: {} out of order, {} duplicates", received.out_of_turn, received.again);
     Ok(())
 }
 

@@ -44,7 +44,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     let retried = tries.values().filter(|tries| **tries > 1).count();
-    println!("{done} tasks done, {retried} of them at the second try");
+    println!("{done} tasks done, {retried} of them on the second attempt");
     worker.shutdown().await;
     Ok(())
 }

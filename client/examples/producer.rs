@@ -41,7 +41,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
             Ok(sent) => {
                 stored += 1;
                 if sent.node != node || start.elapsed() > SLOW {
-                    println!("message {number} was answered by {} after {:?}", sent.node, start.elapsed());
+                    println!(
+                        "message {number} was acknowledged by {} after {:?}",
+                        sent.node,
+                        start.elapsed()
+                    );
                     node.clone_from(&sent.node);
                 }
                 if number.is_multiple_of(100) {

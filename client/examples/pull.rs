@@ -56,7 +56,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         polled.extend(messages.into_iter().map(|message| message.msg_id()));
         member.commit().await?; // uncommitted messages are redelivered
     }
-    println!("{} messages polled; the next run begins behind them", polled.len());
+    println!("{} messages polled; the next run starts after them", polled.len());
     member.shutdown().await;
     Ok(())
 }

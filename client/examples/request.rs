@@ -30,7 +30,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 let number: u64 = String::from_utf8_lossy(&request.body).parse().unwrap_or_default();
                 let square = number.saturating_mul(number).to_string();
                 if let Err(error) = replier.reply(&request, square).await {
-                    println!("nobody waits for the square of {number} any more: {}", error.source);
+                    println!("failed to reply with the square of {number}: {}", error.source);
                 }
                 Consume::Success
             }

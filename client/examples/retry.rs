@@ -28,7 +28,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .reconsume_max(2)
         .consume_timeout(Duration::from_secs(60)) // a slower handler counts as `Consume::Later`
         .start(move |message: Arc<ReceivedMessage>| {
-            println!("{:?}, time {}", message.body, message.reconsume_times + 1);
+            println!("{:?}, delivery {}", message.body, message.reconsume_times + 1);
             let _ = sender.send(message.reconsume_times); // fails only during shutdown
             async move {
                 if message.body == "hopeless" || message.reconsume_times == 0 {

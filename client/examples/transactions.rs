@@ -63,7 +63,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let elapsed = start_time.elapsed().as_secs_f64();
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     println!(
-        "{:.0} commits/s; {} begun, {} committed, {} rolled back, {} failed, {} asked about, in {elapsed:.1} s",
+        "{:.0} commits/s; {} started, {} committed, {} rolled back, {} failed, {} checked back, in \
+         {elapsed:.1} s",
         count(&counts.committed) as f64 / elapsed,
         count(&counts.begun),
         count(&counts.committed),

@@ -132,7 +132,11 @@ impl ClientCore {
                 };
                 for topic in topics {
                     if let Err(error) = core.routes.refresh(&topic, MissingTopic::Fail).await {
-                        tracing::debug!(topic, error = &error as &dyn std::error::Error, "no fresh route");
+                        tracing::debug!(
+                            topic,
+                            error = &error as &dyn std::error::Error,
+                            "failed to refresh route"
+                        );
                     }
                 }
                 // Rate limit: during an election, every send marks its route as stale.
@@ -227,7 +231,7 @@ impl ClientCore {
             }
             failed = Some(addr);
         }
-        unreachable!("the loop above has no end")
+        unreachable!("the loop never ends")
     }
 
     /// Waits until a node other than `node` leads the broker group.

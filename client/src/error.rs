@@ -18,7 +18,7 @@ pub enum Outcome {
 impl Outcome {
     /// The former name of [`Failed`](Self::Failed).
     #[deprecated(note = "use `Outcome::Failed`")]
-    #[expect(non_upper_case_globals, reason = "programs know it as a variant")]
+    #[expect(non_upper_case_globals, reason = "callers use it like a variant")]
     pub const NotDone: Self = Self::Failed;
 }
 
@@ -27,10 +27,10 @@ impl Outcome {
 #[non_exhaustive]
 pub enum ClientError {
     /// No name server is configured.
-    #[error("no name server is given")]
+    #[error("no name server is configured")]
     NoNameServer,
     /// No name server responded.
-    #[error("none of the name servers {addrs} answered {request}")]
+    #[error("none of the name servers {addrs} responded to {request}")]
     NameServers {
         /// The name servers that were tried, separated by `;`.
         addrs: String,
@@ -46,7 +46,7 @@ pub enum ClientError {
         topic: String,
     },
     /// No name server knows the cluster.
-    #[error("no cluster {cluster}")]
+    #[error("unknown cluster {cluster}")]
     NoCluster {
         /// The cluster.
         cluster: String,
@@ -84,7 +84,7 @@ pub enum ClientError {
         source: remoting::NotSent,
     },
     /// The request was sent, but no response arrived.
-    #[error("{request} got no answer from {addr}")]
+    #[error("no response from {addr} to {request}")]
     NoAnswer {
         /// The destination.
         addr: String,
@@ -108,7 +108,7 @@ pub enum ClientError {
         outcome: Outcome,
     },
     /// The response is malformed.
-    #[error("unreadable {what} in the answer of {addr} to {request}: {reason}")]
+    #[error("invalid {what} in the response from {addr} to {request}: {reason}")]
     BadAnswer {
         /// The server.
         addr: String,
@@ -126,7 +126,7 @@ pub enum ClientError {
     #[error(transparent)]
     RecallHandle(#[from] protocol::command::recall::HandleError),
     /// A subscription expression is invalid.
-    #[error("bad subscription {expression:?} of topic {topic}: {reason}")]
+    #[error("invalid subscription {expression:?} for topic {topic}: {reason}")]
     Subscription {
         /// The topic.
         topic: String,
@@ -142,7 +142,7 @@ pub enum ClientError {
         queue: crate::MessageQueue,
     },
     /// A broadcasting consumer's offset file cannot be read or written.
-    #[error("offset file {}", path.display())]
+    #[error("failed to access offset file {}", path.display())]
     OffsetFile {
         /// The file.
         path: PathBuf,
@@ -151,13 +151,13 @@ pub enum ClientError {
     },
     /// Another consumer on this host is using the same offset file. Give this one its own instance name or
     /// offset directory.
-    #[error("offset file {} belongs to another consumer", path.display())]
+    #[error("offset file {} is in use by another consumer", path.display())]
     OffsetFileInUse {
         /// The file.
         path: PathBuf,
     },
     /// The deadline expired before the request could be sent.
-    #[error("the deadline of {deadline_ms} ms passed")]
+    #[error("deadline of {deadline_ms} ms exceeded")]
     Deadline {
         /// The total time allowed, in milliseconds.
         deadline_ms: u64,
@@ -172,7 +172,7 @@ pub enum ClientError {
 #[non_exhaustive]
 pub enum MessageError {
     /// A topic or group name has an illegal character or length.
-    #[error("bad name {name:?}: {reason}")]
+    #[error("invalid name {name:?}: {reason}")]
     Name {
         /// The name.
         name: String,
@@ -180,7 +180,7 @@ pub enum MessageError {
         reason: String,
     },
     /// The body is empty, which brokers reject.
-    #[error("message without a body for topic {topic}")]
+    #[error("message for topic {topic} has an empty body")]
     EmptyBody {
         /// The topic.
         topic: String,
@@ -202,7 +202,7 @@ pub enum MessageError {
         limit: usize,
     },
     /// A property cannot be stored, because it is empty or contains a separator.
-    #[error("bad message property {name:?}: {reason}")]
+    #[error("invalid message property {name:?}: {reason}")]
     Property {
         /// The property.
         name: String,
@@ -210,7 +210,7 @@ pub enum MessageError {
         reason: &'static str,
     },
     /// The message being replied to is not a request.
-    #[error("message {msg_id} asks for no reply: it has no {missing}")]
+    #[error("message {msg_id} is not a request: it has no {missing} property")]
     NoRequest {
         /// The message.
         msg_id: String,
@@ -218,7 +218,7 @@ pub enum MessageError {
         missing: &'static str,
     },
     /// The batch is empty.
-    #[error("a batch without messages")]
+    #[error("the batch is empty")]
     EmptyBatch,
     /// A message cannot be batched. All messages in a batch must go to the same topic, which must not be a
     /// retry topic, and none may be delayed.

@@ -62,7 +62,7 @@ pub(crate) async fn send_to_all(core: &Arc<ClientCore>, membership: &Membership)
         let (core, request) = (core.clone(), request.clone());
         requests.spawn(async move {
             if let Err(error) = core.transport.call(&node, request, core.config.call_timeout).await {
-                tracing::debug!(node, error = &error as &dyn std::error::Error, "heartbeat not taken");
+                tracing::debug!(node, error = &error as &dyn std::error::Error, "heartbeat failed");
             }
         });
     }

@@ -44,7 +44,7 @@ impl Handler for InboundRouter {
         if let Some(receiver) = self.receiver_for(request.code) {
             return receiver.handle(request, responder);
         }
-        tracing::debug!(code = request.code, "a broker asked what this client does not do");
+        tracing::debug!(code = request.code, "unsupported request from a broker");
         let remark = format!("request type {} not supported", request.code);
         let code = ResponseCode::REQUEST_CODE_NOT_SUPPORTED;
         responder.send(Command::response_to(&request, code).with_remark(remark));

@@ -136,9 +136,9 @@ impl Message {
     /// Returns the reason why the message cannot be part of a batch for `topic`, if any.
     pub(crate) fn batch_violation(&self, topic: &str) -> Option<&'static str> {
         if self.topic != topic {
-            Some("goes to another topic than the first")
+            Some("has a different topic from the first")
         } else if self.topic.starts_with(protocol::names::RETRY_PREFIX) {
-            Some("goes to a retry topic")
+            Some("is addressed to a retry topic")
         } else if self.property(properties::DELAY_TIME_LEVEL).is_some()
             || self.property(properties::TIMER_DELIVER_MS).is_some()
             || self.property(properties::TIMER_DELAY_MS).is_some()
@@ -177,7 +177,7 @@ pub(crate) fn encode_properties(map: &BTreeMap<String, String>) -> Result<String
             .iter()
             .any(|part| part.contains([properties::NAME_VALUE_SEPARATOR, properties::PROPERTY_SEPARATOR]))
         {
-            return Err(invalid("it holds U+0001 or U+0002, which separate properties"));
+            return Err(invalid("it contains U+0001 or U+0002, which are reserved as separators"));
         }
     }
     Ok(properties::to_text(map.iter().map(|(name, value)| (name.as_str(), value.as_str()))))

@@ -248,7 +248,7 @@ async fn stages(cluster: &Cluster, leader: usize) -> Result<String> {
             ));
         }
         if Instant::now() > deadline {
-            bail!("no failover is told");
+            bail!("no failover event was reported");
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

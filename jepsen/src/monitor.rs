@@ -106,7 +106,7 @@ async fn run(
 /// Why a node exited unexpectedly or stopped applying its log. To clients, the two are equally bad.
 fn crash_reason(node: &NodeView) -> Option<String> {
     match (&node.status, node.state) {
-        (Ok(status), _) => status.halted.as_ref().map(|reason| format!("applies nothing any more: {reason}")),
+        (Ok(status), _) => status.halted.as_ref().map(|reason| format!("stopped applying the log: {reason}")),
         (Err(silence), ProcessState::Crashed) => Some(silence.to_string()),
         (Err(_), _) => None,
     }

@@ -71,7 +71,7 @@ impl EventCollector {
     /// # Errors
     /// If the file cannot be created.
     pub fn start(dir: &Path, net: Arc<dyn Net>, nodes: Arc<Nodes>, recorder: Recorder) -> Result<Self> {
-        let file = Appender::create(&dir.join(FILE)).context("what the nodes tell")?;
+        let file = Appender::create(&dir.join(FILE)).context("failed to create the node event file")?;
         let next = vec![(0, Duration::ZERO); nodes.size()];
         let poller = Arc::new(Mutex::new(Poller {
             net,

@@ -164,13 +164,13 @@ impl Progress {
             let leader = views.borrow().as_ref().and_then(|view| {
                 view.leader().filter(|leader| view.nodes[*leader].state == ProcessState::Up)
             });
-            let leader = leader.map_or_else(|| "nobody".to_owned(), |leader| nodes.name(leader).to_string());
+            let leader = leader.map_or_else(|| "none".to_owned(), |leader| nodes.name(leader).to_string());
             let (status, is_sending) = {
                 let state = self.state();
                 let faults =
                     if state.faults.is_empty() { "none".to_owned() } else { state.faults.join(", ") };
                 let status = format!(
-                    "{:7.1} s  {} | {} acks/s, {count} in all | leader {leader} | faults: {faults}",
+                    "{:7.1} s  {} | {} acks/s, {count} total | leader {leader} | faults: {faults}",
                     now.as_secs_f64(),
                     state.phase,
                     count - before
@@ -178,7 +178,7 @@ impl Progress {
                 (status, state.is_sending)
             };
             if let Some(duration) = outage.observe(is_sending, count, last, now) {
-                self.log(&format!("acknowledged again after {} ms, leader {leader}", duration.as_millis()));
+                self.log(&format!("acks resumed after {} ms, leader {leader}", duration.as_millis()));
             }
             if self.console.is_terminal() {
                 self.console.status(&status);

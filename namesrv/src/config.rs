@@ -40,7 +40,7 @@ pub struct Config {
 
 /// The flags that `mqadmin updateNamesrvConfig` can change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a property of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "each mirrors a property")]
 pub struct Switches {
     /// `orderMessageEnable`: routes include their topic's order config. Default false.
     pub order_message_enable: bool,
@@ -140,7 +140,7 @@ impl Config {
         let http_bind = reader.ip("httpAddress", bind);
         let http_port = reader.integer("httpPort", default_http_port(port).into(), 0..=65535, "") as u16;
         if http_bind == bind && http_port == port && port != 0 {
-            reader.reject(&["listenPort", "httpPort"], "the two need ports of their own");
+            reader.reject(&["listenPort", "httpPort"], "these must be different ports");
         }
         let kv_config_path = reader.path("kvConfigPath", &Path::new(home).join("namesrv/kvConfig.json"));
         if kv_config_path.as_os_str().is_empty() {
@@ -189,13 +189,15 @@ pub enum UpdateError {
     #[error("Can not update config in black list.")]
     BlackListed,
     /// The property is read only at startup.
-    #[error("{name} is read at start only: set it in the file and restart")]
+    #[error(
+        "{name} cannot be changed while the name server runs; set it in the configuration file and restart"
+    )]
     Immutable {
         /// The property.
         name: String,
     },
     /// The property does not exist.
-    #[error("{name} is no known property")]
+    #[error("{name} is not a known property")]
     Unknown {
         /// The property.
         name: String,
@@ -300,9 +302,9 @@ mod tests {
         assert!(config.http_is_required && config.switches.order_message_enable);
         let notices: Vec<_> = notices.iter().map(ToString::to_string).collect();
         let expected = [
-            "namesrv.conf line 5: serverWorkerThreads is accepted and has no effect here",
-            "namesrv.conf line 6: listenport is no known property and does nothing; did you mean listenPort?",
-            "namesrv.conf line 7: clusterTest is accepted and has no effect here",
+            "namesrv.conf line 5: serverWorkerThreads is accepted but has no effect",
+            "namesrv.conf line 6: unknown property listenport is ignored; did you mean listenPort?",
+            "namesrv.conf line 7: clusterTest is accepted but has no effect",
         ];
         assert_eq!(notices, expected);
     }
@@ -313,7 +315,7 @@ mod tests {
         let errors = read(text).unwrap_err();
         assert_eq!(errors.errors.len(), 3, "{errors}");
         let errors = read("listenPort=9876\nhttpPort=9876").unwrap_err();
-        assert!(errors.to_string().contains("ports of their own"), "{errors}");
+        assert!(errors.to_string().contains("must be different ports"), "{errors}");
     }
 
     #[test]

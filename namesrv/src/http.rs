@@ -48,12 +48,12 @@ impl HttpServer {
             .route("/metrics", get(metrics))
             .route("/groups/{name}/leader", get(leader))
             .fallback(|| async {
-                not_found("no such page; there are /groups, /groups/<name>/leader, /metrics and /healthz")
+                not_found("not found; try /groups, /groups/<name>/leader, /metrics or /healthz")
             })
             .with_state(shared);
         let task = tokio::spawn(async move {
             if let Err(error) = web::serve(listener, router, stopped).await {
-                tracing::error!(%error, "HTTP ended");
+                tracing::error!(%error, "the HTTP server failed");
             }
         });
         Ok(Self { local, task })
@@ -78,7 +78,7 @@ async fn leader(State(shared): State<Arc<Shared>>, Path(name): Path<String>) -> 
     let view = shared.table().group(&name).map(|group| view(group, now));
     match view {
         Some(view) => web::json(StatusCode::OK, &view),
-        None => not_found(&format!("no broker of a group {name:?} is registered here")),
+        None => not_found(&format!("group {name:?} is not registered with this name server")),
     }
 }
 
@@ -120,10 +120,10 @@ fn collect(table: &RouteTable, now: Duration, out: &mut Families<'_>) -> fmt::Re
         groups.iter().map(move |group| (labels(group), value(group)))
     }
     let groups: Vec<&Group> = table.groups().collect();
-    out.gauge("rocketmq_namesrv_groups", "Broker groups registered.", groups.len())?;
+    out.gauge("rocketmq_namesrv_groups", "Registered broker groups.", groups.len())?;
     out.gauge("rocketmq_namesrv_topics", "Topics with a route.", table.topics().count())?;
     let rows = per_group(&groups, |group| group.members.len() as i64);
-    out.gauges("rocketmq_namesrv_nodes", "Nodes registered.", rows)?;
+    out.gauges("rocketmq_namesrv_nodes", "Registered nodes.", rows)?;
     let rows = per_group(&groups, |group| i64::from(group.leader().is_some()));
     out.gauges("rocketmq_namesrv_leader", "1 if a leader is registered.", rows)?;
     let rows = per_group(&groups, Group::term);
@@ -135,7 +135,11 @@ fn collect(table: &RouteTable, now: Duration, out: &mut Families<'_>) -> fmt::Re
             (labels, now.saturating_sub(member.last_heard).as_secs_f64())
         })
     });
-    out.gauges("rocketmq_namesrv_silent_seconds", "Since a node was last heard of.", silent)
+    out.gauges(
+        "rocketmq_namesrv_silent_seconds",
+        "Time since a node's last registration or heartbeat.",
+        silent,
+    )
 }
 
 fn not_found(error: &str) -> Response {

@@ -37,7 +37,7 @@ pub enum KvError {
         source: io::Error,
     },
     /// The file is not a KV config. It is left untouched, because the next change would overwrite it.
-    #[error("the KV config {} cannot be understood: {why}", path.display())]
+    #[error("the KV config {} is invalid: {why}", path.display())]
     Format {
         /// The file.
         path: PathBuf,
@@ -129,7 +129,7 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Namespaces, KvError> {
     // The next change rewrites the file, and would drop whatever else it holds.
     if !root.as_object().is_some_and(|root| root.keys().all(|key| key == "configTable")) {
         return Err(format(
-            "it holds other data than configTable; set kvConfigPath to another file".to_owned(),
+            "it contains data other than configTable; set kvConfigPath to another file".to_owned(),
         ));
     }
     let namespaces = match root.get("configTable") {

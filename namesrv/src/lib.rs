@@ -36,7 +36,7 @@ pub enum StartError {
     #[error(transparent)]
     Listen(#[from] io::Error),
     /// The TLS settings are unusable.
-    #[error("cannot speak TLS")]
+    #[error("cannot set up TLS")]
     Tls(#[from] tls::TlsError),
     /// The KV config exists but cannot be read.
     #[error(transparent)]
@@ -72,7 +72,7 @@ impl Namesrv {
             Ok(http) => Some(http),
             Err(error) if config.http_is_required => return Err(error.into()),
             Err(error) => {
-                tracing::warn!(%error, "going on without HTTP; httpPort sets another port");
+                tracing::warn!(%error, "failed to start the HTTP server; continuing without it (set httpPort to use another port)");
                 None
             }
         };

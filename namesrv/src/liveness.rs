@@ -23,7 +23,7 @@ pub(crate) async fn watch(shared: Arc<Shared>, period: Duration, mut stopped: wa
 
 fn scan(shared: &Shared) {
     let expired = shared.table_mut().expire(shared.now());
-    log_removed(&expired, "silent for too long");
+    log_removed(&expired, "heartbeat timed out");
     for broker in expired {
         shared.close(broker.connection);
     }

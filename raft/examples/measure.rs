@@ -147,14 +147,14 @@ async fn main() -> anyhow::Result<()> {
         let mut group = Group::start(dir.path(), flush)?;
         for proposers in [1, 64, 1024] {
             let rate = group.load(&clock, proposers, Duration::from_secs(4)).await;
-            println!("{name}, commands of 1 KiB, {proposers} proposers: {rate} a second");
+            println!("{name}, 1 KiB commands, {proposers} proposers: {rate} per second");
         }
         let mut times = Vec::new();
         for _ in 0..10 {
             times.push(group.failover(&clock).await?.as_millis());
         }
         times.sort_unstable();
-        println!("{name}, crash to next acknowledgement, ms: {times:?}");
+        println!("{name}, crash to next acknowledgment, ms: {times:?}");
         for node in group.nodes.values() {
             node.shutdown().await?;
         }

@@ -110,7 +110,7 @@ mod tests {
         assert!(is_caught_up(&mut tracker, 100), "ordinary lag");
         clock.advance(SECOND);
         assert!(!is_caught_up(&mut tracker, 100), "a single missing entry counts once it is old");
-        assert!(!is_caught_up(&mut tracker, 101), "so does the age of the answer");
+        assert!(!is_caught_up(&mut tracker, 101), "an old response does not count");
     }
 
     #[test]
@@ -126,6 +126,6 @@ mod tests {
         clock.advance(SECOND * 3 / 2);
         assert!(is_caught_up(&mut tracker, 300));
         clock.advance(SECOND * 3 / 4);
-        assert!(is_caught_up(&mut tracker, 300), "the answer of 2.25 s ago counts");
+        assert!(is_caught_up(&mut tracker, 300), "a response from 2.25 s ago still counts");
     }
 }

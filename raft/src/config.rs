@@ -136,8 +136,8 @@ impl NodeConfig {
 pub enum ConfigError {
     /// The election timeouts leave no room for a late heartbeat.
     #[error(
-        "heartbeat of {heartbeat_ms} ms needs an election timeout above {} ms and a maximum above the \
-         minimum, not {min_ms} to {max_ms} ms", heartbeat_ms + heartbeat_ms / 2
+        "a heartbeat interval of {heartbeat_ms} ms needs a minimum election timeout above {} ms and a \
+         maximum above the minimum; got {min_ms} to {max_ms} ms", heartbeat_ms + heartbeat_ms / 2
     )]
     Timing {
         /// The configured heartbeat interval.
@@ -156,7 +156,7 @@ pub enum ConfigError {
         members: Vec<NodeId>,
     },
     /// The application metadata is too large for a handshake.
-    #[error("about of {bytes} bytes exceeds the limit of {limit} bytes")]
+    #[error("node metadata of {bytes} bytes exceeds the limit of {limit} bytes")]
     Metadata {
         /// Size of the metadata.
         bytes: usize,
@@ -247,7 +247,7 @@ pub(crate) fn raft_settings(config: &NodeConfig, may_campaign: bool) -> openraft
 
 /// Asserts the settings for which openraft's defaults would break our guarantees.
 fn assert_safe(settings: &openraft::Config) {
-    assert_eq!(settings.enable_pre_vote, Some(true), "a node that comes back must not raise the term");
+    assert_eq!(settings.enable_pre_vote, Some(true), "a rejoining node must not raise the term");
     assert_eq!(
         settings.enable_leader_restore,
         Some(false),
@@ -255,7 +255,7 @@ fn assert_safe(settings: &openraft::Config) {
     );
     assert_eq!(settings.snapshot_policy, openraft::SnapshotPolicy::Never, "only retention takes snapshots");
     assert_eq!(settings.max_in_snapshot_log_to_keep, u64::MAX, "only retention purges");
-    assert_ne!(settings.allow_log_reversion, Some(true), "only a declared node may lose entries");
+    assert_ne!(settings.allow_log_reversion, Some(true), "only a fenced node may lose entries");
 }
 
 #[cfg(test)]

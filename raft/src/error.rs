@@ -35,7 +35,7 @@ pub enum ProposeError {
         limit: usize,
     },
     /// The disk has no space for the next log segment.
-    #[error("{needed} bytes are on their way or proposed, and the log has room for {left} only")]
+    #[error("{needed} bytes are in flight or proposed, but the log has space for only {left}")]
     NoSpace {
         /// Bytes in flight, including this proposal.
         needed: u64,
@@ -43,7 +43,7 @@ pub enum ProposeError {
         left: u64,
     },
     /// The proposal combines messages and effects, which not every member supports yet.
-    #[error("messages with effects are of feature level {needed}, the group has {group}")]
+    #[error("messages with effects need feature level {needed}, but the group is at level {group}")]
     FeatureLevel {
         /// The required feature level.
         needed: u16,
@@ -54,7 +54,7 @@ pub enum ProposeError {
     #[error("the node is stopped")]
     Stopped,
     /// The node cannot apply a committed entry.
-    #[error("the node applies nothing any more: {0}")]
+    #[error("the node has stopped applying entries: {0}")]
     Halted(String),
 }
 
@@ -69,13 +69,13 @@ pub enum ReadIndexError {
         leader: Option<NodeId>,
     },
     /// A majority did not confirm this node's leadership in time.
-    #[error("a majority did not confirm within {0:?}")]
+    #[error("no quorum response within {0:?}")]
     NoQuorum(Duration),
     /// The node is stopped.
     #[error("the node is stopped")]
     Stopped,
     /// The node cannot apply a committed entry.
-    #[error("the node applies nothing any more: {0}")]
+    #[error("the node has stopped applying entries: {0}")]
     Halted(String),
 }
 
@@ -84,7 +84,7 @@ pub enum ReadIndexError {
 #[non_exhaustive]
 pub enum CallError {
     /// No address is known for that node.
-    #[error("{} is not known", node_name(*.0))]
+    #[error("no address is known for {}", node_name(*.0))]
     UnknownPeer(NodeId),
     /// The request was never sent.
     #[error("{} is not reachable: {reason}", node_name(*.node))]
@@ -95,7 +95,7 @@ pub enum CallError {
         reason: String,
     },
     /// The request was sent, and the peer may have acted on it.
-    #[error("no answer from {}: {reason}", node_name(*.node))]
+    #[error("no response from {}: {reason}", node_name(*.node))]
     NoResponse {
         /// The peer.
         node: NodeId,
@@ -132,7 +132,7 @@ pub enum ChangeError {
     #[error("refused: {0}")]
     Rejected(String),
     /// The change was requested but did not complete in time. It may still happen.
-    #[error("not done within {0:?}")]
+    #[error("timed out after {0:?}")]
     TimedOut(Duration),
     /// The node is stopped.
     #[error("the node is stopped")]
@@ -166,15 +166,13 @@ pub enum StartError {
         source: std::io::Error,
     },
     /// TLS between the nodes could not be set up.
-    #[error("cannot speak TLS")]
+    #[error("failed to set up TLS between nodes")]
     Tls(#[from] tls::TlsError),
     /// The commitlog cannot be opened or is damaged.
     #[error("cannot open the log")]
     Open(#[from] store::OpenError),
     /// The log has been purged, and no checkpoint covers the purged entries.
-    #[error(
-        "the log begins behind entry {purged}, and no checkpoint that stands for the entries up to it is whole"
-    )]
+    #[error("the log is purged up to entry {purged}, and no intact checkpoint covers the purged entries")]
     NoCheckpoint {
         /// The last entry that was purged.
         purged: LogPoint,
@@ -206,7 +204,7 @@ pub enum StartError {
     #[error(transparent)]
     Apply(#[from] ApplyError),
     /// openraft failed to start.
-    #[error("raft did not start: {0}")]
+    #[error("failed to start Raft: {0}")]
     Raft(String),
     /// A thread could not be spawned.
     #[error("cannot start the node's thread")]

@@ -47,7 +47,7 @@ fn node_names<'a>(ids: impl IntoIterator<Item = &'a NodeId>) -> String {
 }
 
 fn node_name_or_unknown(id: Option<NodeId>) -> String {
-    id.map_or_else(|| "none known".to_owned(), node_name)
+    id.map_or_else(|| "unknown".to_owned(), node_name)
 }
 
 pub use config::{ConfigError, NodeConfig, PeerSecret, Timing};

@@ -88,7 +88,7 @@ impl Node {
             })
             .map_err(StartError::Thread)?;
         let shared =
-            outcome.recv().unwrap_or_else(|_| Err(StartError::Raft("its thread panicked".into())))?;
+            outcome.recv().unwrap_or_else(|_| Err(StartError::Raft("the Raft thread panicked".into())))?;
         Ok(Self { shared: Arc::new(shared) })
     }
 
@@ -403,7 +403,7 @@ impl Node {
             }
             if Instant::now() + MAY_LEAD_RETRY_INTERVAL >= deadline {
                 let (node, reason) = (node_name(to), refusal.unwrap_or_default());
-                return Err(ChangeError::Rejected(format!("{node} cannot take the lead: {reason}")));
+                return Err(ChangeError::Rejected(format!("{node} cannot accept leadership: {reason}")));
             }
             sleep(MAY_LEAD_RETRY_INTERVAL).await;
         }
@@ -425,7 +425,7 @@ impl Node {
         }
         let of_group =
             network.group_id().map_or_else(String::new, |id| format!(" of the group with id {id}"));
-        Err(ChangeError::Rejected(format!("this node{of_group} waits for no member")))
+        Err(ChangeError::Rejected(format!("this node{of_group} is not waiting for any member")))
     }
 
     /// Adds a learner, which replicates the log but does not vote, and returns once that is committed. The
@@ -551,7 +551,7 @@ impl Node {
             return Err(ChangeError::Rejected(reason));
         }
         self.shared.halted.borrow().as_ref().map_or(Ok(()), |halted| {
-            Err(ChangeError::Rejected(format!("the node applies nothing any more: {}", halted.reason)))
+            Err(ChangeError::Rejected(format!("the node has stopped applying entries: {}", halted.reason)))
         })
     }
 

@@ -117,7 +117,7 @@ impl Observer {
                 changed = metrics.changed() => if changed.is_err() {
                     // A panic in openraft's core drops the sender without a final update.
                     let mut view = self.view(&metrics.borrow_and_update());
-                    let reason = view.fatal.take().unwrap_or_else(|| "raft stopped unexpectedly".into());
+                    let reason = view.fatal.take().unwrap_or_else(|| "Raft stopped unexpectedly".into());
                     view.fail(reason);
                     return self.publish(view);
                 },

@@ -550,7 +550,7 @@ fn complete(batch: Batch, result: ClientWriteResult<TypeConfig>, ticket: Ticket)
         Err(
             error @ (ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_)),
         ) => {
-            unreachable!("a proposal is neither a change of members nor conditional: {error}")
+            unreachable!("a proposal is neither a membership change nor conditional: {error}")
         }
     }
 }

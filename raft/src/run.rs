@@ -274,12 +274,12 @@ impl StartupState {
     fn fence_reason(&self) -> Option<&'static str> {
         match self.directory_state {
             DirectoryState::RolledBack => Some(
-                "this directory was copied, put back to an older state, or lost its newest vote: it is fenced and filled again from the others, \
-                 once it has heard all of them",
+                "this directory was copied or rolled back, or has lost its latest vote; this node is \
+                 fenced, and will be refilled once it has contacted every other member",
             ),
             _ if self.may_have_lost_entries => Some(
-                "this node may have forgotten entries it once acknowledged: it neither votes nor campaigns before it has \
-                 caught up with a leader, or heard all others",
+                "this node may have lost entries that it had acknowledged; it will not vote or campaign \
+                 until it has caught up with a leader or contacted every other member",
             ),
             DirectoryState::New | DirectoryState::Intact => None,
         }
@@ -403,7 +403,7 @@ impl NodeContext {
             if let Some(reason) = startup.fence_reason() {
                 self.network.raise_alarm(Alarm::Fence, reason.into());
             } else {
-                info!(%group, node, "a new directory: hears of every other member before it votes");
+                info!(%group, node, "new directory: contacting every other member before voting");
             }
         } else if may_bootstrap {
             self.files.join_group(new_group_id(), 1).map_err(identity_error)?;
@@ -489,14 +489,14 @@ async fn shut_down_cleanly(raft: &RaftHandle, files: &Files) -> Result<(), Shutd
         Err(fatal) => Err(ShutdownError(fatal.to_string())),
         Ok(()) => match tokio::time::timeout(FINAL_CHECKPOINT_TIMEOUT, checkpoint).await {
             Ok(Ok(outcome)) => outcome.map_err(|error| ShutdownError(error.to_string())),
-            Ok(Err(_)) => Err(ShutdownError("the last checkpoint was not written".into())),
+            Ok(Err(_)) => Err(ShutdownError("the final checkpoint was not written".into())),
             Err(_) => Err(ShutdownError(format!(
-                "the last checkpoint was not written within {FINAL_CHECKPOINT_TIMEOUT:?}"
+                "the final checkpoint was not written within {FINAL_CHECKPOINT_TIMEOUT:?}"
             ))),
         },
     };
     if let Err(error) = raft.shutdown().await {
-        error!(%error, "raft did not stop in order");
+        error!(%error, "Raft did not shut down cleanly");
     }
     outcome
 }

@@ -69,7 +69,7 @@ impl AsyncRuntime for Runtime {
     /// timeouts.
     fn thread_rng() -> Self::ThreadLocalRng {
         let scope = Seedable::scope(platform::random_seed(), async { Seedable::thread_rng() });
-        scope.now_or_never().expect("it waits for nothing")
+        scope.now_or_never().expect("the future never awaits")
     }
 
     fn new(threads: usize) -> Self {

@@ -82,11 +82,11 @@ mod tests {
         let (sent_at, second) = (clocks.now(), Duration::from_secs(1));
         assert!(clocks.since(&sent_at) < second);
         clock.set_wall_ms(1_002_000);
-        assert!((2 * second..3 * second).contains(&clocks.since(&sent_at)), "only the wall clock went on");
+        assert!((2 * second..3 * second).contains(&clocks.since(&sent_at)), "only the wall clock advanced");
         clock.set_wall_ms(0);
-        assert!(clocks.since(&sent_at) < second, "set back it proves nothing");
+        assert!(clocks.since(&sent_at) < second, "a backward step is ignored");
         clock.catch_up(5 * second);
-        assert!(clocks.since(&sent_at) >= 5 * second, "a clock that goes on in a suspended machine");
+        assert!(clocks.since(&sent_at) >= 5 * second, "a clock that advances during a suspend");
         let later = Timestamp { instant: sent_at.instant + 9 * second, ..sent_at };
         assert_eq!(sent_at.max_elapsed_until(&later), 9 * second);
     }

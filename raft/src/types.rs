@@ -109,7 +109,7 @@ impl fmt::Display for Proposed {
         match self {
             Self::Units { count, .. } => write!(f, "{count} units"),
             Self::Command(bytes) => write!(f, "command of {} bytes", bytes.len()),
-            Self::Group(_) => f.write_str("change of the group"),
+            Self::Group(_) => f.write_str("group change"),
         }
     }
 }
@@ -199,7 +199,7 @@ impl Entry {
         let mut effects = EffectList::default();
         let (kind, unit_count, payload) = match self.body {
             Body::Sealed(stored) => return PendingEntry::Sealed(stored),
-            Body::Damaged => unreachable!("what is appended was proposed, or sent by a leader"),
+            Body::Damaged => unreachable!("an appended entry was either proposed or received from a leader"),
             Body::Draft(Payload::Blank) => (EntryKind::Blank, 0, Vec::new()),
             Body::Draft(Payload::Membership(membership)) => {
                 (EntryKind::Membership, 0, vec![encode_membership(&membership, level)])
@@ -236,7 +236,7 @@ impl fmt::Display for Entry {
         match &self.body {
             Body::Draft(payload) => write!(f, "{}.{} draft {payload}", self.leader, self.log_index),
             Body::Sealed(stored) => write!(f, "{}.{} {:?}", self.leader, self.log_index, stored.header.kind),
-            Body::Damaged => write!(f, "{}.{} unread", self.leader, self.log_index),
+            Body::Damaged => write!(f, "{}.{} damaged", self.leader, self.log_index),
         }
     }
 }

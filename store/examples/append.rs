@@ -21,7 +21,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     for flush in [FlushMode::Sync, FlushMode::Async { interval_ms: 500 }] {
         for batch in [1, 16, 256] {
             let rate = measure(&base.join("trireme-append"), flush, batch)?;
-            println!("{flush:?}, {batch} messages an entry: {rate} messages/s");
+            println!("{flush:?}, {batch} messages per entry: {rate} messages/s");
         }
     }
     Ok(())
@@ -62,8 +62,8 @@ fn measure(dir: &std::path::Path, flush: FlushMode, batch: u64) -> Result<u64, B
         log.append(
             vec![PendingEntry::Draft(draft)],
             Box::new(move |result| {
-                result.expect("the disk works");
-                *done.0.lock().expect("nobody panics") -= 1;
+                result.expect("flush failed");
+                *done.0.lock().expect("lock poisoned") -= 1;
                 done.1.notify_one();
             }),
         )?;

@@ -128,13 +128,13 @@ pub trait Record: Serialize + DeserializeOwned {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The record is intact but in format version 1.
-    #[error("{name} has format version 1: carry the store over with `trireme migrate OLD NEW`")]
+    #[error("{name} has format version 1; convert the store with `trireme migrate OLD NEW`")]
     FormatV1 {
         /// The name of the expected record.
         name: &'static str,
     },
     /// The input is shorter than a header, or than the length in its header.
-    #[error("{name}: {bytes} bytes are too few, {needed} are needed")]
+    #[error("{name}: truncated record of {bytes} bytes, expected {needed}")]
     Truncated {
         /// The name of the expected record.
         name: &'static str,
@@ -144,9 +144,7 @@ pub enum CodecError {
         needed: usize,
     },
     /// The record is of a different kind.
-    #[error(
-        "{name}: kind {found:#06x} where kind {wanted:#06x} belongs; it takes a build that knows this kind"
-    )]
+    #[error("{name}: found kind {found:#06x}, expected {wanted:#06x}; use a build that supports this kind")]
     Kind {
         /// The name of the expected record.
         name: &'static str,
@@ -157,7 +155,7 @@ pub enum CodecError {
     },
     /// The version is too new or too old for this build.
     #[error(
-        "{name} (kind {kind:#06x}) has version {found}, this build reads {oldest} to {newest}; it takes {} build",
+        "{name} (kind {kind:#06x}) has version {found}, this build reads {oldest} to {newest}; use {} build",
         if found > newest { "a newer" } else { "an older" }
     )]
     Version {
@@ -173,7 +171,7 @@ pub enum CodecError {
         newest: u16,
     },
     /// The record is corrupt.
-    #[error("{name}: checksum {found:#010x}, its bytes have {computed:#010x}")]
+    #[error("{name}: checksum mismatch (stored {found:#010x}, computed {computed:#010x})")]
     Checksum {
         /// The name of the expected record.
         name: &'static str,
@@ -193,7 +191,7 @@ pub enum CodecError {
         limit: usize,
     },
     /// Some members of the group cannot read this version yet.
-    #[error("{name} version {version} is of feature level {since}, the group has {level}")]
+    #[error("{name} version {version} requires feature level {since}, but the group is at level {level}")]
     Level {
         /// The name of the record.
         name: &'static str,
@@ -205,7 +203,7 @@ pub enum CodecError {
         level: u16,
     },
     /// More bytes follow the record.
-    #[error("{name}: {bytes} bytes behind its end")]
+    #[error("{name}: {bytes} trailing bytes after the record")]
     TrailingBytes {
         /// The name of the expected record.
         name: &'static str,
@@ -399,7 +397,7 @@ pub(crate) fn read_body<R: Record>(reader: impl std::io::Read, bytes: u64) -> st
     options.deserialize_from(reader).map_err(io_error::<R>)
 }
 
-#[expect(clippy::boxed_local, reason = "it is what bincode's errors are")]
+#[expect(clippy::boxed_local, reason = "bincode::Error is a Box")]
 fn io_error<R: Record>(error: bincode::Error) -> std::io::Error {
     match *error {
         bincode::ErrorKind::Io(error) => error,
@@ -471,8 +469,8 @@ mod tests {
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
             damaged[at] ^= 0x40;
-            decode::<Crew>(&damaged).expect_err("a damaged byte");
-            decode::<Crew>(&bytes[..at]).expect_err("a cut record");
+            decode::<Crew>(&damaged).expect_err("corrupt byte");
+            decode::<Crew>(&bytes[..at]).expect_err("truncated record");
         }
         let longer = [bytes.as_slice(), b"x"].concat();
         assert_eq!(decode::<Crew>(&longer), Err(CodecError::TrailingBytes { name: "crew", bytes: 1 }));
@@ -491,7 +489,7 @@ mod tests {
         let error = decode::<Crew>(&oldest).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "crew (kind 0x01fe) has version 1, this build reads 2 to 3; it takes an older build"
+            "crew (kind 0x01fe) has version 1, this build reads 2 to 3; use an older build"
         );
         let error = decode::<OldCrew>(&encode(&crew()).unwrap()).unwrap_err();
         assert!(

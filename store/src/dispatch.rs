@@ -15,10 +15,10 @@ use crate::{CommitlogOffset, QueueOffset};
 #[derive(Debug, thiserror::Error)]
 pub enum DispatchError {
     /// A queue or the index could not be written out.
-    #[error("cannot write consume queue or key index: {0}")]
+    #[error("failed to write a consume queue or the key index: {0}")]
     Io(#[from] io::Error),
     /// The payload is not a sequence of valid units.
-    #[error("no message unit at commitlog offset {offset}: {source}")]
+    #[error("invalid message unit at commitlog offset {offset}: {source}")]
     Unit {
         /// The unit's commitlog offset.
         offset: CommitlogOffset,

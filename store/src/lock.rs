@@ -15,7 +15,7 @@ pub enum LockError {
         dir: PathBuf,
     },
     /// An I/O error.
-    #[error("cannot lock {}: {source}", dir.display())]
+    #[error("failed to lock {}: {source}", dir.display())]
     Io {
         /// The directory.
         dir: PathBuf,

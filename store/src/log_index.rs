@@ -66,7 +66,7 @@ impl SegmentIndex {
     /// If it leaves a gap, or the segment is sealed.
     pub(crate) fn push(&mut self, header: &EntryHeader) {
         let Positions::Exact(offsets) = &mut self.positions else {
-            panic!("a sealed segment takes no entry")
+            panic!("cannot append to a sealed segment")
         };
         match self.terms.last() {
             None => self.first_index = header.log_index,
@@ -112,7 +112,7 @@ impl SegmentIndex {
     pub(crate) fn push_hole(&mut self, first: LogPoint, count: u64, offset: u64, end: u64) {
         assert!(offset >= self.end && offset < end, "{offset}..{end} overlaps what ends at {}", self.end);
         let Positions::Exact(offsets) = &mut self.positions else {
-            panic!("a sealed segment takes no entry")
+            panic!("cannot append to a sealed segment")
         };
         if self.count == 0 {
             self.first_index = first.log_index;
@@ -257,7 +257,7 @@ impl SegmentIndex {
     /// entry remains, the next one goes to `end`.
     pub(crate) fn truncate(&mut self, last_kept: Option<u64>, end: u64) -> Vec<u64> {
         let Positions::Exact(offsets) = &mut self.positions else {
-            panic!("a sealed segment is made exact first")
+            panic!("call to_exact before truncating a sealed segment")
         };
         let kept = match last_kept {
             Some(last) if self.count > 0 && last >= self.first_index => {
@@ -290,7 +290,7 @@ pub(crate) fn read_header(segment: &Segment, offset: u64) -> io::Result<EntryHea
     if header.offset.0 == offset {
         Ok(header)
     } else {
-        Err(damaged(&format_args!("the header says {}", header.offset)))
+        Err(damaged(&format_args!("the header names offset {}", header.offset)))
     }
 }
 

@@ -43,7 +43,7 @@ pub fn restore(
             }
         }
         Recovered::Nothing => {
-            tracing::info!(%min, %end, "building consume queues from the log");
+            tracing::info!(%min, %end, "rebuilding consume queues from the log");
             queues.clear()?;
             catch_up_queues(log, min, checkpoint, queues)?;
         }
@@ -184,7 +184,7 @@ fn for_each_unit(
             Ok(entries) => entries,
             Err(error) => {
                 lost = Some(log.lost_at(next).ok_or(error)?);
-                tracing::error!(log_index = next, "passed over an entry that is damaged on every node");
+                tracing::error!(log_index = next, "skipping an entry that is damaged on every node");
                 next += 1;
                 continue;
             }

@@ -21,13 +21,13 @@ pub enum Boundary {
 #[derive(Debug, thiserror::Error)]
 pub enum SearchError {
     /// The consume queue could not be read.
-    #[error("cannot read the consume queue: {0}")]
+    #[error("failed to read the consume queue: {0}")]
     Queue(#[from] io::Error),
     /// The commitlog could not be read.
-    #[error("cannot read the commitlog: {0}")]
+    #[error("failed to read the commitlog: {0}")]
     Log(#[from] ReadError),
     /// A queue unit does not point to a valid message.
-    #[error("no message at {queue_offset} of {topic}-{queue_id}: {source}")]
+    #[error("invalid message at offset {queue_offset} of {topic}-{queue_id}: {source}")]
     Unit {
         /// The topic.
         topic: String,

@@ -48,7 +48,8 @@ pub enum SlotError {
         source: io::Error,
     },
     /// Neither slot is intact, which no interrupted write can cause.
-    #[error("{}: both slots are damaged. In a group, empty this node's directory: the others fill it again", path.display())]
+    #[error("{}: both slots are damaged. If this node is in a group, empty its directory and the other nodes \
+         will restore it", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -107,7 +108,7 @@ impl SlotFile {
             SlotState::Damaged => true,
         }) && !is_active("rotten-vote-trusted");
         if has_damaged_slot {
-            tracing::error!(path = %path.display(), sequence, "a slot is damaged: what is left may be older than what was last written");
+            tracing::error!(path = %path.display(), sequence, "a slot is damaged; the remaining value may be stale");
         }
         // After a kill or a failed sync, the value may exist only in the page cache, possibly marked clean.
         // The caller is about to act on it, so rewrite and sync it.
@@ -242,10 +243,10 @@ mod tests {
             let read = open();
             assert_eq!((read.value(), read.has_damaged_slot()), (&[3; 40][..], true), "a bit of byte {at}");
             slots.file.write_all_at(&[IoSlice::new(&[original])], newest + at).unwrap();
-            assert!(!open().has_damaged_slot(), "byte {at} mended");
+            assert!(!open().has_damaged_slot(), "byte {at} restored");
         }
         slots.file.write_all_at(&[IoSlice::new(&[0; SLOT_BYTES])], newest).unwrap();
-        assert!(open().has_damaged_slot(), "it was written, and is blank");
+        assert!(open().has_damaged_slot(), "a written slot is blank");
         let other = (slots.sequence + 1) % 2 * SLOT_BYTES as u64;
         slots.file.write_all_at(&[IoSlice::new(b"x")], other + 30).unwrap();
         assert!(matches!(SlotFile::open(&OsDisk, &path), Err(SlotError::Damaged { .. })));

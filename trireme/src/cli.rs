@@ -12,45 +12,45 @@ pub(crate) const VERSION: &str = env!("TRIREME_VERSION");
 #[derive(Debug, Parser)]
 #[command(name = "trireme", version = VERSION, disable_help_subcommand = true, arg_required_else_help = true)]
 #[command(help_template = with_examples("\
-Begin with:
-  # a name server, a proxy and three nodes on this machine
+Get started:
+  # run a name server, a proxy and three nodes on this machine
   trireme up
 Then point any RocketMQ client at 127.0.0.1:9876."))]
-#[command(after_help = "\
-Called as mqnamesrv, mqbroker or mqadmin (a link will do), it takes RocketMQ's own options.
-Exit status: 0 done, 1 failed (the reason is on the standard error), 2 not understood.")]
+#[command(
+    after_help = "When invoked as mqnamesrv, mqbroker or mqadmin (through a symlink, for example), it accepts \
+     RocketMQ's options.\n\nExit status: 0 on success, 1 on failure, 2 on a usage error."
+)]
 pub(crate) struct Cli {
-    /// What to do.
+    /// The subcommand to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// One subcommand each.
+/// The subcommands of `trireme`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Start a name server, a proxy and a group of three nodes on this machine, and keep them running
+    /// Run a local cluster: a name server, a proxy and three nodes
     Up(UpArgs),
     /// Run a name server (mqnamesrv)
     Namesrv(NamesrvArgs),
-    /// Run one broker node (mqbroker)
+    /// Run a broker node (mqbroker)
     Broker(BrokerArgs),
-    /// Run a proxy that hides failovers from clients; they use it as their name server
+    /// Run a proxy that hides failovers from clients
     Proxy(ProxyArgs),
-    /// Ask and set what operators need, with RocketMQ's verbs (mqadmin)
+    /// Inspect and manage a cluster (mqadmin)
     #[command(disable_help_flag = true)]
     Admin(ForwardedArgs),
-    /// Break a group on purpose, and judge whether it kept its promises
+    /// Inject faults into a group and check its guarantees
     #[command(disable_help_flag = true)]
     Chaos(ForwardedArgs),
-    /// Measure how fast a broker is, ours or RocketMQ's, and what this machine allows
+    /// Benchmark a Trireme or RocketMQ broker
     #[command(disable_help_flag = true)]
     Bench(ForwardedArgs),
-    /// Carry the store of a node over that a build of format version 1 wrote
+    /// Convert a version 1 store to the current format
     Migrate(MigrateArgs),
-    /// Print a sample: a property file, a systemd unit, a wrapper script, completions for a shell; without a
-    /// name, which there are
+    /// Print a sample configuration, systemd unit or shell completion
     Conf {
-        /// As `trireme conf` lists it
+        /// The sample to print; omit it to list all samples
         #[arg(value_name = "NAME")]
         name: Option<String>,
     },
@@ -60,25 +60,26 @@ pub(crate) enum Command {
 
 /// `trireme migrate`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Stop all nodes of the group in order, carry each store over, then start the nodes with their new directories. The old ones
-stay as they are, and take as much room again until you delete them.")]
+#[command(
+    after_help = "Shut down every node of the group cleanly, convert each store, then start the nodes with their new \
+     directories. The old store is left unchanged, so you need enough disk space for both."
+)]
 #[command(help_template = with_examples("\
 Example:
   trireme migrate /var/lib/trireme/store /var/lib/trireme/store-2"))]
 pub(crate) struct MigrateArgs {
-    /// storePathRootDir of the old node, which is stopped
+    /// The storePathRootDir of the stopped node
     #[arg(value_name = "OLD")]
     pub old: PathBuf,
-    /// A directory that does not exist yet
+    /// Where to write the converted store; must not exist yet
     #[arg(value_name = "NEW")]
     pub new: PathBuf,
 }
 
-/// What another crate takes apart, `--help` included.
+/// Arguments that another crate parses, including `--help`.
 #[derive(Debug, Args)]
 pub(crate) struct ForwardedArgs {
-    /// Verb and options; --help tells them
+    /// Command and options; see --help
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGS")]
     pub args: Vec<OsString>,
 }
@@ -86,45 +87,45 @@ pub(crate) struct ForwardedArgs {
 /// `trireme up`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "\
-Ports, each moved by --port-offset:
-  name server 9876 (HTTP 9879)
+Ports (before --port-offset):
+  name server     9876          HTTP 9879
   proxy  clients 30899, 30901   HTTP 30903
   n0     clients 30909, 30911   HTTP 30913   peers 30915
   n1     clients 30919, 30921   HTTP 30923   peers 30925
   n2     clients 30929, 30931   HTTP 30933   peers 30935
 
-Applications use the name server. Topic routes point to the proxy, which keeps clients connected when a node dies.
+Point applications at the name server. Topic routes lead to the proxy, which keeps clients connected when a \
+node dies. A node that dies is restarted after three seconds. Ctrl-C stops everything.
 
-Below the directory: conf/ (written at each start), logs/, n0/ to n2/ (the data), and up.json, which always says
-what runs where. A second start finds the data again. Ctrl-C stops everything. A node that died comes back after
-three seconds.")]
+The directory holds conf/ (rewritten at every start), logs/, the data in n0/ to n2/, and up.json, which lists \
+the running processes and their addresses. The data is kept between runs.")]
 #[command(help_template = with_examples("\
 Examples:
   trireme up
   trireme up --dir /tmp/second --port-offset 1000
   trireme up --set fileReservedTime=12 --set autoCreateTopicEnable=false"))]
 pub(crate) struct UpArgs {
-    /// Where everything is kept; made if missing
+    /// Directory for data, logs and configuration; created if missing
     #[arg(long, value_name = "DIR", default_value = "trireme-data")]
     pub dir: PathBuf,
-    /// Move all ports up by this many, to run several groups side by side; keep their offsets 100 apart
+    /// Add N to every port; use multiples of 100 to run several groups side by side
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u16).range(0..=24_000))]
     pub port_offset: u16,
-    /// Nodes in the group: 3, or 1 that survives nothing; a directory keeps the number it began with
+    /// Number of nodes; 3 by default, and fixed once the directory has data. A single node has no fault
+    /// tolerance
     #[arg(long, value_name = "N", value_parser = ["1", "3"])]
     pub nodes: Option<String>,
-    /// The address of this machine to listen on and to tell clients; with 0.0.0.0 the one it sends from is
-    /// told
+    /// Address to listen on and advertise; with 0.0.0.0, the machine's outbound address is advertised
     #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
     pub host: std::net::IpAddr,
-    /// A property for every broker, over all others; repeatable
+    /// Override a property on every broker; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Do not restart a node, the name server or the proxy when it dies
+    /// Do not restart processes that die
     #[arg(long)]
     pub no_restart: bool,
-    /// Run no proxy, and put the nodes themselves into topic routes; implied by setting secondName,
-    /// pullFromFollowers or groupAddress
+    /// Run without a proxy, so that clients connect to the nodes; implied by secondName, pullFromFollowers
+    /// and groupAddress
     #[arg(long)]
     pub direct: bool,
 }
@@ -134,22 +135,21 @@ pub(crate) struct UpArgs {
 #[command(help_template = with_examples("\
 Example:
   trireme namesrv -c conf/namesrv.conf"))]
-#[command(after_help = "\
-SIGTERM and Ctrl-C stop it cleanly. TRIREME_LOG=debug logs more.")]
+#[command(after_help = "SIGTERM and Ctrl-C shut down cleanly. Set TRIREME_LOG=debug for more logging.")]
 pub(crate) struct NamesrvArgs {
-    /// Property file, with RocketMQ's names
+    /// Property file, in RocketMQ's format
     #[arg(short = 'c', long = "configFile", value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// A property over those of the file; repeatable
+    /// Override a property; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Print every value in force as a property file, and exit
+    /// Print the effective configuration as a property file, and exit
     #[arg(short = 'p', long = "printConfigItem")]
     pub print_all: bool,
-    /// Accepted because RocketMQ's script takes it; a name server asks no other
+    /// Accepted for compatibility with RocketMQ's script, and ignored
     #[arg(short = 'n', long = "namesrvAddr", hide = true, value_name = "ADDRS")]
     pub namesrv_addrs: Option<String>,
-    /// What RocketMQ overlooks too
+    /// Extra arguments, which RocketMQ also ignores
     #[arg(hide = true, value_name = "ARGS")]
     pub rest: Vec<String>,
 }
@@ -169,24 +169,24 @@ pub(crate) struct ProxyArgs {
     /// Property file
     #[arg(short = 'c', long = "configFile", value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// The real name servers, separated by semicolons; default $NAMESRV_ADDR (namesrvAddr)
+    /// Upstream name servers, separated by semicolons; default $NAMESRV_ADDR (namesrvAddr)
     #[arg(short = 'n', long = "namesrvAddr", value_name = "ADDRS")]
     #[expect(clippy::doc_markdown, reason = "this is the help text")]
     pub namesrv_addrs: Option<String>,
-    /// The address to listen on; default 127.0.0.1 (bindAddress)
+    /// Address to listen on; default 127.0.0.1 (bindAddress)
     #[arg(long, value_name = "IP")]
     pub bind: Option<String>,
-    /// The port that applications use as their name server; default 9876, 0 for none (listenPort)
+    /// Port that applications use as their name server; default 9876, 0 to disable (listenPort)
     #[arg(long, value_name = "PORT")]
     pub port: Option<String>,
-    /// The port for /readyz and /metrics; default 9878, 0 for none (httpPort)
+    /// Port for /readyz and /metrics; default 9878, 0 to disable (httpPort)
     #[arg(long, value_name = "PORT")]
     pub http_port: Option<String>,
-    /// The host to put into routes; default the address that the client connected to (advertiseHost)
+    /// Host to advertise in routes; defaults to the address that the client connected to (advertiseHost)
     #[arg(long, value_name = "HOST")]
     pub advertise: Option<String>,
-    /// A fixed port for a broker group, which also takes PORT - 2; repeatable. Other groups get a port from
-    /// 20000 to 20999 (groupPorts)
+    /// Serve a broker group on PORT and PORT - 2; repeatable. Other groups get a port from 20000 to 20999
+    /// (groupPorts)
     #[arg(long, value_name = "NAME=PORT")]
     pub group: Vec<String>,
     /// Override a property; repeatable
@@ -201,40 +201,42 @@ pub(crate) struct ProxyArgs {
 #[derive(Debug, Args)]
 #[command(help_template = with_examples("\
 Examples:
-  # one node by itself, for development
+  # a standalone node, for development
   trireme broker -c conf/broker.conf
-  # a node of a group, as RocketMQ's fast-try has it
+  # one node of a group, configured like RocketMQ's fast-try
   trireme broker -c conf/dledger/broker-n0.conf
-  # check a file and print its values
+  # validate a file and print the effective configuration
   trireme broker -c conf/broker-a-n0.conf -p"))]
-#[command(after_help = "\
-Unknown names are warnings, bad values are refused. SIGTERM and Ctrl-C stop it cleanly. TRIREME_LOG=debug logs more.")]
+#[command(
+    after_help = "An unknown property is a warning; an invalid value is an error. SIGTERM and Ctrl-C shut down cleanly. \
+     Set TRIREME_LOG=debug for more logging."
+)]
 pub(crate) struct BrokerArgs {
-    /// Property file, with RocketMQ's names
+    /// Property file, in RocketMQ's format
     #[arg(short = 'c', long = "configFile", value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Name servers, host:port separated by semicolons, over namesrvAddr of the file
+    /// Name servers as host:port, separated by semicolons; overrides namesrvAddr
     #[arg(short = 'n', long = "namesrvAddr", value_name = "ADDRS")]
     pub namesrv_addrs: Option<String>,
-    /// A property over those of the file; repeatable
+    /// Override a property; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
-    /// Print every value in force as a property file, and exit
+    /// Print the effective configuration as a property file, and exit
     #[arg(short = 'p', long = "printConfigItem")]
     pub print_all: bool,
-    /// Print the important values in force, and exit
+    /// Print only the most important properties, and exit
     #[arg(short = 'm', long = "printImportantConfig")]
     pub print_important: bool,
-    /// Accepted because RocketMQ's script takes it; there is no proxy here
+    /// Accepted for compatibility with RocketMQ's script, and ignored
     #[arg(long, hide = true)]
     pub enable_proxy: bool,
-    /// `-pc` of RocketMQ's script, accepted as well
+    /// `-pc` in RocketMQ's script; ignored
     #[arg(long = "proxyConfigPath", hide = true, value_name = "FILE")]
     pub proxy_config: Option<PathBuf>,
-    /// `-pm` of RocketMQ's script, accepted as well
+    /// `-pm` in RocketMQ's script; ignored
     #[arg(long = "proxyMode", hide = true, value_name = "MODE")]
     pub proxy_mode: Option<String>,
-    /// What RocketMQ overlooks too, such as autoCreateTopicEnable=true
+    /// Extra arguments such as autoCreateTopicEnable=true, which RocketMQ also ignores
     #[arg(hide = true, value_name = "ARGS")]
     pub rest: Vec<String>,
 }
@@ -244,19 +246,19 @@ impl BrokerArgs {
     pub(crate) fn ignored_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if self.enable_proxy {
-            warnings.push("--enable-proxy has no effect: there is no gRPC proxy here".to_owned());
+            warnings.push("ignoring --enable-proxy: Trireme has no gRPC proxy".to_owned());
         }
         if let Some(file) = &self.proxy_config {
-            warnings.push(format!("-pc {} has no effect: there is no gRPC proxy here", file.display()));
+            warnings.push(format!("ignoring -pc {}: Trireme has no gRPC proxy", file.display()));
         }
         if let Some(mode) = &self.proxy_mode {
-            warnings.push(format!("-pm {mode} has no effect: there is no gRPC proxy here"));
+            warnings.push(format!("ignoring -pm {mode}: Trireme has no gRPC proxy"));
         }
         warnings.extend(self.rest.iter().map(|arg| match arg.split_once('=') {
             Some(_) => {
-                format!("{arg} on the command line is ignored, as in RocketMQ; --set {arg} is not")
+                format!("ignoring the argument {arg}, as RocketMQ does; use --set {arg}")
             }
-            None => format!("{arg} on the command line is ignored"),
+            None => format!("ignoring the argument {arg}"),
         }));
         warnings
     }
@@ -352,16 +354,16 @@ mod tests {
         assert_eq!((config.as_deref(), addrs.as_deref()), (Some(Path::new("f")), Some("a:1")));
         assert_eq!(
             ignored,
-            ["autoCreateTopicEnable=true on the command line is ignored, as in RocketMQ; \
-              --set autoCreateTopicEnable=true is not"]
+            ["ignoring the argument autoCreateTopicEnable=true, as RocketMQ does; use --set \
+                 autoCreateTopicEnable=true"]
         );
         let (config, addrs, ignored) = parse_broker("mqbroker -n a:1 -c f -pc proxy.json --enable-proxy");
         assert_eq!((config.as_deref(), addrs.as_deref()), (Some(Path::new("f")), Some("a:1")));
         assert_eq!(
             ignored,
             [
-                "--enable-proxy has no effect: there is no gRPC proxy here",
-                "-pc proxy.json has no effect: there is no gRPC proxy here"
+                "ignoring --enable-proxy: Trireme has no gRPC proxy",
+                "ignoring -pc proxy.json: Trireme has no gRPC proxy"
             ]
         );
         let (config, _, ignored) = parse_broker("trireme broker -bc f -pm local");

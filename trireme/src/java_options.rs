@@ -65,8 +65,10 @@ pub(crate) fn merge(
         properties.set_fallback("tls.enable", "true", mode.place.clone());
     }
     if !ignored.is_empty() {
-        let text =
-            format!("ignored, set the equivalent in the property file instead: {}", ignored.join(", "));
+        let text = format!(
+            "ignoring these options; set their equivalents in the property file: {}",
+            ignored.join(", ")
+        );
         notices.push(Notice::Warning(text));
     }
     Ok(notices)

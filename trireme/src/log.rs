@@ -31,7 +31,7 @@ pub(crate) fn init() -> anyhow::Result<()> {
     let filter = match directives {
         None => filter(DEFAULT_FILTER)?,
         Some((name, directives)) => filter(&directives).map_err(|error| {
-            anyhow::anyhow!("{name}={directives} is not a filter such as info or broker=debug: {error}")
+            anyhow::anyhow!("invalid log filter {name}={directives}: {error}; expected something like info or broker=debug")
         })?,
     };
     tracing_subscriber::fmt()

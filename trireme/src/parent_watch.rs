@@ -28,7 +28,7 @@ pub(crate) fn install(platform: &Platform, stop: &watch::Sender<bool>) {
     let is_parent_alive =
         rustix::process::getppid().is_some_and(|pid| pid.as_raw_nonzero().to_string() == parent);
     if !is_parent_alive {
-        tracing::warn!(parent, "the process that started this one is gone");
+        tracing::warn!(parent, "parent process has exited");
         log::flush();
         std::process::exit(1);
     }
@@ -37,7 +37,7 @@ pub(crate) fn install(platform: &Platform, stop: &watch::Sender<bool>) {
         let mut byte = [0];
         // Nothing is ever written, but a stray byte is not a reason to stop.
         while matches!(std::io::stdin().read(&mut byte), Ok(1..)) {}
-        tracing::warn!(parent, "the process that started this one is gone: stopping");
+        tracing::warn!(parent, "parent process has exited; shutting down");
         stop.send_replace(true);
         let deadline = clock.monotonic() + ORPHAN_SHUTDOWN_TIMEOUT;
         while let Some(remaining) =

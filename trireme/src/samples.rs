@@ -13,12 +13,12 @@ use crate::cli::Cli;
 
 /// Name, description and contents.
 const SAMPLES: [(&str, &str, &str); 14] = [
-    ("broker.conf", "one node by itself, for development", include_str!("../conf/broker.conf")),
-    ("broker-a-n0.conf", "a group on three machines", include_str!("../conf/broker-a-n0.conf")),
-    ("broker-a-n1.conf", "its second node", include_str!("../conf/broker-a-n1.conf")),
-    ("broker-a-n2.conf", "its third node", include_str!("../conf/broker-a-n2.conf")),
+    ("broker.conf", "a standalone node, for development", include_str!("../conf/broker.conf")),
+    ("broker-a-n0.conf", "node n0 of a group on three machines", include_str!("../conf/broker-a-n0.conf")),
+    ("broker-a-n1.conf", "node n1 of that group", include_str!("../conf/broker-a-n1.conf")),
+    ("broker-a-n2.conf", "node n2 of that group", include_str!("../conf/broker-a-n2.conf")),
     ("namesrv.conf", "a name server", include_str!("../conf/namesrv.conf")),
-    ("proxy.conf", "a proxy beside an application", include_str!("../conf/proxy.conf")),
+    ("proxy.conf", "a proxy next to an application", include_str!("../conf/proxy.conf")),
     ("haproxy.cfg", "HAProxy in front of a group", include_str!("../conf/haproxy.cfg")),
     (
         "keepalived.conf",
@@ -27,22 +27,22 @@ const SAMPLES: [(&str, &str, &str); 14] = [
     ),
     (
         "dledger/broker-n0.conf",
-        "the group of RocketMQ's fast-try, on one machine",
+        "node n0 of RocketMQ's single-machine fast-try group",
         include_str!("../conf/dledger/broker-n0.conf"),
     ),
-    ("dledger/broker-n1.conf", "its second node", include_str!("../conf/dledger/broker-n1.conf")),
-    ("dledger/broker-n2.conf", "its third node", include_str!("../conf/dledger/broker-n2.conf")),
+    ("dledger/broker-n1.conf", "node n1 of that group", include_str!("../conf/dledger/broker-n1.conf")),
+    ("dledger/broker-n2.conf", "node n2 of that group", include_str!("../conf/dledger/broker-n2.conf")),
     (
         "trireme-broker.service",
-        "systemd unit of a broker node",
+        "systemd unit for a broker node",
         include_str!("../conf/trireme-broker.service"),
     ),
     (
         "trireme-namesrv.service",
-        "systemd unit of a name server",
+        "systemd unit for a name server",
         include_str!("../conf/trireme-namesrv.service"),
     ),
-    ("trireme-proxy.service", "systemd unit of a proxy", include_str!("../conf/trireme-proxy.service")),
+    ("trireme-proxy.service", "systemd unit for a proxy", include_str!("../conf/trireme-proxy.service")),
 ];
 
 /// Scripts that stand in for RocketMQ's, with the subcommand that each runs. Unlike links, they work with
@@ -63,7 +63,7 @@ pub(crate) fn run(name: Option<&str>) -> anyhow::Result<ExitCode> {
     let text = match name {
         None => list(),
         Some(name) => {
-            sample(name).with_context(|| format!("no sample is called {name:?}: see trireme conf"))?
+            sample(name).with_context(|| format!("unknown sample {name:?}; run trireme conf for the list"))?
         }
     };
     Sink::stdout().line(text.trim_end());

@@ -31,7 +31,7 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
     let config = broker::BrokerConfig::read(properties, &machine::detect())?;
     if let Some(path) = &args.config {
         check_any_key_known(&file_keys, &config.notices)
-            .with_context(|| format!("{} is not a broker's configuration", path.display()))?;
+            .with_context(|| format!("{} is not a broker configuration", path.display()))?;
     }
     notices.extend(settings::summarize(&config.notices));
     if args.print_all || args.print_important {
@@ -42,7 +42,7 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
             eprintln!("the node would not start: {error}");
         }
         print!("{}", if args.print_all { config.listing() } else { config.important_listing() });
-        check_certificates(&config, &platform).context("cannot speak TLS")?;
+        check_certificates(&config, &platform).context("cannot set up TLS")?;
         return Ok(ExitCode::SUCCESS);
     }
     log::init()?;
@@ -72,16 +72,16 @@ pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
     if args.print_all {
         print_notices(&notices);
         config.effective.iter().for_each(|property| println!("{property}"));
-        tls::Server::new(config.tls, &platform).context("cannot speak TLS")?;
+        tls::Server::new(config.tls, &platform).context("cannot set up TLS")?;
         return Ok(ExitCode::SUCCESS);
     }
     log::init()?;
     log_notices(&notices);
     if let Some(addrs) = &args.namesrv_addrs {
-        tracing::warn!("-n {addrs} is ignored: a name server asks no other");
+        tracing::warn!("ignoring -n {addrs}: name servers do not contact each other");
     }
     for arg in &args.rest {
-        tracing::warn!("{arg} on the command line is ignored");
+        tracing::warn!("ignoring the argument {arg}");
     }
     serve(platform, SHUTDOWN_TIMEOUT, async |platform, mut shutdown| {
         let stop = async move {
@@ -155,11 +155,11 @@ fn check_any_key_known(file_keys: &BTreeSet<String>, notices: &[Notice]) -> anyh
     }
     match file_keys.first() {
         None => anyhow::bail!(
-            "it sets nothing; brokerName, namesrvAddr and storePathRootDir are what most files set"
+            "it sets no properties; expected at least brokerName, namesrvAddr or storePathRootDir"
         ),
         Some(first) => {
             let count = file_keys.len();
-            anyhow::bail!("none of the {count} names it sets is known, the first of them being {first:?}")
+            anyhow::bail!("none of its {count} properties is known (the first is {first:?})")
         }
     }
 }
@@ -198,7 +198,7 @@ fn serve(
     log::abort_on_panic();
     raise_file_limit();
     if let Err(error) = broker::time_zone() {
-        tracing::warn!(%error, "the time zone of this machine is unknown: deleteWhen and all written times are in UTC");
+        tracing::warn!(%error, "failed to determine the local time zone; using UTC for deleteWhen and all timestamps");
     }
     let (stop, shutdown) = watch::channel(false);
     parent_watch::install(&platform, &stop);
@@ -217,9 +217,9 @@ fn serve(
         stop.send_replace(true);
         tokio::select! {
             result = tokio::time::timeout(shutdown_timeout, &mut server) => {
-                result.unwrap_or_else(|_| Err(anyhow::anyhow!("not stopped within {shutdown_timeout:?}")))
+                result.unwrap_or_else(|_| Err(anyhow::anyhow!("shutdown did not finish within {shutdown_timeout:?}")))
             }
-            _ = interrupt.recv() => Err(anyhow::anyhow!("interrupted while stopping")),
+            _ = interrupt.recv() => Err(anyhow::anyhow!("interrupted during shutdown")),
         }
     });
     // A task that is stuck in a blocking call must not keep the process alive.
@@ -233,6 +233,6 @@ fn raise_file_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::debug!(%error, "the limit of open files stays as it is");
+        tracing::debug!(%error, "failed to raise the open file limit");
     }
 }

@@ -28,9 +28,9 @@ pub enum AccessDenied {
     DisabledUser(String),
     #[error("check signature failed.")]
     BadSignature,
-    #[error("signed at {signed_ms} ms, and this node's clock says {now_ms} ms.")]
+    #[error("the request was signed at {signed_ms} ms, but this node's clock reads {now_ms} ms.")]
     ClockSkew { signed_ms: u64, now_ms: u64 },
-    #[error("a password from another machine counts over https only.")]
+    #[error("a password from another machine is only accepted over https.")]
     CleartextPassword,
     #[error("authorization context is empty.")]
     NoResource,

@@ -40,10 +40,12 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
                     } else {
                         "initAuthenticationUser"
                     };
-                    info!(target: "audit", user = username, property, "the configuration makes this user a super user");
+                    info!(target: "audit", user = username, property, "created super user from the configuration");
                     continue; // `initAuthenticationUser` has not been checked yet
                 }
-                Err(error) => warn!(user = username, %error, "super user of the configuration not made yet"),
+                Err(error) => {
+                    warn!(user = username, %error, "failed to create the configured super user; retrying in the next term")
+                }
             }
         }
         tokio::select! {

@@ -35,12 +35,13 @@ pub enum UserError {
     #[error("The userStatus is not enable or disable")]
     InvalidStatus,
     #[error(
-        "The super user can only be create by super user; the first one is made on the machine of a node, over its loopback address, or by initAuthenticationUser"
+        "The super user can only be create by super user; create the first one over a node's loopback \
+         address or with initAuthenticationUser"
     )]
     CannotCreateSuper,
     #[error("The super user can only be update by super user")]
     CannotUpdateSuper,
-    #[error("The last super user stays while access control is on")]
+    #[error("The last super user cannot be removed while access control is on")]
     LastSuper,
     #[error("The subject of User:{0} is not exist.")]
     NoSubject(String),

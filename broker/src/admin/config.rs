@@ -42,7 +42,7 @@ pub fn effective_properties(node: &Node) -> String {
     }
     text.push_str(TOOL_DEFAULTS);
     write!(text, "brokerId={broker_id}\nbrokerRole={role}\nclientCallbackExecutorThreads={processors}\n")
-        .expect("a String takes all");
+        .expect("writing to a String cannot fail");
     text
 }
 
@@ -51,17 +51,18 @@ pub fn effective_properties(node: &Node) -> String {
 pub enum ConfigError {
     #[error("Can not update config in black list.")]
     BlackListed,
-    #[error("{name} has a value of {bytes} bytes, above the limit of {VALUE_BYTES_MAX} bytes")]
+    #[error("the value of {name} has {bytes} bytes, which exceeds the limit of {VALUE_BYTES_MAX} bytes")]
     TooLong { name: String, bytes: usize },
-    #[error("accessMode={0} needs users, which the group has once all of its nodes are upgraded")]
+    #[error("accessMode={0} requires users, which are available once every node of the group is upgraded")]
     UsersUnsupported(String),
     #[error(
-        "accessMode=enforce would shut everybody out: there is no super user; createUser -t Super makes one"
+        "accessMode=enforce would lock everyone out because there is no super user; create one with \
+         createUser -t Super"
     )]
     NoSuperUser,
     #[error(
-        "a live brokerIP1 or listenPort sets groupAddress, and {0} would tie all clients to one node of the group: \
-         to change a node's own address, edit its file and restart it"
+        "changing brokerIP1 or listenPort at runtime sets groupAddress, and {0} would tie all clients to \
+         one node of the group; to change a node's own address, edit its file and restart it"
     )]
     MemberAddress(String),
     #[error(transparent)]

@@ -86,7 +86,7 @@ pub enum DigestError {
     Log(#[from] ReadError),
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("queue {topic}/{queue_id} holds nothing at {at}, but its end is {max}")]
+    #[error("queue {topic}/{queue_id} has no unit at offset {at}, but ends at {max}")]
     QueueEndsEarly { topic: String, queue_id: u32, at: QueueOffset, max: QueueOffset },
 }
 

@@ -85,7 +85,7 @@ async fn readable_queues(node: &Node, topic: &str) -> Vec<MessageQueue> {
             Ok(response) if response.code == code::SUCCESS => TopicRouteData::read(&response.body).ok(),
             Ok(_) => None,
             Err(error) => {
-                debug!(namesrv = addr, %error, "no route for an assignment");
+                debug!(namesrv = addr, %error, "failed to fetch the route for an assignment");
                 None
             }
         };

@@ -58,7 +58,7 @@ pub fn find_missing(node: &Node, beat: &HeartbeatData) -> MissingResources {
 /// If there is no leader, the client is registered anyway, and its next heartbeat tries again.
 pub async fn create_missing(node: &Node, missing: MissingResources, client: &ClientInfo) {
     if let Err(error) = create::create(node, missing.topics, missing.groups).await {
-        debug!(client = client.client_id, %error, "group or retry topic not created");
+        debug!(client = client.client_id, %error, "failed to create a consumer group or retry topic");
     }
 }
 
@@ -220,7 +220,7 @@ pub fn on_disconnect(node: &Node, connection: &Connection) {
         clients.disconnect(connection.id(), departure, sync::now_ms(node))
     };
     for group in left {
-        info!(group, connection = connection.id(), "consumer gone with its connection");
+        info!(group, connection = connection.id(), "consumer disconnected");
         notify(node, &group);
     }
 }

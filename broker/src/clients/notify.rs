@@ -19,7 +19,7 @@ pub fn notify(node: &Node, group: &str) {
         let notice =
             Command::request_of_broker(RequestCode::NOTIFY_CONSUMER_IDS_CHANGED).with("consumerGroup", group);
         if let Err(error) = connection.oneway(notice) {
-            debug!(group, peer = %connection.peer(), %error, "notice not sent");
+            debug!(group, peer = %connection.peer(), %error, "failed to notify a consumer");
         }
     }
 }

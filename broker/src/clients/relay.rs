@@ -35,7 +35,7 @@ pub enum RelayError {
     NoMessageId,
     #[error(transparent)]
     BadMessageId(#[from] IdError),
-    #[error("no message is at the offset in msgId")]
+    #[error("there is no message at the offset in msgId")]
     NoMessage,
 }
 
@@ -156,8 +156,8 @@ pub async fn query_offsets(
             Ok((code::SUCCESS, Ok(status))) => {
                 statuses.insert(client_id, status.message_queue_table);
             }
-            Ok((code, _)) => debug!(client_id, code, "client does not tell its offsets"),
-            Err(error) => debug!(client_id, %error, "client does not tell its offsets"),
+            Ok((code, _)) => debug!(client_id, code, "failed to query a consumer's offsets"),
+            Err(error) => debug!(client_id, %error, "failed to query a consumer's offsets"),
         }
     }
     Some(statuses)

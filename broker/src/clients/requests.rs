@@ -34,7 +34,7 @@ pub async fn heartbeat(node: Arc<Node>, request: Arc<Request>) -> HandlerResult 
     let beat = HeartbeatData::read(&request.body)?;
     limits::check(&beat)?;
     let Origin::Client(connection) = &request.origin else {
-        return Err(RequestError::rejected(code::SYSTEM_ERROR, "a heartbeat is not forwarded"));
+        return Err(RequestError::rejected(code::SYSTEM_ERROR, "heartbeats cannot be forwarded"));
     };
     let info = heartbeat::client_info(&node, connection, beat.client_id.clone(), &request);
     // Avoid yielding if possible, because the client's next request may be to unregister.

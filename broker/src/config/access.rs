@@ -58,7 +58,7 @@ pub struct BootstrapUser {
 
 impl std::fmt::Debug for BootstrapUser {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FirstUser").field("username", &self.username).finish_non_exhaustive()
+        f.debug_struct("BootstrapUser").field("username", &self.username).finish_non_exhaustive()
     }
 }
 
@@ -96,8 +96,9 @@ impl Access {
         if reader.safety_switch("aclEnable", false) {
             reader.reject(
                 &["aclEnable"],
-                "this is the access control of RocketMQ 4, with users in files; here the group keeps them. Set \
-                 authenticationEnabled=true and authorizationEnabled=true, and take the file over with `trireme admin importAcl`",
+                "RocketMQ 4's file-based ACL is not supported, because users are stored in the group. Set \
+                 authenticationEnabled=true and authorizationEnabled=true, and import the file with \
+                 `trireme admin importAcl`",
             );
         }
         let authentication = reader.safety_switch("authenticationEnabled", false);
@@ -105,16 +106,18 @@ impl Access {
         if authorization && !authentication {
             reader.reject(
                 &["authorizationEnabled"],
-                "without authenticationEnabled=true anybody could take any user's name",
+                "this requires authenticationEnabled=true; otherwise any client could claim to be any user",
             );
         }
         let default = if authentication { AccessMode::Enforce } else { AccessMode::Off };
         let mode = reader.one_of("accessMode", &default, &AccessMode::NAMES);
         if mode == AccessMode::Enforce && quorum.is_open {
             let reason = if quorum.peer_secret_is_optional {
-                "with peerSecretOptional=true anyone who reaches the peers' ports gets past every check; remove it"
+                "with peerSecretOptional=true, anyone who can reach the peer ports bypasses access \
+                 control; remove it"
             } else {
-                "without peerSecret anyone who reaches the peers' ports gets past every check; set the same one on all nodes"
+                "without peerSecret, anyone who can reach the peer ports bypasses access control; set the \
+                 same secret on all nodes"
             };
             reader.reject(&["accessMode", "authenticationEnabled"], reason);
         }

@@ -28,7 +28,7 @@ impl Identity {
         }
         // A DLedger node writes -1 back into its file until it knows its role.
         let parse = |text: &str| text.parse().ok().filter(|id| (-1..=i64::from(u32::MAX)).contains(id));
-        let allowed = format!("a whole number from -1 to {}", u32::MAX);
+        let allowed = format!("an integer from -1 to {}", u32::MAX);
         let broker_id = reader.parsed("brokerId", 0_i64, &allowed, parse, ToString::to_string);
         if broker_id > 0 {
             // RocketMQ also ignores it: masters use 0, and group members derive it from `dLegerSelfId`.
@@ -60,7 +60,7 @@ pub(super) fn check_role(reader: &mut Reader, is_group: bool) {
     } else {
         reader.reject(
             &["brokerRole"],
-            "there are no masters and slaves here; three nodes with enableDLegerCommitLog=true replicate",
+            "master-slave replication is not supported; run three nodes with enableDLegerCommitLog=true instead",
         );
     }
 }

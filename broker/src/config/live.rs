@@ -49,7 +49,7 @@ const SOURCE_NAME: &str = "updateBrokerConfig";
 #[derive(Debug, thiserror::Error)]
 pub enum SetError {
     /// The property does not exist.
-    #[error("{key} is no known property{}", .nearest.as_ref().map_or_else(String::new, |name| format!("; did you mean {name}?")))]
+    #[error("{key} is not a known property{}", .nearest.as_ref().map_or_else(String::new, |name| format!("; did you mean {name}?")))]
     Unknown {
         /// The name as given.
         key: String,
@@ -57,10 +57,10 @@ pub enum SetError {
         nearest: Option<String>,
     },
     /// The property is read only at startup.
-    #[error("{key} cannot be changed while the broker runs: set it in the broker's file and restart")]
+    #[error("{key} cannot be changed while the broker runs; set it in the configuration file and restart")]
     Immutable { key: String },
     /// The value is out of range. In a file it would be clamped, with a warning.
-    #[error("{key} = \"{value}\" is refused; allowed is {allowed}")]
+    #[error("invalid value \"{value}\" for {key}; expected {allowed}")]
     OutOfRange { key: String, value: String, allowed: String },
     /// A value is invalid.
     #[error(transparent)]
@@ -133,7 +133,7 @@ impl LiveConfig {
             applied.insert(name.clone(), value.clone());
             match with_overrides(&self.base, &applied) {
                 Ok(updated) => {
-                    info!(name, value, "set by updateBrokerConfig");
+                    info!(name, value, "property set by updateBrokerConfig");
                     config = updated;
                 }
                 Err(refusals) => {
@@ -207,13 +207,13 @@ mod tests {
     fn errors_explain_the_rejection() {
         let live = live("");
         for (name, value, reason) in [
-            ("brokerPermission", "abc", "brokerPermission = \"abc\" is refused; allowed is 2 or 4 or 6"),
-            ("brokerPermision", "4", "is no known property; did you mean brokerPermission?"),
+            ("brokerPermission", "abc", "invalid value \"abc\" for brokerPermission; expected 2 or 4 or 6"),
+            ("brokerPermision", "4", "is not a known property; did you mean brokerPermission?"),
             ("httpPort", "1", "httpPort cannot be changed while the broker runs"),
-            ("groupAddress", "lb", "allowed is one host:port that clients can connect to, or none"),
-            ("groupAddress", "0.0.0.0:1", "is refused"),
-            ("groupAddress", "a:1;b:1", "is refused"),
-            ("groupAddress", "a\"b:1", "is refused"),
+            ("groupAddress", "lb", "expected one host:port that clients can connect to, or none"),
+            ("groupAddress", "0.0.0.0:1", "invalid value"),
+            ("groupAddress", "a:1;b:1", "invalid value"),
+            ("groupAddress", "a\"b:1", "invalid value"),
             ("messageDelayLevel", "1s", "messageDelayLevel cannot be changed while the broker runs"),
         ] {
             let error = live.check(&BTreeMap::new(), &set(name, value)).unwrap_err().to_string();

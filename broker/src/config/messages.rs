@@ -12,7 +12,7 @@ const FRAME_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Settings for sends, pulls, delayed messages and transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a switch of RocketMQ's by itself")]
+#[expect(clippy::struct_excessive_bools, reason = "mirrors RocketMQ's flags")]
 pub struct Messages {
     /// `maxMessageSize`: largest body in bytes. Default 4,194,304.
     pub body_bytes_max: u64,
@@ -97,7 +97,7 @@ impl Messages {
             reader.reject(
                 &["maxMessageSize", "mappedFileSizeCommitLog"],
                 format!(
-                    "a message of up to {needed} bytes does not fit into a segment of {segment_bytes} bytes"
+                    "a message of up to {needed} bytes does not fit in a segment of {segment_bytes} bytes"
                 ),
             );
         }

@@ -152,9 +152,7 @@ fn read_namesrv_addrs(reader: &mut Reader) -> Vec<String> {
     let allowed = format!("{HOST_AND_PORT};{HOST_AND_PORT}");
     let addrs = reader.parsed("namesrvAddr", Vec::new(), &allowed, parse, |addrs| addrs.join(";"));
     if addrs.is_empty() {
-        reader.warn(
-            "namesrvAddr and $NAMESRV_ADDR are not set: no name server will tell clients of this broker",
-        );
+        reader.warn("neither namesrvAddr nor $NAMESRV_ADDR is set, so clients cannot discover this broker");
     }
     addrs
 }
@@ -166,7 +164,7 @@ fn read_register_period(reader: &mut Reader) -> u64 {
     let period = configured.clamp(*MS.start(), *MS.end());
     if period != configured {
         reader.warn(format!(
-            "registerNameServerPeriod = {configured} ms counts as {period} ms, as in RocketMQ"
+            "registerNameServerPeriod = {configured} ms is clamped to {period} ms, as in RocketMQ"
         ));
         reader.derive("registerNameServerPeriod", period.to_string());
     }
@@ -183,7 +181,7 @@ fn check_ports(reader: &mut Reader, network: &Network, quorum: &Quorum) {
         ("listenPort - 1 for the second name", &["listenPort", "secondName"], second[1]),
         ("httpPort", &["httpPort", "listenPort"], network.http_listen),
         (
-            "the own port in dLegerPeers",
+            "this node's port in dLegerPeers",
             &["dLegerPeers", "dLegerSelfId"],
             quorum.is_group.then_some(quorum.listen),
         ),

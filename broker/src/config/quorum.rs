@@ -11,7 +11,7 @@ const TIMING_MS_MAX: u64 = 60_000;
 
 /// The group's members, peer authentication and timing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a property of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "each mirrors a property")]
 pub struct Quorum {
     /// `enableDLegerCommitLog`: whether this node belongs to a replicated group. Otherwise it runs
     /// standalone, for development, and nothing survives the loss of its disk. Default false.
@@ -62,10 +62,10 @@ impl Quorum {
         let preferred = reader.optional_text("preferredLeaderId");
         if reader.safety_switch("enableControllerMode", false) {
             let reason =
-                if is_group { "these exclude each other" } else { "controller mode does not exist here" };
+                if is_group { "these are mutually exclusive" } else { "controller mode is not supported" };
             reader.reject(
                 &["enableControllerMode", "enableDLegerCommitLog"],
-                format!("{reason}; a group elects its leader by itself with enableDLegerCommitLog=true"),
+                format!("{reason}; with enableDLegerCommitLog=true the group elects its own leader"),
             );
         }
         reader.bool("enableBatchPush", false);
@@ -76,7 +76,7 @@ impl Quorum {
         let checks_certificates =
             reader.one_of("peerTls", &false, &[("secret", false), ("certificates", true)]);
         if checks_certificates && peer_secret.is_none() {
-            reader.reject(&["peerTls"], "nodes speak TLS if they share a peerSecret");
+            reader.reject(&["peerTls"], "TLS between nodes requires a peerSecret");
         }
         let hold_feature_level = reader.safety_switch("holdFeatureLevel", false);
         if is_group {
@@ -84,13 +84,14 @@ impl Quorum {
         } else {
             if reader.is_set("dLegerPeers") && reader.is_set("enableDLegerCommitLog") {
                 reader.warn(
-                    "dLegerPeers is set but enableDLegerCommitLog is false: NOTHING IS REPLICATED, this node runs alone",
+                    "dLegerPeers is set but enableDLegerCommitLog is false: NOTHING IS REPLICATED, this \
+                     node runs standalone",
                 );
             } else if reader.is_set("dLegerPeers") {
                 reader.reject(
                     &["dLegerPeers"],
-                    "enableDLegerCommitLog is not set, so nothing would be replicated; set it to true, or to false for a \
-                     node that is to run alone",
+                    "enableDLegerCommitLog is not set, so nothing would be replicated; set it to true, or \
+                     to false to run standalone",
                 );
             }
             let standalone = Peer { id: "n0".to_owned(), node_id: 1, endpoint: None };
@@ -107,14 +108,17 @@ impl Quorum {
             None => {
                 quorum.is_open = true;
                 reader.warn(
-                "peerSecret is not set: whoever reaches the peers' ports is taken for a member of the group. Set the same \
-                 peerSecret, or peerSecretFile, on all of its nodes",
-            );
+                    "peerSecret is not set, so anyone who can reach the peer ports is trusted as a member of \
+                 the group. Set the same peerSecret or peerSecretFile on all nodes",
+                );
             }
         }
         if is_optional {
             quorum.is_open = true;
-            reader.warn("peerSecretOptional=true: nodes without the secret are let in. Remove it when all nodes have the secret");
+            reader.warn(
+                "peerSecretOptional=true accepts nodes without the secret. Remove it once all nodes have \
+                 the secret",
+            );
         }
         quorum.peer_secret = peer_secret;
         quorum.peer_secret_is_optional = is_optional;
@@ -204,13 +208,10 @@ fn read_peers(reader: &mut Reader) -> Vec<Peer> {
     let peers = reader.parsed("dLegerPeers", Vec::new(), &allowed, parse, render);
     for (index, peer) in peers.iter().enumerate() {
         if peers[..index].iter().any(|other| other.node_id == peer.node_id) {
-            reader.reject_value("dLegerPeers", format!("each number once, but {} is there again", peer.id));
+            reader.reject_value("dLegerPeers", format!("unique node ids, but {} is repeated", peer.id));
         }
         if peers[..index].iter().any(|other| other.endpoint == peer.endpoint) {
-            reader.reject_value(
-                "dLegerPeers",
-                format!("each address once, but {} is there again", peer.addr()),
-            );
+            reader.reject_value("dLegerPeers", format!("unique addresses, but {} is repeated", peer.addr()));
         }
     }
     peers
@@ -235,7 +236,7 @@ fn read_timing(reader: &mut Reader) -> [u64; 3] {
 fn check_group(reader: &mut Reader, peers: &[Peer], self_id: &str, preferred: Option<&str>) {
     for name in ["dLegerPeers", "dLegerSelfId"] {
         if !reader.is_set(name) {
-            reader.reject(&["enableDLegerCommitLog"], format!("a group needs {name} too"));
+            reader.reject(&["enableDLegerCommitLog"], format!("a group also requires {name}"));
         }
     }
     if peers.is_empty() {
@@ -251,7 +252,7 @@ fn check_group(reader: &mut Reader, peers: &[Peer], self_id: &str, preferred: Op
     }
     if peers.len().is_multiple_of(2) {
         let (nodes, fewer) = (peers.len(), peers.len() - 1);
-        reader.warn(format!("a group of {nodes} nodes survives no more failures than one of {fewer}"));
+        reader.warn(format!("a group of {nodes} nodes tolerates no more failures than one of {fewer}"));
     }
 }
 

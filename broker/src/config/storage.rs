@@ -70,8 +70,8 @@ impl Storage {
         let flush = reader.one_of("flushDiskType", &FlushDiskType::Sync, &flush_types);
         if flush == FlushDiskType::Async {
             reader.warn(
-                "flushDiskType = ASYNC_FLUSH: messages are acknowledged before they are on disk, so a power cut on \
-                 a majority of the nodes loses some of them; SYNC_FLUSH loses none",
+                "flushDiskType = ASYNC_FLUSH: messages are acknowledged before they are on disk, so a \
+                 power loss on a majority of the nodes can lose some; SYNC_FLUSH prevents this",
             );
         }
         let units_bytes =

@@ -45,7 +45,7 @@ fn accepts_rocketmq_dledger_samples_unchanged() {
         let message: Vec<_> = config.notices.iter().map(ToString::to_string).collect();
         assert_eq!(message.len(), 1, "{message:?}");
         assert!(
-            message[0].contains("sendMessageThreadPoolNums is accepted and has no effect"),
+            message[0].contains("sendMessageThreadPoolNums is accepted but has no effect"),
             "{message:?}"
         );
 
@@ -127,14 +127,14 @@ fn reports_every_invalid_value_with_its_location() {
     )
     .unwrap_err();
     let expected = [
-        r#"b.conf line 6: brokerPermission = "7" is refused; allowed is 2 or 4 or 6"#,
-        r#"b.conf line 1: namesrvAddr = "nowhere" is refused; allowed is host:port;host:port"#,
-        r#"b.conf line 7: bindAddress = "all" is refused; allowed is an IP address of this machine"#,
-        r#"b.conf line 2: listenPort = "2" is refused; allowed is a whole number from 3 to 65535"#,
-        r#"b.conf line 3: flushDiskType = "SYNC" is refused; allowed is SYNC_FLUSH or ASYNC_FLUSH"#,
-        r#"b.conf line 5: deleteWhen = "4 Uhr" is refused; allowed is hours from 00 to 23, separated by ;"#,
-        r#"b.conf line 8: maxMessageSize = "4MB" is refused; allowed is a whole number of bytes from 1 to 16646144"#,
-        r#"b.conf line 4: messageDelayLevel = "1s 5x" is refused; allowed is times such as 1s 5m 2h 1d, separated by blanks"#,
+        r#"b.conf line 6: invalid value "7" for brokerPermission; expected 2 or 4 or 6"#,
+        r#"b.conf line 1: invalid value "nowhere" for namesrvAddr; expected host:port;host:port"#,
+        r#"b.conf line 7: invalid value "all" for bindAddress; expected an IP address of this machine"#,
+        r#"b.conf line 2: invalid value "2" for listenPort; expected an integer from 3 to 65535"#,
+        r#"b.conf line 3: invalid value "SYNC" for flushDiskType; expected SYNC_FLUSH or ASYNC_FLUSH"#,
+        r#"b.conf line 5: invalid value "4 Uhr" for deleteWhen; expected hours from 00 to 23, separated by ;"#,
+        r#"b.conf line 8: invalid value "4MB" for maxMessageSize; expected an integer from 1 to 16646144 (bytes)"#,
+        r#"b.conf line 4: invalid value "1s 5x" for messageDelayLevel; expected durations such as 1s 5m 2h 1d, separated by spaces"#,
     ];
     for line in expected {
         assert!(errors.to_string().lines().any(|actual| actual == line), "{line}\nis not in\n{errors}");
@@ -157,32 +157,32 @@ fn clamps_harmless_values_with_a_warning() {
         config.notices.iter().filter(|notice| notice.is_warning()).map(ToString::to_string).collect();
     for key in written.lines().filter_map(|line| line.split('=').next()) {
         assert!(
-            notices.iter().any(|notice| notice.contains(key) && notice.contains("is taken for")),
+            notices.iter().any(|notice| notice.contains(key) && notice.contains("instead of")),
             "{key}: {notices:?}"
         );
     }
     assert_eq!(read("deleteWhen=04;24").unwrap().storage.delete_when_hours, [4]);
-    assert!(read("fileReservedTime=-1").is_err(), "taken for 0, it would delete everything");
+    assert!(read("fileReservedTime=-1").is_err(), "clamping it to 0 would delete everything");
 }
 
 #[test]
 fn rejects_invalid_combinations() {
     for (text, expected) in [
-        (group("enableControllerMode=true"), "these exclude each other"),
-        ("enableControllerMode=true".to_owned(), "controller mode does not exist here"),
-        (group("dLegerSelfId=n3"), "allowed is an id of dLegerPeers: n0, n1, n2"),
-        (group("preferredLeaderId=n7"), "allowed is an id of dLegerPeers: n0, n1, n2"),
-        (group("dLegerPeers=n0-a:1;n0-b:1"), "each number once, but n0"),
-        (group("dLegerPeers=n1-a:1;n2-a:1"), "each address once, but a:1"),
-        (group("dLegerPeers=n1:1;n2-a:1"), "allowed is n0-host:port"),
-        (group("dLegerPeers=1-a:1"), "allowed is n0-host:port"),
-        (group("dLegerPeers="), "a group needs dLegerPeers too"),
-        ("enableDLegerCommitLog=true".to_owned(), "a group needs dLegerPeers too"),
-        ("enableDLegerCommitLog=true".to_owned(), "a group needs dLegerSelfId too"),
-        (group("listenPort=40911"), "listenPort and the own port in dLegerPeers are both port 40911"),
+        (group("enableControllerMode=true"), "these are mutually exclusive"),
+        ("enableControllerMode=true".to_owned(), "controller mode is not supported"),
+        (group("dLegerSelfId=n3"), "expected an id from dLegerPeers: n0, n1, n2"),
+        (group("preferredLeaderId=n7"), "expected an id from dLegerPeers: n0, n1, n2"),
+        (group("dLegerPeers=n0-a:1;n0-b:1"), "unique node ids, but n0"),
+        (group("dLegerPeers=n1-a:1;n2-a:1"), "unique addresses, but a:1"),
+        (group("dLegerPeers=n1:1;n2-a:1"), "expected n0-host:port"),
+        (group("dLegerPeers=1-a:1"), "expected n0-host:port"),
+        (group("dLegerPeers="), "a group also requires dLegerPeers"),
+        ("enableDLegerCommitLog=true".to_owned(), "a group also requires dLegerPeers"),
+        ("enableDLegerCommitLog=true".to_owned(), "a group also requires dLegerSelfId"),
+        (group("listenPort=40911"), "listenPort and this node's port in dLegerPeers are both port 40911"),
         (
             group("listenPort=40913"),
-            "listenPort - 2 for old clients and the own port in dLegerPeers are both",
+            "listenPort - 2 for old clients and this node's port in dLegerPeers are both",
         ),
         (
             group("listenPort=9000\nhttpPort=8998"),
@@ -193,21 +193,24 @@ fn rejects_invalid_combinations() {
             group("raftElectionTimeoutMsMin=900\nraftElectionTimeoutMsMax=900"),
             "must be below the upper one (900 ms)",
         ),
-        ("brokerRole=SLAVE\nbrokerId=1".to_owned(), "no masters and slaves"),
-        ("aclEnable=true".to_owned(), "this is the access control of RocketMQ 4"),
-        ("authorizationEnabled=true".to_owned(), "anybody could take any user's name"),
-        (open_group("accessMode=enforce"), "without peerSecret anyone who reaches the peers' ports"),
+        ("brokerRole=SLAVE\nbrokerId=1".to_owned(), "master-slave replication is not supported"),
+        ("aclEnable=true".to_owned(), "file-based ACL is not supported"),
+        ("authorizationEnabled=true".to_owned(), "any client could claim to be any user"),
+        (open_group("accessMode=enforce"), "without peerSecret, anyone who can reach the peer ports"),
         (group("initAuthenticationUser=admin"), "initAuthenticationUser is not of the form"),
-        ("tls.server.certPath=/a".to_owned(), "tls.server.certPath and tls.server.keyPath belong together"),
+        (
+            "tls.server.certPath=/a".to_owned(),
+            "tls.server.certPath and tls.server.keyPath must be set together",
+        ),
         ("tls.server.keyPath=a.key\ntls.server.keyPassword=x".to_owned(), "decrypt it with `openssl pkey"),
-        ("tls.server.need.client.auth=require".to_owned(), "a certificate that nobody checks proves nothing"),
+        ("tls.server.need.client.auth=require".to_owned(), "client certificates would not be verified"),
         (
             "tls.server.mode=enforcing\ntls.test.mode.enable=false".to_owned(),
-            "without a certificate nobody could connect",
+            "no client could connect without a certificate",
         ),
-        ("mappedFileSizeCommitLog=1048576".to_owned(), "does not fit into a segment of 1048576 bytes"),
+        ("mappedFileSizeCommitLog=1048576".to_owned(), "does not fit in a segment of 1048576 bytes"),
         ("mappedFileSizeCommitLog=1073741825".to_owned(), "a multiple of 4096 bytes"),
-        ("storePathRootDir=".to_owned(), "allowed is a directory"),
+        ("storePathRootDir=".to_owned(), "expected a directory"),
         ("brokerIP1=10.0.0.1:10911".to_owned(), "without a port"),
         ("brokerName=".to_owned(), "at least one character"),
         (
@@ -216,7 +219,7 @@ fn rejects_invalid_combinations() {
         ),
         (
             "enableDLegerCommitLog = tru".to_owned(),
-            "line 1: enableDLegerCommitLog = \"tru\" is refused; allowed is true or false",
+            "line 1: invalid value \"tru\" for enableDLegerCommitLog; expected true or false",
         ),
     ] {
         let errors = read(&text).map(|_| ()).expect_err(&text).to_string();
@@ -227,19 +230,19 @@ fn rejects_invalid_combinations() {
 #[test]
 fn warns_about_suspicious_values() {
     for (text, expected) in [
-        (group("lisenPort=1"), "lisenPort is no known property and does nothing; did you mean listenPort?"),
+        (group("lisenPort=1"), "unknown property lisenPort is ignored; did you mean listenPort?"),
         (group("enableAcl=false"), "did you mean aclEnable?"),
         (group("flushDiskType=ASYNC_FLUSH"), "acknowledged before they are on disk"),
         (group("brokerId=2"), "brokerId = 2 is ignored"),
-        (group("registerNameServerPeriod=5000"), "counts as 10000 ms"),
-        (group("dLegerPeers=n0-a:1;n1-b:1"), "a group of 2 nodes survives no more failures than one of 1"),
+        (group("registerNameServerPeriod=5000"), "is clamped to 10000 ms"),
+        (group("dLegerPeers=n0-a:1;n1-b:1"), "a group of 2 nodes tolerates no more failures than one of 1"),
         // An explicit `false` is only a warning; leaving the flag out is an error.
         (
             "namesrvAddr=h:1\nenableDLegerCommitLog=false\ndLegerPeers=n0-a:1".to_owned(),
             "NOTHING IS REPLICATED",
         ),
-        ("brokerName=x".to_owned(), "no name server will tell clients"),
-        (group("autoCreateTopicEnable=yes"), "counts as false"),
+        ("brokerName=x".to_owned(), "clients cannot discover this broker"),
+        (group("autoCreateTopicEnable=yes"), "is treated as false"),
     ] {
         let config = read(&text).expect(&text);
         let warnings = warnings(&config);
@@ -277,7 +280,7 @@ fn accepts_the_dledger_spelling() {
     assert_eq!(config.quorum.node_id, 2);
     assert_eq!(config.notices.len(), 3);
     assert!(
-        config.notices[0].to_string().contains("enableDLedgerCommitLog is taken for enableDLegerCommitLog")
+        config.notices[0].to_string().contains("enableDLedgerCommitLog is treated as enableDLegerCommitLog")
     );
 }
 
@@ -310,7 +313,7 @@ fn peer_certificates_require_a_secret_and_a_certificate() {
     let all = group(&format!("peerTls=certificates\n{files}"));
     assert!(read(&all).unwrap().quorum.checks_certificates);
     let error = read(&all.replace(&format!("peerSecret={SECRET}\n"), "")).unwrap_err().to_string();
-    assert!(error.contains("share a peerSecret"), "{error}");
+    assert!(error.contains("requires a peerSecret"), "{error}");
 }
 
 #[test]
@@ -326,7 +329,7 @@ fn peer_secret_is_never_printed_and_warns_when_missing() {
     let error = read(&format!("{unset}peerSecret=oars")).unwrap_err().to_string();
     assert!(error.contains("4 characters") && error.contains("at least 16"), "{error}");
     let error = read(&format!("{unset}peerSecretFile=/nowhere/secret")).unwrap_err().to_string();
-    assert!(error.contains("a file that can be read"), "{error}");
+    assert!(error.contains("a readable file"), "{error}");
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("secret");
     let file = platform::OsDisk.open(&path, platform::OpenMode::CreateNew).unwrap();
@@ -334,7 +337,7 @@ fn peer_secret_is_never_printed_and_warns_when_missing() {
     let by_file = read(&format!("{unset}peerSecretFile={}", path.display())).unwrap();
     assert_eq!(by_file.quorum.peer_secret, config.quorum.peer_secret);
     let both = group(&format!("peerSecretFile={}", path.display()));
-    assert!(read(&both).unwrap_err().to_string().contains("exclude each other"));
+    assert!(read(&both).unwrap_err().to_string().contains("not both"));
 }
 
 #[test]

@@ -56,7 +56,7 @@ pub fn pending_commit(node: &Node, header: &QueryConsumerOffset) -> Option<onesh
 /// The reason why a consumer offset was not stored.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreOffsetError {
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     #[error("commitOffset {0} is negative")]
     Negative(i64),
@@ -64,10 +64,12 @@ pub enum StoreOffsetError {
     UnknownGroup(String),
     #[error("Topic {0} not exist!")]
     UnknownTopic(String),
-    #[error("queueId {queue_id} is none of the {queues} queues of {topic}")]
+    #[error("queueId {queue_id} is out of range: {topic} has {queues} queues")]
     UnknownQueue { queue_id: i32, queues: i32, topic: String },
     /// The group consumes in order, and the sender has lost its lock on the queue.
-    #[error("queue {queue_id} of {topic} is locked by client {holder}, who tells how far the group is")]
+    #[error(
+        "queue {queue_id} of {topic} is locked by client {holder}; only the lock holder may commit offsets"
+    )]
     Locked { queue_id: i32, topic: String, holder: String },
     /// An operator has reset the offset, and the consumer has not picked that up yet.
     #[error("Offset has been previously reset")]
@@ -169,7 +171,7 @@ pub enum ResetError {
     UnknownTopic(String),
     #[error("Group {0} does not exist")]
     UnknownGroup(String),
-    #[error("queueId {queue_id} is none of the queues of {topic}")]
+    #[error("queueId {queue_id} is not a queue of {topic}")]
     UnknownQueue { queue_id: i32, topic: String },
     #[error("Target offset {offset} not in consume queue range [{min}-{max}]")]
     OutOfRange { offset: i64, min: i64, max: i64 },

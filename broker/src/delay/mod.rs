@@ -157,9 +157,9 @@ enum Undeliverable {
     OffsetTooHigh(i64),
     #[error(transparent)]
     Malformed(#[from] UnitError),
-    #[error("delivered it has {bytes} bytes, an entry at most {limit}")]
+    #[error("the delivered message of {bytes} bytes would exceed the entry limit of {limit} bytes")]
     TooLarge { bytes: usize, limit: usize },
-    #[error("{0}, and on every other node")]
+    #[error("{0}, and no other node has an intact copy")]
     Lost(QueueReadError),
 }
 
@@ -203,7 +203,7 @@ impl DelayLevel {
                 Ok(None) => return,
                 Ok(Some(batch)) => self.propose(node, term, batch).await,
                 Err(error) => {
-                    warn!(level = self.number, %error, "delayed messages not read; trying again");
+                    warn!(level = self.number, %error, "failed to read delayed messages; retrying");
                     self.retry_at = node.monotonic() + RETRY_DELAY;
                 }
             }
@@ -215,7 +215,7 @@ impl DelayLevel {
         let encoded = match batch {
             DueBatch::Messages(proposal) => Ok(proposal),
             DueBatch::TopicDeleted { last } => {
-                info!(level, through = last, "delayed messages of topics that were deleted are passed over");
+                info!(level, through = last, "skipping delayed messages of deleted topics");
                 codec::encode(&Change::SkipDelayed { level, offset: last }).map(Proposal::command)
             }
             DueBatch::Undeliverable { offset, reason } => {
@@ -223,7 +223,7 @@ impl DelayLevel {
                     level,
                     offset,
                     %reason,
-                    "a delayed message cannot be delivered and is set aside: it stays in {}",
+                    "cannot deliver a delayed message; skipping it and leaving it in {}",
                     names::SCHEDULE_TOPIC
                 );
                 node.stats.counter(stat::DELAY_SET_ASIDE_NUMS, &level.to_string()).add(1);
@@ -233,7 +233,7 @@ impl DelayLevel {
         let proposal = match encoded {
             Ok(proposal) => proposal.with_priority(Priority::Release),
             Err(error) => {
-                error!(level, %error, "delayed messages are not set aside");
+                error!(level, %error, "failed to skip delayed messages; retrying");
                 self.retry_at = node.monotonic() + RETRY_DELAY;
                 return;
             }
@@ -242,12 +242,12 @@ impl DelayLevel {
         match node.group.raft.propose_in_term(term, proposal).await {
             Ok(receipt) => {
                 self.is_single_record = false;
-                debug!(level, count, log_index = receipt.log_index, "delayed messages delivered");
+                debug!(level, count, log_index = receipt.log_index, "delivered delayed messages");
             }
             Err(ProposeError::Unknown) => self.unresolved_term = Some(term),
             Err(ProposeError::TooLarge { .. }) if count > 1 => self.is_single_record = true,
             Err(error) => {
-                debug!(level, %error, "delayed messages not delivered; trying again");
+                debug!(level, %error, "failed to deliver delayed messages; retrying");
                 self.retry_at = node.monotonic() + POLL_INTERVAL;
             }
         }

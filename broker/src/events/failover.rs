@@ -120,12 +120,20 @@ pub(crate) async fn report(node: Arc<Node>, term: u64, takeover: Takeover) {
     let away_ms = detect_ms + elect_ms + ready_ms;
     info!(
         group = node.group.name(),
-        term, from, detect_ms, elect_ms, ready_ms, registered_ms, first_ack_ms, away_ms, "lead taken over"
+        term,
+        from,
+        detect_ms,
+        elect_ms,
+        ready_ms,
+        registered_ms,
+        first_ack_ms,
+        away_ms,
+        "took over as leader"
     );
     let text = format!(
-        "took the lead{} in term {term}: {detect_ms} ms to miss the last leader, {elect_ms} ms to be elected, {ready_ms} ms \
-         to be ready; registered {registered_ms} ms later{}",
-        from.as_ref().map_or_else(String::new, |from| format!(" over from {from}")),
+        "took over as leader{} in term {term}: detection {detect_ms} ms, election {elect_ms} ms, ready \
+         {ready_ms} ms; registered {registered_ms} ms later{}",
+        from.as_ref().map_or_else(String::new, |from| format!(" from {from}")),
         first_ack_ms.map_or_else(String::new, |ms| format!(", first send acknowledged after {ms} ms")),
     );
     let fields = json!({

@@ -41,11 +41,7 @@ pub(crate) async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             node.events.record(kind, text, fields);
         }
         if was_ready != is_ready {
-            let text = if is_ready {
-                "ready: serves clients as the leader"
-            } else {
-                "does not serve as the leader any more"
-            };
+            let text = if is_ready { "ready to serve as leader" } else { "no longer serving as leader" };
             node.events.record("ready", text, json!({"term": view.term, "ready": is_ready}));
         }
         if view.is_leader() && !(before.is_leader() && before.term == view.term) {
@@ -75,8 +71,8 @@ fn report_catch_up(node: &Node, view: &View, was_caught_up: bool) -> bool {
     let behind = view.behind_reason();
     let text = match &behind {
         Some(reason) if was_caught_up => {
-            warn!(group = node.group.name(), reason, "not caught up; refusing clients");
-            format!("not caught up, and serves no client: {reason}")
+            warn!(group = node.group.name(), reason, "not caught up; rejecting clients");
+            format!("not caught up, so not serving clients: {reason}")
         }
         None if !was_caught_up => {
             info!(group = node.group.name(), "caught up; serving clients");
@@ -113,9 +109,9 @@ fn changes(before: &View, after: &View) -> Vec<EventDraft> {
     }
     if before.fenced != after.fenced {
         let text = if after.fenced {
-            "fenced: may have forgotten entries, has no vote before it has caught up"
+            "fenced: may have lost entries, and cannot vote until it has caught up"
         } else {
-            "no longer fenced: has caught up and votes"
+            "no longer fenced: caught up and voting"
         };
         emit("fence", text.to_owned(), json!({"fenced": after.fenced}));
     }
@@ -123,20 +119,20 @@ fn changes(before: &View, after: &View) -> Vec<EventDraft> {
         let (from, to) = (before.last_log_index, after.last_log_index);
         emit(
             "truncation",
-            format!("log entries {} to {from} were cut off", to + 1),
+            format!("truncated log entries {} to {from}", to + 1),
             json!({"from": to + 1, "upto": from}),
         );
     }
     if after.purged_index > before.purged_index && before.last_log_index > 0 {
         let purged = after.purged_index;
-        emit("purge", format!("log entries up to {purged} were dropped"), json!({"purgedIndex": purged}));
+        emit("purge", format!("purged log entries up to {purged}"), json!({"purgedIndex": purged}));
     }
     if before.voters != after.voters && !before.voters.is_empty() {
         let voters: Vec<_> = after.voters.iter().copied().map(node_name).collect();
         emit("members", format!("the members are {}", voters.join(", ")), json!({"voters": voters}));
     }
     if let (None, Some(reason)) = (&before.halted, &after.halted) {
-        emit("halted", format!("applies nothing any more: {reason}"), json!({}));
+        emit("halted", format!("stopped applying entries: {reason}"), json!({}));
     }
     if let (None, Some(reason)) = (&before.fatal, &after.fatal) {
         emit("fatal", reason.clone(), json!({}));
@@ -170,8 +166,8 @@ fn check_peers(node: &Arc<Node>, view: &View) {
                 troubles.remove(peer);
                 let down_ms = node.now_ms().saturating_sub(trouble.since_ms);
                 let name = node_name(peer);
-                info!(group = node.group.name(), peer = name, down_ms, "peer answers again");
-                let text = format!("{name} answers again, after {:.1} s", down_ms as f64 / 1_000.0);
+                info!(group = node.group.name(), peer = name, down_ms, "peer is responding again");
+                let text = format!("{name} is responding again after {:.1} s", down_ms as f64 / 1_000.0);
                 node.events.record("peer", text, json!({"peer": name, "up": true, "downMs": down_ms}));
             }
             _ => {}
@@ -184,7 +180,7 @@ fn report_unresponsive(node: &Arc<Node>, view: &View, peer: NodeId) {
     let since_ms = node.now_ms().saturating_sub(peer_view.last_contact_ms.unwrap_or(0));
     // Record it now so that only one probe is started. Finding the cause takes a second, so that runs in its
     // own task.
-    node.events.peers.put(peer, Outage { since_ms, cause: "does not answer".to_owned() });
+    node.events.peers.put(peer, Outage { since_ms, cause: "no response".to_owned() });
     let (node, peer_view) = (Arc::clone(node), peer_view.clone());
     platform::spawn(async move {
         let cause = peers::diagnose(&*node.platform.net, &peer_view).await;
@@ -193,10 +189,10 @@ fn report_unresponsive(node: &Arc<Node>, view: &View, peer: NodeId) {
         }
         node.events.peers.put(peer, Outage { since_ms, cause: cause.clone() });
         let name = node_name(peer);
-        warn!(group = node.group.name(), peer = name, cause, "peer does not answer");
+        warn!(group = node.group.name(), peer = name, cause, "peer is not responding");
         node.events.record(
             "peer",
-            format!("{name} does not answer: {cause}"),
+            format!("{name} is not responding: {cause}"),
             json!({"peer": name, "up": false}),
         );
     });
@@ -215,7 +211,7 @@ impl Conditions {
         let is_full = node.group.is_disk_full();
         if std::mem::replace(&mut self.disk_full, is_full) != is_full {
             let text =
-                if is_full { "the disk is full: sends are refused" } else { "the disk has room again" };
+                if is_full { "the disk is full; rejecting sends" } else { "the disk has free space again" };
             node.events.record("disk", text, json!({"full": is_full}));
         }
         let is_lost = view.is_leader() && view.quorum_ack_age_ms().is_some_and(|ms| ms > QUORUM_SILENT_MS);
@@ -233,8 +229,8 @@ impl Conditions {
 
     fn report_quorum(&self, node: &Node, view: &View) {
         if !self.quorum_lost {
-            info!(group = node.group.name(), term = view.term, "a majority answers again");
-            return node.events.record("quorum", "a majority answers again", json!({"lost": false}));
+            info!(group = node.group.name(), term = view.term, "regained quorum");
+            return node.events.record("quorum", "regained quorum", json!({"lost": false}));
         }
         let voters = view.voters.len();
         let silent: Vec<_> = view
@@ -243,8 +239,10 @@ impl Conditions {
             .filter(|peer| peers::is_responsive(view, peer.id) != Some(true))
             .map(|peer| node_name(peer.id))
             .collect();
-        let text =
-            format!("no majority of {voters} answers: {} silent; nothing is acknowledged", silent.join(", "));
+        let text = format!(
+            "lost quorum among {voters} voters: no response from {}; sends cannot be acknowledged",
+            silent.join(", ")
+        );
         error!(group = node.group.name(), term = view.term, "{text}");
         node.events.record("quorum", text, json!({"lost": true, "silent": silent}));
     }
@@ -257,7 +255,7 @@ fn members_mismatch(node: &Node, view: &View) -> Option<String> {
     let members: BTreeSet<_> = view.voters.iter().copied().collect();
     (!members.is_empty() && configured != members).then(|| {
         format!(
-            "dLegerPeers names {}, but the group's members are {}; the group's own list counts",
+            "dLegerPeers lists {}, but the group's members are {}; the group's membership takes precedence",
             names(&configured),
             names(&members)
         )
@@ -269,19 +267,19 @@ fn raft_alarms(view: &View) -> Vec<String> {
     let mut alarms: Vec<String> = view.fatal.iter().cloned().collect();
     alarms.extend(view.alarms.iter().cloned());
     if view.fenced {
-        alarms.push("fenced: may have forgotten entries, has no vote before it has caught up".to_owned());
+        alarms.push("fenced: may have lost entries, and cannot vote until it has caught up".to_owned());
     }
     if view.fatal.is_none() && view.leader.is_none() {
         alarms.push(no_leader(view));
     }
-    alarms.extend(view.halted.iter().map(|reason| format!("halted: applies nothing any more: {reason}")));
+    alarms.extend(view.halted.iter().map(|reason| format!("halted: stopped applying entries: {reason}")));
     alarms.extend(view.blocked_reason.clone());
     if view.is_leader() && !view.is_ready() {
-        alarms.push("leads, but a majority has not confirmed it".to_owned());
+        alarms.push("elected leader, but not confirmed by a majority".to_owned());
     }
     let is_new = |reason: &String| !view.is_leader() && !alarms.iter().any(|alarm| alarm.contains(reason));
     let behind = view.behind_reason().filter(is_new);
-    alarms.extend(behind.map(|reason| format!("not caught up, and serves no client: {reason}")));
+    alarms.extend(behind.map(|reason| format!("not caught up, so not serving clients: {reason}")));
     // The leader reports its own links with more detail.
     let peers = view.peers.iter().filter(|peer| !view.is_leader() && view.voters.contains(&peer.id));
     alarms.extend(peers.filter_map(peers::link_alarm));
@@ -293,18 +291,19 @@ fn raft_alarms(view: &View) -> Vec<String> {
 pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
     let mut alarms = raft_alarms(view);
     for (peer, trouble) in node.events.peers.all() {
-        alarms.push(format!("{} does not answer: {}", node_name(peer), trouble.cause));
+        alarms.push(format!("{} is not responding: {}", node_name(peer), trouble.cause));
     }
     let damage = node.group.log.damage();
     let everywhere = damage.iter().filter(|damage| damage.is_lost).count();
     if everywhere < damage.len() {
         let damaged = damage.len() - everywhere;
-        alarms
-            .push(format!("{damaged} stretches of the log are damaged here and not mended yet; see damaged"));
+        alarms.push(format!(
+            "{damaged} log ranges are damaged on this node and not yet repaired; see `damaged` in /status"
+        ));
     }
     if everywhere > 0 {
         alarms.push(format!(
-            "{everywhere} stretches of the log are damaged on every node and refused; see damaged"
+            "{everywhere} log ranges are damaged on every node and cannot be served; see `damaged` in /status"
         ));
     }
     alarms.extend(node.own::<Arc<tls::Server>>().alarm());
@@ -314,23 +313,23 @@ pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
         let root = &node.config.storage.root;
         let free = node.platform.disk.space(root).map_or_else(
             |error| error.to_string(),
-            |space| format!("{} MiB are free", space.available_bytes >> 20),
+            |space| format!("{} MiB free", space.available_bytes >> 20),
         );
-        alarms.push(format!("the disk with {} is full ({free}): sends are refused", root.display()));
+        alarms.push(format!("the disk that holds {} is full ({free}); rejecting sends", root.display()));
     }
     let kept_for = node.group.retention_pins.lock().unwrap_or_else(PoisonError::into_inner).clone();
     alarms.extend(kept_for.iter().map(|description| format!("old segments are kept for {description}")));
     let backlog = node.group.backlog();
     if let Some(error) = backlog.error {
         alarms.push(format!(
-            "consume queues and key index cannot be written out, {} bytes of them wait in memory: {error}",
+            "failed to write consume queues and key index ({} bytes are buffered in memory): {error}",
             backlog.bytes
         ));
     }
     let jumped_ms = node.clock_jumped_ms.load(Ordering::Relaxed);
     if jumped_ms != 0 {
         let jumped = jumped_ms / 1_000;
-        alarms.push(format!("the wall clock has jumped by {jumped} s: nothing is deleted for its age"));
+        alarms.push(format!("the wall clock has jumped by {jumped} s; age-based retention is suspended"));
     }
     alarms.extend(node.own::<DeletedUnread>().alarms());
     alarms.extend(node.registrar.alarms(node.monotonic()));
@@ -360,7 +359,7 @@ mod tests {
         view.halted = Some("cannot apply entry 7".to_owned());
         assert_eq!(
             raft_alarms(&view),
-            ["waits for n1, n2", "halted: applies nothing any more: cannot apply entry 7"]
+            ["waits for n1, n2", "halted: stopped applying entries: cannot apply entry 7"]
         );
     }
 
@@ -387,9 +386,9 @@ mod tests {
             describe(&first, &next),
             [
                 "leader: no leader is known in term 3",
-                "fence: fenced: may have forgotten entries, has no vote before it has caught up",
-                "truncation: log entries 8 to 9 were cut off",
-                "purge: log entries up to 2 were dropped",
+                "fence: fenced: may have lost entries, and cannot vote until it has caught up",
+                "truncation: truncated log entries 8 to 9",
+                "purge: purged log entries up to 2",
                 "members: the members are n0, n1, n2",
             ]
         );

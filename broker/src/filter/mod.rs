@@ -56,7 +56,7 @@ pub enum FilterError {
     #[error("The broker does not support consumer to filter message by SQL92")]
     Disabled,
     /// The expression type is neither `TAG` nor `SQL92`.
-    #[error("there is no expression type {0}, only TAG and SQL92")]
+    #[error("unknown expression type {0}; expected TAG or SQL92")]
     UnknownType(String),
     /// The expression is not valid SQL92.
     #[error(transparent)]

@@ -43,15 +43,15 @@ pub async fn replicate(node: &Node, heartbeat: &HeartbeatData) {
         let record = match record {
             Ok(record) => record,
             Err(error) => {
-                debug!(group, error, "filters not kept");
+                debug!(group, error, "failed to replicate filters");
                 continue;
             }
         };
         let proposed = node.group.raft.propose_in_term(term, Proposal::command(record));
         match tokio::time::timeout(SUBMIT_TIMEOUT, proposed).await {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => debug!(group, %error, "filters not kept"),
-            Err(_) => debug!(group, "filters not kept in time"),
+            Ok(Err(error)) => debug!(group, %error, "failed to replicate filters"),
+            Err(_) => debug!(group, "timed out replicating filters"),
         }
     }
 }

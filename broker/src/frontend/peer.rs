@@ -48,7 +48,10 @@ impl PeerService {
     /// # Panics
     /// Panics if called twice.
     pub fn attach(&self, node: &Arc<Node>, table: HandlerTable) {
-        assert!(self.node.set((Arc::downgrade(node), table)).is_ok(), "the door for peers is opened once");
+        assert!(
+            self.node.set((Arc::downgrade(node), table)).is_ok(),
+            "the peer service is attached only once"
+        );
     }
 }
 
@@ -90,9 +93,9 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         }
         Ok(PeerRequest::Propose(change)) => propose(&node, change).await,
         Ok(PeerRequest::ConfirmLeader) => confirm(&node).await,
-        Ok(PeerRequest::LogRange(_)) => {
-            PeerResponse::Failed("this build mends entry by entry, and gives no stretches".into())
-        }
+        Ok(PeerRequest::LogRange(_)) => PeerResponse::Failed(
+            "this version repairs the log by entry and does not serve byte ranges".into(),
+        ),
         Ok(PeerRequest::Entries { first_index, next_index }) => {
             repair::serve_entries(&node, first_index, next_index).await
         }
@@ -116,8 +119,8 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
             }
         }
         Err(error) => {
-            warn!(from, %error, "call from a peer not understood");
-            PeerResponse::Failed(format!("call not understood: {error}"))
+            warn!(from, %error, "failed to decode a call from a peer");
+            PeerResponse::Failed(format!("failed to decode the call: {error}"))
         }
     }
 }
@@ -126,7 +129,7 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
 /// node.
 fn take_second_name(node: &Node, version: i64) -> PeerResponse {
     if !node.config.failover.second_name || node.own::<Routes>().is_draining() || !node.group.is_caught_up() {
-        return PeerResponse::Refused("this node does not take the second name".into());
+        return PeerResponse::Refused("this node cannot accept the second name".into());
     }
     let now = node.monotonic();
     node.own::<SecondName>().grant(version, now + second_name::LEASE_DURATION);
@@ -151,7 +154,7 @@ async fn execute_forwarded(
 ) -> PeerResponse {
     let request = match protocol::frame::decode(&mut BytesMut::from(frame)) {
         Ok(Some(request)) => request,
-        Ok(None) => return PeerResponse::Failed("forwarded frame is cut short".into()),
+        Ok(None) => return PeerResponse::Failed("the forwarded frame is truncated".into()),
         Err(error) => return PeerResponse::Failed(error.to_string()),
     };
     let oneway = request.is_oneway();
@@ -166,7 +169,7 @@ async fn execute_forwarded(
         return PeerResponse::Accepted;
     }
     let Ok(reply) = reply.await else {
-        return PeerResponse::Failed("the leader gave no reply".into());
+        return PeerResponse::Failed("the leader sent no reply".into());
     };
     let mut command = reply.head;
     if !reply.chunks.is_empty() {

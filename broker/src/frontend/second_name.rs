@@ -94,12 +94,11 @@ fn intercept(node: &Arc<Node>, request: &Command) -> Option<Intercepted> {
             let from = header.queue_offset;
             let response =
                 PullResponse { next_begin_offset: from, max_offset: from, ..PullResponse::default() };
-            let not_found =
-                error_response(request, code::PULL_NOT_FOUND, "nothing is read from the second name");
+            let not_found = error_response(request, code::PULL_NOT_FOUND, "the second name is write-only");
             Some(Intercepted::Delayed(not_found.with_header(&response)))
         }
         asked::POP_MESSAGE | asked::NOTIFICATION | asked::PEEK_MESSAGE => Some(Intercepted::Delayed(
-            error_response(request, code::POLLING_TIMEOUT, "nothing is read from the second name"),
+            error_response(request, code::POLLING_TIMEOUT, "the second name is write-only"),
         )),
         // Consumers make no progress here, so their offsets would overwrite those stored under the primary
         // name.
@@ -120,7 +119,7 @@ fn intercept(node: &Arc<Node>, request: &Command) -> Option<Intercepted> {
         asked::QUERY_MESSAGE => Some(Intercepted::Immediate(error_response(
             request,
             code::QUERY_NOT_FOUND,
-            "the first name knows what there is",
+            "query the group's primary name instead",
         ))),
         asked::INVOKE_BROKER_TO_RESET_OFFSET => with_body(ResetOffsetBody::default().to_bytes()),
         asked::GET_CONSUME_STATS => with_body(ConsumeStats::default().to_bytes()),

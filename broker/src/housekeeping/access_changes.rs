@@ -40,6 +40,7 @@ pub async fn protect_log_directory(node: Arc<Node>, mut access: watch::Receiver<
     }
     let dir = &node.config.storage.commitlog;
     if let Err(error) = node.platform.disk.make_private(dir) {
-        warn!(dir = %dir.display(), %error, "other users of this machine may be able to read passwords in the log");
+        warn!(dir = %dir.display(), %error, "failed to restrict the log directory; other users of this machine may be able to read \
+             passwords in it");
     }
 }

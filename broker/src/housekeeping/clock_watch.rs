@@ -60,22 +60,22 @@ mod tests {
         let at = |hours: u64| Duration::from_secs(hours * 3_600);
         let wall = |hours: u64| hours * 3_600_000;
         let mut watch = ClockWatch::new(wall(1_000), at(0));
-        assert_eq!(watch.check(wall(1_001) + 5_000, at(1)), None, "it drifts");
+        assert_eq!(watch.check(wall(1_001) + 5_000, at(1)), None, "drift is not a jump");
         assert_eq!(watch.check(wall(1_102), at(2)), Some(100 * 3_600_000 - 5_000));
-        assert_eq!(watch.check(wall(1_003), at(3)), None, "it was put right");
+        assert_eq!(watch.check(wall(1_003), at(3)), None, "the clock was corrected");
         assert!(watch.check(wall(1_104), at(4)).is_some());
         assert!(watch.check(wall(1_127), at(27)).is_some());
-        assert_eq!(watch.check(wall(1_128), at(28)), None, "nobody minded for a day");
-        assert_eq!(watch.check(wall(929), at(29)), Some(-(200 * 3_600_000)), "back is a jump too");
-        assert!(watch.check(wall(1_500), at(40)).is_some(), "and from there elsewhere");
-        assert!(watch.check(wall(1_520), at(60)).is_some(), "counts from the last jump");
+        assert_eq!(watch.check(wall(1_128), at(28)), None, "trusted after a day");
+        assert_eq!(watch.check(wall(929), at(29)), Some(-(200 * 3_600_000)), "a backward step is a jump too");
+        assert!(watch.check(wall(1_500), at(40)).is_some(), "a second jump");
+        assert!(watch.check(wall(1_520), at(60)).is_some(), "the day counts from the last jump");
         assert_eq!(watch.check(wall(1_524), at(64)), None);
     }
 
     #[test]
     fn extreme_values_do_not_panic() {
         let mut watch = ClockWatch::new(u64::MAX, Duration::MAX);
-        assert_eq!(watch.check(0, Duration::MAX), None, "as far off as before");
+        assert_eq!(watch.check(0, Duration::MAX), None, "the offset is unchanged");
         assert_eq!(watch.check(u64::MAX, Duration::ZERO), Some(i64::MAX));
     }
 }

@@ -79,9 +79,9 @@ async fn check_disk(node: &Arc<Node>) -> io::Result<()> {
     if reserve.is_reached.swap(is_full, Ordering::Relaxed) != is_full {
         let path = path.display();
         if is_full {
-            error!(%path, used_percent = used, available_bytes = available, "disk is full: sends are refused");
+            error!(%path, used_percent = used, available_bytes = available, "disk is full; rejecting sends");
         } else {
-            info!(%path, used_percent = used, available_bytes = available, "disk has room again: sends are taken");
+            info!(%path, used_percent = used, available_bytes = available, "disk has free space again; accepting sends");
         }
     }
     Ok(())
@@ -128,9 +128,9 @@ async fn watch_followers(node: &Node, shutdown: watch::Receiver<bool>) {
         reserve.is_reached_by_follower.store(is_any_full, Ordering::Relaxed);
         if reserve.is_reached_by_quorum.swap(is_blocked, Ordering::Relaxed) != is_blocked {
             if is_blocked {
-                error!("too few followers have free disk space for a quorum: sends are refused");
+                error!("too few followers have free disk space for a quorum; rejecting sends");
             } else {
-                info!("sends are no longer refused because of the followers' disks");
+                info!("enough followers have free disk space again; accepting sends");
             }
         }
     }

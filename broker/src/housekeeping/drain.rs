@@ -48,7 +48,7 @@ pub async fn quorum_risk(node: &Node) -> Option<String> {
     let mut unavailable = Vec::new();
     for (name, health) in peers.iter().map(query_health).collect::<Vec<_>>() {
         unavailable.extend(match health.await.ok().flatten() {
-            None => Some(format!("{name} does not answer")),
+            None => Some(format!("{name} is not responding")),
             Some(health) if !health.is_caught_up => Some(format!("{name} is not caught up")),
             Some(health) => health.unfit,
         });
@@ -71,7 +71,10 @@ pub fn time_remaining(node: &Node) -> Option<Duration> {
 /// Drains, and returns once no client needs this node or no peer is available to take over.
 pub async fn drain(node: &Arc<Node>) {
     set_draining(node, true);
-    info!(node = node_name(node.group.node_id()), "draining: stops when every client knows who leads now");
+    info!(
+        node = node_name(node.group.node_id()),
+        "draining; this node stops once all clients have refreshed their routes"
+    );
     let mut peer_seen_at = node.monotonic();
     while time_remaining(node).is_some_and(|remaining| !remaining.is_zero()) {
         let (view, now) = (node.group.raft.view(), node.monotonic());
@@ -80,7 +83,7 @@ pub async fn drain(node: &Arc<Node>) {
             peer_seen_at = now;
         }
         if now.saturating_sub(peer_seen_at) >= NO_PEER_TIMEOUT {
-            return info!("no other node serves the clients of this one: stopping now");
+            return info!("no other node can take over this node's clients; stopping now");
         }
         sleep(POLL_INTERVAL).await;
     }

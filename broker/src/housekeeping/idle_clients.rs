@@ -20,7 +20,7 @@ pub fn disconnect_idle_clients(node: &Node) {
         silent
     };
     for connection in silent.into_iter().filter_map(|id| node.connection(id)) {
-        info!(peer = %connection.peer(), silent = ?HEARTBEAT_TIMEOUT, "client without heartbeats disconnected");
+        info!(peer = %connection.peer(), silent = ?HEARTBEAT_TIMEOUT, "disconnected a client that stopped sending heartbeats");
         connection.close();
     }
 }

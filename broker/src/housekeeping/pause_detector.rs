@@ -41,7 +41,7 @@ pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         let now = node.monotonic();
         if detector.was_paused(now) {
             let connections: Vec<_> = node.lock_connections().values().cloned().collect();
-            warn!(clients = connections.len(), "this process stood still: its clients connect again");
+            warn!(clients = connections.len(), "this process was paused; closing client connections");
             for connection in connections {
                 connection.close();
             }
@@ -59,10 +59,10 @@ mod tests {
     #[test]
     fn detects_a_long_gap_between_ticks() {
         let (detector, second) = (PauseDetector::default(), Duration::from_secs(1));
-        assert!(!detector.was_paused(60 * second), "it has just begun");
+        assert!(!detector.was_paused(60 * second), "no tick yet");
         detector.tick(60 * second);
         assert!(!detector.was_paused(62 * second));
         assert!(detector.was_paused(63 * second));
-        assert!(!detector.was_paused(second), "a clock that goes back");
+        assert!(!detector.was_paused(second), "the clock went back");
     }
 }

@@ -34,7 +34,7 @@ pub async fn sync_with_peers(node: &Node) {
     node.platform.clock.catch_up(paused);
     warn!(
         stood_ms = paused.as_millis() as u64,
-        "this machine stood still, as the clocks of the others tell: what is to be done at a time is done by theirs"
+        "peer clocks show that this machine was suspended; advancing the local clock to match"
     );
 }
 

@@ -34,7 +34,7 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         node.stats.sample(node.monotonic().as_secs(), local_time::date(node.now_ms()));
         disconnect_idle_clients(&node);
         if let Err(error) = expire(&node, false).await {
-            warn!(%error, "old segments not dropped");
+            warn!(%error, "failed to delete old segments; retrying");
         }
     }
 }
@@ -45,11 +45,11 @@ fn watch_clock(node: &Node, clock: &mut ClockWatch) {
     let before_ms = node.clock_jumped_ms.swap(jumped_ms, Ordering::Relaxed);
     if (before_ms == 0) != (jumped_ms == 0) {
         if jumped_ms == 0 {
-            info!("the wall clock is believed again: old segments are dropped");
+            info!("the wall clock is trusted again; resuming age-based retention");
         } else {
             error!(
                 jumped_ms,
-                "the wall clock has jumped: no segment is dropped for its age until it is right again"
+                "the wall clock has jumped; age-based retention is suspended until it is corrected"
             );
         }
     }

@@ -39,11 +39,11 @@ pub async fn write_out(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         match node.platform.tasks.spawn_blocking(write).await {
             Err(error) if !is_failing => {
                 is_failing = true;
-                error!(%error, "consume queues and key index cannot be written out: they stay in memory");
+                error!(%error, "failed to write consume queues and key index; keeping them in memory and retrying");
             }
             Ok(()) if is_failing => {
                 is_failing = false;
-                info!("consume queues and key index are written out again");
+                info!("resumed writing consume queues and key index");
             }
             _ => {}
         }
@@ -61,7 +61,7 @@ pub async fn flush(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         let (queues, index) = (Arc::clone(&node.group.queues), Arc::clone(&node.group.index));
         let flush = move || queues.flush().and_then(|()| index.flush());
         if let Err(error) = node.platform.tasks.spawn_blocking(flush).await {
-            warn!(%error, "consume queues and key index not flushed; the next start reads them from the log");
+            warn!(%error, "failed to sync consume queues and key index; the next start rebuilds them from the log");
         }
         due = started + (node.monotonic().saturating_sub(started) * FLUSH_PAUSE_FACTOR).min(FLUSH_PAUSE_MAX);
     }

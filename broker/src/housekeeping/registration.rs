@@ -96,7 +96,7 @@ async fn keep_registered(
             Err(error) => {
                 record(Some(error.to_string()));
                 if was_registered != Some(false) {
-                    warn!(namesrv = addr, reason = %error, "not registered; trying again twice a second");
+                    warn!(namesrv = addr, reason = %error, "failed to register with a name server; retrying");
                 }
                 None
             }
@@ -252,7 +252,7 @@ pub async fn register(
         name = registration.group,
         id = registration.id,
         state = registration.state_version,
-        "registration answered"
+        "registration accepted"
     );
     Ok(connection)
 }
@@ -285,17 +285,17 @@ fn slices(topics: Vec<(String, TopicConfig)>, bytes_max: usize) -> Vec<Vec<(Stri
         let attributes: usize =
             config.attributes.iter().map(|(key, value)| key.len() + value.len() + 6).sum();
         let topic_bytes = TOPIC_BYTES + 2 * name.len() + attributes;
-        let last = slices.last_mut().expect("there is always one");
+        let last = slices.last_mut().expect("there is always a slice");
         if bytes + topic_bytes > bytes_max && last.len() > 1 {
             bytes = 0;
             slices.push(Vec::new());
         }
         bytes += topic_bytes;
-        slices.last_mut().expect("there is always one").push((name, config));
+        slices.last_mut().expect("there is always a slice").push((name, config));
     }
     if slices.len() > 1 && slices.last().is_some_and(|last| last.len() == 1) {
-        let last = slices.pop().expect("it is the last of several");
-        slices.last_mut().expect("there was one before it").extend(last);
+        let last = slices.pop().expect("there are at least two slices");
+        slices.last_mut().expect("there are at least two slices").extend(last);
     }
     slices
 }
@@ -316,7 +316,7 @@ async fn unregister(node: &Node, client: &Client, addr: &str) {
     if let Err(error) = result {
         warn!(
             namesrv = addr,
-            %error, "not unregistered; the name server drops this node when its connection closes"
+            %error, "failed to unregister; the name server will drop this node when the connection closes"
         );
     }
 }

@@ -74,7 +74,7 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
                     &node,
                     damage.range,
                     "everywhere",
-                    "damaged on every node: what lies there is refused",
+                    "damaged on every node; their messages cannot be served",
                 );
             }
             state.is_everywhere = failure.is_everywhere;
@@ -84,9 +84,15 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
                 let (from, to) = (damage.range.start.0, damage.range.end.0);
                 let (entries, reasons) = (failure.entries, failure.reasons);
                 if failure.is_everywhere {
-                    error!(from, to, entries, reasons, "damaged on every node: what lies there is refused");
+                    error!(
+                        from,
+                        to,
+                        entries,
+                        reasons,
+                        "log range is damaged on every node; its messages cannot be served"
+                    );
                 } else {
-                    error!(from, to, entries, reasons, "damaged, and not mended yet");
+                    error!(from, to, entries, reasons, "failed to repair a damaged log range; retrying");
                 }
             }
         }
@@ -140,8 +146,13 @@ async fn repair_range(node: &Arc<Node>, range: LogRange) -> Result<(), RepairFai
         responses += 1;
         match write(node, range, entries).await {
             Ok(remaining) if remaining.is_empty() => {
-                info!(from = range.start.0, to = range.end.0, with = node_name(*peer), "mended");
-                let description = format!("mended with what {} has", node_name(*peer));
+                info!(
+                    from = range.start.0,
+                    to = range.end.0,
+                    with = node_name(*peer),
+                    "repaired a damaged log range"
+                );
+                let description = format!("repaired from {}", node_name(*peer));
                 record_event(node, range, "mended", &description);
                 return Ok(());
             }
@@ -199,9 +210,9 @@ enum FetchError {
     /// The peer reported this error.
     #[error("{0}")]
     Failed(String),
-    #[error("unexpected answer {0:?}")]
+    #[error("unexpected response {0:?}")]
     Unexpected(PeerResponse),
-    #[error("unreadable answer: {0}")]
+    #[error("failed to decode the response: {0}")]
     Decode(CodecError),
 }
 
@@ -250,9 +261,9 @@ async fn transfer_leadership(node: &Node) {
     let target = view.peers.iter().filter(is_available).max_by_key(|peer| peer.matched_index);
     let Some(target) = target.map(|peer| peer.id) else { return };
     match node.group.transfer_leadership(target, TRANSFER_TIMEOUT).await {
-        Ok(()) => info!(to = node_name(target), "lead handed over: a stretch of this node's log is damaged"),
+        Ok(()) => info!(to = node_name(target), "transferred leadership because this node's log is damaged"),
         Err(error) => {
-            warn!(to = node_name(target), %error, "lead not handed over, though the log is damaged");
+            warn!(to = node_name(target), %error, "failed to transfer leadership away from a damaged log; retrying");
         }
     }
 }

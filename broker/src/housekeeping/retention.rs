@@ -216,7 +216,7 @@ fn report_pins(node: &Node, pins: Vec<RetentionPin>) {
     let mut before = node.group.retention_pins.lock().unwrap_or_else(PoisonError::into_inner);
     match (before.is_empty(), current.is_empty()) {
         (true, false) => warn!("old segments are kept for {}", current.join("; ")),
-        (false, true) => info!("no old segment is kept for messages that are still needed any more"),
+        (false, true) => info!("pending messages no longer pin any old segment"),
         _ => {}
     }
     *before = current;
@@ -271,7 +271,7 @@ fn age(log: &LogReader, segment: &SegmentInfo, old_before_ms: u64, now_ms: u64) 
         Ok(Some(_)) => Age::Young,
         Ok(None) => Age::Empty,
         Err(error) => {
-            warn!(segment = segment.base.0, %error, "a segment whose age cannot be read is kept");
+            warn!(segment = segment.base.0, %error, "failed to read a segment's age; keeping it");
             Age::Young
         }
     }
@@ -305,7 +305,7 @@ mod tests {
         };
         assert_eq!(kept_from(Expiry::Old, &[Old, Old, Young, Old]), 2);
         assert_eq!(kept_from(Expiry::Old, &[Young, Old]), 0);
-        assert_eq!(kept_from(Expiry::Old, &[Empty, Empty]), 0, "fresh messages may lie behind them");
+        assert_eq!(kept_from(Expiry::Old, &[Empty, Empty]), 0, "recent messages may follow them");
         assert_eq!(kept_from(Expiry::Old, &[Empty, Old, Empty, Young]), 2);
         assert_eq!(kept_from(Expiry::Old, &[]), 0);
         assert_eq!(kept_from(Expiry::Forced, &[Young, Young]), 1);

@@ -110,7 +110,7 @@ fn half_messages(node: &Node, tables: &Tables, bound: CommitlogOffset) -> io::Re
     let Some(oldest) = tables.half_messages().oldest() else { return Ok(None) };
     let hours = (node.now_ms() as i64).saturating_sub(oldest.stored_ms) / 3_600_000;
     let description =
-        format!("half messages that nobody has committed or rolled back, the oldest for {hours} h");
+        format!("half messages that are neither committed nor rolled back, the oldest for {hours} h");
     let from = first_offset(node, tables, &[pinned_half_messages(node, tables, bound)?])?;
     Ok(from.map(|from| RetentionPin { from, description }))
 }
@@ -123,7 +123,7 @@ fn delayed_messages(node: &Node, tables: &Tables) -> io::Result<Option<Retention
             .extend(locate(&node.group, &level.topic, level.queue_id, level.first)?.map(|at| at.unit.offset));
         count += level.count;
     }
-    let description = format!("{count} messages that wait for the time of their delay level");
+    let description = format!("{count} delayed messages that are not yet due");
     Ok(firsts.into_iter().min().map(|from| RetentionPin { from, description }))
 }
 
@@ -142,8 +142,7 @@ fn popped_messages(node: &Node, tables: &Tables, bound: CommitlogOffset) -> io::
     // short it expires like the unconsumed messages that are blocked behind it.
     let keeps_ordered = !node.group.is_disk_full() && !node.group.reserve.is_short(node.group.log.ends().min);
     let from = first_offset(node, tables, &pinned_pops(node, tables, bound, keeps_ordered)?)?;
-    let description =
-        format!("{} messages that consumers have popped and not acknowledged", tables.lease_count());
+    let description = format!("{} popped messages that are not yet acknowledged", tables.lease_count());
     Ok(from.map(|from| RetentionPin { from, description }))
 }
 

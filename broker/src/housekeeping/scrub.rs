@@ -58,9 +58,9 @@ fn check_queues(queues: &Queues, log: &LogReader, from: CommitlogOffset, to: Opt
     let from = from.max(log.ends().min);
     match store::check_queues(queues, log, from, to.unwrap_or(log.sealed_end())) {
         Ok(0) => {}
-        Ok(repaired) => warn!(from = from.0, repaired, "damaged consume queues are mended from the log"),
+        Ok(repaired) => warn!(from = from.0, repaired, "rebuilt damaged consume queue records from the log"),
         // Damage in the log itself is reported by the repair task.
-        Err(error) => tracing::debug!(from = from.0, %error, "consume queues not compared with the log"),
+        Err(error) => tracing::debug!(from = from.0, %error, "failed to compare consume queues with the log"),
     }
 }
 

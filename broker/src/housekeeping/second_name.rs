@@ -81,7 +81,7 @@ impl Assignment {
             match offer(node, id, version).await {
                 Some(true) => {
                     if self.holder.replace(id) != Some(id) {
-                        info!(group = node.group.name(), to = node_name(id), "second name given");
+                        info!(group = node.group.name(), to = node_name(id), "assigned the second name");
                         self.moves = moves;
                     }
                     self.accepted_at = now;
@@ -133,7 +133,7 @@ async fn register_at(node: &Node, client: &Client, addr: &str, mut shutdown: wat
             if let Err(error) = registered.as_ref()
                 && was_registered
             {
-                warn!(namesrv = addr, %error, "second name not registered; trying again twice a second");
+                warn!(namesrv = addr, %error, "failed to register the second name; retrying");
             }
             was_registered = registered.is_ok();
             connection = registered.ok();

@@ -102,13 +102,16 @@ async fn transfer_leadership(node: &Node, reason: &str, is_first: bool) {
             continue;
         }
         match node.group.transfer_leadership(peer.id, TRANSFER_TIMEOUT).await {
-            Ok(()) => return info!(group = node.group.name(), to, reason, "lead given up"),
+            Ok(()) => return info!(group = node.group.name(), to, reason, "transferred leadership"),
             Err(error) => failures.push(format!("{to}: {error}")),
         }
     }
     node.own::<KeepsLeadership>().0.store(true, Ordering::Relaxed);
     if is_first {
         let failures = failures.join("; ");
-        warn!(group = node.group.name(), reason, failures, "lead kept: no other node takes it");
+        warn!(
+            group = node.group.name(),
+            reason, failures, "failed to transfer leadership: no other node can take over; retrying"
+        );
     }
 }

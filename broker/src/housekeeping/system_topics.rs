@@ -28,7 +28,7 @@ pub async fn create(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             created = node.group.submit(Change::PutGroups { groups, only_new: true, now_ms }).await.map(drop);
         }
         if let Err(error) = created {
-            warn!(%error, "system topics and groups not created yet");
+            warn!(%error, "failed to create the system topics and groups");
         } else {
             node.registrar.trigger();
         }

@@ -96,20 +96,33 @@ fn step_down(runtime: &tokio::runtime::Runtime, raft: &raft::Node, group: &str, 
     let view = raft.view();
     let (me, silent_ms) = (node_name(raft.id()), stalled.as_millis() as u64);
     if !view.is_leader() {
-        return warn!(group, node = me, silent_ms, "the broker stands still; another node leads");
+        return warn!(
+            group,
+            node = me,
+            silent_ms,
+            "the broker runtime is stalled; this node is not the leader"
+        );
     }
     let Some(to) = successor(&view) else {
         return error!(
             group,
             node = me,
             silent_ms,
-            "the broker stands still, and no other node is there to take the lead"
+            "the broker runtime is stalled, and no other node can take over"
         );
     };
-    error!(group, node = me, silent_ms, to = node_name(to), "the broker stands still: giving the lead up");
+    error!(
+        group,
+        node = me,
+        silent_ms,
+        to = node_name(to),
+        "the broker runtime is stalled; transferring leadership"
+    );
     match runtime.block_on(raft.transfer_leader(to, TRANSFER_TIMEOUT)) {
-        Ok(()) => info!(group, node = me, to = node_name(to), "lead given up"),
-        Err(error) => warn!(group, node = me, to = node_name(to), %error, "lead not given up, trying again"),
+        Ok(()) => info!(group, node = me, to = node_name(to), "transferred leadership"),
+        Err(error) => {
+            warn!(group, node = me, to = node_name(to), %error, "failed to transfer leadership; retrying")
+        }
     }
 }
 
@@ -135,7 +148,7 @@ mod tests {
             (0..25).map(|_| detector.check(0)).filter_map(|stalled| stalled.map(|d| d.as_millis())).collect();
         assert_eq!(checks, [1_000, 2_000]);
         assert_eq!(detector.check(7), None);
-        assert!((0..9).all(|_| detector.check(7).is_none()), "it starts from the last beat");
+        assert!((0..9).all(|_| detector.check(7).is_none()), "the count restarts at the last beat");
         assert!(detector.check(7).is_some());
     }
 

@@ -19,10 +19,14 @@ const PROTOCOL: (&str, &str) = ("protocol_type", "remoting");
 
 pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     connections(node, out)?;
-    out.gauge("rocketmq_held_pulls", "Pulls that wait for a message.", node.own::<Arc<HeldPulls>>().len())?;
-    let help = "Requests for old messages that are being read or wait for their turn.";
+    out.gauge(
+        "rocketmq_held_pulls",
+        "Pulls that are waiting for a message.",
+        node.own::<Arc<HeldPulls>>().len(),
+    )?;
+    let help = "Reads of old messages that are running or queued.";
     out.gauge("rocketmq_cold_reads", help, node.cold_reads())?;
-    let help = "Answers to pulls of old messages that gave way to sends.";
+    let help = "Pulls of old messages that were throttled in favor of sends.";
     out.counter("rocketmq_paced_pulls", help, node.own::<Throttle>().delayed())?;
     requests(node, out)
 }
@@ -51,7 +55,7 @@ fn connections(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     let rows = producers.iter().map(|((language, version), count)| {
         ([("language", language.as_str()), ("version", version), PROTOCOL], *count)
     });
-    out.gauges("rocketmq_producer_connections", "Producers connected.", rows)?;
+    out.gauges("rocketmq_producer_connections", "Connected producers.", rows)?;
     let rows = consumers.iter().map(|((group, (language, version), mode), count)| {
         let labels = [
             ("consumer_group", group.as_str()),
@@ -63,7 +67,7 @@ fn connections(node: &Node, out: &mut Families<'_>) -> fmt::Result {
         ];
         (labels, *count)
     });
-    out.gauges("rocketmq_consumer_connections", "Consumers connected.", rows)
+    out.gauges("rocketmq_consumer_connections", "Connected consumers.", rows)
 }
 
 /// Returns RocketMQ's label value. A client that does not report its type counts as a push consumer, the most
@@ -87,6 +91,6 @@ fn requests(node: &Node, out: &mut Families<'_>) -> fmt::Result {
         ];
         (labels, counts)
     });
-    let help = "From the arrival of a client's request to its answer.";
+    let help = "Time from receiving a client request to responding.";
     out.histograms("rocketmq_rpc_latency_milliseconds", help, 1_000, rows)
 }

@@ -37,12 +37,12 @@ fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     let view = node.group.raft.view();
     raft::collect(node, &view, out)?;
     let alarms = observer::alarms(node, &view).len();
-    out.gauge("rocketmq_alarms", "What is wrong just now; /status tells it in words.", alarms)?;
-    let help = "Log lines that nobody read in time.";
+    out.gauge("rocketmq_alarms", "Active alarms; /status lists them.", alarms)?;
+    let help = "Log lines dropped because the output could not keep up.";
     out.counter("rocketmq_log_lines_lost", help, platform::Sink::stderr().lost())?;
     if let Some(not_after_ms) = node.own::<Arc<tls::Server>>().not_after_ms() {
         let remaining_s = (not_after_ms / 1_000) as i64 - (node.now_ms() / 1_000) as i64;
-        let help = "Seconds until the TLS certificate of this node ends; below 0 it has.";
+        let help = "Seconds until this node's TLS certificate expires; negative once it has.";
         out.gauge("rocketmq_tls_certificate_left_seconds", help, remaining_s)?;
     }
     storage::collect(node, out)?;

@@ -16,34 +16,42 @@ use ::raft::node_name;
 
 pub(super) fn collect(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::Result {
     let is_leader = view.leader == Some(node.group.node_id());
-    out.gauge("rocketmq_raft_term", "Newest term known.", view.term)?;
-    out.gauge("rocketmq_raft_leader", "1 if this node leads.", flag(is_leader))?;
-    out.gauge("rocketmq_raft_ready", "1 if this node leads and serves.", flag(view.is_ready()))?;
-    let help = "1 if this node is caught up with its group; otherwise it serves no client.";
+    out.gauge("rocketmq_raft_term", "Current Raft term.", view.term)?;
+    out.gauge("rocketmq_raft_leader", "1 if this node is the leader.", flag(is_leader))?;
+    out.gauge(
+        "rocketmq_raft_ready",
+        "1 if this node is the leader and ready to serve.",
+        flag(view.is_ready()),
+    )?;
+    let help = "1 if this node is caught up with its group; otherwise it serves no clients.";
     out.gauge("rocketmq_raft_caught_up", help, flag(view.is_caught_up()))?;
     let roles = [Role::Leader, Role::Follower, Role::Candidate, Role::Learner];
     let roles = roles.map(|role| ([("role", role_name(role))], flag(view.role == role)));
-    out.gauges("rocketmq_raft_role", "1 for the role this node has.", roles)?;
+    out.gauges("rocketmq_raft_role", "1 for this node's current role.", roles)?;
     out.gauge("rocketmq_raft_commit_index", "Last committed log index.", view.commit_index)?;
     out.gauge("rocketmq_raft_applied_index", "Last applied log index.", view.applied_index)?;
     out.gauge("rocketmq_raft_last_log_index", "Last log index.", view.last_log_index)?;
     let lags = view.peers.iter().filter_map(|peer| {
         Some(([("peer", node_name(peer.id))], lag_entries(&node.events.peers, view, peer)?))
     });
-    out.gauges("rocketmq_raft_peer_lag_entries", "Entries a follower lacks, as the leader knows.", lags)?;
+    out.gauges(
+        "rocketmq_raft_peer_lag_entries",
+        "Entries that a follower is missing, as seen by the leader.",
+        lags,
+    )?;
     let connected = view.peers.iter().filter_map(|peer| {
         Some(([("peer", node_name(peer.id))], flag(peers::is_responsive(view, peer.id)?)))
     });
-    let help = "1 if the leader hears of this peer, 0 if not.";
+    let help = "1 if the peer is responding to the leader.";
     out.gauges("rocketmq_raft_peer_connected", help, connected)?;
     if let Some(ms) = view.quorum_ack_age_ms() {
-        let help = "Since a majority last answered, as the leader knows.";
+        let help = "Time since the leader last heard from a majority.";
         out.gauge("rocketmq_raft_quorum_ack_age_milliseconds", help, ms)?;
     }
-    out.gauge("rocketmq_raft_fenced", "1 if this node has no vote yet.", flag(view.fenced))?;
-    let help = "Elections that this node won.";
+    out.gauge("rocketmq_raft_fenced", "1 if this node is fenced and cannot vote.", flag(view.fenced))?;
+    let help = "Elections won by this node.";
     out.counter("rocketmq_raft_elections", help, node.stats.elections_won.load(Ordering::Relaxed))?;
-    let help = "Until an append of log entries counts as flushed.";
+    let help = "Time for an append to the log to become durable.";
     let times = [(NO_LABELS, node.group.log.append_times())];
     out.histograms("rocketmq_raft_append_latency_milliseconds", help, 1_000, times)?;
     let split = *node.events.last_failover.lock().unwrap_or_else(PoisonError::into_inner);
@@ -58,9 +66,10 @@ pub(super) fn collect(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::
         let rows = phases
             .into_iter()
             .filter_map(|(phase, duration)| Some(([("part", phase)], duration?.as_millis() as u64)));
-        let help = "How the last change of leader went, told by the node that took over; the last two from ready on.";
+        let help = "Phases of the last failover, reported by the new leader; registered and first_ack count from \
+             ready.";
         out.gauges("rocketmq_raft_last_failover_milliseconds", help, rows)?;
     }
-    let help = "1 if this node applies nothing any more; /status tells why.";
+    let help = "1 if this node has stopped applying entries; /status gives the reason.";
     out.gauge("rocketmq_raft_halted", help, flag(view.halted.is_some()))
 }

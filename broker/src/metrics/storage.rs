@@ -25,21 +25,21 @@ pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
         let help = "Age of the oldest message retained.";
         out.gauges("rocketmq_storage_message_reserve_time_milliseconds", help, [(LABELS, age_ms)])?;
     }
-    let help = "How long the syncs of the log took.";
+    let help = "Duration of commitlog syncs.";
     let times = [(NO_LABELS, node.group.log.sync_times())];
     out.histograms("rocketmq_storage_fsync_latency_milliseconds", help, 1_000, times)?;
     let damaged = node.group.log.damage();
     let damaged: u64 = damaged.iter().map(|damage| damage.range.end.0 - damage.range.start.0).sum();
-    let help = "Bytes of log that are damaged here, and not mended yet.";
+    let help = "Damaged log bytes on this node that are not yet repaired.";
     out.gauge("rocketmq_storage_damaged_bytes", help, damaged)?;
-    let help = "Stretches of log mended with another node's bytes.";
+    let help = "Log ranges repaired from other nodes.";
     out.counter("rocketmq_storage_repaired", help, node.group.log.repair_count())?;
-    let help = "Bytes of consume queues and key index that wait in memory for a file.";
+    let help = "Consume queue and key index bytes buffered in memory.";
     out.gauge("rocketmq_storage_unwritten_bytes", help, node.group.backlog().bytes)?;
     if let Ok(space) = node.platform.disk.space(&node.config.storage.root) {
-        out.gauge("rocketmq_disk_available_bytes", "Room on the log's disk.", space.available_bytes)?;
+        out.gauge("rocketmq_disk_available_bytes", "Free space on the log's disk.", space.available_bytes)?;
         out.gauge("rocketmq_disk_total_bytes", "Size of the log's disk.", space.total_bytes)?;
     }
-    let help = "1 if sends are refused for want of room.";
+    let help = "1 if sends are rejected because the disk is full.";
     out.gauge("rocketmq_disk_full", help, flag(node.group.is_disk_full()))
 }

@@ -46,26 +46,26 @@ fn topics(node: &Node, out: &mut Families<'_>) -> fmt::Result {
         })
     };
     let messages = rows().map(|(labels, totals)| (labels, totals.messages()));
-    out.counters("rocketmq_messages_in", "Messages taken in by this node.", messages)?;
+    out.counters("rocketmq_messages_in", "Messages accepted by this node.", messages)?;
     let bytes = rows().map(|(labels, totals)| (labels, totals.bytes()));
-    out.counters("rocketmq_throughput_in", "Bytes taken in by this node.", bytes)?;
+    out.counters("rocketmq_throughput_in", "Bytes accepted by this node.", bytes)?;
     let sizes = rows().map(|(labels, totals)| (labels, totals.sizes()));
-    out.histograms("rocketmq_message_size", "Sizes of the messages taken in by this node.", 1, sizes)?;
+    out.histograms("rocketmq_message_size", "Sizes of the messages accepted by this node.", 1, sizes)?;
     let levels = (1..=node.config.messages.delay_levels_ms.len()).map(|level| {
         let level = level.to_string();
         let counter = node.stats.find(stat::DELAY_SET_ASIDE_NUMS, &level);
         ([("level", level)], counter.map_or(0, |counter| counter.total()))
     });
-    let help = "Delayed messages that this node could not deliver as leader.";
+    let help = "Undeliverable delayed messages that this node skipped as leader.";
     out.counters("rocketmq_delayed_set_aside", help, levels)?;
     let (kept, dropped) = {
         let tables = node.group.tables();
         (tables.dedup_keys().count(), tables.dedup_keys().dropped())
     };
-    out.gauge("rocketmq_idempotent_keys", "Messages that are known again if they are sent again.", kept)?;
-    let help = "Messages that were forgotten before their window was over, for there were too many.";
+    out.gauge("rocketmq_idempotent_keys", "Keys in the deduplication table.", kept)?;
+    let help = "Keys evicted before their window ended because the deduplication table was full.";
     out.counter("rocketmq_idempotent_keys_dropped", help, dropped)?;
-    let help = "Messages that were sent again, and are stored once.";
+    let help = "Duplicate sends that were not stored again.";
     out.counter("rocketmq_idempotent_repeats", help, node.stats.duplicates.total())?;
     for (name, statistic, help) in [
         ("rocketmq_commit_messages", stat::TRANSACTION_COMMIT_NUMS, "Transactions committed at this node."),
@@ -79,10 +79,10 @@ fn topics(node: &Node, out: &mut Families<'_>) -> fmt::Result {
         out.counters(name, help, totals.iter().map(|(topic, total)| ([("topic", topic)], *total)))?;
     }
     let permission = node.live().identity.permission;
-    out.gauge("rocketmq_topic_number", "Topics.", node.group.tables().topics().count())?;
+    out.gauge("rocketmq_topic_number", "Number of topics.", node.group.tables().topics().count())?;
     out.gauge(
         "rocketmq_consumer_group_number",
-        "Subscription groups.",
+        "Number of subscription groups.",
         node.group.tables().groups().count(),
     )?;
     out.gauge("rocketmq_broker_permission", "brokerPermission: 2 write, 4 read.", permission)
@@ -90,8 +90,8 @@ fn topics(node: &Node, out: &mut Families<'_>) -> fmt::Result {
 
 fn deliveries(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     for (name, statistic, help) in [
-        ("rocketmq_messages_out", stat::GROUP_GET_NUMS, "Messages given to consumers by this node."),
-        ("rocketmq_throughput_out", stat::GROUP_GET_SIZE, "Bytes given to consumers by this node."),
+        ("rocketmq_messages_out", stat::GROUP_GET_NUMS, "Messages delivered to consumers by this node."),
+        ("rocketmq_throughput_out", stat::GROUP_GET_SIZE, "Bytes delivered to consumers by this node."),
     ] {
         let totals = node.stats.by_key(statistic);
         let rows = totals.iter().filter_map(|(key, total)| {
@@ -108,16 +108,16 @@ fn backlogs(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     let rows = lags.iter().map(|lag| (group_labels(&lag.topic, &lag.group), lag.messages));
     out.gauges("rocketmq_consumer_lag_messages", "Messages that a group has not consumed yet.", rows)?;
     let rows = lags.iter().filter_map(|lag| Some((group_labels(&lag.topic, &lag.group), lag.age_ms?)));
-    let help = "Age of the first message that a group has not consumed yet; 0 if there is none.";
+    let help = "Age of the oldest message that a group has not consumed; 0 if there is none.";
     out.gauges("rocketmq_consumer_lag_latency_milliseconds", help, rows)?;
     let rows = lags.iter().map(|lag| (group_labels(&lag.topic, &lag.group), lag.ready));
-    out.gauges("rocketmq_consumer_ready_messages", "Messages that a group has not been given yet.", rows)?;
+    out.gauges("rocketmq_consumer_ready_messages", "Messages that a group has not pulled yet.", rows)?;
     let rows = lags.iter().filter_map(|lag| Some((group_labels(&lag.topic, &lag.group), lag.ready_age_ms?)));
-    let help = "Age of the first message that a group has not been given yet; 0 if there is none.";
+    let help = "Age of the oldest message that a group has not pulled; 0 if there is none.";
     out.gauges("rocketmq_consumer_queueing_latency_milliseconds", help, rows)?;
     let half_messages = node.group.tables().half_messages().by_topic();
     let rows = half_messages.iter().map(|(topic, count)| ([("topic", topic)], *count));
-    out.gauges("rocketmq_half_messages", "Half messages that wait for a commit or a rollback.", rows)?;
+    out.gauges("rocketmq_half_messages", "Half messages that are waiting for a commit or rollback.", rows)?;
     let mut leased: BTreeMap<(String, String), usize> = BTreeMap::new();
     for (queue, popped) in node.group.tables().popped_queues() {
         *leased.entry((queue.topic.clone(), queue.group.clone())).or_default() += popped.lease_count();
@@ -133,7 +133,7 @@ fn backlogs(node: &Node, out: &mut Families<'_>) -> fmt::Result {
         }
     }
     let rows = dead_letters.iter().map(|((topic, group), count)| (group_labels(topic, group), *count));
-    let help = "Messages that a group has given up, since the topic of its dead letters exists.";
+    let help = "Messages moved to a group's dead-letter topic since that topic was created.";
     out.counters("rocketmq_send_to_dlq_messages", help, rows)
 }
 
@@ -147,7 +147,7 @@ fn creates(node: &Node, out: &mut Families<'_>) -> fmt::Result {
             ([("invocation_status", status), ("is_system", bool_label(is_system))], counts)
         });
         let name = format!("rocketmq_{resource}_create_execution_time_milliseconds");
-        out.histograms(&name, "How long commands that make or change one took.", 1, rows)?;
+        out.histograms(&name, "Duration of create and update commands.", 1, rows)?;
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ pub enum ConfirmError {
     /// The error that the remote leader reported.
     #[error("{0}")]
     Failed(String),
-    #[error("unexpected answer {0:?}")]
+    #[error("unexpected response {0:?}")]
     Unexpected(PeerResponse),
     #[error(transparent)]
     Codec(#[from] CodecError),

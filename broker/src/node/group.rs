@@ -68,7 +68,7 @@ pub struct Group {
 impl Group {
     /// Read access to the replicated tables. Never hold the guard across an await.
     pub fn tables(&self) -> RwLockReadGuard<'_, Tables> {
-        self.tables.read().expect("nothing panics while it holds this lock")
+        self.tables.read().expect("lock is not poisoned")
     }
 
     /// This node's id within the group.
@@ -308,7 +308,7 @@ impl Group {
     /// See [`ChangeError`].
     pub async fn transfer_leadership(&self, target: NodeId, timeout: Duration) -> Result<(), ChangeError> {
         let (from, to) = (node_name(self.node_id()), node_name(target));
-        info!(group = self.name(), from, to, "handing the lead over");
+        info!(group = self.name(), from, to, "transferring leadership");
         self.raft.transfer_leader(target, timeout).await
     }
 }

@@ -103,7 +103,7 @@ impl Node {
 
     /// Locks the client registry. Never hold the guard across an await.
     pub fn clients(&self) -> MutexGuard<'_, Clients> {
-        self.clients.lock().expect("nothing panics while it holds this lock")
+        self.clients.lock().expect("lock is not poisoned")
     }
 
     /// The current configuration, including changes made at runtime.
@@ -162,6 +162,6 @@ impl Node {
     }
 
     pub(crate) fn lock_connections(&self) -> MutexGuard<'_, BTreeMap<ConnectionId, Arc<Connection>>> {
-        self.connections.lock().expect("nothing panics while it holds this lock")
+        self.connections.lock().expect("lock is not poisoned")
     }
 }

@@ -177,7 +177,7 @@ impl OffsetBuffer {
                 Err(_) => StoreOutcome::Unknown,
             };
             if let Err(error) = &result {
-                debug!(offsets = count, term, %error, "consumer offsets not stored");
+                debug!(offsets = count, term, %error, "failed to store consumer offsets");
             }
             notify_all(waiters, outcome);
         }
@@ -207,7 +207,7 @@ impl OffsetBuffer {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics while it holds this lock")
+        self.state.lock().expect("lock is not poisoned")
     }
 }
 
@@ -304,7 +304,7 @@ mod tests {
         assert_eq!(
             buffer.store_and_wait(3, row(2, 4)).await.unwrap(),
             StoreOutcome::NotApplied,
-            "it comes late"
+            "a stale term is rejected"
         );
         let (sender, mut changes) = tokio::sync::mpsc::unbounded_channel();
         let task = platform::spawn(buffer.clone().run(

@@ -144,7 +144,7 @@ impl PeerResponse {
     /// Encodes the response. One that is too large is replaced by `Failed`.
     pub fn to_bytes(&self) -> Bytes {
         let encoded = codec::encode(self).or_else(|error| codec::encode(&Self::Failed(error.to_string())));
-        Bytes::from(encoded.expect("an error of the codec is a short text"))
+        Bytes::from(encoded.expect("a codec error message always fits"))
     }
 }
 

@@ -81,13 +81,17 @@ mod tests {
     #[test]
     fn a_stall_is_detected_if_a_majority_of_clocks_agree() {
         let status = PeerStatus::default();
-        assert_eq!(status.compare_clocks(&clocks([100, 90, 5_000]), 3), None, "the first look");
-        assert_eq!(status.compare_clocks(&clocks([160, 90, 4_990]), 3), None, "they drift");
+        assert_eq!(status.compare_clocks(&clocks([100, 90, 5_000]), 3), None, "first reading");
+        assert_eq!(status.compare_clocks(&clocks([160, 90, 4_990]), 3), None, "drift");
         assert_eq!(status.compare_clocks(&clocks([60_160, 91, 4_990]), 3), None, "the wall clock was set");
         let stalled = status.compare_clocks(&clocks([60_160, 1_200_091, 1_204_995]), 3);
         assert_eq!(stalled, Some(Duration::from_mins(20)), "it is behind both others");
         assert_eq!(status.uncorrected(Duration::from_mins(21)), Duration::from_mins(1));
-        assert_eq!(status.compare_clocks(&clocks([60_160, 1_200_091, 1_204_995]), 3), None, "it is known");
+        assert_eq!(
+            status.compare_clocks(&clocks([60_160, 1_200_091, 1_204_995]), 3),
+            None,
+            "already reported"
+        );
         assert_eq!(status.compare_clocks(&clocks([60_160, 9, 9]), 3), None, "both were restarted");
         assert_eq!(PeerStatus::default().compare_clocks(&clocks([0, 0, 0]), 1), None);
     }

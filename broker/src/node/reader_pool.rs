@@ -114,7 +114,7 @@ mod tests {
             let sender = sender.clone();
             readers.reserve().unwrap().read(move || sender.send(number).unwrap());
         }
-        assert!(readers.reserve().is_none(), "three wait already");
+        assert!(readers.reserve().is_none(), "the queue is full");
         let receiver = tokio::task::spawn_blocking(move || {
             assert_eq!(receiver.recv_timeout(TIMEOUT), Ok(0));
             assert!(receiver.try_recv().is_err(), "one at a time");

@@ -85,7 +85,10 @@ impl Registrar {
         let overdue = all.iter().filter(|(_, missing)| now.saturating_sub(missing.since) >= ALARM_DELAY);
         let describe = |(addr, missing): (&String, &Unregistered)| {
             let since = local_time::formatted(missing.since_ms);
-            format!("name server {addr} does not know this node since {since}: {}", missing.reason)
+            format!(
+                "this node has not been registered with name server {addr} since {since}: {}",
+                missing.reason
+            )
         };
         overdue.map(describe).collect()
     }
@@ -125,7 +128,7 @@ impl Registrar {
             }
         };
         if tokio::time::timeout(timeout, all_done).await.is_err() {
-            debug!(?timeout, "not every name server has answered a registration in time");
+            debug!(?timeout, "timed out waiting for name server registrations");
         }
     }
 }

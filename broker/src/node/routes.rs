@@ -203,7 +203,7 @@ mod tests {
         let peers =
             vec![PeerView { health: full, ..peer(2, true) }, PeerView { health: None, ..peer(3, true) }];
         routes.update(1, &view(1, peers), 3 * SECOND);
-        assert_eq!(next(&routes, 1, 99 * SECOND), [0; 4], "nobody but the leader");
+        assert_eq!(next(&routes, 1, 99 * SECOND), [0; 4], "only the leader is available");
     }
 
     /// In the old route, broker id 0 is the dead leader.
@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(next(&routes, 1, 30 * SECOND), [1; 4]);
         assert_eq!(next(&routes, 1, 40 * SECOND), [0; 4]);
         routes.update(1, &view(3, vec![peer(2, true), peer(3, true)]), 50 * SECOND);
-        assert_eq!(next(&routes, 1, 60 * SECOND), [1; 4], "a follower that has all goes on");
+        assert_eq!(next(&routes, 1, 60 * SECOND), [1; 4], "a caught-up follower keeps its consumers");
         routes.set_draining(true, 60 * SECOND);
         assert_eq!(next(&routes, 1, 60 * SECOND), [2; 4], "both routes have that one");
         assert_eq!(next(&routes, 1, 90 * SECOND), [0; 4]);
@@ -224,7 +224,7 @@ mod tests {
     fn a_drain_lasts_until_no_client_depends_on_the_node() {
         let routes = Routes::default();
         routes.update(1, &view(1, Vec::new()), 100 * SECOND);
-        assert_eq!(routes.remaining_drain_time(true, 100 * SECOND), None, "it is not to be stopped");
+        assert_eq!(routes.remaining_drain_time(true, 100 * SECOND), None, "it is not draining");
         routes.set_draining(true, 100 * SECOND);
         routes.update(1, &view(2, Vec::new()), 101 * SECOND);
         assert_eq!(routes.remaining_drain_time(false, 105 * SECOND), Some(30 * SECOND));
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn a_lagging_node_redirects_consumers_to_a_caught_up_one() {
         let routes = Routes::default();
-        assert_eq!(routes.fallback(1, SECOND), Some(0), "it has not heard from anybody");
+        assert_eq!(routes.fallback(1, SECOND), Some(0), "it has not heard from any peer");
         routes.update(1, &view(2, vec![peer(2, true), peer(3, true)]), SECOND);
         assert_eq!(routes.fallback(1, 2 * SECOND), Some(3), "the old and the new route both have it");
         assert_eq!(routes.fallback(1, 40 * SECOND), Some(0));

@@ -51,7 +51,7 @@ impl Ticket {
     pub fn stamp(self, proposal: Proposal) -> Proposal {
         let Some(of) = self.sequence else { return proposal };
         let numbered = NumberedChange { id: of, effects: proposal.effects.len() as u32 };
-        proposal.with_effect(codec::encode(&numbered).expect("three numbers fit a record"))
+        proposal.with_effect(codec::encode(&numbered).expect("a fixed-size record always encodes"))
     }
 }
 
@@ -168,7 +168,7 @@ async fn await_outcome(
         Ok(Ok(receipt)) => receipt,
     };
     codec::decode(receipt.reply.values.first().map_or(&[][..], |value| value)).map_err(|error| {
-        LocalSubmitError::Other(SubmitError::Unknown(format!("unreadable outcome: {error}")))
+        LocalSubmitError::Other(SubmitError::Unknown(format!("failed to decode the outcome: {error}")))
     })
 }
 
@@ -183,7 +183,7 @@ async fn submit_remote(
     let response = match raft.call_peer(leader, Bytes::from(request), timeout).await {
         Err(CallError::NoResponse { node, reason }) => {
             return Err(SubmitError::Unknown(format!(
-                "no answer from leader {}: {reason}",
+                "no response from leader {}: {reason}",
                 raft::node_name(node)
             )));
         }
@@ -204,7 +204,7 @@ pub fn decode_outcome(response: Result<PeerResponse, CodecError>) -> Result<Outc
         Ok(PeerResponse::Refused(reason)) => Err(SubmitError::Refused(reason)),
         Ok(PeerResponse::NotLeader) => Err(SubmitError::NoLeader),
         Ok(PeerResponse::Failed(reason)) => Err(SubmitError::Unknown(reason)),
-        Ok(other) => Err(SubmitError::Unknown(format!("unexpected answer {other:?}"))),
-        Err(error) => Err(SubmitError::Unknown(format!("unreadable answer: {error}"))),
+        Ok(other) => Err(SubmitError::Unknown(format!("unexpected response {other:?}"))),
+        Err(error) => Err(SubmitError::Unknown(format!("failed to decode the response: {error}"))),
     }
 }

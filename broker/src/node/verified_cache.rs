@@ -92,7 +92,7 @@ mod tests {
         };
         (0..40).for_each(|number| generations.insert(start(number), piece.clone()));
         assert_eq!(known(&generations), 16);
-        assert_eq!(generations.containing(start(39).plus(1 << 20)), None, "behind its end");
+        assert_eq!(generations.containing(start(39).plus(1 << 20)), None, "past its end");
         generations.age();
         assert_eq!(known(&generations), 8);
         generations.age();

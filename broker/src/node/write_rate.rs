@@ -60,11 +60,11 @@ mod tests {
         let growth = WriteRate { cores: 2, state: Mutex::default() };
         let record = |ms, end| growth.record(Duration::from_millis(ms), CommitlogOffset((1 << 40) + end));
         record(0, 0);
-        assert_eq!(growth.if_busy(1), None, "what was there at the start does not count");
+        assert_eq!(growth.if_busy(1), None, "existing data does not count");
         (1..=50).for_each(|tick| record(tick * 100, tick * 1_000));
         assert!(growth.if_busy(4_000).is_some_and(|rate| (9_990..=10_000).contains(&rate.get())));
         assert_eq!((growth.if_busy(5_000), growth.if_busy(0)), (None, None));
         record(6_000, 40_000);
-        assert_eq!(growth.if_busy(1), None, "a log that was cut does not grow");
+        assert_eq!(growth.if_busy(1), None, "truncation is not growth");
     }
 }

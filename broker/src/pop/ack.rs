@@ -70,7 +70,7 @@ pub async fn ack(
     let outcomes = propose::outcomes(node, ticket, proposal).await?;
     for ((index, queue), outcome) in proposed.into_iter().zip(outcomes) {
         let PopOutcome::Acked(states) = outcome else {
-            return Err(PopError::Unknown("the outcome is not one of an acknowledgement".into()));
+            return Err(PopError::Unknown("unexpected outcome type for an acknowledgement".into()));
         };
         results[index] = states;
         wake_if_unblocked(node, &queue);
@@ -123,7 +123,7 @@ pub async fn change_invisible_time(
     };
     match outcome? {
         PopOutcome::Changed(changed) => Ok(changed),
-        _ => Err(PopError::Unknown("the outcome is not one of a change".into())),
+        _ => Err(PopError::Unknown("unexpected outcome type for a change of invisible time".into())),
     }
 }
 

@@ -52,7 +52,7 @@ impl QueueClaims {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<PoppedQueue, bool>> {
-        self.claimed.lock().expect("nothing panics while it holds this lock")
+        self.claimed.lock().expect("lock poisoned")
     }
 }
 
@@ -80,7 +80,7 @@ mod tests {
         let mut waiter = waiters.register("T", "G", ANY_QUEUE, Filter::All).unwrap();
         let claim = claims.try_claim(queue.clone(), "T").unwrap();
         drop(claim);
-        assert!(waiters.has_waiter("T", "G"), "nobody was turned away");
+        assert!(waiters.has_waiter("T", "G"), "an uncontended claim wakes nobody");
         let claim = claims.try_claim(queue.clone(), "T").unwrap();
         assert!(claims.try_claim(queue.clone(), "T").is_none() && claims.is_claimed(&queue));
         drop(claim);

@@ -21,24 +21,25 @@ pub enum PopError {
     /// No message arrived before the deadline.
     #[error("NO_MESSAGE_IN_QUEUE")]
     Timeout,
-    #[error("the consumer is gone")]
+    #[error("the consumer has disconnected")]
     ConsumerGone,
     #[error(transparent)]
     TooManyWaiters(#[from] WaiterLimitError),
     /// The group must acknowledge some messages before it can pop more.
     #[error(
-        "consumer group {group} has {held} messages of {topic} that are not acknowledged, and at most {limit} a queue may be"
+        "consumer group {group} has {held} unacknowledged messages in a queue of {topic}; the limit is \
+         {limit} per queue"
     )]
     TooManyLeases { group: String, topic: String, held: usize, limit: usize },
     /// The lease table, which all groups share, is full.
     #[error(transparent)]
     TableFull(SubmitError),
-    #[error("too many pops of old messages wait for the disk")]
+    #[error("too many cold reads are waiting for the disk")]
     TooManyReads,
-    #[error("cannot read: {0}")]
+    #[error("failed to read messages: {0}")]
     Read(String),
     /// The request had no effect.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// The request had no effect.
     #[error("refused: {0}")]
@@ -47,7 +48,7 @@ pub enum PopError {
     #[error("{0}")]
     Unknown(String),
     /// A member of the group cannot decode the log records that pops write.
-    #[error("not before every member of the group is upgraded: {0}")]
+    #[error("every member of the group must be upgraded first: {0}")]
     FeatureLevel(CodecError),
 }
 

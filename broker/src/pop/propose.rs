@@ -34,12 +34,12 @@ pub fn outcomes(
     async move {
         let timeout = Duration::from_millis(node.live().storage.sync_flush_timeout_ms);
         let Ok(outcome) = tokio::time::timeout(timeout, proposed).await else {
-            return Err(PopError::Unknown(format!("no majority has it after {timeout:?}")));
+            return Err(PopError::Unknown(format!("no quorum response after {timeout:?}")));
         };
         let values = outcome?.reply.values;
         let outcomes =
             values.iter().take(effects).map(|value| codec::decode(value)).collect::<Result<_, _>>();
-        outcomes.map_err(|error| PopError::Unknown(format!("unreadable outcome: {error}")))
+        outcomes.map_err(|error| PopError::Unknown(format!("failed to decode the outcome: {error}")))
     }
 }
 

@@ -107,7 +107,7 @@ fn pop_error_response(
         RequestError::Rejected(rejection) => error_response(request, rejection.code, rejection.remark),
         // This node lost leadership. The client retries immediately and reaches the new leader, and anything
         // that was leased to it is redelivered.
-        _ => error_response(request, code::POLLING_TIMEOUT, "another node leads now"),
+        _ => error_response(request, code::POLLING_TIMEOUT, "the leader has changed"),
     };
     Response { reply: response.with_header(&header).into(), was_held }
 }
@@ -158,7 +158,7 @@ fn ack_response(request: &Command, states: &[AckResult]) -> Command {
 /// The response to a consumer whose lease has expired or whose handle is out of date.
 fn lease_ended_response(request: &Command) -> Command {
     let remark =
-        "the consumer does not have this message any more: its time was over, or it has a newer handle";
+        "the consumer no longer holds this message: its invisible time has expired, or it has a newer handle";
     error_response(request, code::NO_MESSAGE, remark)
 }
 
@@ -183,7 +183,7 @@ fn check_queue(node: &Node, queue: &PoppedQueue) -> Result<(), Rejection> {
 /// holds.
 pub async fn batch_ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     if request.body.is_empty() {
-        return Err(RequestError::rejected(code::NO_MESSAGE, "a batch without a body"));
+        return Err(RequestError::rejected(code::NO_MESSAGE, "the batch has no body"));
     }
     let header = BatchAckRequest::read(&request.body)?;
     let acked_count = |ack: &BatchAck| ack.bits.iter().map(|byte| byte.count_ones() as usize).sum::<usize>();
@@ -195,7 +195,7 @@ pub async fn batch_ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult 
         return Err(RequestError::rejected(code::INVALID_PARAMETER, remark));
     }
     let messages = header.acks.iter().map(messages_of).collect::<Option<Vec<_>>>();
-    let invalid_flag = || RequestError::rejected(code::SYSTEM_ERROR, "a retry flag is none of 0, 1 and 2");
+    let invalid_flag = || RequestError::rejected(code::SYSTEM_ERROR, "the retry flag must be 0, 1 or 2");
     ack::ack(&node, request.ticket(), messages.ok_or_else(invalid_flag)?).await?;
     Ok(success(&request).into())
 }

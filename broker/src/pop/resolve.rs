@@ -26,7 +26,7 @@ pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxF
         };
         let remaining = attempt.deadline.saturating_sub(node.monotonic());
         if tokio::time::timeout(remaining, wait_for_later_term(&node.group, attempt.term)).await.is_err() {
-            return Resolution::Unknown("no other leader in time".to_owned());
+            return Resolution::Unknown("timed out waiting for a new leader".to_owned());
         }
         let tables = node.group.tables();
         match tables.popped(&queue) {
@@ -34,7 +34,7 @@ pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxF
             Some(popped) if popped.classify_stale(held) == AckResult::AlreadyAcked => {
                 Resolution::Applied(Reply::from(success(&request)))
             }
-            _ => Resolution::Unknown("since then the time of the message was over".to_owned()),
+            _ => Resolution::Unknown("the message's invisible time has since expired".to_owned()),
         }
     })
 }

@@ -130,7 +130,7 @@ async fn revive_expired(node: &Arc<Node>, expiries: &SharedExpiryQueue) {
             })
         };
         let copies = reading.await.unwrap_or_else(|error| {
-            warn!(%error, "popped messages not read; trying again");
+            warn!(%error, "failed to read expired popped messages; retrying");
             expired.iter().map(|_| RetryCopies { needs_retry: true, ..RetryCopies::default() }).collect()
         });
         let mut to_retry = Vec::new();
@@ -149,7 +149,7 @@ async fn revive_expired(node: &Arc<Node>, expiries: &SharedExpiryQueue) {
             match proposed.await {
                 Ok(_) => wake_if_unblocked(node, &expired[index].queue),
                 Err(error) => {
-                    debug!(%error, "popped messages do not come again yet");
+                    debug!(%error, "failed to redeliver popped messages; retrying");
                     to_retry.push(index);
                 }
             }
@@ -178,7 +178,7 @@ enum CopyError {
     /// The message was purged, or deleted with its topic.
     #[error("it is no longer in the log")]
     Purged,
-    #[error("{0}, and on every other node")]
+    #[error("{0}, and no other node has an intact copy")]
     Lost(QueueReadError),
     #[error(transparent)]
     Read(#[from] QueueReadError),
@@ -232,12 +232,12 @@ fn copy_expired(node: &Node, expired: &ExpiringRange) -> RetryCopies {
             Err(reason @ (CopyError::Purged | CopyError::Lost(_))) => {
                 let (topic, group) = (&expired.queue.topic, &expired.queue.group);
                 let (queue_id, offset) = (expired.queue.queue_id, held.offset);
-                error!(topic, queue_id, offset, group, %reason, "a popped message cannot come again");
+                error!(topic, queue_id, offset, group, %reason, "cannot redeliver a popped message; dropping it");
                 batch.units.truncate(before);
                 batch.revive.uncopied.push(held);
             }
             Err(error) => {
-                warn!(topic = expired.queue.topic, offset = held.offset, %error, "a popped message cannot be read now");
+                warn!(topic = expired.queue.topic, offset = held.offset, %error, "failed to read a popped message; retrying");
                 batch.units.truncate(before);
                 needs_retry = true;
             }
@@ -248,7 +248,7 @@ fn copy_expired(node: &Node, expired: &ExpiringRange) -> RetryCopies {
     }
     let proposals = batches.into_iter().map(|batch| batch.into_proposal(node)).collect::<Result<_, _>>();
     let proposals = proposals.unwrap_or_else(|error| {
-        warn!(%error, "popped messages cannot come again now");
+        warn!(%error, "failed to encode the redelivery of popped messages; retrying");
         needs_retry = true;
         Vec::new()
     });

@@ -21,7 +21,7 @@ const WAITERS_MAX: usize = 50_000;
 
 /// Too many pops are waiting already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{waiting} pops wait, and at most {limit} may")]
+#[error("{waiting} pops are already waiting; the limit is {limit}")]
 pub struct WaiterLimitError {
     waiting: usize,
     limit: usize,
@@ -174,7 +174,7 @@ impl PopWaiters {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("nothing panics while it holds this lock")
+        self.inner.lock().expect("lock poisoned")
     }
 }
 
@@ -250,7 +250,7 @@ mod tests {
         let handles: Vec<_> =
             (0..WAITERS_PER_KEY_MAX).map(|_| waiters.register("T", "G", -1, Filter::All).unwrap()).collect();
         let error = waiters.register("T", "G", -1, Filter::All).err().unwrap().to_string();
-        assert_eq!(error, "1024 pops wait, and at most 1024 may");
+        assert_eq!(error, "1024 pops are already waiting; the limit is 1024");
         assert!(waiters.register("T", "G", 0, Filter::All).is_ok(), "another queue");
         drop(handles);
         assert!(waiters.is_empty() && waiters.lock().by_topic.is_empty());

@@ -89,7 +89,7 @@ fn registered_filter(node: &Node, tables: &Tables, header: &PullRequest) -> Resu
     };
     if subscription.sub_version < header.sub_version {
         let remark = format!(
-            "the consumer's subscription not latest: {} is known, {} asked for",
+            "the consumer's subscription not latest: the broker has version {}, the request has {}",
             subscription.sub_version, header.sub_version
         );
         return rejected(code::SUBSCRIPTION_NOT_LATEST, remark);

@@ -137,7 +137,7 @@ impl<P: TagMatcher> LongPolls<P> {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, ByQueue<P>> {
-        self.held.lock().expect("nothing panics while it holds this lock")
+        self.held.lock().expect("lock poisoned")
     }
 }
 

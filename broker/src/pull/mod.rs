@@ -156,7 +156,7 @@ fn read(node: &Arc<Node>, pull: HeldPull, queue_read: &QueueRead, term: Option<u
 
 fn fail(pull: HeldPull, error: &QueueReadError) {
     let HeldPull { header, on_done, .. } = pull;
-    warn!(topic = header.topic, queue = header.queue_id, offset = header.queue_offset, %error, "pull failed");
+    warn!(topic = header.topic, queue = header.queue_id, offset = header.queue_offset, %error, "failed to read messages for a pull");
     on_done(Err(PullError::Read(error.to_string())));
 }
 

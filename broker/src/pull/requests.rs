@@ -150,7 +150,7 @@ async fn forward_to_leader(
             sink.send(reply);
         }
         LeaderQuery::Unavailable => {
-            let remark = "no leader serves this broker group now, and this node may not judge the offset";
+            let remark = "the group has no leader, and only the leader can validate this offset";
             sink.send(error_response(&request, code::SYSTEM_BUSY, remark));
         }
     }
@@ -197,11 +197,13 @@ fn pull_error_response(request: &Command, error: PullError) -> Command {
         PullError::TakeReset(error) => error_response(request, code::SYSTEM_BUSY, error.to_string()),
         PullError::ConfirmQueueEnd(error) => error_response(request, code::SYSTEM_BUSY, error.to_string()),
         PullError::TooManyReads => {
-            error_response(request, code::SYSTEM_BUSY, "too many pulls of old messages wait for the disk")
+            error_response(request, code::SYSTEM_BUSY, "too many cold reads are waiting for the disk")
         }
-        PullError::NeedsLeader => {
-            error_response(request, code::SYSTEM_BUSY, "this node may not judge the offset now; pull again")
-        }
+        PullError::NeedsLeader => error_response(
+            request,
+            code::SYSTEM_BUSY,
+            "this node cannot validate the offset right now; pull again",
+        ),
         PullError::Read(reason) => {
             error_response(request, code::SYSTEM_ERROR, format!("store getMessage return null: {reason}"))
         }

@@ -33,13 +33,13 @@ pub enum QueueReadError {
         source: UnitError,
     },
     /// The message is intact, but the consume queue should point to a different one.
-    #[error("unit {position} of the consume queue does not say where its message lies")]
+    #[error("consume queue unit {position} does not point to its message")]
     Misplaced {
         /// The unit's queue offset.
         position: i64,
     },
     /// The consume queue was damaged and has been repaired. The caller should retry.
-    #[error("the consume queue was damaged and is mended; read it again")]
+    #[error("the consume queue was damaged and has been repaired; retry the read")]
     Repaired,
 }
 
@@ -176,11 +176,13 @@ pub fn repair_or_report(group: &Group, queue: &ConsumeQueue, position: i64, erro
     match store::repair_around(queue, &group.log, queue_offset) {
         Ok(repaired) if repaired > 0 => {
             let (topic, queue_id) = (queue.topic(), queue.queue_id());
-            tracing::warn!(topic, queue_id, position, repaired, %error, "a damaged consume queue is mended from the log");
+            tracing::warn!(topic, queue_id, position, repaired, %error, "repaired a damaged consume queue from the commitlog");
             return true;
         }
         Ok(_) => {}
-        Err(reason) => tracing::debug!(position, %reason, "consume queue not compared with the log"),
+        Err(reason) => {
+            tracing::debug!(position, %reason, "failed to validate the consume queue against the commitlog")
+        }
     }
     if let Ok(Some(unit)) = queue.unit(queue_offset) {
         group.log.report_damage(unit.offset, &error.to_string());

@@ -36,7 +36,7 @@ pub enum ReplyError {
     NoRequester,
     #[error("push reply message fail, channel of <{client_id}> not found.")]
     NotFound { client_id: String },
-    #[error("push reply message to {client_id} fail: it answers with code {code}")]
+    #[error("push reply message to {client_id} fail: the client responded with code {code}")]
     Rejected { client_id: String, code: i32 },
     #[error("push reply message to {client_id} fail: {source}")]
     NoResponse { client_id: String, source: CallError },
@@ -140,7 +140,7 @@ async fn push_via_peers(node: &Arc<Node>, client: SocketAddr, push: &Command) ->
             if response.code == code::SUCCESS {
                 return true;
             }
-            debug!(code = response.code, remark = response.remark, "reply not pushed by another node");
+            debug!(code = response.code, remark = response.remark, "peer did not deliver the reply");
         }
     }
     false

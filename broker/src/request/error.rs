@@ -38,7 +38,7 @@ pub enum RequestError {
 
 impl RequestError {
     /// Shorthand for [`RequestError::Rejected`].
-    #[expect(clippy::needless_pass_by_value, reason = "errors are given away here")]
+    #[expect(clippy::needless_pass_by_value, reason = "callers pass errors by value")]
     pub fn rejected(code: i32, remark: impl ToString) -> Self {
         Self::Rejected(Rejection::new(code, remark.to_string()))
     }

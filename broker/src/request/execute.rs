@@ -44,7 +44,7 @@ pub fn execute(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: Resp
         return run_handler(node, spec, request, sink);
     }
     let Some(slot) = node.lookups.reserve() else {
-        let remark = "too many requests that read old messages wait for the disk";
+        let remark = "too many reads of old messages are waiting for the disk";
         return sink.send(error_response(&request, code::SYSTEM_BUSY, remark));
     };
     let node = Arc::clone(node);
@@ -216,17 +216,15 @@ async fn resolve_by_sequence(
 ) -> Resolution {
     let remaining = attempt.deadline.saturating_sub(node.monotonic());
     if tokio::time::timeout(remaining, wait_for_later_term(&node.group, attempt.term)).await.is_err() {
-        return Resolution::Unknown("no other leader in time".to_owned());
+        return Resolution::Unknown("no new leader was elected in time".to_owned());
     }
     match request.change.as_ref().map_or(ChangeStatus::Unknown, |change| change.status()) {
         ChangeStatus::Applied(values) => rebuild_response(request, &values).map_or_else(
-            || Resolution::Unknown("it was made, and its outcome cannot be read".to_owned()),
+            || Resolution::Unknown("the change was applied, but its result cannot be read".to_owned()),
             |response| Resolution::Applied(response.into()),
         ),
         ChangeStatus::NotApplied => Resolution::NotApplied,
-        ChangeStatus::Unknown => {
-            Resolution::Unknown("this node was away when the lead changed hands".to_owned())
-        }
+        ChangeStatus::Unknown => Resolution::Unknown("this node missed the leader change".to_owned()),
     }
 }
 
@@ -275,7 +273,12 @@ async fn forward_until_resolved(
                     ForwardOutcome::Reply(_) => {}
                     ForwardOutcome::Accepted => return Err(RequestError::NoResponse),
                     ForwardOutcome::NotApplied(reason) => {
-                        debug!(code = request.code, leader = node_name(leader.node), reason, "not forwarded");
+                        debug!(
+                            code = request.code,
+                            leader = node_name(leader.node),
+                            reason,
+                            "failed to forward request"
+                        );
                     }
                     ForwardOutcome::Unknown { reason, is_term_bound } => {
                         // The client is still waiting, so use the full timeout to resolve the request.

@@ -74,7 +74,7 @@ pub async fn forward(
         result = group.raft.call_peer(leader, call, FORWARD_TIMEOUT) => result,
         () = wait_until_deposed(group, leader) => {
             let leader = node_name(leader);
-            return unknown(format!("{leader} does not answer and no longer leads"));
+            return unknown(format!("{leader} did not respond and is no longer the leader"));
         }
     };
     let response = match result {
@@ -90,9 +90,9 @@ pub async fn forward(
             Err(error) => unknown(error.to_string()),
         },
         Ok(PeerResponse::Accepted) => ForwardOutcome::Accepted,
-        Ok(PeerResponse::NotLeader) => ForwardOutcome::NotApplied("the called node does not lead".into()),
+        Ok(PeerResponse::NotLeader) => ForwardOutcome::NotApplied("the peer is not the leader".into()),
         Ok(PeerResponse::Failed(reason)) => unknown(reason),
-        Ok(other) => unknown(format!("unexpected answer {other:?}")),
+        Ok(other) => unknown(format!("unexpected response {other:?}")),
         Err(error) => unknown(error.to_string()),
     }
 }
@@ -109,7 +109,8 @@ pub async fn query_node(
     let frame = request.encode().ok()?.to_vec();
     let call = codec::encode(&PeerRequest::Forward { client, frame }).ok()?;
     let response = group.raft.call_peer(node, Bytes::from(call), timeout).await;
-    let response = response.inspect_err(|error| debug!(node = node_name(node), %error, "no answer")).ok()?;
+    let response =
+        response.inspect_err(|error| debug!(node = node_name(node), %error, "failed to query peer")).ok()?;
     match codec::decode::<PeerResponse>(&response) {
         Ok(PeerResponse::Frame(frame)) => decode_reply(&frame, request).ok(),
         _ => None,
@@ -131,7 +132,7 @@ async fn wait_until_deposed(group: &Group, leader: NodeId) {
 /// An error decoding the leader's reply.
 #[derive(Debug, thiserror::Error)]
 enum ReplyError {
-    #[error("the leader's reply is cut short")]
+    #[error("the leader's reply is truncated")]
     Truncated,
     #[error(transparent)]
     Malformed(#[from] FrameError),

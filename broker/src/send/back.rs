@@ -64,7 +64,7 @@ pub async fn send_back(
         node.lookups.run(move || lookup::named_unit(&reader, offset)).await
     };
     let Some(record) = record else {
-        let remark = "too many requests that read old messages wait for the disk";
+        let remark = "too many reads of old messages are waiting for the disk";
         return Err(Rejection::new(code::SYSTEM_BUSY, remark).into());
     };
     let record = record.ok_or_else(|| {
@@ -157,7 +157,7 @@ impl RetryMessage {
                 Some(existing) => existing.read_queue_nums.min(group.retry_queue_nums),
                 None => group.retry_queue_nums,
             };
-            let mut rng = node.rng.lock().expect("nothing panics while it holds this lock");
+            let mut rng = node.rng.lock().expect("lock is not poisoned");
             let queue_id = rng.random_range(0..queues.max(1));
             (topic, queue_id)
         };

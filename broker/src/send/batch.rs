@@ -77,7 +77,7 @@ pub fn check_expansion(
         keys += properties::get(&item.properties, properties::KEYS).map_or(inherited_keys, count_keys);
     }
     if count == 0 {
-        return Err(illegal("batch without a message".to_owned()));
+        return Err(illegal("the batch is empty".to_owned()));
     }
     let copied_bytes = count.saturating_mul(inherited.bytes());
     let stored_bytes = copied_bytes.saturating_add(own_bytes + count * (UNIT_BYTES_MIN + added_bytes));

@@ -71,8 +71,7 @@ pub fn validate(
     let group_bytes = header.producer_group.len();
     if group_bytes > names::GROUP_CHARS_MAX {
         let limit = names::GROUP_CHARS_MAX;
-        let remark =
-            format!("the producer group's name of {group_bytes} bytes exceeds the limit of {limit} bytes");
+        let remark = format!("producer group name of {group_bytes} bytes exceeds the limit of {limit} bytes");
         return Err(Rejection::new(code::INVALID_PARAMETER, remark));
     }
     if names::is_not_sendable(&header.topic) || header.topic == names::TIMER_TOPIC {

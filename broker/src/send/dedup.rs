@@ -116,10 +116,12 @@ impl Duplicate {
             Self::Stored { offset, window_ms } => {
                 let (reader, send) = (Arc::clone(node), send.clone());
                 let found = node.lookups.run(move || read_original(&reader, &send, offset, window_ms)).await;
-                let busy = "too many requests that read old messages wait for the disk";
+                let busy = "too many reads of old messages are waiting for the disk";
                 let found = found.ok_or_else(|| Rejection::new(code::SYSTEM_BUSY, busy))?;
                 let unreadable = |error| {
-                    SendError::Unknown(format!("it was sent before, and cannot be read now: {error}"))
+                    SendError::Unknown(format!(
+                        "the message is a duplicate, but the original cannot be read: {error}"
+                    ))
                 };
                 let found = found.map_err(unreadable)?;
                 if found.is_none() {
@@ -143,16 +145,18 @@ async fn await_original(
     let outcome = outcome.map(|outcome| outcome.ok().and_then(|outcome| outcome.clone()));
     match outcome {
         Ok(Some(ClaimOutcome::Stored(receipt))) => {
-            let unreadable = || SendError::Unknown("it was sent before, and cannot be read now".to_owned());
+            let unreadable = || {
+                SendError::Unknown("the message is a duplicate, but the original cannot be read".to_owned())
+            };
             read_ack(node, send, receipt).ok_or_else(unreadable)
         }
         Ok(Some(ClaimOutcome::Rejected(rejection))) => Err(rejection.into()),
-        Ok(Some(ClaimOutcome::Unknown) | None) => {
-            Err(SendError::Unknown("it was sent before, and nobody knows yet what came of that".to_owned()))
-        }
-        Err(_) => {
-            Err(SendError::Unknown(format!("it was sent before, and no majority has it after {timeout:?}")))
-        }
+        Ok(Some(ClaimOutcome::Unknown) | None) => Err(SendError::Unknown(
+            "the message is a duplicate, and the original is still unresolved".to_owned(),
+        )),
+        Err(_) => Err(SendError::Unknown(format!(
+            "the message is a duplicate, and the original was not committed within {timeout:?}"
+        ))),
     }
 }
 

@@ -188,7 +188,7 @@ fn send_frame(
             |response: Bytes| codec::decode::<FrameResponse>(&response).map_err(|error| error.to_string());
         let response = call.await.map_err(|error| error.to_string()).and_then(decode);
         let response =
-            response.inspect_err(|reason| debug!(term, first, reason, "sends go to the leader again"));
+            response.inspect_err(|reason| debug!(term, first, reason, "failed to forward sends; retrying"));
         let _ = results_tx.send(CallResult { term, first, response: response.ok() }); // the node may be shutting down
     });
 }

@@ -72,7 +72,7 @@ async fn serve_peer(node: Weak<Node>, from: NodeId, mut receiver: mpsc::Unbounde
         let response = match wire::decode_frame(&frame) {
             Ok((head, sends)) => log.accept(&node, &head, sends).await,
             Err(error) => {
-                warn!(from = node_name(from), %error, "sends of another node not understood");
+                warn!(from = node_name(from), %error, "failed to decode forwarded sends");
                 FrameReply::Ready(FrameResponse::NotAccepted)
             }
         };

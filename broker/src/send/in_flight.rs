@@ -184,7 +184,7 @@ mod tests {
     }
 
     fn expect_claimed(slot: ClaimResult<()>) -> Claim {
-        let ClaimResult::Claimed(claim) = slot else { panic!("the place is not free") };
+        let ClaimResult::Claimed(claim) = slot else { panic!("the key is already claimed") };
         claim
     }
 
@@ -198,7 +198,7 @@ mod tests {
         for outcome in [ClaimOutcome::Stored(receipt()), ClaimOutcome::Rejected(out_of_order())] {
             let mut first = expect_claimed(try_claim(&sends, 1, "k"));
             let ClaimResult::InFlight(mut second) = try_claim(&sends, 1, "k") else {
-                panic!("it is under way")
+                panic!("the key should be in flight")
             };
             assert!(matches!(try_claim(&sends, 1, "another"), ClaimResult::HashCollision));
             first.mark_proposed();
@@ -215,7 +215,7 @@ mod tests {
         first.mark_proposed();
         drop(first);
         let ClaimResult::InFlight(second) = try_claim(&sends, 1, "k") else {
-            panic!("nobody knows what came of it")
+            panic!("the key should still be claimed")
         };
         assert_eq!(*second.borrow(), Some(ClaimOutcome::Unknown));
         let next = expect_claimed(try_claim(&sends, 2, "k"));

@@ -296,7 +296,7 @@ pub async fn await_commit(
 ) -> Result<Receipt, SendError> {
     let timeout = Duration::from_millis(node.live().storage.sync_flush_timeout_ms);
     let outcome = tokio::time::timeout(timeout, proposed).await;
-    let timed_out = |_| SendError::Unknown(format!("no majority has the message after {timeout:?}"));
+    let timed_out = |_| SendError::Unknown(format!("the message did not reach a quorum within {timeout:?}"));
     outcome.map_err(timed_out)?.map_err(to_send_error)
 }
 

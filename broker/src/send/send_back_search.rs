@@ -27,13 +27,13 @@ struct RetryIdentity {
 pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxFuture<'static, Resolution> {
     Box::pin(async move {
         let Ok(header) = SendBackRequest::read(&request) else {
-            return Resolution::Unknown("its header cannot be read".to_owned());
+            return Resolution::Unknown("the request header is malformed".to_owned());
         };
         let remaining = attempt.deadline.saturating_sub(node.monotonic());
         let Ok(next_term_index) =
             tokio::time::timeout(remaining, wait_for_later_term(&node.group, attempt.term)).await
         else {
-            return Resolution::Unknown("no other leader in time".to_owned());
+            return Resolution::Unknown("no new leader was elected in time".to_owned());
         };
         let (reader, range) = (Arc::clone(&node), attempt.applied_index + 1..next_term_index);
         let searched = node.lookups.run(move || {
@@ -41,7 +41,7 @@ pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxF
             send_search::search(&reader.group.log, range, &|unit| identity.matches(unit), 1)
         });
         match searched.await {
-            None => Resolution::Unknown("too many requests that read the log wait for their turn".to_owned()),
+            None => Resolution::Unknown("too many reads are waiting for the disk".to_owned()),
             Some(Err(error)) => Resolution::Unknown(error.to_string()),
             Some(Ok(None)) => Resolution::NotApplied,
             Some(Ok(Some(_))) => Resolution::Applied(Reply::from(success(&request))),

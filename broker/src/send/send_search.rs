@@ -50,11 +50,11 @@ struct SendIdentity {
 /// The reason a search was inconclusive.
 #[derive(Debug, thiserror::Error)]
 pub enum SearchError {
-    #[error("the log cannot be searched for it")]
+    #[error("failed to search the log")]
     Read(#[from] ReadError),
-    #[error("more than {SEARCHED_BYTES_MAX} bytes were written meanwhile")]
+    #[error("more than {SEARCHED_BYTES_MAX} bytes were written in the meantime")]
     LimitExceeded,
-    #[error("an entry of the log cannot be read")]
+    #[error("a log entry is unreadable")]
     DamagedEntry,
 }
 
@@ -62,7 +62,7 @@ pub enum SearchError {
 pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxFuture<'static, Resolution> {
     Box::pin(async move {
         let Ok(header) = SendRequest::read(&request) else {
-            return Resolution::Unknown("its header cannot be read".to_owned());
+            return Resolution::Unknown("the request header is malformed".to_owned());
         };
         let send = SendPayload {
             header,
@@ -71,13 +71,13 @@ pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxF
             is_probe: false,
         };
         let Some(identity) = SendIdentity::of(&send) else {
-            return Resolution::Unknown("the message has no unique key to be searched for".to_owned());
+            return Resolution::Unknown("the message has no unique key to search for".to_owned());
         };
         let remaining = attempt.deadline.saturating_sub(node.monotonic());
         let Ok(next_term_index) =
             tokio::time::timeout(remaining, wait_for_later_term(&node.group, attempt.term)).await
         else {
-            return Resolution::Unknown("no other leader in time".to_owned());
+            return Resolution::Unknown("no new leader was elected in time".to_owned());
         };
         let (reader, range) = (Arc::clone(&node), attempt.applied_index + 1..next_term_index);
         let searched = node.lookups.run(move || {
@@ -85,7 +85,7 @@ pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxF
             Ok::<_, SearchError>(found.and_then(|receipt| read_ack(&reader, &send, receipt)))
         });
         match searched.await {
-            None => Resolution::Unknown("too many requests that read the log wait for their turn".to_owned()),
+            None => Resolution::Unknown("too many reads are waiting for the disk".to_owned()),
             Some(Err(error)) => Resolution::Unknown(error.to_string()),
             Some(Ok(None)) => Resolution::NotApplied,
             Some(Ok(Some(ack))) => {
@@ -217,7 +217,7 @@ mod tests {
     fn a_send_is_identified_by_its_first_message() {
         let single = identity(&request(&key("K1"))).unwrap();
         assert_eq!((single.unique_key.as_str(), single.count), ("K1", 1));
-        assert!(identity(&request("")).is_none(), "nothing to be known again by");
+        assert!(identity(&request("")).is_none(), "a message without a key cannot be identified");
         let mut body = BytesMut::new();
         for unique_key in ["A", "B", "C"] {
             let item = batch::BatchItem { flag: 0, body: b"x", properties: key(unique_key).into() };
@@ -254,7 +254,10 @@ mod tests {
             identity.matches(&message::parse(&unit).unwrap())
         };
         assert!(matches_with(&|_| {}));
-        assert!(matches_with(&|unit| unit.topic = names::TIMER_TOPIC), "it waits there");
+        assert!(
+            matches_with(&|unit| unit.topic = names::TIMER_TOPIC),
+            "a timer message matches by its real topic"
+        );
         assert!(!matches_with(&|unit| unit.topic = "Another"));
         assert!(!matches_with(&|unit| unit.born_timestamp_ms = 2));
         assert!(!matches_with(&|unit| unit.born_host.set_port(4322)));

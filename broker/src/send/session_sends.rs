@@ -186,7 +186,7 @@ impl SessionSends {
             }
             Err(_) => {
                 for (send, _) in sends {
-                    send.report_unknown(&node, "no majority has the message in time");
+                    send.report_unknown(&node, "the message did not reach a quorum in time");
                 }
             }
         }

@@ -56,7 +56,7 @@ fn expire(node: &Arc<Node>) {
             if to_leader.is_some() {
                 send.reject(node, no_leader());
             } else {
-                send.report_unknown(node, "no majority has the message in time");
+                send.report_unknown(node, "the message did not reach a quorum in time");
             }
         }
     }
@@ -145,7 +145,7 @@ fn settle(node: &Arc<Node>) {
         retries = retries.iter().map(|queued| queued.sends.len()).sum::<usize>(),
         rejected = rejected.len(),
         unknown = lost.len(),
-        "the leader changed: open sends are settled"
+        "settled in-flight sends after a leader change"
     );
     if is_active("gate-open-early") {
         retries.drain(..).for_each(|queued| state.enqueue(queued));
@@ -158,7 +158,7 @@ fn settle(node: &Arc<Node>) {
         send.reject(node, rejection);
     }
     for send in lost {
-        send.report_unknown(node, "this node was away when the lead changed hands");
+        send.report_unknown(node, "this node missed the leader change");
     }
     if !applied.is_empty() {
         platform::spawn(acknowledge_applied(Arc::clone(node), applied));
@@ -171,7 +171,7 @@ async fn acknowledge_applied(node: Arc<Node>, applied: Vec<(PendingSend, raft::R
         let (reader, payload) = (Arc::clone(&node), send.payload.clone());
         match node.lookups.run(move || read_ack(&reader, &payload, receipt)).await.flatten() {
             Some(ack) => send.acknowledge(&node, &ack),
-            None => send.report_unknown(&node, "it is stored, and cannot be read now"),
+            None => send.report_unknown(&node, "the message is stored, but cannot be read right now"),
         }
     }
 }

@@ -42,9 +42,9 @@ pub fn build_ack(node: &Node, send: &SendPayload, receipt: Receipt, first: &Mess
 pub enum LookupError {
     #[error(transparent)]
     Log(#[from] ReadError),
-    #[error("the key index cannot be read: {0}")]
+    #[error("failed to read the key index: {0}")]
     Index(#[from] io::Error),
-    #[error("the log cannot be read where the message may be")]
+    #[error("the part of the log that may hold the message is unreadable")]
     Unreadable,
 }
 

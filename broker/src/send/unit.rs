@@ -216,10 +216,10 @@ fn pack_batch(
         let item = item.map_err(|error| Rejection::new(code::MESSAGE_ILLEGAL, error.to_string()))?;
         check_properties(&item.properties)?;
         if delay::level(&item.properties) > 0 || properties::ask_for_time(&item.properties) {
-            return Err(Rejection::new(code::MESSAGE_ILLEGAL, "a batch cannot hold delayed messages"));
+            return Err(Rejection::new(code::MESSAGE_ILLEGAL, "a batch cannot contain delayed messages"));
         }
         if transaction::is_half(&item.properties, 0) {
-            return Err(Rejection::new(code::MESSAGE_ILLEGAL, "a batch cannot hold half messages"));
+            return Err(Rejection::new(code::MESSAGE_ILLEGAL, "a batch cannot contain half messages"));
         }
         inherited.merge(&item.properties, &mut properties);
         add_broker_properties(node, &mut properties, properties::set);
@@ -270,18 +270,18 @@ fn check_properties(client_properties: &str) -> Result<(), Rejection> {
         return Err(Rejection::new(code::SYSTEM_ERROR, format!("delay level {level:?} is not a number")));
     }
     if properties::get(client_properties, properties::INNER_NUM).is_some() {
-        let remark = format!("{} is for the broker to set", properties::INNER_NUM);
+        let remark = format!("property {} is reserved for the broker", properties::INNER_NUM);
         return Err(Rejection::new(code::MESSAGE_ILLEGAL, remark));
     }
     Ok(())
 }
 
 fn random_queue(node: &Node, layout: &TopicLayout) -> i32 {
-    let mut rng = node.rng.lock().expect("nothing panics while it holds this lock");
+    let mut rng = node.rng.lock().expect("lock is not poisoned");
     rng.random_range(0..layout.write_queue_nums.max(1))
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+#[expect(clippy::needless_pass_by_value, reason = "used with `map_err`")]
 fn illegal(error: message::UnitError) -> Rejection {
     Rejection::new(code::MESSAGE_ILLEGAL, error.to_string())
 }

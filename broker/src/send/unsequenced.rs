@@ -82,7 +82,8 @@ async fn finish(node: &Arc<Node>, send: SendPayload, started: Started) -> Result
     match started.map_err(propose::to_send_error)? {
         (Some(SendPlan::Store(staged)), Some(proposed)) => {
             let committed = tokio::time::timeout(timeout, proposed.committed(node)).await;
-            let timed_out = |_| SendError::Unknown(format!("no majority has the message after {timeout:?}"));
+            let timed_out =
+                |_| SendError::Unknown(format!("the message did not reach a quorum within {timeout:?}"));
             Ok(staged.commit(node, &mut committed.map_err(timed_out)?.map_err(propose::to_send_error)?))
         }
         (Some(SendPlan::Reject(rejection)), _) => Err(rejection.into()),

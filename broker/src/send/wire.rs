@@ -90,7 +90,8 @@ pub fn decode_frame(mut frame: &[u8]) -> Result<(FrameHeader, Vec<SendPayload>),
         || header.count() > Some(COUNT_MAX)
     {
         let FrameHeader { first, last, .. } = header;
-        let reason = format!("it has {} sends, and numbers from {first} to {last}", sends.len());
+        let reason =
+            format!("it contains {} sends, but covers sequence numbers {first} to {last}", sends.len());
         return Err(CodecError::content::<FrameHeader>(&reason));
     }
     Ok((header, sends))
@@ -253,7 +254,10 @@ mod tests {
         assert_eq!(read_sends[1], sends[1]);
         frame.extend(encode_bundle([&sends[0]].into_iter()).unwrap());
         assert!(
-            decode_frame(&frame).unwrap_err().to_string().contains("it has 3 sends, and numbers from 3 to 4")
+            decode_frame(&frame)
+                .unwrap_err()
+                .to_string()
+                .contains("it contains 3 sends, but covers sequence numbers 3 to 4")
         );
         for cut in [0, 11, 70, frame.len() - 1] {
             assert!(decode_frame(&frame[..cut]).is_err(), "cut at {cut}");

@@ -184,7 +184,7 @@ pub async fn open(
         token: Mutex::new(Some(token)),
     });
     if !connection.attach(Arc::clone(&session)) {
-        return Err(Rejection::new(code::SYSTEM_ERROR, "this connection already is a session"));
+        return Err(Rejection::new(code::SYSTEM_ERROR, "this connection is already a session"));
     }
     sessions.lock().insert(id, Arc::clone(&session));
     // The connection may have closed before it had a session to retire.

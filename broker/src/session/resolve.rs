@@ -28,7 +28,7 @@ use crate::send::{SendPayload, is_send, out_of_order, response, stored_original}
 use crate::state::{SendRange, SessionJournal, SessionWrites};
 
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
-const NOT_IN_JOURNAL: &str = "the leader changed, and the new one has no record of that time";
+const NOT_IN_JOURNAL: &str = "the leader changed, and the new leader has no record of that period";
 
 /// Handles a `RESOLVE_REQUESTS` that arrived on `session`.
 ///
@@ -71,7 +71,7 @@ pub async fn resolve(
     // The response to a stored send is built from the message in the log, which may be cold.
     let body = if has_stored_sends { node.lookups.run(responses).await } else { Some(responses()) };
     let body: Result<_, Rejection> =
-        body.ok_or_else(|| Rejection::new(code::SYSTEM_BUSY, "too many reads wait for the disk"))?;
+        body.ok_or_else(|| Rejection::new(code::SYSTEM_BUSY, "too many reads are waiting for the disk"))?;
     Ok(success(&request).with_body(body?))
 }
 
@@ -117,14 +117,14 @@ fn response_to(
     let spec = table(command.code)?;
     let RetryPolicy::BySequence(rebuild_response, _) = spec.retry else {
         let may_repeat = spec.is_replayable || matches!(spec.retry, RetryPolicy::Idempotent);
-        return (!may_repeat).then(|| unknown_outcome(&command, "the leader changed before it answered"));
+        return (!may_repeat).then(|| unknown_outcome(&command, "the leader changed before it responded"));
     };
     let Some(values) = writes.changes.get(&sequence_of(&command)) else {
         return (!writes.is_complete).then(|| unknown_outcome(&command, NOT_IN_JOURNAL));
     };
     let request = Request::new(command, origin.clone(), node.monotonic());
     rebuild_response(&request, values)
-        .or_else(|| Some(unknown_outcome(&request, "it was applied, but its result cannot be read")))
+        .or_else(|| Some(unknown_outcome(&request, "the change was applied, but its result cannot be read")))
 }
 
 fn response_to_send(
@@ -138,7 +138,7 @@ fn response_to_send(
     if let Some(receipt) = writes.sends.get(&sequence) {
         return Some(match read_ack(node, &send, receipt.clone()) {
             Some(ack) => response::ack_response(node, command, &ack),
-            None => unknown_outcome(command, "it is stored, but cannot be read now"),
+            None => unknown_outcome(command, "the message is stored, but cannot be read right now"),
         });
     }
     if !writes.is_complete {

@@ -143,11 +143,11 @@ mod tests {
         let tracker = Arc::new(AppliedChanges::new(7));
         let (first, second) = (tracker.register(), tracker.register());
         tracker.record(ChangeId { run_id: 8, sequence: 1 }, &[Bytes::from_static(b"other")]);
-        assert_eq!(first.status(), ChangeStatus::NotApplied, "of another run");
+        assert_eq!(first.status(), ChangeStatus::NotApplied, "belongs to another process");
         tracker.record(first.id, &[Bytes::from_static(b"a")]);
         tracker.record_gap();
         assert_eq!(first.status(), ChangeStatus::Applied(vec![Bytes::from_static(b"a")]));
-        assert_eq!(second.status(), ChangeStatus::Unknown, "it may be in what was skipped");
+        assert_eq!(second.status(), ChangeStatus::Unknown, "it may be in the skipped entries");
         let id = second.id;
         drop((first, second));
         tracker.record(id, &[]);

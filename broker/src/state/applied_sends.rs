@@ -167,7 +167,7 @@ mod tests {
         let offsets = |sequence| sends.find(sequence).map(|receipt| (receipt.log_index, receipt.reply.units));
         assert_eq!(offsets(2), Some((2, vec![(1, 20)])));
         assert_eq!(offsets(3), Some((3, vec![(2, 30), (3, 40)])));
-        assert_eq!((offsets(4), offsets(6)), (None, None), "refused, and not there");
+        assert_eq!((offsets(4), offsets(6)), (None, None), "one was rejected, the other is absent");
         assert_eq!(offsets(5), Some((3, vec![(4, 50)])));
         assert_eq!(sends.last_sequence(), Some(5));
         sends.prune_below(3);

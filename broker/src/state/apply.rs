@@ -290,8 +290,8 @@ impl BrokerApply {
             // The receiver is dropped only at shutdown.
             let _ = self.signals.leased.send(leased);
         }
-        let value =
-            codec::encode(&outcome).inspect_err(|error| error!(log_index, %error, "outcome not told"));
+        let value = codec::encode(&outcome)
+            .inspect_err(|error| error!(log_index, %error, "failed to encode the outcome of an effect"));
         Bytes::from(value.unwrap_or_default())
     }
 
@@ -367,7 +367,8 @@ impl BrokerApply {
 /// Encodes an outcome for the proposer. On failure it returns an empty value, which the proposer treats as
 /// unknown.
 fn encode_outcome(outcome: &Outcome, log_index: u64) -> Bytes {
-    let value = codec::encode(outcome).inspect_err(|error| error!(log_index, %error, "outcome not told"));
+    let value = codec::encode(outcome)
+        .inspect_err(|error| error!(log_index, %error, "failed to encode the outcome of an effect"));
     Bytes::from(value.unwrap_or_default())
 }
 
@@ -411,23 +412,24 @@ fn decode_effects(entry: &StoredEntry) -> Result<Vec<(u32, Effect)>, Halt> {
     for effect in entry.effects().map_err(|error| Halt::Entry(error.to_string()))? {
         // An unknown record comes from a newer version. Skipping it would make this replica diverge for good.
         let decoded = Effect::decode(&effect.record)
-            .map_err(|error| Halt::Entry(format!("the command is not understood: {error}")))?;
+            .map_err(|error| Halt::Entry(format!("failed to decode a command: {error}")))?;
         let units = effect.unit_count;
         match &decoded {
             Effect::LevelDelivered(LevelDelivered { count, level, .. }) if *count != units => {
                 return Err(Halt::Entry(format!(
-                    "it delivers {count} delayed messages of level {level}, and has {units} units for them"
+                    "the entry delivers {count} delayed messages of level {level} but has {units} units \
+                     for them"
                 )));
             }
             Effect::Relocate(effect) if effect.offsets.len() != units as usize => {
                 return Err(Halt::Entry(format!(
-                    "it relocates {} messages, and has {units} units for them",
+                    "the entry relocates {} messages but has {units} units for them",
                     effect.offsets.len()
                 )));
             }
             Effect::Revive(revive) if revive.copied.len() != units as usize => {
                 return Err(Halt::Entry(format!(
-                    "it has {} popped messages come again, and {units} units for them",
+                    "the entry redelivers {} popped messages but has {units} units for them",
                     revive.copied.len()
                 )));
             }
@@ -473,7 +475,7 @@ impl Apply for BrokerApply {
         let write = move |sections: &mut SectionWriter| {
             // This runs off the Raft thread. If it fails, the next start rebuilds the queues from the log.
             if let Err(error) = queues.write_out() {
-                warn!(%error, "consume queues not written out at a checkpoint");
+                warn!(%error, "failed to flush consume queues at a checkpoint");
             }
             tables.put_into(sections)
         };

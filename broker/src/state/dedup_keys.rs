@@ -171,7 +171,7 @@ impl DedupKeys {
             if self.generations.back().is_none_or(|last| last.keys.0.len() >= GENERATION_KEYS) {
                 self.start_generation(key.stored_ms);
             }
-            let last = self.generations.back_mut().expect("one was begun if there was none");
+            let last = self.generations.back_mut().expect("a generation was started above");
             last.newest_ms = last.newest_ms.max(key.stored_ms);
             last.keys.0.insert(key.hash, key.offset);
         }

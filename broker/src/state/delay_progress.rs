@@ -11,7 +11,7 @@ use super::shared::Shared;
 
 /// An entry tried to deliver a delayed message that was already delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it delivers delayed message {from} of level {level} a second time; {next} is next")]
+#[error("the entry delivers delayed message {from} of level {level} a second time; the next one is {next}")]
 pub struct DuplicateDelivery {
     /// Delay level, from 1.
     pub level: i32,

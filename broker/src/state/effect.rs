@@ -127,7 +127,7 @@ mod tests {
         assert_eq!(decode(&record), Ok(Effect::LevelDelivered(SAMPLE)));
         let outcome = crate::state::Outcome::Done { changed: true };
         let unknown = decode(&codec::encode(&outcome).unwrap()).unwrap_err().to_string();
-        assert!(unknown.contains("it takes a build that knows this kind"), "{unknown}");
+        assert!(unknown.contains("use a build that supports this kind"), "{unknown}");
         record[13] ^= 1;
         assert!(decode(&record).unwrap_err().to_string().contains("checksum"));
         assert!(decode(b"").is_err());

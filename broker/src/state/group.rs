@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// One subscription group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(clippy::struct_excessive_bools, reason = "RocketMQ's own switches, one each")]
+#[expect(clippy::struct_excessive_bools, reason = "mirrors RocketMQ's flags")]
 pub struct GroupConfig {
     pub name: String,
     /// Whether its consumers may pull.

@@ -104,7 +104,7 @@ pub enum HalfState<'a> {
 
 /// An entry tried to end a half message that is not open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it ends half message {half}, which is not open")]
+#[error("the entry ends half message {half}, which is not open")]
 pub struct HalfNotOpen {
     /// Its offset in the half topic's queue.
     pub half: i64,
@@ -224,7 +224,7 @@ impl Sources {
     /// Adds a reference to `source` and returns its id.
     fn acquire(&mut self, source: HalfSource) -> u64 {
         if let Some(id) = self.ids.get(&source) {
-            self.by_id.get_mut(id).expect("a number stands for a source").count += 1;
+            self.by_id.get_mut(id).expect("every id in the reverse index has an entry").count += 1;
             return *id;
         }
         let id = self.by_id.last_key_value().map_or(0, |(last, _)| last + 1);
@@ -372,7 +372,7 @@ mod tests {
         halves.record_checks(&HalvesChecked { halves: vec![4, 5], now_ms: 7_000 });
         let HalfState::Open { half, .. } = halves.state(5) else { panic!("it is open") };
         assert_eq!((half.checks, half.checked_ms), (1, 7_000));
-        assert_eq!(halves.state(4), HalfState::Ended { is_committed: false }, "nothing was made");
+        assert_eq!(halves.state(4), HalfState::Ended { is_committed: false }, "nothing was committed");
     }
 
     #[test]

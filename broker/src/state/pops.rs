@@ -130,7 +130,7 @@ impl PopTable {
 
     pub(super) fn get_mut(&mut self, queue: &PoppedQueue) -> Option<&mut PopQueueState> {
         // Check first, because a mutable access copies a map that a checkpoint shares.
-        self.queues.contains_key(queue).then(|| &mut **self.queues.get_mut(queue).expect("it is there"))
+        self.queues.contains_key(queue).then(|| &mut **self.queues.get_mut(queue).expect("checked above"))
     }
 
     pub(super) fn get_or_insert(&mut self, queue: &PoppedQueue) -> &mut PopQueueState {

@@ -11,7 +11,10 @@ use super::shared::Shared;
 
 /// Topic -> group -> request mode.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[expect(clippy::zero_sized_map_values, reason = "there is one mode; pop brings the second")]
+#[expect(
+    clippy::zero_sized_map_values,
+    reason = "`RequestMode` has one variant; pop mode is kept in the pop table"
+)]
 pub(super) struct RequestModes {
     pub(super) topics: Shared<BTreeMap<String, BTreeMap<String, RequestMode>>>,
 }

@@ -379,7 +379,10 @@ impl Tables {
     }
 
     /// The request modes that were set explicitly: topic -> group -> mode.
-    #[expect(clippy::zero_sized_map_values, reason = "popping is a mode to come")]
+    #[expect(
+        clippy::zero_sized_map_values,
+        reason = "`RequestMode` has one variant; pop mode is kept in the pop table"
+    )]
     pub fn request_modes(&self) -> &BTreeMap<String, BTreeMap<String, RequestMode>> {
         &self.request_modes.topics
     }

@@ -145,7 +145,7 @@ fn setting_a_property_leaves_the_others_unchanged() {
     tables.apply(&set("traceOn", "true"));
     assert_eq!(tables.properties()["traceOn"], "true");
     assert_eq!(tables.properties()["brokerPermission"], "4");
-    assert_eq!(tables.topic_version().counter, 1, "a permission counts for all topics");
+    assert_eq!(tables.topic_version().counter, 1, "the broker permission affects all topics");
 }
 
 #[test]
@@ -237,7 +237,7 @@ fn duplicate_delivery_fails_validation() {
     assert_eq!(
         tables.check_deliveries(&[delivered(1, 3, 1), delivered(1, 6, 2)]),
         Ok(()),
-        "records that were purged or set aside are passed over"
+        "purged or skipped records may leave gaps"
     );
     for twice in [&[delivered(1, 0, 1)][..], &[delivered(1, 2, 4)], &[delivered(1, 3, 2), delivered(1, 4, 1)]]
     {
@@ -308,5 +308,5 @@ fn estimated_growth_matches_actual_growth() {
             assert_eq!(tables.growth(&change), 0, "a second time: {change:?}");
         }
     }
-    assert_eq!(tables.growth(&put("T", 16, true)), 0, "it is there");
+    assert_eq!(tables.growth(&put("T", 16, true)), 0, "the topic already exists");
 }

@@ -36,10 +36,10 @@ impl Record for TimersCompleted {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimerNotPending {
     /// It is already completed. Only the leader completes records, once each, from applied state.
-    #[error("it takes timer record {0} a second time")]
+    #[error("the entry completes timer record {0} a second time")]
     Completed(u64),
     /// It has not been stored yet.
-    #[error("it takes timer record {offset}, and {end} is the next one to be stored")]
+    #[error("the entry completes timer record {offset}, but the timer queue ends at {end}")]
     Unknown {
         /// The record's queue offset.
         offset: u64,
@@ -176,7 +176,7 @@ mod tests {
             assert!(timers.is_completed(offset));
         }
         assert_eq!((timers.first_pending(end), timers.pending(end)), (70, 1));
-        assert_eq!(timers.from, 64, "those before are forgotten");
+        assert_eq!(timers.from, 64, "completed words are dropped");
         timers.complete(&completed(&[70]));
         assert_eq!((timers.first_pending(end), timers.pending(end)), (end, 0));
         assert_eq!(timers.pending(end + 5), 5);
@@ -197,12 +197,12 @@ mod tests {
     fn recreated_topic_does_not_inherit_timers() {
         let mut timers = Timers::default();
         timers.cancel_topic("T", 0);
-        assert!(timers.tombstones.is_empty(), "nothing waits");
+        assert!(timers.tombstones.is_empty(), "nothing is pending");
         timers.cancel_topic("T", 100);
         assert!(
             timers.is_cancelled("T", 99) && !timers.is_cancelled("T", 100) && !timers.is_cancelled("U", 0)
         );
         timers.complete(&TimersCompleted { offsets: (0..128).collect() });
-        assert!(timers.tombstones.is_empty(), "none of them waits any more");
+        assert!(timers.tombstones.is_empty(), "none of them is pending any more");
     }
 }

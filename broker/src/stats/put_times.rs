@@ -86,7 +86,7 @@ impl PutTimes {
             let until = BUCKET_ENDS_MS.partition_point(|end| *end <= end_ms);
             let until = if end_ms == u64::MAX { BUCKETS } else { until };
             let count: u64 = minute[from..until].iter().sum();
-            write!(text, "[{name}]:{count} ").expect("a String takes all");
+            write!(text, "[{name}]:{count} ").expect("writing to a String cannot fail");
             from = until;
         }
         text

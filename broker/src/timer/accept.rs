@@ -88,7 +88,7 @@ pub fn delay_ms(
         }
     });
     if properties::get(properties, properties::TIMER_DEL_UNIQKEY).is_some() {
-        let remark = "TIMER_DEL_UNIQKEY is not supported: take the message back with its recall handle";
+        let remark = "TIMER_DEL_UNIQKEY is not supported; recall the message with its recall handle instead";
         return Err(Rejection::new(code::MESSAGE_ILLEGAL, remark));
     }
     match delay_ms {
@@ -190,7 +190,7 @@ mod tests {
         };
         assert_eq!(delay(NOW + 60_000, NOW), Some(10_000));
         assert_eq!(delay(NOW - 600_000, NOW), Some(10_000));
-        assert_eq!(delay(NOW, 0), Some(10_000), "a client that does not say when it sent it");
+        assert_eq!(delay(NOW, 0), Some(10_000), "the client does not report its time");
         assert_eq!(delay(NOW, NOW + 86_400_000), Some(10_000), "its clock is a day off");
     }
 

@@ -17,7 +17,7 @@ struct ClaimSet {
 
 impl TimerClaims {
     fn lock(&self) -> MutexGuard<'_, ClaimSet> {
-        self.0.lock().expect("nothing panics while it holds this lock")
+        self.0.lock().expect("lock poisoned")
     }
 
     /// Claims and returns the `offsets` that are neither claimed nor already taken.

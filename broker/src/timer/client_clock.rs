@@ -35,7 +35,7 @@ impl ClientClocks {
     pub fn time_at(&self, client: SocketAddr, born_ms: i64, now: Duration) -> i64 {
         let now_ms = now.as_millis() as i64;
         let difference_ms = now_ms.saturating_sub(born_ms);
-        let mut clocks = self.0.lock().expect("nothing panics while it holds this lock");
+        let mut clocks = self.0.lock().expect("lock poisoned");
         if clocks.len() >= CLIENTS_MAX && !clocks.contains_key(&client) {
             clocks.clear();
         }
@@ -73,9 +73,9 @@ mod tests {
             true_ms - clocks.time_at(client(1), true_ms - transit_ms, Duration::from_secs(at_s))
         };
         assert_eq!(error_ms(3, 0), 3);
-        assert_eq!(error_ms(800, 1), 3, "it waited somewhere");
+        assert_eq!(error_ms(800, 1), 3, "delayed in transit");
         assert_eq!(error_ms(1, 2), 1);
-        assert_eq!(error_ms(800, 301), 1, "known from before");
+        assert_eq!(error_ms(800, 301), 1, "from the previous window");
         assert_eq!(error_ms(800, 602), 800);
         assert_eq!(clocks.time_at(client(2), 7, Duration::ZERO), 7, "another clock");
         for port in 0..=u16::MAX {

@@ -113,7 +113,7 @@ mod tests {
             let due = clocks.due_at_ms(n as u64, timing(wall_ms as u64, 7_000));
             assert_eq!(due, Some(7_100 + n as i64));
         }
-        assert_eq!(clocks.due_at_ms(3, timing(0, 0)), None, "not looked at");
+        assert_eq!(clocks.due_at_ms(3, timing(0, 0)), None, "not observed yet");
         clocks.trim_below(2);
         assert_eq!(clocks.marks.len(), 1);
     }

@@ -98,7 +98,10 @@ async fn track_arrivals(
     let readings = if is_fresh {
         let reading =
             node.platform.tasks.spawn_blocking(move || leader_clock_readings(&reader, &queue, from, end));
-        reading.await.inspect_err(|error| debug!(%error, "times of new timer records not read")).ok()
+        reading
+            .await
+            .inspect_err(|error| debug!(%error, "failed to read the enqueue times of new timer records"))
+            .ok()
     } else {
         None
     };
@@ -145,7 +148,7 @@ fn leader_clock_readings(
 
 /// Returns the time at which a record was accepted, on the clock of the leader at the time.
 fn enqueue_time_ms(node: &Node, queue: &ConsumeQueue, offset: u64) -> io::Result<i64> {
-    let unknown = || io::Error::other(format!("timer record {offset} does not say when it was taken in"));
+    let unknown = || io::Error::other(format!("timer record {offset} has no enqueue time"));
     let record = TimerRecord::read(node, queue, offset, &mut VerifiedEntry::default())
         .map_err(io::Error::other)?
         .ok_or_else(unknown)?;
@@ -187,7 +190,7 @@ async fn deliver_due(node: &Arc<Node>, leader_state: &mut Option<LeaderState>) {
         match node.platform.tasks.spawn_blocking(move || scan(&reader, due_queue, from)).await {
             Ok((due_queue, next)) => (state.due_queue, state.next) = (due_queue, next),
             Err(error) => {
-                warn!(%error, "messages with a time of delivery not read; trying again");
+                warn!(%error, "failed to scan timer messages; retrying");
                 tokio::time::sleep(POLL_INTERVAL * 20).await;
                 return; // the next attempt scans from the start
             }
@@ -277,7 +280,7 @@ impl LeaderState {
         let outcome = match proposal(units, count, recorded) {
             Ok(proposal) => node.group.raft.propose_in_term(term, proposal).await,
             Err(error) => {
-                error!(%error, "messages with a time of delivery not delivered");
+                error!(%error, "failed to encode a delivery of timer messages");
                 return false; // a bug; the next leader tries again
             }
         };
@@ -297,11 +300,11 @@ impl LeaderState {
                         .lateness
                         .record(now_ms.saturating_sub(times[offset]).max(0) as u64);
                 }
-                debug!(count, log_index = receipt.log_index, "messages delivered at their time");
+                debug!(count, log_index = receipt.log_index, "delivered timer messages");
                 true
             }
             Err(error) => {
-                debug!(%error, "messages not delivered at their time; trying again");
+                debug!(%error, "failed to deliver timer messages; retrying");
                 self.requeue(taken.iter().map(|offset| (times[offset], *offset)));
                 let is_too_large = matches!(error, ProposeError::TooLarge { .. }) && taken.len() > 1;
                 self.is_single_record |= is_too_large;
@@ -365,7 +368,7 @@ fn build_batch(node: &Node, offsets: &[u64], now_ms: i64) -> Batch {
                 *batch.topics.entry(topic).or_default() += 1;
             }
             Err(Undeliverable::TopicDeleted(topic)) => {
-                debug!(offset, topic, "a message was to be delivered to a topic that is deleted");
+                debug!(offset, topic, "dropping a timer message for a deleted topic");
             }
             Err(reason) => set_aside(node, *offset, &reason),
         }
@@ -375,7 +378,7 @@ fn build_batch(node: &Node, offsets: &[u64], now_ms: i64) -> Batch {
 }
 
 fn log_read_error(offset: u64, error: &TimerReadError) {
-    warn!(offset, %error, "a message with a time of delivery cannot be read; trying again");
+    warn!(offset, %error, "failed to read a timer message; retrying");
 }
 
 /// Logs and counts a record that can never be delivered.
@@ -383,7 +386,7 @@ pub fn set_aside(node: &Node, offset: u64, reason: &Undeliverable) {
     error!(
         offset,
         %reason,
-        "a message with a time of delivery cannot be delivered and is set aside: it stays in {}",
+        "cannot deliver a timer message; skipping it and leaving it in {}",
         names::TIMER_TOPIC
     );
     node.stats.counter(stat::DELAY_SET_ASIDE_NUMS, "timer").add(1);

@@ -118,15 +118,16 @@ fn check_capacity(node: &Node) -> Result<(), Rejection> {
     let level = node.group.views.borrow().group_feature_level;
     if level < MESSAGING_SINCE {
         let remark = format!(
-            "accurate timer message is not enabled: the group has feature level {level}, it takes {MESSAGING_SINCE}"
+            "accurate timer message is not enabled: it requires feature level {MESSAGING_SINCE}, but the \
+             group is at {level}"
         );
         return Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, remark));
     }
     let bytes = node.group.tables().timers().table_bytes();
     if bytes > TABLE_BYTES_MAX {
         let remark = format!(
-            "timer message is under flow control, too many wait: what is known of them takes {bytes} bytes, \
-             the limit is {TABLE_BYTES_MAX} bytes"
+            "timer message is under flow control: the table of pending messages has {bytes} bytes, and the \
+             limit is {TABLE_BYTES_MAX} bytes"
         );
         return Err(Rejection::new(code::SYSTEM_ERROR, remark));
     }

@@ -42,22 +42,22 @@ pub enum RecallError {
     #[error("recall failed, the message has been delivered")]
     Delivered,
     /// The due time has passed, and there is no trace of the message.
-    #[error("recall failed, timestamp invalid: no message waits with unique key {0}")]
+    #[error("recall failed, timestamp invalid: no pending message has the unique key {0}")]
     NotFound(String),
     /// It is unknown whether the message is pending.
-    #[error("recall failed, the log cannot be read where the message may be")]
+    #[error("recall failed, the part of the log that may hold the message is unreadable")]
     Unreadable,
     #[error("recall failed, the key index cannot be read: {0}")]
     Index(#[from] io::Error),
     #[error(transparent)]
     Effect(#[from] CodecError),
-    #[error("recall failed, too many requests that read the log wait for their turn")]
+    #[error("recall failed, too many lookups are waiting for the disk")]
     Busy,
     /// The request had no effect.
-    #[error("recall failed, this node does not lead")]
+    #[error("recall failed, this node is not the leader")]
     NotLeader,
     /// The message may or may not have been recalled.
-    #[error("no majority has told what came of it")]
+    #[error("no quorum response; the outcome is unknown")]
     Unsettled,
 }
 
@@ -126,7 +126,7 @@ async fn take(node: &Node, term: u64, pending: &[u64]) -> Result<bool, RecallErr
         Ok(_) => Ok(true),
         Err(ProposeError::NotLeader { .. }) => Err(RecallError::NotLeader),
         Err(error) => {
-            debug!(%error, "message not recalled; trying again");
+            debug!(%error, "failed to recall a message; retrying");
             Ok(false)
         }
     }

@@ -22,7 +22,7 @@ pub enum Undeliverable {
     NoRealTopic,
     #[error(transparent)]
     Malformed(#[from] UnitError),
-    #[error("delivered it has {bytes} bytes, an entry at most {limit}")]
+    #[error("the delivered message of {bytes} bytes would exceed the entry limit of {limit} bytes")]
     TooLarge { bytes: usize, limit: usize },
     /// No node has an intact copy.
     #[error("it is lost")]

@@ -55,7 +55,7 @@ pub fn purge_bound(node: &Node, target: CommitlogOffset) -> io::Result<Commitlog
         info!(
             target = target.0,
             first_waiting = unit.offset.0,
-            "old segments are kept for messages that wait for their time"
+            "retaining old segments for pending timer messages"
         );
     }
     Ok(unit.offset.min(target))
@@ -79,7 +79,7 @@ async fn relocate_batch(node: &Arc<Node>, term: u64) -> bool {
     let batch = match node.platform.tasks.spawn_blocking(move || build_batch(&reader, term)).await {
         Ok(batch) => batch,
         Err(error) => {
-            warn!(%error, "old messages with a time of delivery not read");
+            warn!(%error, "failed to read timer messages for relocation");
             return false;
         }
     };
@@ -92,7 +92,7 @@ async fn relocate_batch(node: &Arc<Node>, term: u64) -> bool {
             node.group.raft.propose_in_term(term, proposal.with_priority(Priority::Release)).await
         }
         Err(error) => {
-            warn!(%error, "old messages with a time of delivery not moved on");
+            warn!(%error, "failed to encode a relocation of timer messages");
             node.own::<TimerState>().claims.release(term, &taken);
             return false;
         }
@@ -102,8 +102,8 @@ async fn relocate_batch(node: &Arc<Node>, term: u64) -> bool {
         node.own::<TimerState>().claims.release(term, &taken);
     }
     match &outcome {
-        Ok(_) => debug!(count, first = taken[0], "messages that wait for their time moved on in the log"),
-        Err(error) => debug!(%error, "messages that wait for their time not moved on"),
+        Ok(_) => debug!(count, first = taken[0], "relocated timer messages"),
+        Err(error) => debug!(%error, "failed to relocate timer messages"),
     }
     for topic in delivered_to.iter().filter(|_| outcome.is_ok()) {
         node.stats.counter(stat::TIMER_DEQUEUE_NUMS, topic).add(1);

@@ -35,6 +35,6 @@ impl Default for TimerState {
 impl TimerState {
     /// Locks the clock offsets of the pending records.
     pub(super) fn clocks(&self) -> MutexGuard<'_, ClockOffsets> {
-        self.clocks.lock().expect("nothing panics while it holds this lock")
+        self.clocks.lock().expect("lock poisoned")
     }
 }

@@ -51,10 +51,14 @@ mod tests {
     fn only_a_recent_removal_may_be_repeated() {
         let (removed, second) = (RecentRemovals::default(), Duration::from_secs(1));
         let (with, without) = (BTreeMap::from([("a".to_owned(), "1".to_owned())]), BTreeMap::new());
-        assert_eq!(removed.drop_repeats("T", "-a", Some(&without), second), "-a", "it never was there");
+        assert_eq!(removed.drop_repeats("T", "-a", Some(&without), second), "-a", "never set");
         assert_eq!(removed.drop_repeats("T", "-a,+b=2", Some(&with), second), "-a,+b=2");
         assert_eq!(removed.drop_repeats("T", "-a,+b=2", Some(&without), 2 * second), "+b=2");
-        assert_eq!(removed.drop_repeats("T", "-a=", Some(&without), 2 * second), "", "as groups have it");
+        assert_eq!(
+            removed.drop_repeats("T", "-a=", Some(&without), 2 * second),
+            "",
+            "the form that groups use"
+        );
         assert_eq!(removed.drop_repeats("U", "-a", Some(&without), 2 * second), "-a");
         assert_eq!(removed.drop_repeats("T", "-a", None, 2 * second), "-a", "it is a new topic");
         assert_eq!(removed.drop_repeats("T", "-a", Some(&without), 9 * second), "-a", "long ago");

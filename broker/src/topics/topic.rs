@@ -36,7 +36,7 @@ pub enum TopicError {
     /// `field` names the queue count that is out of range.
     #[error("{field} {queues} is not in 0..={QUEUES_MAX}")]
     Queues { field: &'static str, queues: i32 },
-    #[error("readQueueNums {queues} would strand the retries that wait in queue {queue_id} of {topic}")]
+    #[error("readQueueNums {queues} would strand the retries waiting in queue {queue_id} of {topic}")]
     StrandsRetries { queues: i32, queue_id: i32, topic: String },
     #[error("attributes of {bytes} bytes exceed the limit of {ATTRIBUTES_BYTES_MAX} bytes")]
     AttributesTooLong { bytes: usize },
@@ -46,7 +46,7 @@ pub enum TopicError {
     Perm(i32),
     #[error(transparent)]
     Attribute(#[from] AttributeError),
-    #[error("not all members of the group know the attribute {WINDOW_ATTRIBUTE} yet")]
+    #[error("the attribute {WINDOW_ATTRIBUTE} requires every member of the group to be upgraded")]
     DedupUnsupported,
     #[error(transparent)]
     Submit(#[from] SubmitError),
@@ -103,7 +103,7 @@ async fn put(node: &Node, request: &Request, topics: Vec<TopicConfig>) -> Result
     let client = request.origin.client();
     for description in description.into_iter().filter(|description| !description.is_empty()) {
         let details = json!({"by": client.to_string()});
-        node.events.record("configuration", format!("{client} switched {description}"), details);
+        node.events.record("configuration", format!("{client} changed {description}"), details);
     }
     create::publish_routes(node).await;
     Ok(())

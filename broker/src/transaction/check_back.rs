@@ -89,9 +89,9 @@ enum CheckAction {
 /// The reason why the broker ends a half message itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum GiveUpReason {
-    #[error("its producer was asked {0} times and never said what became of it")]
+    #[error("its producer did not resolve it after {0} check-backs")]
     TooManyChecks(u32),
-    #[error("nobody ended it for {0} h, more than fileReservedTime")]
+    #[error("it has been open for {0} h, longer than fileReservedTime")]
     Expired(u64),
     #[error("its topic was deleted")]
     TopicDeleted,
@@ -217,7 +217,7 @@ impl Checker {
             return self.give_up(node, half, GiveUpReason::Lost, &source, None).await;
         }
         let is_check = matches!(next, CheckAction::Check { .. });
-        warn!(half, is_check, %error, "a half message is not read; trying again");
+        warn!(half, is_check, %error, "failed to read a half message; retrying");
         self.schedule.reschedule(half, node.monotonic(), RETRY_DELAY);
     }
 
@@ -227,7 +227,7 @@ impl Checker {
         let request = match check_request(record, node.group.name(), checks) {
             Ok(request) => request,
             Err(error) => {
-                error!(group, %error, "a half message cannot be asked about");
+                error!(group, %error, "failed to build a check-back for a half message");
                 return false;
             }
         };
@@ -238,7 +238,9 @@ impl Checker {
             let client = &clients[(self.round_robin + index) % clients.len()];
             match push::send(node, client, &check_back, request.clone()).await {
                 Ok(_) => return true,
-                Err(error) => debug!(group, client = client.client_id, %error, "producer not asked"),
+                Err(error) => {
+                    debug!(group, client = client.client_id, %error, "failed to send a check-back to a producer")
+                }
             }
         }
         false
@@ -249,13 +251,13 @@ impl Checker {
         let count = halves.len();
         let effect = match codec::encode(&HalvesChecked { halves, now_ms: node.now_ms() }) {
             Ok(effect) => effect,
-            Err(error) => return error!(count, %error, "questions to producers are not counted"),
+            Err(error) => return error!(count, %error, "failed to encode check-back counts"),
         };
         let proposal = Proposal::command(effect);
         let outcome = end::to_result(node.group.raft.propose_in_term(self.term, proposal).await);
         self.is_unresolved |= !end::is_outcome_known(&outcome);
         if let Err(error) = outcome {
-            debug!(count, %error, "questions to producers are not counted");
+            debug!(count, %error, "failed to replicate check-back counts");
         }
     }
 
@@ -274,10 +276,10 @@ impl Checker {
             Err(error) => Err(error.into()),
         };
         match ended {
-            Ok(true) => warn!(topic, group, half, %reason, "a half message is given up"),
+            Ok(true) => warn!(topic, group, half, %reason, "gave up on a half message"),
             Ok(false) => {}
             Err(error) => {
-                debug!(topic, group, half, %error, "a half message is not given up yet");
+                debug!(topic, group, half, %error, "failed to give up on a half message; retrying");
                 self.schedule.reschedule(half, node.monotonic(), RETRY_DELAY);
             }
         }

@@ -111,7 +111,7 @@ mod tests {
         let claims = HalfClaims::default();
         let first = claims.claim(3, 7).unwrap();
         assert!(claims.claim(3, 8).is_ok(), "another one");
-        let Err(ClaimError::Busy(mut released)) = claims.claim(3, 7) else { panic!("it was given twice") };
+        let Err(ClaimError::Busy(mut released)) = claims.claim(3, 7) else { panic!("claimed twice") };
         assert_eq!(released.try_recv(), Err(oneshot::error::TryRecvError::Empty));
         drop(first);
         assert_eq!(released.try_recv(), Err(oneshot::error::TryRecvError::Closed));

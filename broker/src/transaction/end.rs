@@ -50,16 +50,17 @@ pub enum EndError {
     #[error("The commit log offset wrong")]
     WrongOffset,
     /// The transaction already ended the other way. The first decision is final.
-    #[error("half message {half} was {} already", ended_as(*is_commit))]
+    #[error("half message {half} was already {}", ended_as(*is_commit))]
     Conflict { half: i64, is_commit: bool },
-    #[error("half message {0} ended so long ago that nobody knows how")]
+    #[error("half message {0} ended too long ago for its outcome to be known")]
     Forgotten(i64),
     /// The message's immunity time has passed, so only a response to a check-back can end it.
     #[error(
-        "half message {half} is {age_ms} ms old, above its {limit_ms} ms: its producer is asked about it"
+        "half message {half} is {age_ms} ms old, over its limit of {limit_ms} ms; it will be resolved by a \
+         check-back"
     )]
     TooLate { half: i64, age_ms: u64, limit_ms: u64 },
-    #[error("topic[{0}] was deleted, and the message with it")]
+    #[error("topic[{0}] was deleted along with the message")]
     TopicDeleted(String),
     /// The user may not send to the topic, or the message requests an invalid delivery time.
     #[error(transparent)]
@@ -71,7 +72,7 @@ pub enum EndError {
     #[error(transparent)]
     Encode(#[from] CodecError),
     /// The request must be sent again to the next leader.
-    #[error("another node leads, or none does")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// The proposal failed.
     #[error(transparent)]
@@ -121,7 +122,7 @@ pub async fn end(
             TransactionState::Ended => return Ok(()),
             TransactionState::Open { checks } => checks,
             TransactionState::TopicDeleted(topic) => {
-                debug!(topic, half = decision.half, "a half message ends with its topic");
+                debug!(topic, half = decision.half, "dropping a half message for a deleted topic");
                 claim.mark_proposed();
                 let ended = propose(node, term, None, decision.half, TransactionEnd::Abandoned).await;
                 if is_outcome_known(&ended) {
@@ -170,7 +171,10 @@ fn current_state(node: &Node, decision: &Decision) -> Result<TransactionState, E
                 (&decision.group, ended_as(is_committed), ended_as(decision.is_commit));
             warn!(
                 group,
-                half, was, requested, "a second end of a transaction is refused: the first one stands"
+                half,
+                was,
+                requested,
+                "rejected a conflicting decision for a transaction that has already ended"
             );
             Err(EndError::Conflict { half, is_commit: is_committed })
         }

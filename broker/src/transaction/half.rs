@@ -51,13 +51,15 @@ pub fn check_half(node: &Node, sent: &str, reconsume_times: i32) -> Result<bool,
     let level = node.group.views.borrow().group_feature_level;
     if level < MESSAGING_SINCE {
         let remark = format!(
-            "transaction messages need feature level {MESSAGING_SINCE}, the group has {level}: some of its nodes run an older build"
+            "transaction messages require feature level {MESSAGING_SINCE}, but the group is at {level} \
+             because some nodes run an older version"
         );
         return Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, remark));
     }
     let open = node.group.tables().half_messages().count();
     if open >= OPEN_MAX {
-        let remark = format!("{open} half messages wait for a commit or a rollback, the limit is {OPEN_MAX}");
+        let remark =
+            format!("{open} half messages are waiting for a commit or a rollback; the limit is {OPEN_MAX}");
         return Err(Rejection::new(code::SYSTEM_BUSY, remark));
     }
     Ok(true)
@@ -91,7 +93,9 @@ impl HalfMessage<'_> {
 pub fn check_final_size(node: &Node, unit_bytes: usize, topic: &str) -> Result<(), Rejection> {
     let (bytes, limit) = (unit_bytes + topic.len() + FINAL_BYTES, node.group.raft.entry_bytes_max());
     if bytes > limit {
-        let remark = format!("committed the message has up to {bytes} bytes, the limit is {limit} bytes");
+        let remark = format!(
+            "the committed message could take {bytes} bytes, which exceeds the limit of {limit} bytes"
+        );
         return Err(Rejection::new(code::MESSAGE_ILLEGAL, remark));
     }
     Ok(())

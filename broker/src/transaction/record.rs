@@ -19,7 +19,7 @@ pub enum RecordError {
     /// The half topic's consume queue could not be read.
     #[error(transparent)]
     Queue(#[from] io::Error),
-    #[error("the half topic's queue has nothing at {0}")]
+    #[error("the half topic has no message at queue offset {0}")]
     NotQueued(i64),
     #[error(transparent)]
     Record(#[from] QueueReadError),
@@ -61,7 +61,7 @@ pub async fn read_relocated(node: &std::sync::Arc<Node>, half: i64) -> Result<Op
 
 /// The queue of cold reads is full.
 #[derive(Debug, thiserror::Error)]
-#[error("too many requests that read old messages wait for the disk")]
+#[error("too many cold reads are waiting for the disk")]
 pub struct TooManyReads;
 
 /// Reads an open half message by its queue offset. May block on the disk.

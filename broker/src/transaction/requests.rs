@@ -62,7 +62,7 @@ pub async fn resume_check(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
     match resume(&node, &request, &ResumeCheckHalfMessage::read(&request)?.msg_id).await {
         Ok(()) => Ok(success(&request).into()),
         Err(ResumeError::Propose(ProposeError::Unknown)) => {
-            Err(RequestError::Unknown("the lead has changed hands".to_owned()))
+            Err(RequestError::Unknown("the leader has changed".to_owned()))
         }
         Err(ResumeError::Propose(ProposeError::NotLeader { .. })) => Err(RequestError::NotLeader),
         Err(ResumeError::Denied(rejection)) => Err(rejection.into()),

@@ -18,7 +18,7 @@ use crate::state::Action;
 pub enum ResumeError {
     #[error(transparent)]
     InvalidId(#[from] id::IdError),
-    #[error("no half message that was given up is at commitlog offset {0}")]
+    #[error("there is no abandoned half message at commitlog offset {0}")]
     NotFound(i64),
     #[error(transparent)]
     TooManyReads(#[from] TooManyReads),

@@ -125,7 +125,7 @@ mod tests {
         assert_eq!(time_left(900, 0, None), secs(0));
         assert_eq!(time_left(2_000, 0, None), secs(6), "stored by a clock that was ahead");
         assert_eq!(time_left(990, 100, None), secs(90), "the message asks for more time");
-        assert_eq!(time_left(1_000, u32::MAX, None), secs(9_000), "for more than there is");
+        assert_eq!(time_left(1_000, u32::MAX, None), secs(9_000), "capped at the maximum");
         assert_eq!(time_left(100, 100, Some(999)), secs(29));
     }
 
@@ -145,6 +145,6 @@ mod tests {
         assert_eq!(schedule.pop_due(secs(4_100), is_open), Some(2));
         schedule.add(9, secs(5_000), secs(4_000));
         assert_eq!(schedule.pop_due(secs(5_061), |_| false), None);
-        assert_eq!(schedule.len(), 0, "its place is given back long before its time");
+        assert_eq!(schedule.len(), 0, "dropped long before it is due");
     }
 }

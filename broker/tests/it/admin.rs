@@ -24,7 +24,7 @@ async fn properties_set_at_runtime_survive_a_restart() {
         ("httpPort=1\n", ResponseCode::SYSTEM_ERROR, "cannot be changed while the broker runs"),
         ("traceOn=true\nhttpPort=1\n", ResponseCode::SYSTEM_ERROR, "httpPort"),
         ("autoCreatTopicEnable=true\n", ResponseCode::SYSTEM_ERROR, "did you mean autoCreateTopicEnable?"),
-        ("brokerPermission=7\n", ResponseCode::SYSTEM_ERROR, "allowed is 2 or 4 or 6"),
+        ("brokerPermission=7\n", ResponseCode::SYSTEM_ERROR, "expected 2 or 4 or 6"),
         ("rocketmqHome=/\n", ResponseCode::NO_PERMISSION, "black list"),
     ] {
         let response = peer.call(set(text)).await;
@@ -103,7 +103,7 @@ async fn a_group_can_be_forbidden_to_read_a_topic() {
     for (readable, code) in [(false, ResponseCode::NO_PERMISSION), (true, 0)] {
         let response = json(&peer.ok(forbid.clone().with("readable", readable)).await.body);
         assert_eq!(response, value!({"group": "CG", "readable": readable, "topic": "T"}));
-        assert_eq!(json(&peer.ok(forbid.clone()).await.body)["readable"], value!(readable), "asked only");
+        assert_eq!(json(&peer.ok(forbid.clone()).await.body)["readable"], value!(readable), "query only");
         let response = peer.call(bare()).await;
         assert_eq!(response.code, code);
         if !readable {
@@ -204,7 +204,7 @@ async fn admin_requests_are_relayed_to_clients() {
             .with("clientId", "c1"))
         .await;
     assert_eq!(response.body, running.body, "byte for byte");
-    client.next_push("the question").await;
+    client.next_push("the relayed request").await;
     let response = operator
         .ok(Command::request(code::INVOKE_BROKER_TO_GET_CONSUMER_STATUS)
             .with("group", "CG")
@@ -212,7 +212,7 @@ async fn admin_requests_are_relayed_to_clients() {
         .await;
     let queue_key = format!(r#"{{"brokerName":"{BROKER}","queueId":0,"topic":"T"}}"#);
     assert_eq!(json(&response.body)["consumerTable"]["c1"][queue_key], value!(5));
-    let pushed = client.next_push("the question").await;
+    let pushed = client.next_push("the relayed request").await;
     assert_eq!((pushed.ext.get("topic"), pushed.ext.get("group")), (Some("T"), Some("CG")));
     let sent = operator.ok(send("T", 0, "", "consume me")).await;
     let response = operator

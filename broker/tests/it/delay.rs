@@ -86,7 +86,7 @@ async fn a_pending_message_pins_its_segment() {
         peer.send("Old", 0, "", &body).await;
     }
     within("the alarm", async {
-        while !node.http("/status", "").await.1.contains("old segments are kept for 3 messages that wait") {
+        while !node.http("/status", "").await.1.contains("old segments are kept for 3 delayed messages") {
             assert_eq!(peer.min_offset_after_retention("Old").await, 0);
         }
     })

@@ -19,7 +19,7 @@ async fn configuration_changes_are_recorded_and_persisted() {
     client.ok(Command::request(code::DELETE_TOPIC_IN_BROKER).with("topic", "T")).await;
     let expected = [
         "set fileReservedTime=48 (was 72), for the whole group",
-        "switched topic T: perm 6 -> 4",
+        "changed topic T: perm 6 -> 4",
         "deleted topic T",
     ];
     let noted = node.events("configuration").await;

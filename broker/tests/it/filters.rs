@@ -75,7 +75,7 @@ async fn invalid_expressions_are_rejected_with_rocketmq_texts() {
     for (kind, bad, reason) in [
         ("SQL92", "a BETWEEN 9 AND 1", "Illegal values of between, left value(9)"),
         ("SQL92", "a >", "Encountered \"<EOF>\""),
-        ("FORTH", "a 5 >", "there is no expression type FORTH"),
+        ("FORTH", "a 5 >", "unknown expression type FORTH"),
     ] {
         let response = peer.call(check(kind, bad)).await;
         assert_eq!(response.code, ResponseCode::SUBSCRIPTION_PARSE_FAILED);

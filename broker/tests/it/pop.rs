@@ -143,7 +143,7 @@ async fn a_popped_message_pins_its_segment() {
         peer.send("Old", 0, "", &body).await;
     }
     within("the alarm", async {
-        while !node.http("/status", "").await.1.contains("kept for 1 messages that consumers have popped") {
+        while !node.http("/status", "").await.1.contains("kept for 1 popped messages") {
             assert_eq!(peer.min_offset_after_retention("Old").await, 0);
         }
     })
@@ -189,7 +189,7 @@ async fn only_unacknowledged_messages_are_redelivered() {
     let [again] = &again[..] else { panic!("{again:?}") };
     assert_eq!((&again.body, again.rounds), (&lost.body, 1));
     assert_eq!(again.topic, "%RETRY%G+T");
-    assert_eq!(lost.ack(&peer).await, ResponseCode::NO_MESSAGE, "its time was over");
+    assert_eq!(lost.ack(&peer).await, ResponseCode::NO_MESSAGE, "its lease has expired");
     assert_eq!(again.ack(&peer).await, 0);
     // Acknowledgements survive a restart.
     let node = node.restart("").await;

@@ -51,7 +51,10 @@ impl Admin {
             self.call_with(addr, code, &ViewMessage { offset: commitlog_offset, topic: None }).await?;
         let messages = ReceivedMessage::decode_all(&response.body, "")
             .map_err(|error| invalid_response(addr, code, "message", error))?;
-        messages.into_iter().next().ok_or_else(|| invalid_response(addr, code, "message", "there is none"))
+        messages
+            .into_iter()
+            .next()
+            .ok_or_else(|| invalid_response(addr, code, "message", "the body is empty"))
     }
 
     /// Returns the message with an offset message id, which encodes a node and a commitlog offset.

@@ -47,7 +47,7 @@ impl RequestReceiver for Rebalancer {
                     responder.send(response);
                 });
             }
-            code => unreachable!("code {code} is not wanted"),
+            code => unreachable!("code {code} was not accepted"),
         }
     }
 }
@@ -58,15 +58,11 @@ impl Rebalancer {
         match parse_reset(&request.body) {
             Ok(offsets) => {
                 for (queue, offset) in offsets {
-                    tracing::warn!(
-                        queue = queue.to_string(),
-                        offset,
-                        "consumer offset reset by order of the broker"
-                    );
+                    tracing::warn!(queue = queue.to_string(), offset, "consumer offset reset by the broker");
                     tokio::spawn(self.clone().restart(queue, offset));
                 }
             }
-            Err(error) => tracing::warn!(%error, "unreadable order to reset offsets"),
+            Err(error) => tracing::warn!(%error, "failed to parse offset reset request; ignoring it"),
         }
     }
 
@@ -112,7 +108,7 @@ impl Rebalancer {
                 Arc::new(messages.into_iter().next().expect("there is one"))
             }
             Ok(messages) => {
-                return error_response(request, format!("{} messages instead of one", messages.len()));
+                return error_response(request, format!("expected one message, got {}", messages.len()));
             }
             Err(error) => return error_response(request, error.to_string()),
         };

@@ -139,7 +139,7 @@ async fn try_send_back(
         tracing::warn!(
             queue,
             queue_offset = message.queue_offset,
-            "dropped: a broadcasting group has no retries"
+            "dropping message; broadcasting groups do not retry"
         );
         return true;
     }
@@ -147,7 +147,12 @@ async fn try_send_back(
         Ok(()) => true,
         Err(error) => {
             let error = &error as &dyn std::error::Error;
-            tracing::warn!(queue, queue_offset = message.queue_offset, error, "broker did not take it back");
+            tracing::warn!(
+                queue,
+                queue_offset = message.queue_offset,
+                error,
+                "failed to send message back to the broker; retrying locally"
+            );
             false
         }
     }

@@ -54,7 +54,7 @@ impl Filter {
         let expression = expression.trim();
         if matches!(selector, Selector::Sql(_)) {
             if expression.is_empty() {
-                return Err(invalid("it is empty"));
+                return Err(invalid("the expression is empty"));
             }
             return Ok(Self(SubscriptionData {
                 topic: topic.to_owned(),
@@ -65,7 +65,7 @@ impl Filter {
         }
         let data = SubscriptionData::parse(topic, expression).map_err(|error| invalid(&error.to_string()))?;
         if data.tags_set.is_empty() && data.expression() != protocol::subscription::ALL {
-            return Err(invalid("it names no tag")); // brokers would never deliver anything
+            return Err(invalid("the expression has no tags")); // brokers would never deliver anything
         }
         Ok(Self(data))
     }

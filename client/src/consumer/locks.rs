@@ -43,7 +43,7 @@ impl Member {
                     tracing::warn!(
                         broker_name,
                         error = &error as &dyn std::error::Error,
-                        "locks not renewed"
+                        "failed to renew queue locks"
                     );
                 }
             }
@@ -75,7 +75,7 @@ impl Member {
             tracing::debug!(
                 queue,
                 error = &error as &dyn std::error::Error,
-                "not unlocked; the lock will run out"
+                "failed to unlock queue; the lock will expire"
             );
         }
     }

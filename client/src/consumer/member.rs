@@ -114,7 +114,7 @@ impl Member {
         match tokio::time::timeout(timeout, handling).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => {
-                tracing::error!(queue, queue_offset, "handler panicked, the message comes again");
+                tracing::error!(queue, queue_offset, "handler panicked; the message will be redelivered");
                 Consume::Later
             }
             Err(_) => {
@@ -123,7 +123,7 @@ impl Member {
                     queue,
                     queue_offset,
                     timeout_ms,
-                    "handler took too long, the message comes again"
+                    "handler timed out; the message will be redelivered"
                 );
                 Consume::Later
             }

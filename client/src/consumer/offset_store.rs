@@ -73,7 +73,7 @@ impl Member {
                     queue,
                     offset,
                     error = error as &dyn std::error::Error,
-                    "consumer offset not stored"
+                    "failed to store consumer offset"
                 );
             }
         }
@@ -94,6 +94,6 @@ async fn store_locally(
     let local = local.clone();
     let stored = tokio::task::spawn_blocking(move || local.store(offsets)).await;
     stored.unwrap_or(Err(ClientError::Stopped)).inspect_err(|error| {
-        tracing::warn!(error = error as &dyn std::error::Error, "consumer offsets not stored");
+        tracing::warn!(error = error as &dyn std::error::Error, "failed to store consumer offsets");
     })
 }

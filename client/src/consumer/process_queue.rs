@@ -50,7 +50,7 @@ impl ProcessQueue {
 
     /// Returns a message to the front, for an ordered retry.
     pub(crate) fn put_back(&mut self, message: Arc<ReceivedMessage>) {
-        assert!(self.pending.contains_key(&message.queue_offset), "only an open message can be put back");
+        assert!(self.pending.contains_key(&message.queue_offset), "only a pending message can be put back");
         self.undispatched.push_front(message);
     }
 

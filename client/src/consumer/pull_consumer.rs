@@ -396,7 +396,7 @@ impl PullConsumer {
             }
             Err(error) => {
                 let queue = pulled.queue.to_string();
-                tracing::debug!(queue, error = &error as &dyn std::error::Error, "pull failed, trying again");
+                tracing::debug!(queue, error = &error as &dyn std::error::Error, "pull failed; retrying");
                 Vec::new()
             }
         }

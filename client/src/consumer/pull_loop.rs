@@ -69,7 +69,7 @@ async fn step(member: &Member, assigned: &AssignedQueue, state: &mut PullState) 
                 queue,
                 failures,
                 error = &error as &dyn std::error::Error,
-                "pull failed, trying again"
+                "pull failed; retrying"
             );
             tokio::time::sleep(backoff(failures)).await;
             None
@@ -156,7 +156,7 @@ fn accept_result(member: &Member, assigned: &AssignedQueue, result: PullResult) 
             to = result.next_offset,
             min_offset = result.min_offset,
             max_offset = result.max_offset,
-            "broker moved the offset"
+            "offset out of range; continuing at the broker's offset"
         );
         return Some(result.next_offset);
     }

@@ -95,7 +95,11 @@ impl Rebalancer {
                 Ok(settled) => is_complete &= settled,
                 Err(error) => {
                     is_complete = false;
-                    tracing::debug!(topic, error = &error as &dyn std::error::Error, "queues not divided");
+                    tracing::debug!(
+                        topic,
+                        error = &error as &dyn std::error::Error,
+                        "failed to rebalance; retrying"
+                    );
                 }
             }
         }
@@ -131,7 +135,7 @@ impl Rebalancer {
                 group = self.member.group,
                 added = added.len(),
                 removed = removed.len(),
-                "queues divided"
+                "rebalanced queues"
             );
         }
         for queue in removed {
@@ -147,7 +151,7 @@ impl Rebalancer {
                     tracing::debug!(
                         queue,
                         error = &error as &dyn std::error::Error,
-                        "queue not taken up yet"
+                        "failed to acquire queue; retrying"
                     );
                 }
             }
@@ -230,7 +234,7 @@ impl Rebalancer {
             queues.releasing.remove(&queue);
             queues.assigned.insert(queue, assigned.clone())
         };
-        assert!(previous.is_none(), "a queue is taken up only while it is neither assigned nor being left");
+        assert!(previous.is_none(), "acquired a queue that is still assigned");
         let (rebalancer, pulled) = (self.clone(), assigned.clone());
         assigned.add_task(tokio::spawn(async move {
             if let Some(offset) = pull_loop::run(&rebalancer.member, &pulled).await {

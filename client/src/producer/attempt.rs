@@ -59,7 +59,7 @@ impl Target {
 }
 
 /// The result of a successful attempt.
-#[expect(clippy::large_enum_variant, reason = "it is looked at where it is made, and never kept")]
+#[expect(clippy::large_enum_variant, reason = "matched immediately and never stored")]
 enum Delivery {
     /// The broker acknowledged the message.
     Stored(SendResult),
@@ -83,7 +83,7 @@ impl Sender {
     ) -> Result<SendResult, SendError> {
         match self.deliver_as(&prepared, options, SendMode::AwaitResponse).await? {
             Delivery::Stored(result) => Ok(result),
-            Delivery::Queued => unreachable!("a send that waits for its answer has one"),
+            Delivery::Queued => unreachable!("only oneway sends are merely queued"),
         }
     }
 
@@ -144,7 +144,7 @@ impl Sender {
                 topic = prepared.topic,
                 attempts,
                 error = &error as &dyn std::error::Error,
-                "send failed, trying again"
+                "send failed; retrying"
             );
             tokio::time::sleep(backoff).await;
         }
@@ -298,7 +298,7 @@ impl Sender {
                 None => core.routes.refresh(&topic, missing).await,
             };
             if let Err(error) = refreshed {
-                tracing::debug!(topic, error = &error as &dyn std::error::Error, "no fresh route");
+                tracing::debug!(topic, error = &error as &dyn std::error::Error, "failed to refresh route");
             }
         };
         match next {

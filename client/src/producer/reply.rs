@@ -84,7 +84,7 @@ impl RequestReceiver for PendingReplies {
             Ok((correlation_id, reply)) => {
                 let pending = self.0.lock().expect("no panic while it is held").remove(&correlation_id);
                 if pending.is_none_or(|pending| pending.send(reply).is_err()) {
-                    tracing::debug!(correlation_id, "a reply came that nobody waits for");
+                    tracing::debug!(correlation_id, "discarding a late or duplicate reply");
                 }
                 Command::response_to(&request, ResponseCode::SUCCESS)
             }
@@ -101,9 +101,9 @@ impl RequestReceiver for PendingReplies {
 enum ReplyError {
     #[error(transparent)]
     Header(#[from] FieldError),
-    #[error("it has no {}", properties::CORRELATION_ID)]
+    #[error("reply has no {}", properties::CORRELATION_ID)]
     NoCorrelation,
-    #[error("its body cannot be decompressed: {0}")]
+    #[error("failed to decompress the reply body: {0}")]
     Body(String),
 }
 
@@ -148,7 +148,7 @@ mod tests {
         let mut other = request();
         other.properties.remove("REPLY_TO_CLIENT");
         let error = reply_to(&other, "42").unwrap_err().to_string();
-        assert!(error.contains("asks for no reply: it has no REPLY_TO_CLIENT"), "{error}");
+        assert!(error.contains("is not a request: it has no REPLY_TO_CLIENT"), "{error}");
     }
 
     #[test]

@@ -206,7 +206,10 @@ impl RequestReceiver for TransactionChecker {
             if let Some(end_request) = self.end_request(&request).await
                 && let Err(error) = connection.oneway(end_request)
             {
-                tracing::debug!(error = &error as &dyn std::error::Error, "a transaction's end is not told");
+                tracing::debug!(
+                    error = &error as &dyn std::error::Error,
+                    "failed to respond to a transaction check"
+                );
             }
         });
     }

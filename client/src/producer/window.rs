@@ -12,7 +12,7 @@ use crate::error::{ClientError, Outcome, SendError};
 /// The pending result of [`Producer::send_async`](super::Producer::send_async). Dropping it does not cancel
 /// the send.
 #[derive(Debug)]
-#[must_use = "without waiting for it nobody learns whether the message was stored"]
+#[must_use = "await it to learn whether the message was stored"]
 pub struct Sending {
     msg_id: String,
     result: oneshot::Receiver<Result<SendResult, SendError>>,
@@ -65,7 +65,7 @@ pub(super) struct WindowPermit {
 
 impl SendWindow {
     pub(super) fn new(sends_max: u32, bytes_max: u32) -> Self {
-        assert!(sends_max > 0 && bytes_max > 0, "a window of nothing lets nothing through");
+        assert!(sends_max > 0 && bytes_max > 0, "a window must not be empty");
         Self {
             sends: Arc::new(Semaphore::new(sends_max as usize)),
             bytes: Arc::new(Semaphore::new(bytes_max as usize)),

@@ -24,14 +24,17 @@ async fn asynchronous_sends_are_bounded_and_flush_waits_for_them() {
     drop(producer.send_async(message(2)).await.unwrap()); // the send continues anyway
     let third = producer.send_async(message(3));
     tokio::pin!(third);
-    assert!(tokio::time::timeout(Duration::from_millis(50), &mut third).await.is_err(), "three of two");
+    assert!(
+        tokio::time::timeout(Duration::from_millis(50), &mut third).await.is_err(),
+        "a third send must wait"
+    );
     assert!(tokio::time::timeout(Duration::from_millis(50), producer.flush()).await.is_err());
     cluster.elect(1);
     let msg_id = first.msg_id().to_owned();
     assert_eq!(first.await.unwrap().msg_id, msg_id);
     drop(third.await.unwrap());
     producer.shutdown().await;
-    assert_eq!(cluster.stored(), 4, "closing waits for what is under way");
+    assert_eq!(cluster.stored(), 4, "shutdown waits for sends in flight");
     let late = producer.send_async(message(4)).await.unwrap_err();
     assert!(matches!(*late.source, ClientError::Stopped), "{late:?}");
     cluster.stop().await;

@@ -1,6 +1,6 @@
 //! Tests of the client against in-process fake brokers and name servers.
 
-#![expect(clippy::unwrap_used, reason = "a test says by its panic where it failed")]
+#![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 mod fake;
 mod flow;

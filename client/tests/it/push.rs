@@ -71,7 +71,7 @@ async fn matching_messages_are_delivered_once_and_offsets_are_stored() {
             let stored = world.offsets[&("cg".to_owned(), queue.0.clone(), queue.1)];
             assert_eq!(stored, units.len() as i64);
         }
-        assert!(world.consumers.is_empty(), "it took its leave");
+        assert!(world.consumers.is_empty(), "the consumer has unregistered");
     }
     // A second consumer starts where the first one stopped.
     let later = Bodies::default();

@@ -221,7 +221,7 @@ async fn a_drain_that_loses_the_majority_is_refused_unless_forced() {
     assert!(!is_drained && output.contains(&format!("n{other} is about to be stopped")), "{output}");
     cluster.kill(other).await.unwrap();
     let (is_drained, output) = drain(one, "--wait").await;
-    assert!(!is_drained && output.contains(&format!("majority: n{other} does not answer")), "{output}");
+    assert!(!is_drained && output.contains(&format!("majority: n{other} is not responding")), "{output}");
     assert_eq!(cluster.status(one).await.unwrap().drained_in_ms, None);
     assert!(drain(one, "--wait --force").await.0);
     group.cluster.finish().await.unwrap();

@@ -66,7 +66,7 @@ async fn nodes_with_different_damage_repair_each_other() {
         group.cluster.start_node(node).await.unwrap();
     }
     group.wait_for_convergence().await;
-    wait_for_all(&group, "all to be mended", is_intact).await;
+    wait_for_all(&group, "all damage to be repaired", is_intact).await;
     group.send_some("b").await;
     group.verify().await;
 }
@@ -87,7 +87,7 @@ async fn running_nodes_repair_damage_while_they_serve() {
     group.cluster.start_node(absent).await.unwrap();
     group.wait_for_convergence().await;
     group.cluster.wait_until_idle().await;
-    wait_for_all(&group, "all to be mended", is_intact).await;
+    wait_for_all(&group, "all damage to be repaired", is_intact).await;
     group.send_some("c").await;
     group.verify().await;
 }
@@ -139,13 +139,13 @@ async fn queues_are_rebuilt_once_the_damage_is_repaired() {
         if waits_for.is_some_and(|reason| reason.contains("queues and index cannot be built")) {
             break;
         }
-        assert!(tokio::time::Instant::now() < deadline, "no word of the damage: {status:?}");
+        assert!(tokio::time::Instant::now() < deadline, "the damage was not reported: {status:?}");
     }
     for other in &others {
         group.cluster.start_node(*other).await.unwrap();
     }
     group.wait_for_convergence().await;
-    wait_for_all(&group, "all to be mended", is_intact).await;
+    wait_for_all(&group, "all damage to be repaired", is_intact).await;
     group.send_some("b").await;
     group.verify().await;
 }
@@ -168,7 +168,7 @@ async fn an_entry_damaged_on_every_node_does_not_block_the_rest() {
     for node in 0..3 {
         group.cluster.start_node(node).await.unwrap();
     }
-    wait_for_all(&group, "it to be told as damaged everywhere", |status| {
+    wait_for_all(&group, "the entry to be reported as damaged everywhere", |status| {
         is_damaged_everywhere(status) && status.waits_for.is_none()
     })
     .await;
@@ -191,7 +191,7 @@ async fn an_unapplied_entry_damaged_on_every_node_does_not_halt_the_group() {
         group.cluster.damage_entry(node, entries - 20, 160).unwrap();
         group.cluster.start_node(node).await.unwrap();
     }
-    wait_for_all(&group, "it to be told as damaged everywhere", |status| {
+    wait_for_all(&group, "the entry to be reported as damaged everywhere", |status| {
         is_damaged_everywhere(status) && status.waits_for.is_none() && status.halted.is_none()
     })
     .await;
@@ -218,7 +218,9 @@ async fn a_failed_sync_stops_the_node_and_loses_nothing() {
     }
     group
         .cluster
-        .wait_for("the node to end", |view| (view.nodes[leader].state == ProcessState::Crashed).then_some(()))
+        .wait_for("the node to exit", |view| {
+            (view.nodes[leader].state == ProcessState::Crashed).then_some(())
+        })
         .await;
     let (_, exit_status) = group.cluster.crashed_nodes().into_iter().next().unwrap();
     assert!(exit_status.contains("exit status: 1"), "{exit_status}");

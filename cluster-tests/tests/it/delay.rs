@@ -177,7 +177,7 @@ async fn a_delayed_message_is_not_early_when_all_wall_clocks_jump() {
     }
     group
         .cluster
-        .wait_for("each node to have looked at its clocks", |view| {
+        .wait_for("each node to detect the clock jump", |view| {
             let jumped = |status: &Status| status.alarms.iter().any(|alarm| alarm.contains("has jumped"));
             (0..3).all(|id| view.status(id).is_some_and(jumped)).then_some(())
         })

@@ -50,7 +50,10 @@ async fn a_draining_node_transfers_leadership_and_keeps_serving() {
     load.wait_for_acks(100).await;
     let left = group.cluster.status(old).await.unwrap().drained_in_ms.unwrap();
     assert!((1..=35_000).contains(&left), "{left} ms");
-    assert!(group.cluster.transfer_leader(new, old).await.is_err(), "it takes no lead");
+    assert!(
+        group.cluster.transfer_leader(new, old).await.is_err(),
+        "a draining node must not accept leadership"
+    );
     assert_eq!(
         next_nodes(&group, old).await,
         [follower_broker_id(3 - old - new); 3],
@@ -67,7 +70,7 @@ async fn a_draining_node_transfers_leadership_and_keeps_serving() {
     assert_eq!(group.cluster.status(old).await.unwrap().drained_in_ms, None);
     let deadline = Instant::now() + harness::WAIT_TIMEOUT;
     while group.cluster.transfer_leader(new, old).await.is_err() {
-        assert!(Instant::now() < deadline, "it leads again");
+        assert!(Instant::now() < deadline, "the node must accept leadership again");
         tick.tick().await;
     }
     load.wait_for_acks(100).await;

@@ -44,7 +44,7 @@ impl TestGroup {
     /// Like [`Self::start`], with explicit options.
     pub async fn start_with(options: ClusterOptions) -> Self {
         let permit = permit().await;
-        println!("story {}", options.name);
+        println!("test group {}", options.name);
         let rng = SeededRng(seed::pick()).rng("story");
         let cluster = Cluster::start(options).await.unwrap();
         let client = RawClient::new(GROUP);

@@ -99,7 +99,7 @@ async fn a_test_container_sets_its_mapped_port_and_host_one_at_a_time() {
     }
     for update in ["listenPort=70000", "listenPort=x", "brokerIP1=a:1", "brokerIP1="] {
         let rejection = admin.update_broker_config_at(&node, update).await.unwrap_err().to_string();
-        assert!(rejection.contains("allowed is one host:port"), "{update}: {rejection}");
+        assert!(rejection.contains("expected one host:port"), "{update}: {rejection}");
     }
     wait_for_route(&group, "[::1]:3").await;
     group.cluster.finish().await.unwrap();

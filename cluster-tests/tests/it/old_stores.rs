@@ -57,7 +57,7 @@ async fn a_store_of_3afdf5b_is_rejected_with_instructions() {
     let old = cluster.dir().join("old");
     unpack(include_bytes!("../stores/3afdf5b-killed.tar.zst"), &old);
     let error = migrate(&old.join("n0"), &cluster.dir().join("new")).unwrap_err().to_string();
-    assert!(error.contains("was not stopped in order: start it with its old build"), "{error}");
+    assert!(error.contains("was not shut down cleanly; start it with the old build"), "{error}");
     let root = format!("storePathRootDir={}", old.join("n0").display());
     let port = format!("listenPort={}", cluster.broker_addr(0).rsplit(':').next().unwrap());
     let error = trireme(&["broker", "--set", &root, "--set", &port]).unwrap_err().to_string();

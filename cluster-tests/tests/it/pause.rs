@@ -139,7 +139,7 @@ async fn assert_no_stale_reads(mut group: TestGroup, is_suspended: bool) {
             if let Ok(value) = queries.await.unwrap() {
                 assert!(
                     value >= current,
-                    "round {round}: {what} told as {value}, but it was {current} before the question"
+                    "round {round}: {what} was returned as {value}, but had already been {current}"
                 );
             }
         }
@@ -168,7 +168,7 @@ async fn requests_left_in_the_sockets_of_a_paused_node_are_dropped() {
         group.client.call(&paused_addr, delete, call_timeout),
         group.client.create_topic(&second, "Kept", 7, call_timeout),
     );
-    assert!(deleted.is_err() && widened.is_err(), "a sleeper answers");
+    assert!(deleted.is_err() && widened.is_err(), "a paused node responded");
     group.cluster.resume(follower).await.unwrap();
     group.wait_for_convergence().await;
     // Everything that the node read earlier is finished by now. It may close the connection during the first

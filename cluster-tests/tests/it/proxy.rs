@@ -426,7 +426,7 @@ async fn the_log_and_readyz_name_the_cause_of_an_outage() {
     eventually("a warning", WAIT_TIMEOUT, is_logged).await;
     group.cluster.kill_namesrv().await.unwrap();
     let is_reported = async || {
-        proxy.get("/readyz").await.err()?.to_string().contains("no name server answers").then_some(())
+        proxy.get("/readyz").await.err()?.to_string().contains("no name server is responding").then_some(())
     };
     eventually("the name server's absence in /readyz", WAIT_TIMEOUT, is_reported).await;
     group.cluster.finish().await.unwrap();

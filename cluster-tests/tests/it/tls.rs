@@ -98,7 +98,7 @@ async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
         let _ = connection.writer.write_all(&[0; 64]).await; // it may hang up first
         let mut response = Vec::new();
         let _ = connection.reader.read_to_end(&mut response).await;
-        (response.is_empty() && logged(cluster.dir(), "n0", "it speaks plain text") > 0).then_some(())
+        (response.is_empty() && logged(cluster.dir(), "n0", "it does not use TLS") > 0).then_some(())
     })
     .await;
 
@@ -106,8 +106,9 @@ async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
     let producer = Producer::builder("tls", config).retries(0).start().await.unwrap();
     for swaps in 1..=std::env::var("SWAPS").map_or(2, |swaps| swaps.parse().unwrap()) {
         authority.sign();
-        let all_have_it =
-            || (0..3).all(|id| logged(cluster.dir(), &node_name(id), "new certificate in force") >= swaps);
+        let all_have_it = || {
+            (0..3).all(|id| logged(cluster.dir(), &node_name(id), "loaded a new TLS certificate") >= swaps)
+        };
         while !all_have_it() {
             producer.send(Message::new(TOPIC, "oars")).await.unwrap();
         }

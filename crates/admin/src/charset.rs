@@ -26,7 +26,7 @@ impl FromStr for Charset {
             "ISO-8859-1" | "LATIN1" => Ok(Self::Latin1),
             "UTF-16" | "UTF-16BE" => Ok(Self::Utf16),
             "UTF-16LE" => Ok(Self::Utf16Le),
-            _ => Err("known are UTF-8, US-ASCII, ISO-8859-1, UTF-16, UTF-16BE, UTF-16LE".to_owned()),
+            _ => Err("expected UTF-8, US-ASCII, ISO-8859-1, UTF-16, UTF-16BE or UTF-16LE".to_owned()),
         }
     }
 }

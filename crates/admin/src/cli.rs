@@ -28,12 +28,12 @@ pub(crate) fn command(program: &str) -> Command {
     };
     Command::new("mqadmin")
         .bin_name(program)
-        .about("Asks and sets what operators of RocketMQ and Trireme want to know and set")
+        .about("Inspect and manage a Trireme or RocketMQ cluster")
         .version(env!("CARGO_PKG_VERSION"))
         .subcommand_required(true)
         .arg_required_else_help(true)
         .disable_help_subcommand(true)
-        .subcommand_value_name("VERB")
+        .subcommand_value_name("COMMAND")
         .help_template(template())
         .arg(
             Arg::new("namesrv")
@@ -43,7 +43,7 @@ pub(crate) fn command(program: &str) -> Command {
                 .env("NAMESRV_ADDR")
                 .default_value(NAMESRV_DEFAULT)
                 .global(true)
-                .help("Name servers, host:port separated by semicolons")
+                .help("Name servers as host:port, separated by semicolons")
                 .display_order(GLOBAL_DISPLAY_ORDER),
         )
         .arg(
@@ -61,13 +61,12 @@ pub(crate) fn command(program: &str) -> Command {
                 .default_value("5000")
                 .value_parser(value_parser!(u64).range(1..))
                 .global(true)
-                .help("Time for each request, in milliseconds")
+                .help("Timeout for each request, in milliseconds")
                 .display_order(GLOBAL_DISPLAY_ORDER),
         )
         .after_help(format!(
-            "{program} VERB --help tells the flags of a verb and gives examples.\n\
-             Verbs of RocketMQ that have nothing to act on here (controller, static topics and such) say so.\n\
-             Exit status: 0 done, 1 failed (the reason is on the standard error), 2 not understood.",
+            "Run {program} COMMAND --help for a command's options and examples.\n\nExit status: 0 on \
+             success, 1 on failure, 2 on a usage error.",
         ))
         .subcommands(verbs::commands().into_iter().map(with_template))
 }
@@ -79,7 +78,8 @@ fn template() -> String {
         let about = verb.get_about().map(ToString::to_string).unwrap_or_default();
         format!("  {:width$}  {about}\n", verb.get_name())
     };
-    let mut text = String::from("{about}\n\n{usage-heading} {usage}\n\nVERB, in any case, is one of\n");
+    let mut text =
+        String::from("{about}\n\n{usage-heading} {usage}\n\nCommand names are case-insensitive.\n");
     for (heading, verbs) in verbs::by_heading() {
         text.push('\n');
         text.push_str(heading);
@@ -136,7 +136,7 @@ pub(crate) fn nearest(unknown: &str) -> Option<String> {
 
 /// Runs the selected command and prints its report, in `mqadmin` format if `is_classic` is set.
 pub(crate) async fn execute(matches: &ArgMatches, is_classic: bool) -> anyhow::Result<()> {
-    let (name, flags) = matches.subcommand().expect("clap demands a verb");
+    let (name, flags) = matches.subcommand().expect("clap requires a command");
     let namesrv: &String = flags.get_one("namesrv").expect("it has a default");
     let timeout_ms: u64 = *flags.get_one("timeout").expect("it has a default");
     let output = match (flags.get_flag("json"), is_classic) {

@@ -162,7 +162,7 @@ impl Context {
                 let leaders = self.admin().await?.leaders_of_cluster(cluster).await?;
                 Ok(leaders.into_iter().map(|(_, addr)| addr).collect())
             }
-            (None, None) => bail!("neither a broker (-b) nor a cluster (-c) is given"),
+            (None, None) => bail!("specify a broker (-b) or a cluster (-c)"),
         }
     }
 
@@ -174,7 +174,7 @@ impl Context {
                 let nodes = self.admin().await?.nodes_of_cluster(cluster).await?;
                 Ok(nodes.into_iter().map(|(_, _, addr)| addr).collect())
             }
-            (None, None) => bail!("neither a broker (-b) nor a cluster (-c) is given"),
+            (None, None) => bail!("specify a broker (-b) or a cluster (-c)"),
         }
     }
 }
@@ -192,33 +192,33 @@ pub(crate) struct OutputClosed;
 
 impl std::fmt::Display for OutputClosed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("nobody reads the output any more")
+        f.write_str("standard output was closed")
     }
 }
 
 impl std::error::Error for OutputClosed {}
 
-/// Which brokers a verb is for. RocketMQ refuses both at once in some of its verbs, and lets -b count in
-/// others; see [`EitherTarget`] for those.
+/// The brokers that a command applies to. Some of RocketMQ's commands reject `-b` together with `-c`; for
+/// those that let `-b` win, see [`EitherTarget`].
 #[derive(Debug, Clone, clap::Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Target {
-    /// One broker, host:port
+    /// Broker address, as host:port
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     pub(crate) broker: Option<String>,
-    /// The brokers of a cluster
+    /// Cluster name
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     pub(crate) cluster: Option<String>,
 }
 
-/// Which brokers a verb is for; of both the broker counts.
+/// The brokers that a command applies to, where `-b` takes precedence over `-c`.
 #[derive(Debug, Clone, clap::Args)]
 #[group(required = true, multiple = true)]
 pub(crate) struct EitherTarget {
-    /// One broker, host:port
+    /// Broker address, as host:port
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     broker: Option<String>,
-    /// The brokers of a cluster; does not count beside -b
+    /// Cluster name; ignored if -b is given
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: Option<String>,
 }

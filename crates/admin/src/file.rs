@@ -17,7 +17,11 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> anyhow::Result<Vec<u8>> {
     let context = || format!("cannot read {}", path.display());
     let file = disk.open(path, OpenMode::Read).with_context(context)?;
     let bytes = file.len().with_context(context)?;
-    ensure!(bytes <= BYTES_MAX, "{} has {bytes} bytes, the limit is {BYTES_MAX}", path.display());
+    ensure!(
+        bytes <= BYTES_MAX,
+        "{} is {bytes} bytes, which exceeds the limit of {BYTES_MAX} bytes",
+        path.display()
+    );
     let mut text = vec![0; usize::try_from(bytes).expect("the limit fits")];
     file.read_exact_at(&mut text, 0).with_context(context)?;
     Ok(text)

@@ -50,16 +50,17 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let program = args.first().map_or(MQADMIN.into(), |name| name.to_string_lossy().into_owned());
     let program = program.rsplit('/').next().unwrap_or(MQADMIN).to_owned();
     if let Some((verb, reason)) = unsupported::find(&args) {
-        print_error(&format!(
-            "{program}: this verb of RocketMQ has nothing to act on in Trireme: {verb}: {reason}"
-        ));
+        print_error(&format!("{program}: {verb} is not supported: {reason}"));
         return ExitCode::FAILURE;
     }
     let matches = match cli::command(&program).try_get_matches_from(args) {
         Ok(matches) => matches,
         Err(error) => {
             if let Some(unknown) = unknown_verb(&error) {
-                print_error(&format!("{program}: no verb {unknown:?}{}", suggestion(&program, &unknown)));
+                print_error(&format!(
+                    "{program}: unknown command {unknown:?}{}",
+                    suggestion(&program, &unknown)
+                ));
                 return ExitCode::from(2);
             }
             // This includes `--help`, for which clap picks the right stream and exit status.
@@ -95,7 +96,7 @@ fn unknown_verb(error: &clap::Error) -> Option<String> {
 fn suggestion(program: &str, unknown: &str) -> String {
     match cli::nearest(unknown) {
         Some(verb) => format!("; did you mean {verb}?"),
-        None => format!("; {program} --help lists them"),
+        None => format!("; see {program} --help"),
     }
 }
 
@@ -118,18 +119,18 @@ fn format_error(error: &anyhow::Error) -> String {
 fn hint(error: &anyhow::Error) -> Option<&'static str> {
     match error.downcast_ref::<ClientError>()? {
         ClientError::NameServers { .. } => {
-            Some("Is a name server running there? Its address is given with -n host:port or in NAMESRV_ADDR.")
+            Some("Is a name server running there? Set its address with -n host:port or NAMESRV_ADDR.")
         }
         ClientError::NoRoute { topic } if topic.starts_with(names::RETRY_PREFIX) => {
-            Some("No member of that consumer group has been seen yet; its retry topic comes with the first.")
+            Some("No consumer of that group has connected yet; the first one creates its retry topic.")
         }
-        ClientError::NoRoute { .. } => Some("topicList tells which topics there are."),
-        ClientError::NoCluster { .. } => Some("clusterList tells which clusters there are."),
+        ClientError::NoRoute { .. } => Some("Run topicList to list the topics."),
+        ClientError::NoCluster { .. } => Some("Run clusterList to list the clusters."),
         ClientError::NoLeader { .. } => {
-            Some("clusterList and leader tell how the group is; an election takes a moment.")
+            Some("An election may be in progress. Check the group with clusterList or leader.")
         }
         ClientError::Refused { code: 206, .. } => {
-            Some("No client of the group is online; the group may be fine all the same.")
+            Some("No client of that group is online. The group itself may be fine.")
         }
         _ => None,
     }

@@ -45,7 +45,7 @@ impl Table {
     /// # Panics
     /// If the row does not have one cell per column.
     pub(crate) fn push(&mut self, row: Vec<Value>) {
-        assert_eq!(row.len(), self.columns.len(), "one cell a column");
+        assert_eq!(row.len(), self.columns.len(), "one cell per column");
         self.rows.push(row);
     }
 

@@ -41,7 +41,7 @@ fn parse_in(zone: &TimeZone, text: &str, now_ms: i64) -> anyhow::Result<i64> {
         None => (text, zone.clone()),
     };
     let time = date_time(local).and_then(|time| time.to_zoned(zone).ok()).with_context(|| {
-        format!("{text:?} is not a time: now, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS")
+        format!("invalid time {text:?}; expected now, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS")
     })?;
     Ok(Zoned::timestamp(&time).as_millisecond())
 }

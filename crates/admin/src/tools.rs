@@ -38,7 +38,7 @@ impl Tools {
             if !disk.exists(&path) {
                 continue;
             }
-            let context = || format!("{} cannot be used", path.display());
+            let context = || format!("invalid {}", path.display());
             return read(&file::read(disk, &path)?).with_context(context);
         }
         Ok(Self::default())
@@ -66,12 +66,12 @@ fn read(text: &[u8]) -> anyhow::Result<Tools> {
     let identity = match (path("certPath"), path("keyPath")) {
         (Some(certificate), Some(key)) => Some(TlsIdentity { certificate, key }),
         (None, None) => None,
-        _ => bail!("certPath and keyPath belong together"),
+        _ => bail!("certPath and keyPath must be set together"),
     };
     let tls = match yaml.text("tls").to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" => true,
         "false" | "no" | "off" | "" => false,
-        other => bail!("tls is {other:?}: write true or false"),
+        other => bail!("invalid value {other:?} for tls; expected true or false"),
     };
     // Ignoring one of these would connect in plain text, or trust any server.
     for key in yaml.keys() {
@@ -82,13 +82,13 @@ fn read(text: &[u8]) -> anyhow::Result<Tools> {
             ["tls", "tsl", "ssl", "trust", "cert"].iter().any(|word| key.to_ascii_lowercase().contains(word));
         ensure!(
             is_known || !is_about_tls,
-            "{key:?} is unknown: the TLS settings are tls, trustCertPath, certPath and keyPath"
+            "unknown key {key:?}; the TLS settings are tls, trustCertPath, certPath and keyPath"
         );
     }
     let has_files = identity.is_some() || path("trustCertPath").is_some();
     ensure!(
         !has_files || !yaml.text("tls").is_empty(),
-        "certificates are named but tls is not set: add `tls: true`"
+        "certificate paths are set but tls is not; add `tls: true`"
     );
     Ok(Tools { user, tls: tls.then(|| Tls { trust: path("trustCertPath"), identity }) })
 }

@@ -2,19 +2,18 @@
 
 use std::ffi::OsString;
 
-const ACCESS: &str = "this is the access control of RocketMQ 4; users are in the group now, see createUser, createAcl and importAcl";
-const CONTROLLER: &str =
-    "there is no controller: a broker group elects its leader itself; see leader, status and transferLeader";
-const CONTAINER: &str = "there are no broker containers; each node is a process of its own";
-const STATIC: &str = "there are no static topics; a queue stays in its broker group";
+const ACCESS: &str = "it manages RocketMQ 4's ACLs; use createUser, createAcl and importAcl instead";
+const CONTROLLER: &str = "Trireme has no controller, because each group elects its own leader; see leader, status and transferLeader";
+const CONTAINER: &str = "Trireme has no broker containers; each node is a separate process";
+const STATIC: &str = "Trireme has no static topics; a queue stays in its broker group";
 const ROCKSDB: &str =
-    "nothing is kept in RocksDB; topics, groups and offsets are in the replicated log; see exportMetadata";
-const COLD: &str = "there is no cold data flow control";
-const COMPACTION: &str = "there are no compaction topics";
-const POP: &str =
-    "popped messages are in the replicated log, not in a store of their own; see consumerProgress";
-const FLUSH: &str = "the end of a leader's log is what a majority has, and nobody sets it by hand";
-const MONITOR: &str = "there is no monitor; consumerProgress tells what waits for whom, and every node has its figures at HTTP /metrics";
+    "Trireme does not use RocksDB; topics, groups and offsets are in the replicated log; see exportMetadata";
+const COLD: &str = "Trireme has no cold data flow control";
+const COMPACTION: &str = "Trireme has no compacted topics";
+const POP: &str = "pop state is in the replicated log, not in a separate store; see consumerProgress";
+const FLUSH: &str = "the commit point is decided by a quorum and cannot be set by hand";
+const MONITOR: &str =
+    "Trireme has no monitor process; use consumerProgress for consumer lag, or scrape /metrics on each node";
 
 /// Command name and reason.
 const UNSUPPORTED: &[(&str, &str)] = &[
@@ -41,7 +40,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("getColdDataFlowCtrInfo", COLD),
     ("updateColdDataFlowCtrGroupConfig", COLD),
     ("removeColdDataFlowCtrGroupConfig", COLD),
-    ("setCommitLogReadAheadMode", "reading ahead is left to the system; there is nothing to switch"),
+    ("setCommitLogReadAheadMode", "Trireme leaves read-ahead to the operating system"),
     ("dumpCompactionLog", COMPACTION),
     ("exportPopRecord", POP),
     ("resetMasterFlushOffset", FLUSH),

@@ -25,7 +25,7 @@ impl Yaml {
     /// # Errors
     /// If it is not valid YAML. The error includes the position.
     pub(crate) fn read(bytes: &[u8]) -> anyhow::Result<Self> {
-        let text = std::str::from_utf8(bytes).context("it is not UTF-8: save it so")?;
+        let text = std::str::from_utf8(bytes).context("the file is not valid UTF-8")?;
         let mut parser = Parser::new_from_str(text.strip_prefix('\u{feff}').unwrap_or(text));
         loop {
             match next(&mut parser)? {
@@ -97,7 +97,7 @@ fn next(parser: &mut Parser<std::str::Chars<'_>>) -> anyhow::Result<Event> {
 }
 
 fn value(parser: &mut Parser<std::str::Chars<'_>>, event: Event, depth: usize) -> anyhow::Result<Yaml> {
-    ensure!(depth < DEPTH_MAX, "it is nested more than {DEPTH_MAX} levels deep");
+    ensure!(depth < DEPTH_MAX, "nested more than {DEPTH_MAX} levels deep");
     Ok(match event {
         Event::Scalar(text, TScalarStyle::Plain, ..) if text == "~" || text == "null" => {
             Yaml::Text(String::new())
@@ -118,13 +118,13 @@ fn value(parser: &mut Parser<std::str::Chars<'_>>, event: Event, depth: usize) -
                 let name = match next(parser)? {
                     Event::MappingEnd => break Yaml::Map(entries),
                     Event::Scalar(name, ..) => name,
-                    _ => bail!("a name is not a text"),
+                    _ => bail!("a key is not a string"),
                 };
                 let event = next(parser)?;
                 entries.push((name, value(parser, event, depth + 1)?));
             }
         }
-        Event::Alias(_) => bail!("it has an alias (*name), which is not supported"),
+        Event::Alias(_) => bail!("aliases (*name) are not supported"),
         event => bail!("unexpected {event:?}"),
     })
 }

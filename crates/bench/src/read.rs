@@ -137,7 +137,7 @@ impl Reader {
     async fn read_from(&mut self, addr: &str) -> anyhow::Result<()> {
         let connecting = timeout(RESPONSE_TIMEOUT, self.platform.net.connect(addr)).await;
         let Connection { mut reader, mut writer, .. } =
-            connecting.context("connecting takes too long")?.with_context(|| addr.to_owned())?;
+            connecting.context("timed out connecting")?.with_context(|| addr.to_owned())?;
         let (mut out, mut input) = (Vec::new(), BytesMut::new());
         let open = |queue: &QueueCursor| queue.addr == addr && !queue.is_done;
         for index in 0..self.queues.len() {
@@ -154,7 +154,7 @@ impl Reader {
             match timeout(RESPONSE_TIMEOUT.min(remaining), reader.read_buf(&mut input)).await {
                 Ok(read) => anyhow::ensure!(read? > 0, "the connection was closed"),
                 Err(_) if remaining < RESPONSE_TIMEOUT => return Ok(()),
-                Err(_) => anyhow::bail!("{addr} says nothing for {RESPONSE_TIMEOUT:?}"),
+                Err(_) => anyhow::bail!("no response from {addr} for {RESPONSE_TIMEOUT:?}"),
             }
             while let Some(response) = frame::decode(&mut input)? {
                 let index = response.opaque as usize;
@@ -205,7 +205,7 @@ impl Reader {
             }
             code => anyhow::bail!("code {code}: {}", response.remark.as_deref().unwrap_or_default()),
         }
-        self.queues[index].offset = next.context("the answer does not say where to go on")?;
+        self.queues[index].offset = next.context("the response has no nextBeginOffset")?;
         let (now, wall_ms) = (self.now(), self.platform.clock.wall_ms() as i64);
         for unit in walk(&response.body) {
             let message = parse(unit?)?;

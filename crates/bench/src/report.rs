@@ -84,7 +84,7 @@ impl Report {
                 format!("{name} {:.2}", stats.latencies.value_at_quantile(*fraction) as f64 / 1e3)
             };
             lines.push(format!(
-                "  latency  {} ms, longest silence {:.0} ms",
+                "  latency  {} ms, longest gap {:.0} ms",
                 QUANTILES.iter().map(quantile).collect::<Vec<_>>().join("  "),
                 stats.longest_gap.as_secs_f64() * 1e3
             ));
@@ -92,16 +92,16 @@ impl Report {
                 .extend(stats.errors.iter().map(|(reason, number)| format!("  failed   {number}: {reason}")));
         }
         if let Some(cpu) = self.cpu {
-            let per_message = self.cpu_us_per_message().map(|us| format!(", {us:.1} µs a message"));
+            let per_message = self.cpu_us_per_message().map(|us| format!(", {us:.1} µs per message"));
             lines.push(format!(
-                "processors {:>11.0} % busy{}",
+                "CPU        {:>12.0} % busy{}",
                 cpu.utilization * 100.0,
                 per_message.unwrap_or_default()
             ));
         }
         if let Some(comparison) = &self.comparison {
             lines.push(format!(
-                "machine    {:>11.0} % of the {:.0} messages/s that it allows; the limit was {}",
+                "baseline   {:>12.0} % of {:.0} messages/s; bottleneck: {}",
                 comparison.ratio * 100.0,
                 comparison.baseline_rate,
                 comparison.limit
@@ -161,6 +161,6 @@ mod tests {
         report.comparison =
             Some(BaselineComparison { baseline_rate: 1_000.0, ratio: 0.5, limit: "the processors" });
         let text = report.to_text();
-        assert!(text.contains("500 messages/s") && text.contains("50 % of the 1000 messages/s"), "{text}");
+        assert!(text.contains("500 messages/s") && text.contains("50 % of 1000 messages/s"), "{text}");
     }
 }

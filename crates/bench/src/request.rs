@@ -58,7 +58,7 @@ impl SendEncoder {
             if is_batch {
                 let properties = ["UNIQ_KEY\u{1}", &self.key, "\u{2}WAIT\u{1}true"].concat().into();
                 let item = BatchItem { flag: 0, body: &self.body, properties };
-                batch::encode(&item, &mut self.batch_body).expect("the command line bounds a member");
+                batch::encode(&item, &mut self.batch_body).expect("the command line limits the message size");
             }
         }
         let (code, body, is_batch) =

@@ -113,7 +113,7 @@ impl Sender {
     async fn send_to(&mut self, endpoint: &Endpoint) -> anyhow::Result<()> {
         let connecting = timeout(RESPONSE_TIMEOUT, self.platform.net.connect(&endpoint.addr)).await;
         let Connection { mut reader, mut writer, .. } =
-            connecting.context("connecting takes too long")?.with_context(|| endpoint.addr.clone())?;
+            connecting.context("timed out connecting")?.with_context(|| endpoint.addr.clone())?;
         let (mut out, mut input) = (Vec::new(), BytesMut::new());
         while !self.is_over() {
             let next_due = self.write(&mut out, endpoint);
@@ -122,7 +122,7 @@ impl Sender {
                     writer.write_all(&out).await?;
                     writer.flush().await // TLS may hold the last bytes back
                 };
-                timeout(RESPONSE_TIMEOUT, write).await.context("the broker reads nothing")??;
+                timeout(RESPONSE_TIMEOUT, write).await.context("timed out writing to the broker")??;
                 out.clear();
             }
             if self.options.oneway {
@@ -145,7 +145,7 @@ impl Sender {
             match timeout(wait, reader.read_buf(&mut input)).await {
                 Ok(read) => anyhow::ensure!(read? > 0, "the connection was closed"),
                 Err(_) if next_due.is_some() => continue,
-                Err(_) => anyhow::bail!("{} says nothing for {RESPONSE_TIMEOUT:?}", endpoint.addr),
+                Err(_) => anyhow::bail!("no response from {} for {RESPONSE_TIMEOUT:?}", endpoint.addr),
             }
             let now = self.now();
             while let Some(response) = frame::decode(&mut input)? {

@@ -77,7 +77,7 @@ pub(crate) struct Stats {
 
 impl Stats {
     pub fn new() -> Self {
-        let latencies = Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).expect("these bounds are sound");
+        let latencies = Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).expect("these bounds are valid");
         let (errors, zero) = (BTreeMap::new(), Duration::ZERO);
         Self { latencies, messages: 0, bytes: 0, errors, longest_gap: zero, elapsed: zero }
     }

@@ -90,7 +90,7 @@ impl Target {
                 Err(error) => last_error = Some(error),
             }
         }
-        Err(last_error.unwrap_or_else(|| anyhow::anyhow!("no name server is named")))
+        Err(last_error.unwrap_or_else(|| anyhow::anyhow!("no name server was given")))
     }
 
     fn select(&self, route: &Value) -> anyhow::Result<Vec<Endpoint>> {
@@ -104,7 +104,7 @@ impl Target {
                 .collect();
         }
         if endpoints.is_empty() {
-            bail!("no leader takes messages for topic {}", self.topic);
+            bail!("topic {} has no writable leader", self.topic);
         }
         Ok(endpoints)
     }
@@ -125,7 +125,7 @@ impl Target {
                 Err(error) => last_error = Some(error),
             }
         }
-        Err(last_error.unwrap_or_else(|| anyhow::anyhow!("no name server is named")))
+        Err(last_error.unwrap_or_else(|| anyhow::anyhow!("no name server was given")))
     }
 }
 

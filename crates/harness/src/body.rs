@@ -24,7 +24,7 @@ pub enum BodyError {
     #[error("the body has no checksum")]
     NoChecksum,
     /// The checksum does not match.
-    #[error("the body's checksum is {stored}, its bytes have {computed}")]
+    #[error("the body's stored checksum is {stored}, but the computed one is {computed}")]
     Checksum {
         /// The checksum in the body.
         stored: String,

@@ -90,7 +90,7 @@ impl ClusterOptions {
 
     /// Adds a broker property.
     #[must_use]
-    #[expect(clippy::needless_pass_by_value, reason = "numbers and texts are both given directly")]
+    #[expect(clippy::needless_pass_by_value, reason = "accepts both numbers and strings")]
     pub fn with(mut self, property: &str, value: impl ToString) -> Self {
         self.properties.push((property.to_owned(), value.to_string()));
         self
@@ -148,7 +148,7 @@ impl Member {
     /// Starts the process, with a new log file in `dir`.
     async fn spawn(&self, dir: &Path, binary: &Path, mut environment: Environment) -> Result<()> {
         let mut process = self.process.lock().await;
-        ensure!(process.is_none(), "{} runs already", self.name);
+        ensure!(process.is_none(), "{} is already running", self.name);
         self.state().starts += 1;
         let starts = self.state().starts;
         let level_max = self.state().level_max;
@@ -233,7 +233,11 @@ impl Cluster {
     /// # Errors
     /// If the binary, disk space or ports are not available.
     pub async fn prepare(options: ClusterOptions) -> Result<Self> {
-        ensure!((1..=NODES_MAX).contains(&options.nodes), "{} nodes; 1 to {NODES_MAX}", options.nodes);
+        ensure!(
+            (1..=NODES_MAX).contains(&options.nodes),
+            "a cluster must have 1 to {NODES_MAX} nodes, not {}",
+            options.nodes
+        );
         let binary = match options.binary.clone() {
             Some(binary) => binary,
             None => tokio::task::spawn_blocking(crate::binary::built).await??,
@@ -242,7 +246,7 @@ impl Cluster {
         let number: u32 = OsRng.rng("directory").random();
         let parent = options.parent.clone().unwrap_or_else(std::env::temp_dir);
         let dir = parent.join(format!("trireme-{}-{number:08x}", options.name));
-        OsDisk.create_dir_all(&dir).with_context(|| format!("directory {}", dir.display()))?;
+        OsDisk.create_dir_all(&dir).with_context(|| format!("failed to create {}", dir.display()))?;
         let hosts = if options.network == PeerNetwork::Namespaces {
             Some(Hosts::build(ports.number(), options.nodes).await?)
         } else {
@@ -387,7 +391,7 @@ impl Cluster {
         for id in ids {
             let member = &self.nodes[*id];
             let process = member.process.lock().await;
-            ensure!(process.is_some(), "{} does not run", member.name);
+            ensure!(process.is_some(), "{} is not running", member.name);
             processes.push((member, process));
         }
         for (_, process) in &processes {
@@ -450,7 +454,7 @@ impl Cluster {
     async fn signal_node(&self, id: usize, signal: Signal, state: ProcessState) -> Result<()> {
         let member = &self.nodes[id];
         let process = member.process.lock().await;
-        process.as_ref().with_context(|| format!("{} does not run", member.name))?.signal(signal)?;
+        process.as_ref().with_context(|| format!("{} is not running", member.name))?.signal(signal)?;
         member.state().status = state;
         Ok(())
     }
@@ -541,7 +545,7 @@ impl Cluster {
     /// If a node has crashed, or the directory cannot be removed.
     pub async fn finish(mut self) -> Result<()> {
         if let Some((id, exit_status)) = self.crashed_nodes().into_iter().next() {
-            bail!("{} ended by itself: {exit_status}; logs: {}", node_name(id), self.dir.display());
+            bail!("{} exited unexpectedly: {exit_status}; logs: {}", node_name(id), self.dir.display());
         }
         for member in self.nodes.iter().chain([&self.namesrv]) {
             if let Some(mut process) = member.process.lock().await.take() {
@@ -550,7 +554,9 @@ impl Cluster {
             }
         }
         self.tear_down();
-        OsDisk.remove_dir_all(&self.dir).with_context(|| format!("remove {}", self.dir.display()))?;
+        OsDisk
+            .remove_dir_all(&self.dir)
+            .with_context(|| format!("failed to remove {}", self.dir.display()))?;
         self.finished = true;
         Ok(())
     }
@@ -576,14 +582,15 @@ impl Drop for Cluster {
 
 async fn terminate(member: &Member, signal: Signal) -> Result<()> {
     let mut slot = member.process.lock().await;
-    let Some(process) = slot.as_mut() else { bail!("{} does not run", member.name) };
+    let Some(process) = slot.as_mut() else { bail!("{} is not running", member.name) };
     process.signal(signal)?;
     // A paused process handles SIGTERM only once it is resumed.
     if signal != Signal::KILL {
         process.signal(Signal::CONT)?;
     }
     let result = timeout(STOP_TIMEOUT, process.wait()).await;
-    result.with_context(|| format!("{} still runs {STOP_TIMEOUT:?} after {signal:?}", member.name))??;
+    result
+        .with_context(|| format!("{} is still running {STOP_TIMEOUT:?} after {signal:?}", member.name))??;
     *slot = None;
     let mut state = member.state();
     (state.status, state.pid) = (ProcessState::Down, None);
@@ -682,7 +689,10 @@ mod tests {
         );
         let peers = format!("dLegerPeers = n0-127.0.0.1:{n0};n1-127.0.0.1:{n1};n2-127.0.0.1:{n2}\n");
         assert!(properties.contains(&peers), "{properties}");
-        assert!(properties.ends_with("flushDiskType = ASYNC_FLUSH\n"), "the test's own come last and win");
+        assert!(
+            properties.ends_with("flushDiskType = ASYNC_FLUSH\n"),
+            "the test's properties come last and override the defaults"
+        );
     }
 
     #[test]

@@ -63,7 +63,7 @@ impl Capability {
                 let pid =
                     i32::try_from(std::process::id()).map_err(|_| anyhow!("a process id above 2^31"))?;
                 if !rustix::process::geteuid().is_root() {
-                    bail!("only root may limit a disk");
+                    bail!("throttling a disk needs root");
                 }
                 SlowReads::impose(pid, dir, BYTES_PER_SECOND).map(drop)
             }
@@ -81,11 +81,11 @@ impl Capability {
 impl fmt::Display for Capability {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::SmallDisk => "a disk of its own for each node (root, tmpfs)",
-            Self::PowerCut => "disks whose power can be cut (root, loop devices, ext4, a C compiler)",
-            Self::Clock => "clocks that can be set (a C compiler)",
-            Self::SlowReads => "disks that read slowly (root, control groups for block devices)",
-            Self::Hosts => "a host with an address of its own for each node (root, iproute2)",
+            Self::SmallDisk => "a fixed-size disk per node (root, tmpfs)",
+            Self::PowerCut => "simulated power loss (root, loop devices, ext4, a C compiler)",
+            Self::Clock => "adjustable clocks (a C compiler)",
+            Self::SlowReads => "throttled disk reads (root, block I/O cgroups)",
+            Self::Hosts => "a network namespace per node (root, iproute2)",
         })
     }
 }

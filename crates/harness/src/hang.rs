@@ -46,7 +46,7 @@ impl Hang {
         outcome
             .recv()
             .context("the tracing thread ended")?
-            .with_context(|| format!("trace process {pid}"))?;
+            .with_context(|| format!("failed to trace process {pid}"))?;
         Ok(Self { _release: release })
     }
 }

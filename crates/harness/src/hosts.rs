@@ -38,7 +38,7 @@ impl Hosts {
         if built.is_err() {
             hosts.tear_down();
         }
-        built.context("a host for each node").map(|()| hosts)
+        built.context("failed to create the network namespaces").map(|()| hosts)
     }
 
     async fn connect(&self) -> Result<()> {

@@ -136,7 +136,7 @@ impl Link {
             tokio::select! {
                 accepted = listener.accept() => match accepted {
                     Ok(accepted) => _ = connections.spawn(link.clone().relay(accepted)),
-                    Err(error) => tracing::warn!(%error, target = link.target, "proxy cannot accept"),
+                    Err(error) => tracing::warn!(%error, target = link.target, "relay failed to accept a connection"),
                 },
                 Some(_) = connections.join_next() => {}
             }

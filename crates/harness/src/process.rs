@@ -50,7 +50,9 @@ impl Process {
     /// # Errors
     /// If the file cannot be created or the binary cannot be started.
     pub fn spawn(binary: &Path, args: &[OsString], log: &Path, environment: Environment) -> Result<Self> {
-        let file = OsDisk.open(log, OpenMode::CreateNew).with_context(|| format!("log {}", log.display()))?;
+        let file = OsDisk
+            .open(log, OpenMode::CreateNew)
+            .with_context(|| format!("failed to create {}", log.display()))?;
         let file = file.as_file().expect("the system's own disk has files");
         let reader = if environment.has_log_pipe { Some(LogReader::start(file.try_clone()?)?) } else { None };
         let output = || -> io::Result<Stdio> {
@@ -80,7 +82,7 @@ impl Process {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
-            .with_context(|| format!("start {}", binary.display()))?;
+            .with_context(|| format!("failed to start {}", binary.display()))?;
         let pid = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
         let stdin = child.stdin.take();
         Ok(Self { child, pid: pid.context("the child has no pid")?, _stdin: stdin, reader })
@@ -97,8 +99,9 @@ impl Process {
     /// If the process has already been reaped.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         // An unreaped child keeps its PID, so this cannot hit another process.
-        anyhow::ensure!(self.child.id().is_some(), "process {} has ended", self.pid());
-        kill_process(self.pid, signal).with_context(|| format!("{signal:?} to process {}", self.pid()))
+        anyhow::ensure!(self.child.id().is_some(), "process {} has exited", self.pid());
+        kill_process(self.pid, signal)
+            .with_context(|| format!("failed to send {signal:?} to process {}", self.pid()))
     }
 
     /// Whether all threads have stopped after a SIGSTOP.
@@ -130,7 +133,7 @@ impl Process {
     /// If the process has no log pipe.
     pub fn unblock_log(&self) -> Result<()> {
         let reader = self.reader.as_ref().context("its log goes straight to a file")?;
-        kill_process(reader.pid, Signal::CONT).context("wake the log's reader")
+        kill_process(reader.pid, Signal::CONT).context("failed to resume the log reader")
     }
 
     /// Waits for the process to exit.
@@ -152,7 +155,7 @@ impl LogReader {
         let (from, pipe) = io::pipe()?;
         let mut cat = Command::new("cat");
         cat.stdin(from).stdout(log).kill_on_drop(true);
-        let child = cat.spawn().context("start `cat` to read a log")?;
+        let child = cat.spawn().context("failed to start `cat` as the log reader")?;
         let pid = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed())).context("`cat` has no pid")?;
         Ok(Self { child, pid, pipe })
     }

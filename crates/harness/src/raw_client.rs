@@ -523,7 +523,7 @@ fn parse_message(view: &MessageView<'_>) -> Result<PulledMessage> {
 }
 
 fn field(response: &Command, name: &str) -> Result<u64> {
-    let text = response.ext.get(name).with_context(|| format!("the answer has no `{name}`"))?;
+    let text = response.ext.get(name).with_context(|| format!("the response has no `{name}`"))?;
     text.parse().with_context(|| format!("`{name}` is {text:?}"))
 }
 

@@ -55,7 +55,7 @@ impl Rig {
             dir: dir.to_owned(),
             mounts: Mutex::default(),
             disk_problem: None,
-            shim: Err(anyhow!("the group was started without clocks that can be set")),
+            shim: Err(anyhow!("the cluster was started without the clock shim")),
         };
         for store in stores {
             if let Err(error) = rig.mount_store(store, disk).await {
@@ -143,7 +143,7 @@ impl Rig {
 
     fn set_clock(&self, node: usize, at: u64, ms: i64) -> Result<()> {
         if let Err(error) = &self.shim {
-            bail!("no clock to set: {error:#}");
+            bail!("cannot shift the clock: {error:#}");
         }
         set_clock(&self.clock_file(node), at, ms)
     }
@@ -167,13 +167,13 @@ impl Rig {
     /// Removes the filler file.
     pub(crate) fn unfill(&self, store: &Path) -> Result<()> {
         self.mount_of(store)?;
-        OsDisk.remove_file(&store.join(FILLER)).context("remove the filler")
+        OsDisk.remove_file(&store.join(FILLER)).context("failed to remove the filler file")
     }
 
     /// Discards all unsynced writes on the store's disk. The node must be killed next.
     pub(crate) async fn shut_down_disk(&self, store: &Path) -> Result<()> {
         let image = self.mount_of(store)?;
-        ensure!(image.is_some(), "the power of {} cannot be cut: it is not an image", store.display());
+        ensure!(image.is_some(), "cannot cut the power of {}: it is not an ext4 image", store.display());
         let (source, program) = (self.dir.join("power_cut.c"), self.dir.join("power_cut"));
         if !OsDisk.exists(&program) {
             files::write(&source, POWER_CUT_SOURCE)?;
@@ -191,7 +191,7 @@ impl Rig {
 
     fn mount_of(&self, store: &Path) -> Result<Option<PathBuf>> {
         if let Some(problem) = &self.disk_problem {
-            bail!("no disk of its own: {problem}");
+            bail!("failed to mount the store's disk: {problem}");
         }
         let mounts = self.mounts();
         let mount = mounts.iter().find(|mount| mount.path == store);
@@ -233,7 +233,7 @@ async fn mount_image(image: &Path, path: &Path) -> Result<()> {
 pub(crate) async fn run_tool(program: impl AsRef<OsStr>, args: &[&OsStr]) -> Result<()> {
     let name = program.as_ref().display();
     let output = Command::new(program.as_ref()).args(args).output().await;
-    let output = output.with_context(|| format!("start {name}"))?;
+    let output = output.with_context(|| format!("failed to start {name}"))?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{name}: {}", stderr.trim());
     Ok(())
@@ -272,7 +272,7 @@ pub(crate) fn flip_bit(store: &Path, choice: u64) -> Result<String> {
         ends.push(bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1));
     }
     let written: u64 = ends.iter().sum();
-    ensure!(written > 0, "nothing is written in {}", store.display());
+    ensure!(written > 0, "the log in {} is empty", store.display());
     let (in_tail, choice) = (choice.is_multiple_of(2), choice / 2);
     let window = if in_tail { written.min(64 << 10) } else { written };
     let mut at = written - window + choice / 8 % window;
@@ -288,7 +288,7 @@ pub(crate) fn flip_bit(store: &Path, choice: u64) -> Result<String> {
         }
         at -= end;
     }
-    bail!("byte {at} lies behind all {written} written ones")
+    bail!("byte {at} is beyond the {written} written bytes")
 }
 
 impl Rig {
@@ -372,7 +372,7 @@ pub(crate) fn damage_entry(store: &Path, number: usize, at: u64) -> Result<u64> 
 
 /// Replaces every occurrence of `old` in the first segment with `new`.
 pub(crate) fn alter(store: &Path, old: &[u8], new: &[u8]) -> Result<()> {
-    ensure!(old.len() == new.len(), "an entry keeps its length");
+    ensure!(old.len() == new.len(), "the replacement must have the same length");
     let (path, entries) = entries(store)?;
     let file = OsDisk.open(&path, OpenMode::ReadWrite)?;
     let mut found = 0;
@@ -384,7 +384,7 @@ pub(crate) fn alter(store: &Path, old: &[u8], new: &[u8]) -> Result<()> {
             found += 1;
         }
     }
-    ensure!(found > 0, "it is nowhere");
+    ensure!(found > 0, "the bytes to replace were not found");
     Ok(file.sync_data()?)
 }
 

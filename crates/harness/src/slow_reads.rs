@@ -35,14 +35,14 @@ impl SlowReads {
             files::write(&Path::new(V2).join("cgroup.subtree_control"), "+io").context("cgroup v2, io")?;
             (PathBuf::from(V2), "io.max", format!("{device} rbps={bytes_per_second}"))
         } else {
-            bail!("neither {V1} nor {V2}/cgroup.controllers is there");
+            bail!("neither {V1} nor {V2}/cgroup.controllers exists");
         };
         let group = parent.join(format!("trireme-slow-{pid}"));
         OsDisk.create_dir_all(&group).with_context(|| format!("control group {}", group.display()))?;
         let slow = Self { pid, group, parent };
         let limit = slow.group.join(limit);
         files::write(&limit, &text).with_context(|| format!("{text} to {}", limit.display()))?;
-        slow.join(&slow.group).context("moving the process into its control group")?;
+        slow.join(&slow.group).context("failed to move the process into its cgroup")?;
         Ok(slow)
     }
 
@@ -64,7 +64,7 @@ fn disk_under(dir: &Path) -> Result<String> {
     let device = format!("{}:{}", rustix::fs::major(status.st_dev), rustix::fs::minor(status.st_dev));
     let block = PathBuf::from(format!("/sys/dev/block/{device}"));
     if !OsDisk.exists(&block) {
-        bail!("{} does not lie on a block device (its device is {device})", dir.display());
+        bail!("{} is not on a block device (its device is {device})", dir.display());
     }
     if OsDisk.exists(&block.join("partition")) {
         return Ok(files::read(&block.join("../dev"))?.trim().to_owned());

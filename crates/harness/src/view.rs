@@ -34,13 +34,13 @@ pub enum StatusError {
     #[error("not running")]
     NotRunning,
     /// The node exited on its own.
-    #[error("ended by itself: {exit_status}")]
+    #[error("exited unexpectedly: {exit_status}")]
     Crashed {
         /// Exit status or signal.
         exit_status: String,
     },
     /// The node does not respond on its client port.
-    #[error("does not answer")]
+    #[error("not responding")]
     Unresponsive,
     /// The HTTP request failed, or did not return a status.
     #[error(transparent)]

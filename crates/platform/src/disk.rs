@@ -227,7 +227,7 @@ struct OsLock {
 
 impl DiskLock for OsLock {}
 
-#[expect(clippy::disallowed_methods, reason = "this is the seam")]
+#[expect(clippy::disallowed_methods, reason = "this is the platform layer")]
 impl Disk for OsDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let mut options = OpenOptions::new();
@@ -297,7 +297,7 @@ impl Disk for OsDisk {
         let failed = || FAILED_DIRS.lock().unwrap_or_else(PoisonError::into_inner);
         if failed().contains(dir) {
             let message =
-                format!("an earlier sync of {} has failed: what it holds may not be on disk", dir.display());
+                format!("an earlier sync of {} failed; its entries may not be durable", dir.display());
             return Err(io::Error::other(message));
         }
         File::open(dir)?.sync_all().inspect_err(|_| {
@@ -353,7 +353,7 @@ impl Disk for OsDisk {
 
 /// Returns the kernel's boot id, or else a value unique to this process. Where the id is unreadable
 /// (systemd's `ProcSubset=pid`, some sandboxes), every restart must count as a possible power loss.
-#[expect(clippy::disallowed_methods, reason = "this is the seam")]
+#[expect(clippy::disallowed_methods, reason = "this is the platform layer")]
 fn boot_id_of(kernel_id: Option<String>) -> String {
     static UNKNOWN: OnceLock<String> = OnceLock::new();
     let kernel_id = kernel_id.map(|id| id.trim().to_owned()).filter(|id| !id.is_empty());

@@ -25,7 +25,7 @@ pub struct HistogramSnapshot {
 impl Histogram {
     /// Creates an empty histogram. `bounds` must be ascending.
     pub fn new(bounds: &'static [u64]) -> Self {
-        debug_assert!(bounds.is_sorted(), "the bounds of a histogram rise: {bounds:?}");
+        debug_assert!(bounds.is_sorted(), "histogram bounds must be ascending: {bounds:?}");
         let counts = (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect();
         Self { bounds, counts, sum: AtomicU64::new(0) }
     }

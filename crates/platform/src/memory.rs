@@ -36,13 +36,13 @@ fn cgroup_limit(root: &Path, cgroups: &str) -> Option<u64> {
     cgroups.lines().filter_map(limit_of).min()
 }
 
-#[expect(clippy::disallowed_methods, reason = "these files are the kernel's")]
+#[expect(clippy::disallowed_methods, reason = "reads kernel pseudo-files")]
 fn read(path: &Path) -> Option<String> {
     String::from_utf8(std::fs::read(path).ok()?).ok()
 }
 
 #[cfg(test)]
-#[expect(clippy::disallowed_methods, reason = "it makes what the kernel would show")]
+#[expect(clippy::disallowed_methods, reason = "the test fakes the kernel's files")]
 mod tests {
     use super::*;
 

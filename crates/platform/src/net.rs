@@ -89,7 +89,7 @@ impl Net for TokioNet {
         Box::pin(async move { listen(addr, false) })
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the seam")]
+    #[expect(clippy::disallowed_methods, reason = "this is the platform layer")]
     fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
         Box::pin(async move { split(TcpStream::connect(addr).await?, false) })
     }

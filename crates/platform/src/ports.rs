@@ -36,7 +36,7 @@ impl PortBlock {
                 return Ok(Self { base, _lock: lock });
             }
         }
-        Err(io::Error::new(io::ErrorKind::AddrInUse, "no block of free ports is left for a group"))
+        Err(io::Error::new(io::ErrorKind::AddrInUse, "no block of free ports is available"))
     }
 
     /// The block's number, which is less than 256.
@@ -49,7 +49,10 @@ impl PortBlock {
     /// # Panics
     /// If `index` is out of range.
     pub fn port(&self, index: u16) -> u16 {
-        assert!((1..BLOCK_PORTS).contains(&index), "place {index} in a block of {BLOCK_PORTS} ports");
+        assert!(
+            (1..BLOCK_PORTS).contains(&index),
+            "index {index} is out of range for a block of {BLOCK_PORTS} ports"
+        );
         self.base + index
     }
 }

@@ -14,7 +14,7 @@ pub trait RngSource: Send + Sync + 'static {
 pub struct OsRng;
 
 impl RngSource for OsRng {
-    #[expect(clippy::disallowed_methods, reason = "this is the seam")]
+    #[expect(clippy::disallowed_methods, reason = "this is the platform layer")]
     fn rng(&self, _name: &str) -> StdRng {
         StdRng::seed_from_u64(rand::rng().random())
     }

@@ -208,7 +208,7 @@ mod tests {
             let digits = before.len() - before.trim_end_matches(|c: char| c.is_ascii_digit()).len();
             before[before.len() - digits..].parse().unwrap_or(0)
         });
-        assert_eq!(reported.sum::<u64>(), lost, "the loss is told");
+        assert_eq!(reported.sum::<u64>(), lost, "the loss is reported");
         assert!(text.ends_with("after\n"));
     }
 

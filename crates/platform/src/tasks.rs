@@ -208,7 +208,7 @@ mod tests {
             let (batches, received) = mpsc::channel();
             let work = Echo { batches, timeout: Some(Duration::from_millis(1)) };
             let (jobs, worker) = Tasks::Threads.start("echo", jobs_max, work).unwrap();
-            assert_eq!(received.recv().unwrap(), Vec::<u32>::new(), "nothing came within its patience");
+            assert_eq!(received.recv().unwrap(), Vec::<u32>::new(), "the idle timeout fired");
             for job in 0..100 {
                 assert!(jobs.send(job));
             }

@@ -10,7 +10,7 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub enum CompressionError {
     /// The stream is corrupt.
-    #[error("{format} stream is broken")]
+    #[error("{format} stream is corrupt")]
     Broken {
         /// The compression format.
         format: &'static str,
@@ -18,7 +18,7 @@ pub enum CompressionError {
         source: io::Error,
     },
     /// The output would exceed the limit.
-    #[error("{format} stream holds more than the limit of {limit} bytes")]
+    #[error("decompressed {format} stream exceeds the limit of {limit} bytes")]
     TooLong {
         /// The compression format.
         format: &'static str,

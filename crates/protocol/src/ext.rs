@@ -240,7 +240,7 @@ impl ExtFields {
             keep
         };
         let mut kept = keep.into_iter();
-        self.fields.retain(|_| kept.next().expect("one flag a field"));
+        self.fields.retain(|_| kept.next().expect("one flag per field"));
     }
 
     /// The size of the shared string, including replaced values, for sizing a buffer.

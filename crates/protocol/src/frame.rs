@@ -92,7 +92,7 @@ impl Prefix {
 /// exceeds the limit.
 fn detect_foreign_protocol(buf: &[u8]) -> Option<&'static str> {
     const FIRST_BYTES: [(&[u8], &str); 7] = [
-        (b"PRI ", "HTTP/2, with which gRPC clients begin"),
+        (b"PRI ", "HTTP/2 (gRPC)"),
         (b"GET ", "HTTP"),
         (b"POST", "HTTP"),
         (b"PUT ", "HTTP"),

@@ -9,13 +9,13 @@ use crate::header::HeaderError;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FrameError {
     /// The declared length is negative or too short to hold the mark.
-    #[error("frame length {length} is impossible")]
+    #[error("invalid frame length {length}")]
     Length {
         /// The declared length.
         length: i32,
     },
     /// The peer speaks another protocol.
-    #[error("this is {protocol}, and not RocketMQ's remoting protocol, which this port speaks")]
+    #[error("received {protocol} on a port that speaks RocketMQ's remoting protocol")]
     Foreign {
         /// The protocol's name.
         protocol: &'static str,

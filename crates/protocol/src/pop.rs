@@ -85,10 +85,10 @@ pub struct Handle {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum HandleError {
     /// The handle has too few fields.
-    #[error("a handle has 7 or 8 words, this one has {0}")]
+    #[error("pop handle has {0} fields, expected 7 or 8")]
     Words(usize),
     /// A field is invalid.
-    #[error("word {at} of a handle is {word:?}")]
+    #[error("field {at} of the pop handle is invalid: {word:?}")]
     Word {
         /// The index of the field.
         at: usize,

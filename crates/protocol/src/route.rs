@@ -181,7 +181,7 @@ impl BrokerData {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TopicConfigError {
     /// It has too few parts.
-    #[error("topic configuration has {parts} parts, the least is {least}")]
+    #[error("topic configuration has {parts} parts, expected at least {least}")]
     TooFewParts {
         /// The number of parts.
         parts: usize,
@@ -189,7 +189,7 @@ pub enum TopicConfigError {
         least: usize,
     },
     /// A part is invalid.
-    #[error("{part} of a topic configuration is {text:?}")]
+    #[error("invalid {part} in a topic configuration: {text:?}")]
     Part {
         /// The name of the part.
         part: &'static str,

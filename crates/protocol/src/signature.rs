@@ -220,7 +220,7 @@ mod tests {
                 "one key for all"
             );
             assert_eq!(user.sign(signed.clone()), signed, "a second time");
-            assert!(!is_signed_with(&signed.clone().with("queueId", 1), "12345678"), "changed on its way");
+            assert!(!is_signed_with(&signed.clone().with("queueId", 1), "12345678"), "modified in transit");
             assert!(!is_signed_with(&signed.with(SIGNATURE, "x"), "12345678"));
         }
         assert!(!is_signed_with(&Command::request(11), ""));

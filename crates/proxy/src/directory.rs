@@ -160,10 +160,10 @@ impl Directory {
         }
         *refreshed = Some(Instant::now());
         let groups = self.list_groups().await;
-        let error = groups.as_ref().err().map(|error| format!("no name server answers: {error}"));
+        let error = groups.as_ref().err().map(|error| format!("no name server is responding: {error}"));
         match (self.namesrv_error.send_replace(error.clone()), error) {
             (None, Some(error)) => warn!(error, "failed to list the broker groups; keeping the known nodes"),
-            (Some(_), None) => info!("a name server answers again"),
+            (Some(_), None) => info!("a name server is responding again"),
             _ => {}
         }
         let Ok(groups) = groups else { return };

@@ -26,9 +26,7 @@ pub(crate) fn router(directory: Arc<Directory>, is_stopping: watch::Receiver<boo
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
         .route("/metrics", get(metrics))
-        .fallback(|| async {
-            (StatusCode::NOT_FOUND, "no such page; there are /healthz, /readyz and /metrics\n")
-        })
+        .fallback(|| async { (StatusCode::NOT_FOUND, "not found; try /healthz, /readyz or /metrics\n") })
         .with_state(Context { directory, is_stopping })
 }
 
@@ -78,7 +76,7 @@ fn write_metrics(directory: &Directory, out: &mut Families<'_>) -> fmt::Result {
     });
     out.counters(
         "rocketmq_proxy_interrupted_requests",
-        "Requests that met a failover or an outage, by result.",
+        "Requests interrupted by a failover or an outage, by result.",
         rows,
     )?;
     let memory = &directory.memory;

@@ -28,7 +28,7 @@ impl Budget {
         shared: Arc<SharedLimits>,
         lifecycle: Arc<Lifecycle>,
     ) -> Self {
-        assert!(bytes_max > 0 && requests_max > 0, "a connection without room for one request");
+        assert!(bytes_max > 0 && requests_max > 0, "a connection must admit at least one request");
         let (bytes, requests) = (AtomicUsize::new(0), AtomicUsize::new(0));
         Self { bytes, requests, bytes_max, requests_max, shared, lifecycle }
     }
@@ -76,7 +76,7 @@ impl Permit {
 
     /// Absorbs the permit of another request on the same connection.
     pub fn merge(&mut self, mut other: Self) {
-        debug_assert!(Arc::ptr_eq(&self.budget, &other.budget), "of another connection");
+        debug_assert!(Arc::ptr_eq(&self.budget, &other.budget), "the permit belongs to another connection");
         self.bytes += std::mem::take(&mut other.bytes);
         self.request_bytes += std::mem::take(&mut other.request_bytes);
         self.requests += std::mem::take(&mut other.requests);
@@ -92,7 +92,7 @@ impl Drop for Permit {
         budget.shared.release(self.request_bytes);
         let bytes = budget.bytes.fetch_sub(self.bytes, Ordering::AcqRel);
         let requests = budget.requests.fetch_sub(self.requests, Ordering::AcqRel);
-        assert!(bytes >= self.bytes && requests >= self.requests, "a permit was given back twice");
+        assert!(bytes >= self.bytes && requests >= self.requests, "a permit was released twice");
         if bytes >= budget.bytes_max || requests >= budget.requests_max {
             budget.lifecycle.wake_reader();
         }
@@ -122,12 +122,12 @@ mod tests {
         drop(first);
         assert!(!budget.is_full() && budget.is_idle());
         let both = [Permit::acquire(&budget, 1), Permit::acquire(&budget, 1)];
-        assert!(budget.is_full(), "two requests are all that may be open");
+        assert!(budget.is_full(), "the limit is two requests");
         drop(both);
         assert!(budget.is_idle());
         let mut one = Permit::acquire(&budget, 20);
         one.merge(Permit::acquire(&budget, 30));
-        assert!(budget.is_full() && budget.requests() == 2, "joined, they count as before");
+        assert!(budget.is_full() && budget.requests() == 2, "merging does not change the totals");
         drop(one);
         assert!(!budget.is_full() && budget.is_idle() && shared.try_acquire(100));
     }

@@ -59,7 +59,7 @@ pub enum NotSent {
     #[error("connection closed")]
     Closed,
     /// The outbound queue is full. Only one-way requests fail this way; calls wait.
-    #[error("{queued_bytes} bytes are queued already, of at most {limit_bytes}")]
+    #[error("the outbound queue is full ({queued_bytes} bytes, limit {limit_bytes})")]
     Overloaded {
         /// Bytes currently queued.
         queued_bytes: usize,

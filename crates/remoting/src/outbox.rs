@@ -173,7 +173,7 @@ impl Outbox {
         let Some(index) = state.frames.iter().position(|frame| frame.call == Some(call)) else {
             return false;
         };
-        let frame = state.frames.remove(index).expect("just found there");
+        let frame = state.frames.remove(index).expect("the index was just found");
         state.bytes -= frame.bytes;
         state.count -= frame.count;
         true

@@ -32,7 +32,7 @@ impl PendingCalls {
     pub fn register(&self, opaque: i32) -> Option<oneshot::Receiver<Result<Command, CallAborted>>> {
         let (tx, rx) = oneshot::channel();
         let previous = self.lock().as_mut()?.insert(opaque, tx);
-        assert!(previous.is_none(), "request number {opaque} is in use: more than 2^32 calls wait");
+        assert!(previous.is_none(), "opaque {opaque} is in use: more than 2^32 calls are pending");
         Some(rx)
     }
 

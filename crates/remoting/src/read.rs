@@ -339,21 +339,21 @@ fn log(end: &ReadEnd, log_limit: &LogLimit) {
                 tracing::warn!(
                     within_ms = timeout.as_millis() as u64,
                     suppressed,
-                    "a frame was begun and not ended in time, closing"
+                    "timed out in the middle of a frame; closing the connection"
                 );
             }
         }
         ReadEnd::Io(error) => tracing::debug!(%error, "read failed"),
         ReadEnd::Malformed(error) => {
             if let Some(suppressed) = log_limit.admit() {
-                tracing::warn!(%error, suppressed, "malformed frame, closing");
+                tracing::warn!(%error, suppressed, "malformed frame; closing the connection");
             }
         }
         ReadEnd::Tls => {
             if let Some(suppressed) = log_limit.admit() {
                 tracing::warn!(
                     suppressed,
-                    "peer starts a TLS handshake, which this port does not speak: closing"
+                    "the peer started a TLS handshake on a port without TLS; closing the connection"
                 );
             }
         }

@@ -27,7 +27,11 @@ pub trait Handler: Send + Sync + 'static {
     /// order.
     fn on_responses(&self, _connection: &Arc<Connection>, responses: Vec<Command>) {
         for response in responses {
-            tracing::debug!(opaque = response.opaque, code = response.code, "nobody waits for this response");
+            tracing::debug!(
+                opaque = response.opaque,
+                code = response.code,
+                "dropping a response that no call is waiting for"
+            );
         }
     }
 
@@ -164,7 +168,7 @@ impl Responder {
     /// Replaces a reply that cannot be encoded with an error, so that the peer does not have to wait for its
     /// timeout.
     fn to_error_response(&self, mut reply: Command, error: &FrameError) -> Command {
-        tracing::error!(connection = self.connection.id(), code = reply.code, %error, "reply cannot be sent");
+        tracing::error!(connection = self.connection.id(), code = reply.code, %error, "failed to encode a reply; sending an error instead");
         reply.code = code::response::SYSTEM_ERROR;
         reply.version = protocol::VERSION;
         reply.remark = Some(error.to_string());

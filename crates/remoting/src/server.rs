@@ -115,12 +115,12 @@ async fn accept_loop(
                 }
                 if let Some(suppressed) = registry.log_limit.admit() {
                     let (peer, connections_max) = (socket.peer, config.connections_max);
-                    tracing::warn!(%peer, connections_max, suppressed, "too many connections, closing the newest");
+                    tracing::warn!(%peer, connections_max, suppressed, "too many connections; closing the newest");
                 }
             }
             Err(error) => {
                 if let Some(suppressed) = registry.log_limit.admit() {
-                    tracing::warn!(%error, suppressed, "accept failed");
+                    tracing::warn!(%error, suppressed, "failed to accept a connection");
                 }
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
             }

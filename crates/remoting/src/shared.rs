@@ -37,7 +37,7 @@ impl SharedLimits {
     pub fn new(connections_max: usize, bytes_max: usize) -> Self {
         assert!(
             connections_max > 0 && bytes_max > 0,
-            "room for {connections_max} connections, {bytes_max} bytes"
+            "limits must be positive: {connections_max} connections, {bytes_max} bytes"
         );
         Self {
             sockets: Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS))),
@@ -81,7 +81,7 @@ impl SharedLimits {
 
     pub(crate) fn release(&self, bytes: usize) {
         let before = self.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        assert!(before >= bytes, "{bytes} bytes given back of {before}");
+        assert!(before >= bytes, "released {bytes} bytes, but only {before} were held");
         // A waiter needs at most one frame, so there can only be one if usage was that close to the limit.
         if before + protocol::frame::FRAME_BYTES_MAX >= self.bytes_max {
             self.freed.notify_waiters();
@@ -107,7 +107,7 @@ mod tests {
         shared.acquire(25);
         assert!(shared.is_full());
         shared.release(100);
-        assert!(shared.try_acquire(1_000), "a frame larger than all there is goes alone");
+        assert!(shared.try_acquire(1_000), "an oversized frame is admitted on its own");
         assert!(!shared.try_acquire(1));
         let permit = shared.try_acquire_socket();
         assert!(permit.is_some() && shared.try_acquire_socket().is_none());

@@ -199,7 +199,7 @@ mod tests {
             let any = "127.0.0.1:1".parse().unwrap();
             let connection = Connection::new(any, any, crate::ServerConfig::default().limits());
             write_batch(&mut writer, &frames, &connection).await.unwrap();
-            assert_eq!(*taken.lock().unwrap(), expected, "{at_most} bytes a write");
+            assert_eq!(*taken.lock().unwrap(), expected, "{at_most} bytes per write");
         }
     }
 }

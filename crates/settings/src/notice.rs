@@ -80,23 +80,23 @@ impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unknown { key, place, nearest: Some(nearest) } => {
-                write!(f, "{place}: {key} is no known property and does nothing; did you mean {nearest}?")
+                write!(f, "{place}: unknown property {key} is ignored; did you mean {nearest}?")
             }
             Self::Unknown { key, place, nearest: None } => {
-                write!(f, "{place}: {key} is no known property and does nothing")
+                write!(f, "{place}: unknown property {key} is ignored")
             }
-            Self::Alias { key, name, place } => write!(f, "{place}: {key} is taken for {name}"),
+            Self::Alias { key, name, place } => write!(f, "{place}: {key} is treated as {name}"),
             Self::NoEffect { key, place } => {
-                write!(f, "{place}: {key} is accepted and has no effect here")
+                write!(f, "{place}: {key} is accepted but has no effect")
             }
             Self::Repeated { key, earlier, place } => {
-                write!(f, "{place}: {key} is set again; the value of {earlier} does not count")
+                write!(f, "{place}: {key} is set again, overriding {earlier}")
             }
             Self::Adjusted { key, value, place, effective, allowed } => {
-                write!(f, "{place}: {key} = \"{value}\" is taken for {effective}; allowed is {allowed}")
+                write!(f, "{place}: using {effective} instead of \"{value}\" for {key}; expected {allowed}")
             }
             Self::InvalidBoolean { key, value, place } => {
-                write!(f, "{place}: {key} = {value:?} counts as false, as in RocketMQ; write true or false")
+                write!(f, "{place}: {key} = {value:?} is treated as false, as in RocketMQ; use true or false")
             }
             Self::Warning(text) | Self::Note(text) => f.write_str(text),
         }
@@ -107,7 +107,7 @@ impl fmt::Display for Notice {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
     /// A known property with an invalid value.
-    #[error("{place}: {key} = {value:?} is refused; allowed is {allowed}{}", comment_hint(.value))]
+    #[error("{place}: invalid value {value:?} for {key}; expected {allowed}{}", comment_hint(.value))]
     Value {
         /// The name.
         key: String,

@@ -85,7 +85,7 @@ impl Reader {
         let is_quoted =
             ['"', '\''].iter().any(|quote| written.starts_with(*quote) && written.ends_with(*quote));
         if has_comment(written) {
-            self.warn_about(name, "includes the comment behind it; a comment needs a line of its own");
+            self.warn_about(name, "includes the comment after it; a comment needs a line of its own");
         } else if written.contains("${") {
             self.warn_about(name, "contains a ${...} placeholder, which is not expanded");
         } else if is_quoted {
@@ -154,8 +154,8 @@ impl Reader {
         range: RangeInclusive<u64>,
         unit: &str,
     ) -> u64 {
-        let unit_suffix = if unit.is_empty() { String::new() } else { format!(" of {unit}") };
-        let allowed = format!("a whole number{unit_suffix} from {} to {}", range.start(), range.end());
+        let unit_suffix = if unit.is_empty() { String::new() } else { format!(" ({unit})") };
+        let allowed = format!("an integer from {} to {}{unit_suffix}", range.start(), range.end());
         let parse = |text: &str| text.parse().ok().filter(|number| range.contains(number));
         self.parsed(name, default, &allowed, parse, ToString::to_string)
     }
@@ -198,8 +198,8 @@ impl Reader {
         range: RangeInclusive<u64>,
         unit: &str,
     ) -> Option<u64> {
-        let unit_suffix = if unit.is_empty() { String::new() } else { format!(" of {unit}") };
-        let allowed = format!("a whole number{unit_suffix} from {} to {}", range.start(), range.end());
+        let unit_suffix = if unit.is_empty() { String::new() } else { format!(" ({unit})") };
+        let allowed = format!("an integer from {} to {}{unit_suffix}", range.start(), range.end());
         let parse = |text: &str| match text {
             "" => Some(None),
             _ => text.parse().ok().filter(|number| range.contains(number)).map(Some),
@@ -307,7 +307,7 @@ impl Reader {
                 allowed: allowed.into(),
             });
         } else {
-            self.reject(&[name], format!("{name}: allowed is {}", allowed.into()));
+            self.reject(&[name], format!("{name}: expected {}", allowed.into()));
         }
     }
 
@@ -455,7 +455,7 @@ mod tests {
         assert_eq!(values.effective[1].place, None);
         assert_eq!(
             values.notices.iter().map(ToString::to_string).collect::<Vec<_>>(),
-            [r#"b.conf line 3: off = "0" counts as false, as in RocketMQ; write true or false"#]
+            [r#"b.conf line 3: off = "0" is treated as false, as in RocketMQ; use true or false"#]
         );
     }
 
@@ -469,10 +469,10 @@ mod tests {
         reader.reject(&["mode", "absent", "port"], "choose one of the two");
         let errors = reader.finish().unwrap_err();
         let expected = [
-            r#"b.conf line 1: port = "99999" is refused; allowed is a whole number from 1 to 65535"#,
-            r#"b.conf line 3: period = "soon" is refused; allowed is a whole number of ms from 10000 to 60000"#,
-            r#"b.conf line 4: mode = "sync" is refused; allowed is SYNC_FLUSH or ASYNC_FLUSH"#,
-            r#"b.conf line 5: size = "-1" is refused; allowed is a whole number of bytes from 0 to 9"#,
+            r#"b.conf line 1: invalid value "99999" for port; expected an integer from 1 to 65535"#,
+            r#"b.conf line 3: invalid value "soon" for period; expected an integer from 10000 to 60000 (ms)"#,
+            r#"b.conf line 4: invalid value "sync" for mode; expected SYNC_FLUSH or ASYNC_FLUSH"#,
+            r#"b.conf line 5: invalid value "-1" for size; expected an integer from 0 to 9 (bytes)"#,
             r#"b.conf line 4: mode = "sync" with b.conf line 1: port = "99999": choose one of the two"#,
         ];
         assert_eq!(errors.to_string(), expected.join("\n"));
@@ -489,15 +489,12 @@ mod tests {
         assert!(reader.bool("enableDLegerCommitLog", false));
         let values = reader.finish().unwrap();
         let expected = [
-            (false, "b.conf line 6: enableDLedgerCommitLog is taken for enableDLegerCommitLog"),
-            (
-                true,
-                "b.conf line 1: lisenPort is no known property and does nothing; did you mean listenPort?",
-            ),
-            (false, "b.conf line 2: sendMessageThreadPoolNums is accepted and has no effect here"),
-            (false, "b.conf line 3: forceRegister is accepted and has no effect here"),
-            (true, "b.conf line 4: zzz is no known property and does nothing"),
-            (true, "b.conf line 5: zzz is set again; the value of b.conf line 4 does not count"),
+            (false, "b.conf line 6: enableDLedgerCommitLog is treated as enableDLegerCommitLog"),
+            (true, "b.conf line 1: unknown property lisenPort is ignored; did you mean listenPort?"),
+            (false, "b.conf line 2: sendMessageThreadPoolNums is accepted but has no effect"),
+            (false, "b.conf line 3: forceRegister is accepted but has no effect"),
+            (true, "b.conf line 4: unknown property zzz is ignored"),
+            (true, "b.conf line 5: zzz is set again, overriding b.conf line 4"),
         ];
         let notices: Vec<_> =
             values.notices.iter().map(|notice| (notice.is_warning(), notice.to_string())).collect();

@@ -25,14 +25,14 @@ impl Reader {
         }
         let secret = match (written, file) {
             (Some(_), Some(_)) => {
-                self.reject(&[file_name], format!("{name} and {file_name} exclude each other"));
+                self.reject(&[file_name], format!("set either {name} or {file_name}, not both"));
                 return None;
             }
             (Some(secret), None) => secret,
             (None, Some(file)) => match self.read_secret_file(&file) {
                 Ok(secret) => secret,
                 Err(error) => {
-                    self.reject_value(file_name, format!("a file that can be read: {error}"));
+                    self.reject_value(file_name, format!("a readable file: {error}"));
                     return None;
                 }
             },
@@ -40,7 +40,7 @@ impl Reader {
         };
         let chars = secret.chars().count();
         if chars < SECRET_CHARS_MIN {
-            self.reject(&[], format!("{name} has {chars} characters, and needs at least {SECRET_CHARS_MIN}"));
+            self.reject(&[], format!("{name} has {chars} characters, but needs at least {SECRET_CHARS_MIN}"));
             return None;
         }
         Some(secret)

@@ -13,11 +13,11 @@ const QUOTED_CHARS_MAX: usize = 200;
 
 /// An invalid expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
+#[expect(missing_docs, reason = "the messages document the variants")]
 pub enum SqlError {
-    #[error("an expression of {bytes} bytes exceeds the limit of {TEXT_BYTES_MAX} bytes")]
+    #[error("expression of {bytes} bytes exceeds the limit of {TEXT_BYTES_MAX} bytes")]
     TooLong { bytes: usize },
-    #[error("an expression nested more than {DEPTH_MAX} deep")]
+    #[error("expression is nested more than {DEPTH_MAX} levels deep")]
     TooDeep,
     #[error("Lexical error at line {line}, column {column}")]
     Lexical { line: usize, column: usize },

@@ -7,7 +7,7 @@ use crate::tree::{Literal, Node, Order, Search};
 
 /// A property cannot be converted to the type that it is compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a property is not of the type that it is compared with")]
+#[error("a property does not have the type that it is compared with")]
 pub struct TypeMismatch;
 
 #[derive(Clone, Copy, Debug)]

@@ -193,7 +193,7 @@ impl<'a> Parser<'a> {
     }
 
     fn string_literal(&mut self) -> Result<Box<str>, SqlError> {
-        let Token::Text(text) = self.next.0 else { return self.unexpected("a text in single quotes") };
+        let Token::Text(text) = self.next.0 else { return self.unexpected("a string in single quotes") };
         self.advance()?;
         Ok(unescaped(text))
     }

@@ -39,7 +39,7 @@ pub enum Token<'a> {
 
 impl Token<'_> {
     /// The token's text, for error messages.
-    #[expect(clippy::match_same_arms, reason = "the texts of one arm live longer than those of the other")]
+    #[expect(clippy::match_same_arms, reason = "the arms' strings have different lifetimes")]
     pub fn text(&self) -> &str {
         match self {
             Self::Keyword(text) | Self::Symbol(text) => text,

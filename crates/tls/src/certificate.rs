@@ -24,8 +24,8 @@ const EXPIRY_WARNING_MS: u64 = 14 * 24 * 3_600_000;
 pub(crate) fn expiry_alarm(name: &str, not_after_ms: Option<u64>, now_ms: u64) -> Option<String> {
     let not_after_ms = not_after_ms.filter(|not_after_ms| *not_after_ms < now_ms + EXPIRY_WARNING_MS)?;
     Some(match not_after_ms.checked_sub(now_ms) {
-        Some(remaining_ms) => format!("{name} ends in {} days", remaining_ms / 86_400_000),
-        None => format!("{name} has ended"),
+        Some(remaining_ms) => format!("{name} expires in {} days", remaining_ms / 86_400_000),
+        None => format!("{name} has expired"),
     })
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn check_renewal(
 /// The alarm for renewed files that cannot be used.
 pub(crate) fn reload_alarm(error: &TlsError) -> String {
     let cause = std::error::Error::source(error).map_or_else(String::new, |cause| format!(": {cause}"));
-    format!("new certificate not used, the old one stays: {error}{cause}")
+    format!("failed to load the new certificate, keeping the old one: {error}{cause}")
 }
 
 /// A certificate with its key and expiry time.
@@ -101,7 +101,7 @@ fn chain(pem: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsErr
     let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
     let reason = match chain {
         Ok(chain) if !chain.is_empty() => return Ok(chain),
-        Ok(_) => "there is none".to_owned(),
+        Ok(_) => "none was found".to_owned(),
         Err(error) => error.to_string(),
     };
     Err(TlsError::Pem { path: path.display().to_string(), what: "certificate", reason })

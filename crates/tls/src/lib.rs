@@ -75,7 +75,7 @@ pub enum TlsError {
         remedy: String,
     },
     /// A self-signed certificate could not be generated.
-    #[error("no certificate can be made: {0}")]
+    #[error("failed to generate a self-signed certificate: {0}")]
     NotMade(#[from] rcgen::Error),
     /// The TLS library rejected the configuration.
     #[error(transparent)]

@@ -120,13 +120,13 @@ impl Peers {
         match newer {
             None => loaded.error = None,
             Some(Ok(newer)) => {
-                info!("new certificate in force between the nodes");
+                info!("loaded a new TLS certificate for peer connections");
                 *loaded = newer;
             }
             Some(Err(error)) => {
                 let error = error.to_string();
                 if loaded.error.as_ref() != Some(&error) {
-                    error!("new certificate between the nodes not used, the old one stays: {error}");
+                    error!("failed to load the new peer certificate, keeping the old one: {error}");
                     loaded.error = Some(error);
                 }
             }

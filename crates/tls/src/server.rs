@@ -112,7 +112,7 @@ impl Server {
             let loaded = self.load();
             let error = loaded.as_ref().err().map(certificate::reload_alarm);
             if let Ok(true) = loaded {
-                info!("new certificate in force");
+                info!("loaded a new TLS certificate");
             }
             let mut state = self.lock();
             if let Some(error) = error.as_ref().filter(|error| state.error.as_ref() != Some(error)) {
@@ -152,7 +152,7 @@ impl Server {
             if self.settings.mode != Mode::Enforcing {
                 return Some((connection, false));
             }
-            self.log_rejection(from, "it speaks plain text, and tls.server.mode is enforcing", "");
+            self.log_rejection(from, "it does not use TLS, and tls.server.mode is enforcing", "");
             return None;
         }
         let config = self.config.load_full()?;
@@ -169,7 +169,7 @@ impl Server {
                 None
             }
             Err(_) => {
-                debug!(%from, "no TLS within {HANDSHAKE_TIMEOUT:?}");
+                debug!(%from, "the TLS handshake timed out after {HANDSHAKE_TIMEOUT:?}");
                 None
             }
         }
@@ -312,7 +312,7 @@ mod tests {
         write(&identity, &second.cert.pem(), &second.signing_key.serialize_pem());
         assert!(server.load().unwrap() && !server.load().unwrap());
         assert!(response(&server, &*trusting(&identity), b"oars").await.is_ok());
-        assert!(response(&server, &*by_first, b"oars").await.is_err(), "nobody whom it trusts");
+        assert!(response(&server, &*by_first, b"oars").await.is_err(), "the new certificate is not trusted");
         assert!(server.not_after_ms().is_some() && server.alarm().is_none());
     }
 

@@ -77,7 +77,7 @@ fn read_identity(reader: &mut Reader, names: [&'static str; 3]) -> Option<Identi
         (Some(certificate), Some(key)) => Some(Identity { certificate, key }),
         (None, None) => None,
         _ => {
-            reader.reject(&[certificate, key], format!("{certificate} and {key} belong together"));
+            reader.reject(&[certificate, key], format!("{certificate} and {key} must be set together"));
             None
         }
     }
@@ -95,7 +95,8 @@ impl ServerSettings {
         let identity = read_identity(reader, names);
         if !reader.safety_switch("tls.test.mode.enable", true) && identity.is_none() {
             if mode == Mode::Enforcing {
-                let reason = "without a certificate nobody could connect: set tls.server.certPath and tls.server.keyPath";
+                let reason = "no client could connect without a certificate; set tls.server.certPath and \
+                     tls.server.keyPath";
                 reader.reject(&["tls.server.mode", "tls.test.mode.enable"], reason);
             }
             mode = Mode::Disabled;
@@ -111,7 +112,8 @@ impl ServerSettings {
         if client_auth != ClientAuth::None && (trust.is_none() || !is_verified) {
             reader.reject(
                 &["tls.server.need.client.auth"],
-                "a certificate that nobody checks proves nothing: set tls.server.authClient=true and tls.server.trustCertPath",
+                "client certificates would not be verified; set tls.server.authClient=true and \
+                 tls.server.trustCertPath",
             );
         }
         Self { mode, identity, client_auth, trust }
@@ -129,7 +131,7 @@ impl ClientSettings {
         let is_verified = reader.safety_switch("tls.client.authServer", false);
         let trust = reader.optional_path("tls.client.trustCertPath");
         if is_verified && trust.is_none() {
-            reader.reject(&["tls.client.authServer"], "it needs tls.client.trustCertPath");
+            reader.reject(&["tls.client.authServer"], "requires tls.client.trustCertPath");
         }
         is_enabled.then_some(Self { trust: trust.filter(|_| is_verified), identity })
     }

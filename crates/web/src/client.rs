@@ -48,7 +48,7 @@ impl HttpResponse {
 
 /// A request that got no response.
 #[derive(Debug, thiserror::Error)]
-#[error("no answer to {method} http://{addr}{path}: {reason}")]
+#[error("no response to {method} http://{addr}{path}: {reason}")]
 pub struct HttpError {
     /// `GET` or `POST`.
     pub method: Method,
@@ -68,7 +68,7 @@ pub enum TransportError {
     #[error("cannot connect: {0}")]
     Connect(io::Error),
     /// No complete response arrived in time.
-    #[error("none within {} ms", .0.as_millis())]
+    #[error("timed out after {} ms", .0.as_millis())]
     Timeout(Duration),
     /// The response is not HTTP, or the connection closed early.
     #[error("{0}")]
@@ -77,13 +77,13 @@ pub enum TransportError {
     #[error("{0}")]
     Request(#[from] hyper::http::Error),
     /// The body exceeds the size limit.
-    #[error("it is longer than {limit} bytes")]
+    #[error("the body exceeds {limit} bytes")]
     TooLong {
         /// The limit in bytes.
         limit: usize,
     },
     /// The body ended early.
-    #[error("its body is cut off: {0}")]
+    #[error("the body is truncated: {0}")]
     Body(Box<dyn std::error::Error + Send + Sync>),
 }
 
@@ -236,7 +236,7 @@ mod tests {
         ] {
             let (result, _) = serve_once(response).await;
             let error = result.unwrap_err().to_string();
-            assert!(error.starts_with("no answer to POST http://127.0.0.1:"), "{response:?}: {error}");
+            assert!(error.starts_with("no response to POST http://127.0.0.1:"), "{response:?}: {error}");
         }
     }
 

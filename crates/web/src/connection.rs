@@ -46,7 +46,7 @@ impl AsyncRead for LimitedConnection {
             }
             Poll::Pending => {
                 ready!(this.deadline.as_mut().poll(cx));
-                let reason = format!("nothing came for {IDLE_TIMEOUT:?}");
+                let reason = format!("idle for {IDLE_TIMEOUT:?}");
                 Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, reason)))
             }
         }

@@ -32,18 +32,21 @@ fn cross_site_reason(headers: &HeaderMap, names: &[String]) -> Option<String> {
     if let Some(site) = text("sec-fetch-site")
         && !["same-origin", "none"].contains(&site)
     {
-        return Some(format!("refused: it comes from a page of another site (Sec-Fetch-Site: {site})"));
+        return Some(format!("refused: cross-site request (Sec-Fetch-Site: {site})"));
     }
     let host = text(header::HOST.as_str());
     if let Some(origin) = text(header::ORIGIN.as_str()) {
         let origin_host = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
         if origin_host.is_none() || origin_host != host {
-            return Some(format!("refused: it comes from a page of another site (Origin: {origin})"));
+            return Some(format!("refused: cross-site request (Origin: {origin})"));
         }
     }
     let host = host?;
     (!is_allowed_host(host, names)).then(|| {
-        format!("refused: {host:?} is not a name of this node (DNS rebinding); use its address, or one of {names:?}")
+        format!(
+            "refused: {host:?} is not a name of this node (possible DNS rebinding); use its IP address, or \
+             one of {names:?}"
+        )
     })
 }
 

@@ -54,7 +54,7 @@ impl axum::serve::Listener for ListenerAdapter {
                     }
                 },
                 Err(error) => {
-                    tracing::debug!(%error, "accept failed");
+                    tracing::debug!(%error, "failed to accept an HTTP connection");
                     tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
@@ -140,11 +140,11 @@ mod tests {
             socket.reader.read_to_string(&mut response).await?;
             io::Result::Ok(response)
         };
-        assert!(get_root().await.unwrap_or_default().is_empty(), "one too many is closed");
+        assert!(get_root().await.unwrap_or_default().is_empty(), "an excess connection is closed");
         idle.clear();
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         while !get_root().await.unwrap_or_default().ends_with("here") {
-            assert!(tokio::time::Instant::now() < deadline, "no room although all are gone");
+            assert!(tokio::time::Instant::now() < deadline, "no permit was released");
         }
         stop.send_replace(true);
         served.await.unwrap().unwrap();

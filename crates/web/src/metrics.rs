@@ -58,7 +58,7 @@ impl Format {
             Self::Text => prometheus_text::encode(&mut out, &registry),
             Self::OpenMetrics => text::encode(&mut out, &registry),
         };
-        written.expect("a String takes all");
+        written.expect("writing to a String cannot fail");
         out
     }
 
@@ -76,7 +76,7 @@ struct FnCollector<F>(F);
 
 impl<F> fmt::Debug for FnCollector<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Teller")
+        f.write_str("FnCollector")
     }
 }
 

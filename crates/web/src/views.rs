@@ -32,7 +32,7 @@ pub enum ViewError {
         refusal: ErrorBody,
     },
     /// The response is not the expected document.
-    #[error("unexpected answer to {path}")]
+    #[error("unexpected response to {path}")]
     Malformed {
         /// The requested path.
         path: String,
@@ -470,7 +470,7 @@ mod tests {
         let status: Status = serde_json::from_str(text).unwrap();
         assert_eq!(serde_json::to_string(&status).unwrap(), text);
         let empty = serde_json::to_value(Status::default()).unwrap();
-        assert!(empty["leader"].is_null() && empty["disk"].is_null(), "what is not known is null: {empty}");
+        assert!(empty["leader"].is_null() && empty["disk"].is_null(), "unknown values are null: {empty}");
     }
 
     #[test]

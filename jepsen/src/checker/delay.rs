@@ -36,7 +36,7 @@ pub fn check(history: &History) -> Verdict {
             continue;
         };
         if send.outcome == Outcome::Failed {
-            let message = format!("{} was delivered, though sending it had failed for certain", send.value);
+            let message = format!("{} was delivered although its send definitely failed", send.value);
             verdict.reject(message, events_of_send(send).chain(events_of_read(seen.first_read)));
         }
         seen.reject_duplicates(send, &mut verdict);
@@ -88,10 +88,10 @@ fn check_missing(
     let deadline = deadline(acked.ns + delay_ns, spans);
     match drained.get(&*send.queue) {
         Some(until) if *until > deadline => {
-            let message = format!("{} was acknowledged, and never delivered to {}", send.value, send.queue);
+            let message = format!("{} was acknowledged but never delivered to {}", send.value, send.queue);
             verdict.reject(message, events_of_send(send));
         }
-        Some(_) => verdict.mark_unknown(format!("{} was not waited for long enough", send.value)),
+        Some(_) => verdict.mark_unknown(format!("the run did not wait long enough for {}", send.value)),
         None => verdict.mark_unknown(format!("{} was not read to its end", send.queue)),
     }
 }
@@ -186,15 +186,12 @@ mod tests {
         type Case = fn(&mut Script) -> &mut Script;
         let cases: [(Case, &str); 5] = [
             (|s| s.delay_poll(9, &[("x", 0)], true), "x was delivered 997 ms early"),
-            (|s| s.later(9_000).delay_poll(9, &[], true), "x was acknowledged, and never delivered to d/0"),
+            (|s| s.later(9_000).delay_poll(9, &[], true), "x was acknowledged but never delivered to d/0"),
             (
                 |s| s.later(1_100).delay_poll(9, &[("x", 0), ("x", 1)], true),
                 "x was delivered 2 times: d/0 offset 0, d/0 offset 1",
             ),
-            (
-                |s| s.later(1_100).delay_poll(9, &[("x", 0), ("y", 1)], true),
-                "y was delivered, and never sent",
-            ),
+            (|s| s.later(1_100).delay_poll(9, &[("x", 0), ("y", 1)], true), "y was delivered but never sent"),
             (|s| s.later(6_000).delay_poll(9, &[("x", 0)], true), "x was delivered 5002 ms late"),
         ];
         for (case, expected) in cases {

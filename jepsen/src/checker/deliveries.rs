@@ -36,7 +36,7 @@ pub(super) fn deliveries<'a>(ops: &'a MessageOps, verdict: &mut Verdict) -> Hash
                 let message = format!("{} offset {}: {damage}", read.queue, record.queue_offset);
                 verdict.reject(message, events_of_read(read));
             } else if !sent.contains_key(&*record.attempt) {
-                let message = format!("{} was delivered, and never sent", record.value);
+                let message = format!("{} was delivered but never sent", record.value);
                 verdict.reject(message, events_of_read(read));
             } else {
                 let position = (&*read.queue, record.queue_offset);

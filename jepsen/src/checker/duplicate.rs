@@ -42,7 +42,7 @@ pub fn check(history: &History) -> Verdict {
         let (attempt, found) = (key.0, &positions[&key]);
         if (found.offsets.len() > 1 || found.queues.len() > 1) && reported.insert(attempt) {
             let message = format!(
-                "{attempt} lies at offsets {:?} of {}",
+                "{attempt} is stored at offsets {:?} of {}",
                 found.offsets,
                 found.queues.iter().copied().collect::<Vec<_>>().join(", ")
             );
@@ -58,17 +58,18 @@ fn check_retries(history: &History, attempts: &HashMap<&str, BTreeSet<&str>>, ve
     retried_values.sort();
     if history.start.retries {
         if !retried_values.is_empty() {
-            verdict.notes.push(format!(
-                "{} messages came more than once through client retries",
-                retried_values.len()
-            ));
+            verdict
+                .notes
+                .push(format!("{} messages were duplicated by client retries", retried_values.len()));
         }
         return;
     }
     for (value, attempts) in retried_values {
         let events = history.sends.iter().filter(|send| &*send.value == *value);
         verdict.reject(
-            format!("{value} came as several attempts, {attempts:?}, of a client that tries once"),
+            format!(
+                "{value} is stored as several attempts, {attempts:?}, although the client does not retry"
+            ),
             events.map(|send| send.invoked.event).collect::<Vec<_>>(),
         );
     }
@@ -92,7 +93,7 @@ mod tests {
         let mut script = Script::new();
         script.acked(1, "a", 0).acked(1, "b", 1).drain_all(&["a", "b", "a"]);
         let verdict = assert_only(&script.history(), &["C4"]);
-        assert_eq!(verdict.witnesses[0].what, "a.0 lies at offsets {0, 2} of t/0");
+        assert_eq!(verdict.witnesses[0].what, "a.0 is stored at offsets {0, 2} of t/0");
     }
 
     #[test]
@@ -105,6 +106,6 @@ mod tests {
         history.start.retries = true;
         let verdict = check(&history);
         assert_eq!(verdict.validity, Validity::Valid);
-        assert_eq!(verdict.notes, ["1 messages came more than once through client retries"]);
+        assert_eq!(verdict.notes, ["1 messages were duplicated by client retries"]);
     }
 }

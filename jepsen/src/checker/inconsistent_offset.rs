@@ -73,7 +73,7 @@ fn compare_acks_with_reads(claims: &[Claim<'_>], reported: &HashSet<(&str, u64)>
             continue;
         }
         let message = format!(
-            "{} was acknowledged at {} offset {at}, but is read at offset {}",
+            "{} was acknowledged at {} offset {at}, but was read at offset {}",
             ack.attempt, ack.queue, reads[0].position.queue_offset
         );
         verdict.reject(message, [ack.event, reads[0].event]);
@@ -140,7 +140,7 @@ mod tests {
         let verdict = assert_only(&script.history(), &["C3"]);
         assert_eq!(
             verdict.witnesses[0].what,
-            "a.0 was acknowledged at t/0 offset 7, but is read at offset 0"
+            "a.0 was acknowledged at t/0 offset 7, but was read at offset 0"
         );
     }
 

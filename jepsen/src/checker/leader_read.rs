@@ -28,7 +28,8 @@ pub fn check(history: &History) -> Verdict {
         let leader = later.and_then(|read| read.leader.as_deref()).unwrap_or(&newest.node);
         if route.leader.as_deref() != Some(leader) {
             let named = route.leader.as_deref().unwrap_or("nobody");
-            let message = format!("{leader} leads, and at rest the name server names {named}");
+            let message =
+                format!("{leader} is the leader, but the name server's final route points to {named}");
             verdict
                 .reject(message, [newest.at.event].into_iter().chain(events(route.invoked, route.completed)));
         }
@@ -54,7 +55,7 @@ fn check_monotonic(reads: &[&Op], verdict: &mut Verdict) {
             let Some(before) = before else { return };
             let (Some(old), Some(new)) = (value(before), value(read)) else { return };
             if new < old {
-                let message = format!("a confirmed read told {field} {old}, and a later one {new}");
+                let message = format!("a confirmed read returned {field} {old}, and a later one {new}");
                 let evidence = events(before.invoked, before.completed);
                 verdict.reject(message, evidence.chain(events(read.invoked, read.completed)));
             }
@@ -79,7 +80,8 @@ fn check_one_leader_per_term(history: &History, reads: &[&Op], verdict: &mut Ver
             let message = format!("confirmed reads named {other} and {leader} as leaders of term {term}");
             verdict.reject(message, events(first.invoked, first.completed).chain(evidence));
         } else if let Some(sample) = seen.get(&term).filter(|sample| sample.node != *leader) {
-            let message = format!("a confirmed read named {leader}, and {} leads term {term}", sample.node);
+            let message =
+                format!("a confirmed read named {leader}, but {} is the leader of term {term}", sample.node);
             verdict.reject(message, evidence.chain([sample.at.event]));
         }
     }
@@ -101,7 +103,8 @@ fn check_read_index(history: &History, reads: &[&Op], verdict: &mut Verdict) {
             && read_index < index
         {
             let message = format!(
-                "{} was acknowledged at log index {index}, and a later confirmed read told read index {read_index}",
+                "{} was acknowledged at log index {index}, but a later confirmed read returned read index \
+                 {read_index}",
                 send.value
             );
             verdict.reject(message, events_of_send(send).chain(events(read.invoked, read.completed)));
@@ -133,26 +136,26 @@ mod tests {
         let cases: [(Case, &str); 7] = [
             (
                 |s| s.leader(7, 3, "n1", 9).leader(7, 2, "n2", 10),
-                "a confirmed read told term 3, and a later one 2",
+                "a confirmed read returned term 3, and a later one 2",
             ),
             (
                 |s| s.leader(7, 1, "n0", 12).leader(7, 1, "n0", 11),
-                "a confirmed read told read index 12, and a later one 11",
+                "a confirmed read returned read index 12, and a later one 11",
             ),
             (
                 |s| s.leader(7, 2, "n1", 9).leader(7, 2, "n2", 9),
                 "confirmed reads named n1 and n2 as leaders of term 2",
             ),
-            (|s| s.leader(7, 1, "n1", 9), "a confirmed read named n1, and n0 leads term 1"),
+            (|s| s.leader(7, 1, "n1", 9), "a confirmed read named n1, but n0 is the leader of term 1"),
             (
                 |s| s.leader(7, 1, "n0", 8),
-                "a was acknowledged at log index 9, and a later confirmed read told read index 8",
+                "a was acknowledged at log index 9, but a later confirmed read returned read index 8",
             ),
-            (|s| s.route(7, Some("n1")), "n0 leads, and at rest the name server names n1"),
+            (|s| s.route(7, Some("n1")), "n0 is the leader, but the name server's final route points to n1"),
             // A read saw a leader that the status monitor has not sampled yet.
             (
                 |s| s.leader(7, 5, "n1", 12).route(7, Some("n0")),
-                "n1 leads, and at rest the name server names n0",
+                "n1 is the leader, but the name server's final route points to n0",
             ),
         ];
         for (case, expected) in cases {

@@ -41,7 +41,7 @@ pub fn check(history: &History) -> Verdict {
             if (is_complete || passed) && is_retained && !drain.attempts.contains(&*send.attempt) {
                 let offset = position.queue_offset;
                 let mut message = format!(
-                    "{} was acknowledged at {} offset {offset}, and {node} does not have it",
+                    "{} was acknowledged at {} offset {offset}, but is missing on {node}",
                     send.value, send.queue
                 );
                 let other = stored.get(&position.commitlog_offset).copied();
@@ -84,7 +84,7 @@ fn check_polled_messages(
             let Some(node) = missing_on else { continue };
             if reported.insert(&*record.value) {
                 let message = format!(
-                    "{} was read from {} at {}, and {node} does not have it at the end",
+                    "{} was read from {} at {}, but is missing on {node} at the end",
                     record.value,
                     read.queue,
                     node_of(read)
@@ -105,7 +105,7 @@ fn attempts_by_offset(history: &History) -> HashMap<u64, &str> {
 fn describe_collision(send: &Send, other: &Send) -> String {
     let has_same_key = send.unique_key.is_some() && send.unique_key == other.unique_key;
     let key = if has_same_key { ", which has the same unique key" } else { "" };
-    format!("; the place told is that of {} in {}{key}", other.value, other.queue)
+    format!("; the acknowledged position belongs to {} in {}{key}", other.value, other.queue)
 }
 
 fn drains(history: &History) -> HashMap<(Arc<str>, Arc<str>), Drain<'_>> {
@@ -156,7 +156,7 @@ fn complete_drains(
             match drains.get(&key) {
                 None => verdict.mark_unknown(format!("{queue} was not drained at {node}")),
                 Some(drain) if !drain.done => {
-                    verdict.mark_unknown(format!("the drain of {queue} at {node} did not come to an end"));
+                    verdict.mark_unknown(format!("the drain of {queue} at {node} did not finish"));
                 }
                 // A drain that finished without the sentinel is still complete. The sentinel was
                 // acknowledged, so it is reported as lost.
@@ -188,7 +188,7 @@ mod tests {
         script.drain("n0", &["a", "b"]).drain("n1", &["a", "b"]).drain("n2", &["a"]);
         let verdict = assert_only(&script.history(), &["C1"]);
         assert_eq!(verdict.anomalies, 2, "the message and the sentinel behind it");
-        assert_eq!(verdict.witnesses[0].what, "b was acknowledged at t/0 offset 1, and n2 does not have it");
+        assert_eq!(verdict.witnesses[0].what, "b was acknowledged at t/0 offset 1, but is missing on n2");
     }
 
     /// One message object is sent to two topics, and the second send is acknowledged with the position of the
@@ -202,8 +202,8 @@ mod tests {
         assert_eq!((verdict.validity, verdict.anomalies), (Validity::Invalid, 1));
         assert_eq!(
             verdict.witnesses[0].what,
-            "b was acknowledged at t/0 offset 0, and n0 does not have it; \
-             the place told is that of a in u/0, which has the same unique key"
+            "b was acknowledged at t/0 offset 0, but is missing on n0; the acknowledged position belongs \
+             to a in u/0, which has the same unique key"
         );
     }
 

@@ -49,7 +49,10 @@ pub fn check_all(history: &History) -> Vec<Verdict> {
     let offsets = inconsistent_offset::check(history);
     let mut order = order::check(history);
     if offsets.validity == Validity::Invalid {
-        order.notes.push("offsets disagree (C3): order was judged by the places read first".to_owned());
+        order.notes.push(
+            "offsets are inconsistent (C3), so order was checked at the positions that were read first"
+                .to_owned(),
+        );
     }
     vec![
         lost::check(history),
@@ -84,16 +87,16 @@ fn skip_if_unexercised(history: &History, verdict: Verdict) -> Verdict {
     let has_ops = |functions: &[Function]| history.ops.iter().any(|op| functions.contains(&op.function));
     let offsets = [Function::Commit, Function::Query, Function::Reset];
     let reason = match verdict.id {
-        "C9" | "C11" if !has_ops(&offsets) => "the scenario has no load `offsets`",
-        "C10" if !has_ops(&[Function::Lock]) => "the scenario has no load `ordered`",
-        "C12" if history.txn.sends.is_empty() => "the scenario has no load `txn`",
-        "C13" if history.delayed.sends.is_empty() => "the scenario has no load `delay`",
-        "C23" if history.popped.sends.is_empty() => "the scenario has no load `pop`",
-        "C25" if !has_ops(&[Function::Unsigned]) => "the scenario has no load `unsigned`",
+        "C9" | "C11" if !has_ops(&offsets) => "the scenario has no `offsets` workload",
+        "C10" if !has_ops(&[Function::Lock]) => "the scenario has no `ordered` workload",
+        "C12" if history.txn.sends.is_empty() => "the scenario has no `txn` workload",
+        "C13" if history.delayed.sends.is_empty() => "the scenario has no `delay` workload",
+        "C23" if history.popped.sends.is_empty() => "the scenario has no `pop` workload",
+        "C25" if !has_ops(&[Function::Unsigned]) => "the scenario has no `unsigned` workload",
         "C15" if !has_ops(&[Function::Leader, Function::LocalLeader, Function::Route]) => {
-            "the scenario has no load `leader`"
+            "the scenario has no `leader` workload"
         }
-        "C16" if !history.sends.iter().any(|send| send.term.is_some()) => "acknowledgements bear no term",
+        "C16" if !history.sends.iter().any(|send| send.term.is_some()) => "acknowledgements carry no term",
         _ => return verdict,
     };
     verdict.skip(reason)

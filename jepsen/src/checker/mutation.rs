@@ -353,15 +353,18 @@ fn assert_detected(
     println!("seeds from {first}");
     let (mut injected, mut seed) = (0, first);
     while injected < CASES {
-        assert!(seed < first + 20 * CASES, "hardly any history offers a place for {expected}");
+        assert!(seed < first + 20 * CASES, "too few histories allow an anomaly for {expected}");
         let (mut events, mut rng) = valid_history(seed);
         if mutate(&mut events, &mut rng).is_some() {
             injected += 1;
             let violations = violations(&events);
-            assert!(violations.contains(&expected), "seed {seed}: {expected} slept, {violations:?} did not");
+            assert!(
+                violations.contains(&expected),
+                "seed {seed}: expected {expected} to fail, but got {violations:?}"
+            );
             let unrelated: Vec<_> =
                 violations.iter().filter(|id| **id != expected && !related.contains(id)).collect();
-            assert!(unrelated.is_empty(), "seed {seed}: {unrelated:?} cried for {expected}");
+            assert!(unrelated.is_empty(), "seed {seed}: an anomaly for {expected} also failed {unrelated:?}");
         }
         seed += 1;
     }

@@ -38,10 +38,10 @@ pub fn check(history: &History) -> Verdict {
         }
     }
     if leaders.is_empty() && !history.termless_leaders.is_empty() {
-        return verdict.skip("the nodes tell no terms");
+        return verdict.skip("the nodes report no terms");
     }
     if leaders.is_empty() {
-        verdict.mark_unknown("no node was ever seen to lead".to_owned());
+        verdict.mark_unknown("no leader was observed".to_owned());
     }
     verdict
 }

@@ -51,8 +51,8 @@ fn check_connection_order(stored: &[(&Send, Position)], verdict: &mut Verdict) {
             match last.filter(|(_, last)| last.invoked > send.invoked) {
                 Some((before, later)) => {
                     let message = format!(
-                        "connection {connection} sent {} at {} and {} at {} to {queue}, but {} lies at offset {offset}, \
-                         behind {} at offset {before}",
+                        "connection {connection} sent {} at {} and {} at {} to {queue}, but {} is at \
+                         offset {offset}, after {} at offset {before}",
                         send.value,
                         seconds(send),
                         later.value,
@@ -123,7 +123,8 @@ fn check_real_time_order<'a>(
             };
             if !is_same_stream(first, send) && reported.insert(&send.attempt) {
                 let message = format!(
-                    "{} was acknowledged before {} was sent, but lies behind it in {scope}: {above} > {offset}",
+                    "{} was acknowledged before {} was sent, but is stored after it in {scope}: {above} > \
+                     {offset}",
                     first.value, send.value
                 );
                 verdict.reject(message, events_of_send(first).chain(events_of_send(send)));
@@ -226,7 +227,7 @@ mod tests {
         assert_eq!(verdict.anomalies, 1);
         assert_eq!(
             verdict.witnesses[0].what,
-            "a was acknowledged before b was sent, but lies behind it in t/0: 1 > 0"
+            "a was acknowledged before b was sent, but is stored after it in t/0: 1 > 0"
         );
     }
 
@@ -263,8 +264,8 @@ mod tests {
         assert_eq!(verdict.anomalies, 1);
         assert_eq!(
             verdict.witnesses[0].what,
-            "connection 7 sent a at 0.002000 s and c at 0.004000 s to t/0, \
-             but a lies at offset 2, behind c at offset 1"
+            "connection 7 sent a at 0.002000 s and c at 0.004000 s to t/0, but a is at offset 2, after c \
+             at offset 1"
         );
         assert_eq!(verdict.witnesses[0].events, [2, 5, 4, 7]);
     }

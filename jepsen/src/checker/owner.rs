@@ -35,7 +35,7 @@ impl Lease<'_> {
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C10", "owner");
     if history.faults.iter().any(|fault| fault.function == Function::ClockJump) {
-        return verdict.skip("wall clocks were set, and locks go by them");
+        return verdict.skip("the run has clock jumps, and locks depend on wall clocks");
     }
     let mut queues: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();
     for op in &history.ops {
@@ -67,12 +67,13 @@ fn check_queue(queue: &str, ops: &[&Op], is_settling: impl Fn(u64) -> bool, verd
     let mut completed: Vec<_> = ops.iter().filter_map(|op| Some((op.completed?, *op))).collect();
     completed.sort_unstable_by_key(|(completed, _)| *completed);
     for (at, op) in completed {
-        let client = op.client.as_deref().unwrap_or("somebody");
+        let client = op.client.as_deref().unwrap_or("a client");
         let holder = other_lease(op, at);
         match op.function {
             Function::Lock if op.outcome == Outcome::Acked => {
                 if let Some(lease) = holder {
-                    let message = format!("{queue} was given to {client} while {} had it", lease.owner);
+                    let message =
+                        format!("the lock on {queue} was granted to {client} while {} held it", lease.owner);
                     verdict.reject(message, [events_of(lease.lock), events_of(op)].concat());
                 }
             }
@@ -85,7 +86,7 @@ fn check_queue(queue: &str, ops: &[&Op], is_settling: impl Fn(u64) -> bool, verd
                 if let Some(lease) = holder.filter(|_| is_certain) {
                     let (offset, holder) = (op.number.unwrap_or(0), lease.owner);
                     let message =
-                        format!("offset {offset} of {queue} was taken from {client} while {holder} had it");
+                        format!("{client} committed offset {offset} of {queue} while {holder} held the lock");
                     verdict.reject(message, [events_of(lease.lock), events_of(op)].concat());
                 }
             }
@@ -96,7 +97,8 @@ fn check_queue(queue: &str, ops: &[&Op], is_settling: impl Fn(u64) -> bool, verd
                 {
                     let offset = last.number.unwrap_or(0);
                     let message = format!(
-                        "{client} was sent to offset {returned} of {queue}, though the group was at {offset}"
+                        "{client} was given offset {returned} of {queue}, although the group had committed \
+                         {offset}"
                     );
                     verdict.reject(message, [events_of(last), events_of(op)].concat());
                 }
@@ -167,10 +169,13 @@ mod tests {
     fn each_kind_of_violation_is_caught() {
         type Case = fn(&mut Script) -> &mut Script;
         let cases: [(Case, &str); 3] = [
-            (|s| s.member(3, "m2", Function::Lock, 5_000, true), "t/0 was given to m2 while m1 had it"),
+            (
+                |s| s.member(3, "m2", Function::Lock, 5_000, true),
+                "the lock on t/0 was granted to m2 while m1 held it",
+            ),
             (
                 |s| s.member(3, "m2", Function::OwnerCommit, 9, true),
-                "offset 9 of t/0 was taken from m2 while m1 had it",
+                "m2 committed offset 9 of t/0 while m1 held the lock",
             ),
             (
                 |s| {
@@ -179,7 +184,7 @@ mod tests {
                         .member(3, "m2", Function::Lock, 5_000, true)
                         .member(3, "m2", Function::OwnerQuery, 4, true)
                 },
-                "m2 was sent to offset 4 of t/0, though the group was at 7",
+                "m2 was given offset 4 of t/0, although the group had committed 7",
             ),
         ];
         for (case, expected) in cases {

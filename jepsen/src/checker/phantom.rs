@@ -19,14 +19,14 @@ pub fn check(history: &History) -> Verdict {
             let value = &*record.value;
             let (problem, attempts): (_, &[&Send]) = match (&record.damage, sends.get(&(&*read.queue, value)))
             {
-                (Some(damage), _) => (format!("the message is damaged: {damage}"), &[]),
+                (Some(damage), _) => (format!("the message is corrupt: {damage}"), &[]),
                 (None, None) => (format!("{value} was never sent there"), &[]),
                 (None, Some(sends)) if sends.iter().all(|send| send.outcome == Outcome::Failed) => {
-                    (format!("every attempt to send {value} had failed for certain"), sends)
+                    (format!("every attempt to send {value} definitely failed"), sends)
                 }
                 (None, Some(sends)) => match sends.iter().find(|send| send.invoked < read_end(read)) {
                     Some(_) => continue,
-                    None => (format!("{value} was sent only afterwards"), sends),
+                    None => (format!("{value} had not been sent yet"), sends),
                 },
             };
             if reported.insert((&read.queue, record.queue_offset)) {
@@ -84,7 +84,7 @@ mod tests {
         let verdict = assert_only(&script.history(), &["C2"]);
         assert_eq!(
             verdict.witnesses[0].what,
-            "read from t/0 offset 1 at n0: the message is damaged: body checksum"
+            "read from t/0 offset 1 at n0: the message is corrupt: body checksum"
         );
     }
 

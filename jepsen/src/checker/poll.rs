@@ -45,9 +45,9 @@ fn check_next(read: &Read, verdict: &mut Verdict) {
         None => return,
     };
     if returned != expected {
-        let kind = if returned > expected { "past messages" } else { "back" };
+        let kind = if returned > expected { "forward" } else { "back" };
         let message = format!(
-            "a consumer of {} is sent {kind} by {}: to offset {returned} where {expected} is next",
+            "a consumer of {} was moved {kind} by {}: the next offset is {returned}, expected {expected}",
             read.queue,
             node_of(read)
         );
@@ -64,7 +64,7 @@ fn check_offsets(read: &Read, cursor: &Cursor<'_>, verdict: &mut Verdict) -> u64
             let kind = if offset > expected { "skips" } else { "goes back" };
             let between = if at == 0 { "between two polls" } else { "within one poll" };
             let message = format!(
-                "process {} in {} at {} {kind} {between}: offset {offset} where {expected} was next",
+                "process {} in {} at {} {kind} {between}: got offset {offset}, expected {expected}",
                 read.process,
                 read.queue,
                 node_of(read)
@@ -104,7 +104,7 @@ mod tests {
         let verdict = assert_only(&script.history(), &["C7"]);
         assert_eq!(
             verdict.witnesses[0].what,
-            "process 9 in t/0 at n0 skips within one poll: offset 2 where 1 was next"
+            "process 9 in t/0 at n0 skips within one poll: got offset 2, expected 1"
         );
     }
 
@@ -142,7 +142,7 @@ mod tests {
         let verdict = assert_only(&history(&[("a", 0), ("b", 1)], 0, 3), &["C7"]);
         assert_eq!(
             verdict.witnesses[0].what,
-            "a consumer of t/0 is sent past messages by n0: to offset 3 where 2 is next"
+            "a consumer of t/0 was moved forward by n0: the next offset is 3, expected 2"
         );
         assert_only(&history(&[], 1, 4), &["C7"]);
         assert_only(&history(&[], 3, 0), &["C7"]);

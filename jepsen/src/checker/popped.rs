@@ -32,7 +32,7 @@ pub fn check(history: &History) -> Verdict {
         if send.outcome == Outcome::Failed
             && let Some((_, pop)) = lifecycle.and_then(|lifecycle| lifecycle.pops.first())
         {
-            let message = format!("{} was popped, though sending it had failed for certain", send.value);
+            let message = format!("{} was popped although its send definitely failed", send.value);
             verdict.reject(message, events_of_send(send).chain(events_of_read(pop)));
         }
         if let Some(lifecycle) = lifecycle {
@@ -50,7 +50,7 @@ pub fn check(history: &History) -> Verdict {
         match last_pop.get(topic) {
             Some(last) if *last > acked => {
                 let problem = lifecycle
-                    .map_or("was never popped", |_| "came to a pop that did not end it, and never again");
+                    .map_or("was never popped", |_| "was popped but never acknowledged or redelivered");
                 let message = format!("{} {problem}", send.value);
                 let pops = lifecycle
                     .into_iter()
@@ -58,7 +58,7 @@ pub fn check(history: &History) -> Verdict {
                     .flat_map(|(_, pop)| events_of_read(pop));
                 verdict.reject(message, events_of_send(send).chain(pops));
             }
-            _ => verdict.mark_unknown(format!("{topic} was not popped until nothing was left")),
+            _ => verdict.mark_unknown(format!("{topic} was not popped until it was empty")),
         }
     }
     verdict
@@ -87,7 +87,7 @@ fn lifecycles<'a>(history: &'a History, verdict: &mut Verdict) -> BTreeMap<&'a s
             } else if let Some(lifecycle) = lifecycles.get_mut(&*record.attempt) {
                 lifecycle.pops.push((completed, pop));
             } else {
-                verdict.reject(format!("{} was popped, and never sent", record.value), events_of_read(pop));
+                verdict.reject(format!("{} was popped but never sent", record.value), events_of_read(pop));
             }
         }
     }
@@ -114,7 +114,7 @@ impl Lifecycle<'_> {
         let done = self.acks.iter().filter_map(|ack| Some((ack.succeeded_at()?, ack)));
         let Some((done, ack)) = done.min_by_key(|(done, _)| *done) else { return };
         if let Some((_, pop)) = self.pops.iter().find(|(_, pop)| pop.invoked > done) {
-            let message = format!("{} was popped again after it was done", send.value);
+            let message = format!("{} was popped again after it was acknowledged", send.value);
             verdict.reject(message, events(ack.invoked, ack.completed).chain(events_of_read(pop)));
         }
     }
@@ -125,7 +125,7 @@ impl Lifecycle<'_> {
             let [(first_at, first), (second_at, second)] = pair else { continue };
             if second_at.ns < self.visible_from(first) && first_at.ns < self.visible_from(second) {
                 let message = format!(
-                    "{} was popped twice within {} ms, and each time for {} ms",
+                    "{} was popped twice within {} ms, with an invisible time of {} ms",
                     send.value,
                     (second_at.ns - first.invoked.ns) / 1_000_000,
                     first.lease_ms
@@ -174,15 +174,15 @@ mod tests {
         let cases: [(Case, &str); 5] = [
             (
                 |s| s.pop(9, &["x"]).pop_op(9, "x", Function::PopAck, 0).later(2_000).pop(8, &["x"]),
-                "x was popped again after it was done",
+                "x was popped again after it was acknowledged",
             ),
             (
                 |s| s.pop(9, &["x"]).later(500).pop(8, &["x"]).pop_op(8, "x", Function::PopAck, 0),
-                "x was popped twice within 503 ms, and each time for 1000 ms",
+                "x was popped twice within 503 ms, with an invisible time of 1000 ms",
             ),
             (|s| s.later(9_000), "x was never popped"),
-            (|s| s.pop(9, &["x"]).later(9_000), "x came to a pop that did not end it, and never again"),
-            (|s| s.pop(9, &["x", "z"]).pop_op(9, "x", Function::PopAck, 0), "z was popped, and never sent"),
+            (|s| s.pop(9, &["x"]).later(9_000), "x was popped but never acknowledged or redelivered"),
+            (|s| s.pop(9, &["x", "z"]).pop_op(9, "x", Function::PopAck, 0), "z was popped but never sent"),
         ];
         for (case, expected) in cases {
             let mut script = script();

@@ -63,12 +63,12 @@ fn check_register(name: &str, ops: &[&Op], verdict: &mut Verdict) {
     for cluster in &clusters {
         match (cluster.value, cluster.write) {
             (Some(value), None) => {
-                let message = format!("{name} was told as {value}, which nobody had stored");
+                let message = format!("{name} was read as {value}, which was never written");
                 verdict.reject(message, cluster.events());
                 continue;
             }
             (Some(value), Some(write)) if write.outcome == Outcome::Failed && !cluster.reads.is_empty() => {
-                let message = format!("{name} was told as {value}, and storing that had failed for certain");
+                let message = format!("{name} was read as {value}, whose write definitely failed");
                 verdict.reject(message, cluster.events());
                 continue;
             }
@@ -79,7 +79,7 @@ fn check_register(name: &str, ops: &[&Op], verdict: &mut Verdict) {
         }
         let invoked = cluster.write.map_or(BEGINNING, |write| write.invoked);
         if let Some(early) = cluster.reads.iter().find(|read| read.completed < Some(invoked)) {
-            let message = format!("{name} was told as {} before that was stored", cluster.name());
+            let message = format!("{name} was read as {} before that was written", cluster.name());
             verdict.reject(message, cluster.events().chain(events(early.invoked, early.completed)));
             continue;
         }
@@ -111,7 +111,7 @@ fn clusters<'a>(name: &str, ops: &[&'a Op], verdict: &mut Verdict) -> Option<Vec
         if is_read {
             cluster.reads.push(op);
         } else if cluster.write.replace(op).is_some() {
-            verdict.mark_unknown(format!("{name}: {} was stored twice, so it is not judged", cluster.name()));
+            verdict.mark_unknown(format!("{name} cannot be checked: {} was written twice", cluster.name()));
             return None;
         }
     }
@@ -125,7 +125,7 @@ fn check_zones(name: &str, zones: &[Zone<'_>], verdict: &mut Verdict) {
     for pair in forward.windows(2) {
         if pair[1].finish < pair[0].start {
             let (old, new) = (pair[0].cluster, pair[1].cluster);
-            let message = format!("{name} was {} and {} in turns", old.name(), new.name());
+            let message = format!("{name} alternated between {} and {}", old.name(), new.name());
             verdict.reject(message, old.events().chain(new.events()));
         }
     }
@@ -174,12 +174,15 @@ mod tests {
     fn each_kind_of_violation_is_caught() {
         type Case = fn(&mut Script) -> &mut Script;
         let cases: [(Case, &str); 6] = [
-            (|s| s.commit(5, 3).query(7, Some(9)), "told as 9, which nobody had stored"),
-            (|s| s.query(7, Some(3)).commit(5, 3), "told as 3 before that was stored"),
+            (|s| s.commit(5, 3).query(7, Some(9)), "read as 9, which was never written"),
+            (|s| s.query(7, Some(3)).commit(5, 3), "read as 3 before that was written"),
             (|s| s.commit(5, 3).query(7, None), "stayed \"none stored\" while 3 was stored"),
             (|s| s.commit(5, 3).commit(5, 4).query(7, Some(3)), "stayed 3 while 4 was stored"),
-            (|s| s.commit(5, 3).commit(5, 4).query(7, Some(4)).query(7, Some(3)), "was 3 and 4 in turns"),
-            (|s| s.failed_commit(5, 3).query(7, Some(3)), "storing that had failed for certain"),
+            (
+                |s| s.commit(5, 3).commit(5, 4).query(7, Some(4)).query(7, Some(3)),
+                "alternated between 3 and 4",
+            ),
+            (|s| s.failed_commit(5, 3).query(7, Some(3)), "whose write definitely failed"),
         ];
         for (case, expected) in cases {
             let mut script = script();

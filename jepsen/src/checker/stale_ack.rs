@@ -35,7 +35,8 @@ pub fn check(history: &History) -> Verdict {
         }
         if let Some((before, newer)) = newest.filter(|(_, newer)| *newer > term) {
             let message = format!(
-                "{} was acknowledged in term {term}, though term {newer} had acknowledged {} before it was sent",
+                "{} was acknowledged in term {term}, although term {newer} had acknowledged {} before it \
+                 was sent",
                 send.value, before.value
             );
             verdict.reject(message, events_of_send(before).chain(events_of_send(send)));

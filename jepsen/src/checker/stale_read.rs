@@ -27,7 +27,8 @@ pub fn check(history: &History) -> Verdict {
         {
             let node = op.node.as_deref().unwrap_or("a node");
             let message = format!(
-                "{} was acknowledged at {queue} offset {highest}, and {node}, asked later, told {max_offset} as the end",
+                "{} was acknowledged at {queue} offset {highest}, but {node} later returned {max_offset} \
+                 as the maximum offset",
                 send.value
             );
             verdict.reject(message, events_of_send(send).chain(events(op.invoked, op.completed)));
@@ -40,8 +41,8 @@ pub fn check(history: &History) -> Verdict {
             && max_offset <= highest
         {
             let message = format!(
-                "{} was acknowledged at {} offset {highest}, and {}, leading term {}, answered a pull more than {} ms \
-                 later as if the queue ended at {max_offset}",
+                "{} was acknowledged at {} offset {highest}, but {}, the leader of term {}, served a pull \
+                 more than {} ms later with the maximum offset {max_offset}",
                 send.value,
                 read.queue,
                 node_of(read),
@@ -102,7 +103,7 @@ mod tests {
         let verdict = assert_only(&script.history(), &["C8"]);
         assert_eq!(
             verdict.witnesses[0].what,
-            "b was acknowledged at t/0 offset 1, and n0, asked later, told 1 as the end"
+            "b was acknowledged at t/0 offset 1, but n0 later returned 1 as the maximum offset"
         );
     }
 
@@ -116,7 +117,7 @@ mod tests {
         };
         assert_valid(&stale(100));
         let verdict = assert_only(&stale(600), &["C8"]);
-        assert!(verdict.witnesses[0].what.contains("leading term 1"), "{verdict:#?}");
+        assert!(verdict.witnesses[0].what.contains("the leader of term 1"), "{verdict:#?}");
     }
 
     #[test]

@@ -32,10 +32,10 @@ pub fn check(history: &History) -> Verdict {
             verdict.reject(message, events_of_send(send).chain(events_of_read(seen.first_read)));
         };
         if send.outcome == Outcome::Failed {
-            reject(format!("{value} was delivered, though its half message had failed for certain"));
+            reject(format!("{value} was delivered although its half message definitely failed"));
         }
         if !send.commits {
-            reject(format!("{value} was delivered, though its transaction was rolled back"));
+            reject(format!("{value} was delivered although its transaction was rolled back"));
         } else if history.txn_ended.get(&*send.attempt).is_none_or(|ended| seen.first < *ended) {
             reject(format!("{value} was delivered before its transaction was committed"));
         }
@@ -51,10 +51,10 @@ fn check_missing(send: &Send, spans: &[FaultSpan<'_>], drained: Option<&u64>, ve
     let deadline = acked.ns.max(healed).saturating_add(CHECK_BACK_TIMEOUT_NS);
     match drained {
         Some(until) if *until > deadline => {
-            let message = format!("{} was committed, and never delivered to {}", send.value, send.queue);
+            let message = format!("{} was committed but never delivered to {}", send.value, send.queue);
             verdict.reject(message, events_of_send(send));
         }
-        Some(_) => verdict.mark_unknown(format!("{} was not waited for long enough", send.value)),
+        Some(_) => verdict.mark_unknown(format!("the run did not wait long enough for {}", send.value)),
         None => verdict.mark_unknown(format!("{} was not read to its end", send.queue)),
     }
 }
@@ -91,7 +91,7 @@ mod tests {
             ),
             (
                 |s| s.txn_end(5, "x", Function::TxnEnd).txn_poll(9, &[("x", 0), ("y", 1)], true),
-                "y was delivered, though its transaction was rolled back",
+                "y was delivered although its transaction was rolled back",
             ),
             (
                 |s| s.txn_end(5, "x", Function::TxnCheck).txn_poll(9, &[("x", 0), ("x", 3)], true),
@@ -99,11 +99,11 @@ mod tests {
             ),
             (
                 |s| s.txn_end(5, "x", Function::TxnEnd).later(50_000).txn_poll(9, &[], true),
-                "x was committed, and never delivered to x/0",
+                "x was committed but never delivered to x/0",
             ),
             (
                 |s| s.txn_end(5, "x", Function::TxnEnd).txn_poll(9, &[("x", 0), ("z", 1)], true),
-                "z was delivered, and never sent",
+                "z was delivered but never sent",
             ),
         ];
         for (case, expected) in cases {

@@ -23,7 +23,7 @@ pub enum Validity {
 impl fmt::Display for Validity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Unjudged => "not judged",
+            Self::Unjudged => "not checked",
             Self::Valid => "valid",
             Self::Unknown => "unknown",
             Self::Invalid => "INVALID",

@@ -14,31 +14,31 @@ use crate::group::AttachedGroup;
 use crate::runner::{self, GroupSource};
 use crate::scenario::{AttachSpec, ClientPath, Connect, FaultKind, Scenario, Target, WorkloadKind};
 
-/// What is run where no scenario is named.
+/// The scenario to run if none is given.
 const DEFAULT_SCENARIO: &str = "attach-kill-leader";
-/// How long a second Ctrl-C waits until no node is held or down.
+/// How long a second Ctrl-C waits for paused and killed nodes to be restored.
 const UNDO_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(super) struct AttachArgs {
-    /// A file, or the name of a shipped scenario with process faults only
+    /// Scenario file, or the name of a built-in scenario that has only process faults
     #[arg(default_value = DEFAULT_SCENARIO)]
     scenario: String,
     #[command(flatten)]
     commands: AttachSpec,
-    /// Of every random choice, over the scenario's own
+    /// Random seed; overrides the scenario
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// Messages a second, over the scenario's own
+    /// Messages per second; overrides the scenario
     #[arg(long, value_name = "N")]
     rate: Option<u32>,
-    /// Where everything of the run goes; must not exist [default: trireme-chaos/NAME-SEED]
+    /// Output directory, which must not exist [default: trireme-chaos/NAME-SEED]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Remove the topics and consumer groups that the run has made
+    /// Delete the run's topics and consumer groups at the end
     #[arg(long)]
     clean: bool,
-    /// Find the group, show the commands for each node, and run none of them
+    /// Discover the group and print each node's commands without running them
     #[arg(long)]
     dry_run: bool,
 }
@@ -56,7 +56,7 @@ pub(super) fn attach(args: AttachArgs) -> Result<Validity> {
     check_supported(&scenario, &group)?;
     print_plan(&scenario, &group);
     if args.dry_run {
-        say!("nothing was done");
+        say!("dry run: nothing was changed");
         return Ok(Validity::Valid);
     }
     let undo = Some(undo_script(&group));
@@ -65,10 +65,10 @@ pub(super) fn attach(args: AttachArgs) -> Result<Validity> {
     // A second Ctrl-C skips the checks, but still restores the nodes.
     let on_abort = async move {
         match tokio::time::timeout(UNDO_TIMEOUT, healing.heal()).await {
-            Ok(Ok(())) => say!("no node is held or down by us"),
+            Ok(Ok(())) => say!("all nodes are restored"),
             Ok(Err(error)) => say!("{error:#}"),
             Err(_) => say!(
-                "not all nodes could be reached in {UNDO_TIMEOUT:?}; run {} in the run's directory",
+                "failed to restore all nodes within {UNDO_TIMEOUT:?}; run {} in the output directory",
                 runner::UNDO_FILE
             ),
         }
@@ -82,14 +82,14 @@ fn check_supported(scenario: &Scenario, group: &AttachedGroup) -> Result<()> {
     let commands = group.commands();
     let mut problems = Vec::new();
     if scenario.cluster.clients == ClientPath::Proxy {
-        problems.push("`clients = \"proxy\"` is for groups that the run starts itself".into());
+        problems.push("`clients = \"proxy\"` works only with `trireme chaos run`".into());
     }
     for spec in scenario.workload.iter().filter(|spec| spec.kind != WorkloadKind::Log) {
-        problems.push(format!("load `{}` is for groups that the run starts itself", spec.kind.name()));
+        problems.push(format!("workload `{}` works only with `trireme chaos run`", spec.kind.name()));
     }
     if !group.is_trireme() && scenario.workload.iter().any(|spec| spec.connect == Connect::Followers) {
         problems.push(
-            "`connect = \"followers\"` is for Trireme's brokers: followers of RocketMQ's take no messages"
+            "`connect = \"followers\"` requires Trireme brokers, because RocketMQ followers reject sends"
                 .into(),
         );
     }
@@ -104,11 +104,11 @@ fn check_supported(scenario: &Scenario, group: &AttachedGroup) -> Result<()> {
                 "--pause and --resume"
             }
             FaultKind::TransferStorm if !group.is_trireme() => {
-                problems.push(format!("fault `{name}` is for Trireme's brokers"));
+                problems.push(format!("fault `{name}` requires Trireme brokers"));
                 continue;
             }
             kind if !kind.supports_attach() => {
-                problems.push(format!("fault `{name}` is for groups that the run starts itself"));
+                problems.push(format!("fault `{name}` works only with `trireme chaos run`"));
                 continue;
             }
             _ => "",
@@ -119,8 +119,10 @@ fn check_supported(scenario: &Scenario, group: &AttachedGroup) -> Result<()> {
         if let Some(Target::Node(node)) = fault.target
             && node >= group.nodes().size()
         {
-            problems
-                .push(format!("fault `{name}` is for node {node}, and there are {}", group.nodes().size()));
+            problems.push(format!(
+                "fault `{name}` targets node {node}, but the group has {} nodes",
+                group.nodes().size()
+            ));
         }
     }
     problems.dedup();
@@ -133,12 +135,7 @@ fn check_supported(scenario: &Scenario, group: &AttachedGroup) -> Result<()> {
 
 fn print_plan(scenario: &Scenario, group: &AttachedGroup) {
     let product = if group.is_trireme() { "Trireme" } else { "RocketMQ" };
-    say!(
-        "group {} at {}: {} nodes of {product}",
-        group.name(),
-        group.namesrv().join(";"),
-        group.nodes().size()
-    );
+    say!("group {} at {}: {} {product} nodes", group.name(), group.namesrv().join(";"), group.nodes().size());
     let commands = group.commands();
     let used = |kinds: &[FaultKind]| scenario.faults().any(|fault| kinds.contains(&fault.kind));
     let stops_nodes = used(&[FaultKind::Kill, FaultKind::KillAll, FaultKind::RollingRestart]);
@@ -158,7 +155,7 @@ fn print_plan(scenario: &Scenario, group: &AttachedGroup) {
         }
     }
     if stops_nodes && commands.start.is_none() {
-        say!("  no --start: nodes are expected to come back by themselves");
+        say!("  no --start command: nodes are expected to restart on their own");
     }
 }
 
@@ -166,7 +163,7 @@ fn print_plan(scenario: &Scenario, group: &AttachedGroup) {
 fn undo_script(group: &AttachedGroup) -> String {
     let commands = group.commands();
     let templates = [&commands.resume, &commands.start];
-    let mut script = "# Lets go on and starts every node of the group.\n".to_owned();
+    let mut script = "# Resumes and starts every node of the group.\n".to_owned();
     for node in 0..group.nodes().size() {
         for template in templates.into_iter().flatten() {
             script.push_str(&group.expand_command(node, template));

@@ -15,15 +15,15 @@ use crate::report::render;
 use crate::runner::{Evaluation, Replicas};
 use crate::scenario::Scenario;
 
-/// What stands in for the scenario of a history without one: nothing is required, and nothing limited.
+/// The scenario for a history that comes without one. It sets no requirements or limits.
 const FALLBACK_SCENARIO: &str =
     "name = \"history\"\nworkload = [{ use = \"log\", rate = 1 }]\nphase = [{ name = \"all\", secs = 1 }]\n";
 
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
-    /// The directory of a run, or a history.jsonl alone
+    /// Output directory of a run, or a history.jsonl file
     path: PathBuf,
-    /// Write the report to this file
+    /// Write the HTML report to this file
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 }
@@ -35,7 +35,7 @@ pub(super) fn check(args: &CheckArgs) -> Result<Validity> {
     } else {
         (args.path.clone(), args.path.parent().map(Path::to_owned).unwrap_or_default())
     };
-    let text = files::read(&history).with_context(|| format!("cannot read {}", history.display()))?;
+    let text = files::read(&history).with_context(|| format!("failed to read {}", history.display()))?;
     let events = from_jsonl(&text)?;
     let read_sibling = |name: &str| files::read(&dir.join(name)).ok();
     let scenario_text = read_sibling("scenario.toml").unwrap_or_else(|| FALLBACK_SCENARIO.to_owned());
@@ -48,14 +48,14 @@ pub(super) fn check(args: &CheckArgs) -> Result<Validity> {
     let evaluation = Evaluation {
         scenario: &scenario,
         scenario_text: &scenario_text,
-        subject: field("subject").unwrap_or_else(|| format!("judged again from {}", history.display())),
+        subject: field("subject").unwrap_or_else(|| format!("rechecked from {}", history.display())),
         nodes: nodes(&events),
         command: field("again").unwrap_or_else(|| "run …".to_owned()),
         events: &events,
         node_events: &node_events::read(&dir),
         replicas: &match json("digests.json") {
             Value::Array(digests) => Replicas::Digests(digests),
-            _ => Replicas::Unavailable("there is no digests.json beside the history"),
+            _ => Replicas::Unavailable("there is no digests.json next to the history"),
         },
         logs: None,
         harness_failure: field("harness_failure"),
@@ -63,8 +63,8 @@ pub(super) fn check(args: &CheckArgs) -> Result<Validity> {
     let (results, page) = evaluation.run()?;
     say!("{}", render(&results).trim_end());
     if let Some(html) = &args.html {
-        files::write(html, &page).with_context(|| format!("cannot write {}", html.display()))?;
-        say!("{} is written", html.display());
+        files::write(html, &page).with_context(|| format!("failed to write {}", html.display()))?;
+        say!("wrote {}", html.display());
     }
     Ok(results.validity)
 }

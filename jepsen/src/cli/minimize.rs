@@ -20,9 +20,9 @@ use crate::scenario::plan::recorded;
 
 #[derive(Debug, Args)]
 pub(super) struct MinimizeArgs {
-    /// Directory of a run that broke a promise
+    /// Output directory of a run with an invalid verdict
     run: PathBuf,
-    /// A smaller set of faults is tried this often, and must break the same promise in more than half of them
+    /// Runs per candidate set of faults; the same check must fail in more than half of them
     #[arg(long, value_name = "N", default_value_t = 5)]
     tries: usize,
 }
@@ -57,12 +57,16 @@ async fn shrink<T: Clone>(
 pub(super) fn minimize(args: &MinimizeArgs) -> Result<Validity> {
     let previous = SavedRun::read(&args.run)?;
     let failed = failed(&args.run)?;
-    ensure!(!failed.is_empty(), "{} broke no promise: there is nothing to look for", args.run.display());
+    ensure!(
+        !failed.is_empty(),
+        "{} has no failed check, so there is nothing to minimize",
+        args.run.display()
+    );
     let is_fault = |event: &&Event| event.facts.state == Some(FaultState::Installed);
     let faults: Vec<Event> = previous.events.iter().filter(is_fault).cloned().collect();
     let phases: Vec<Event> =
         previous.events.iter().filter(|event| event.function == Function::Phase).cloned().collect();
-    say!("{} faults; looked for: {}", faults.len(), failed.iter().cloned().collect::<Vec<_>>().join(", "));
+    say!("{} faults; failed checks: {}", faults.len(), failed.iter().cloned().collect::<Vec<_>>().join(", "));
     let runtime = session::runtime()?;
     let schedule = |faults: &[Event]| {
         let mut events = [&phases[..], faults].concat();
@@ -76,13 +80,13 @@ pub(super) fn minimize(args: &MinimizeArgs) -> Result<Validity> {
             tried += 1;
             seen += usize::from(try_once(args, &previous, &schedule(faults), &failed).await?);
         }
-        say!("{} faults: seen in {seen} of {tried} runs", faults.len());
+        say!("{} faults: reproduced in {seen} of {tried} runs", faults.len());
         Ok(2 * seen > args.tries)
     };
     let minimal = runtime.block_on(async {
         ensure!(
             reproduces(&faults).await?,
-            "the run itself does not break it again often enough; try with more --tries"
+            "the original faults do not reproduce the failure often enough; try a higher --tries"
         );
         shrink(faults.clone(), reproduces).await
     })?;
@@ -97,7 +101,7 @@ pub(super) fn minimize(args: &MinimizeArgs) -> Result<Validity> {
         let value = fault.facts.value.clone().unwrap_or_default();
         say!("  {:7.1} s  {} {value}", fault.time_ns as f64 / 1e9, fault.function.as_str());
     }
-    say!("do them again: trireme chaos replay {}", dir.display());
+    say!("to replay them: trireme chaos replay {}", dir.display());
     Ok(Validity::Invalid)
 }
 

@@ -28,17 +28,14 @@ use session::Session;
 /// Inject faults into a broker group and check that its guarantees hold
 #[derive(Debug, Parser)]
 #[command(name = "trireme chaos", arg_required_else_help = true, disable_help_subcommand = true)]
-#[command(after_help = "\
-Exit status: 0 valid, 1 invalid (a promise was broken), 2 unknown (nothing found broken, but too little seen, \
-or the run could not be finished).")]
-#[command(help_template = with_examples("\
-Begin with:
-  trireme chaos list
-  trireme chaos run kill-leader-every-15s
-Your own group, ours or RocketMQ's:
-  trireme chaos attach --dry-run -n HOST:9876 \\
-    --kill 'ssh {host} sudo systemctl kill -s KILL trireme-broker' \\
-    --start 'ssh {host} sudo systemctl start trireme-broker'"))]
+#[command(
+    after_help = "Exit status: 0 valid, 1 invalid (a check failed), 2 unknown (too little coverage, or the run did not \
+     finish)."
+)]
+#[command(help_template = with_examples("Examples:\n  trireme chaos list\n  trireme chaos run kill-leader-every-15s\n\n  # Test an existing \
+     Trireme or RocketMQ group\n  trireme chaos attach --dry-run -n HOST:9876 \\\n    --kill 'ssh {host} \
+     sudo systemctl kill -s KILL trireme-broker' \\\n    --start 'ssh {host} sudo systemctl start \
+     trireme-broker'"))]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -46,13 +43,13 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start a group of its own, run a scenario against it, and judge
+    /// Start a temporary group, run a scenario against it, and check the result
     Run(RunArgs),
-    /// Run a scenario against a group that runs anyway, whose nodes your own commands end and start
+    /// Run a scenario against an existing group, using your commands to inject faults
     ///
-    /// In a command, {node} is the node's own name (dLegerSelfId, such as n1), {number} that name without its
-    /// letters, and {host}, {port} and {addr} say where clients reach it. What was ended is started again and
-    /// what was held goes on, however the run ends.
+    /// In a command, {node} is the node's name (dLegerSelfId, such as n1), {number} is that name without its
+    /// letters, and {host}, {port} and {addr} are its client address. However the run ends, killed nodes are
+    /// restarted and paused nodes are resumed.
     #[command(help_template = with_examples("\
 Examples:
   # Nodes that are systemd units
@@ -65,59 +62,59 @@ Examples:
   trireme chaos attach --dry-run -n HOST:9876 \\
     --kill 'kubectl delete pod broker-{number} --grace-period=0 --force'"))]
     Attach(AttachArgs),
-    /// The scenarios that ship with the program, and what each shows
+    /// List the built-in scenarios
     List,
-    /// Print a shipped scenario
+    /// Print a built-in scenario
     Show {
-        /// Its name
+        /// Scenario name
         name: String,
     },
-    /// Write a scenario of your own, with everything in it explained
+    /// Create a scenario file from a commented template
     New {
-        /// Its name; NAME.toml must not exist
+        /// Scenario name; NAME.toml must not exist
         name: String,
     },
-    /// Judge a history again
+    /// Run the checkers on a saved history
     Check(CheckArgs),
-    /// Do again what a run has done: the same faults to the same nodes at the same times
+    /// Repeat a run with the same faults, nodes and timing
     Replay {
-        /// Directory of the run
+        /// Output directory of the run to repeat
         run: PathBuf,
-        /// Where everything goes; must not exist [default: RUN-replay-N]
+        /// Output directory, which must not exist [default: RUN-replay-N]
         #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
     },
-    /// Find the fewest faults with which a run still breaks the same promise
+    /// Find the smallest set of faults that still fails the same check
     Minimize(MinimizeArgs),
-    /// Write a history for other judges: Jepsen's Kafka checker, Elle, Knossos
+    /// Convert a history to EDN for Jepsen's Kafka checker, Elle or Knossos
     ExportEdn {
-        /// The history.jsonl of a run
+        /// The run's history.jsonl
         history: PathBuf,
     },
-    /// Which scenarios this machine can run, and what the others need
+    /// Show which scenarios this machine can run, and what the others need
     Doctor,
 }
 
 #[derive(Debug, Args)]
 struct RunArgs {
-    /// A file, or the name of a shipped scenario
+    /// Scenario file, or the name of a built-in scenario
     scenario: String,
-    /// Of every random choice, over the scenario's own
+    /// Random seed; overrides the scenario
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
-    /// Where everything of the run goes; must not exist [default: trireme-chaos/NAME-SEED]
+    /// Output directory, which must not exist [default: trireme-chaos/NAME-SEED]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Where the nodes run, over the scenario's own
+    /// How the nodes are networked; overrides the scenario
     #[arg(long, value_name = "WHERE")]
     backend: Option<Backend>,
-    /// Whether an acknowledgement waits for the disks (sync) or not (async), over the scenario's own
+    /// Whether acknowledgements wait for a disk flush; overrides the scenario
     #[arg(long, value_name = "MODE")]
     flush: Option<Flush>,
     /// Whether the workloads connect to the nodes or through `trireme proxy`; overrides the scenario
     #[arg(long, value_name = "HOW")]
     clients: Option<ClientPath>,
-    /// Keep the nodes' stores and logs although all went well
+    /// Keep the nodes' stores and logs even if the run is valid
     #[arg(long)]
     keep: bool,
 }
@@ -185,10 +182,10 @@ fn run_scenario(args: RunArgs) -> Result<Validity> {
 
 /// Writes `history.edn` next to the history.
 fn export_edn(path: &std::path::Path) -> Result<()> {
-    let text = files::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = files::read(path).with_context(|| format!("failed to read {}", path.display()))?;
     let edn = path.with_extension("edn");
     files::write(&edn, &to_edn(&from_jsonl(&text)?))?;
-    say!("{} is written", edn.display());
+    say!("wrote {}", edn.display());
     Ok(())
 }
 

@@ -25,15 +25,16 @@ impl SavedRun {
     pub(super) fn read(run: &Path) -> Result<Self> {
         let read = |name: &str| {
             files::read(&run.join(name))
-                .with_context(|| format!("{} is not the directory of a run", run.display()))
+                .with_context(|| format!("{} is not the output directory of a run", run.display()))
         };
         let results: serde_json::Value = serde_json::from_str(&read("results.json")?)?;
         let command = results["again"].as_str().unwrap_or_default();
         ensure!(
             command.starts_with("run "),
-            "its group was not started for it; use the command of its report: trireme chaos {command}"
+            "a run against an existing group cannot be replayed; use the command from its report: trireme \
+             chaos {command}"
         );
-        let seed = read("seed")?.trim().parse().context("the seed")?;
+        let seed = read("seed")?.trim().parse().context("failed to parse the seed")?;
         Ok(Self { text: read("scenario.toml")?, seed, events: from_jsonl(&read("schedule.jsonl")?)? })
     }
 }
@@ -47,7 +48,7 @@ pub(super) fn unused_sibling(run: &Path, name: &str) -> Result<PathBuf> {
             return Ok(dir);
         }
     }
-    bail!("there are ten thousand directories beside {} already", run.display())
+    bail!("no unused directory name is left next to {}", run.display())
 }
 
 pub(super) fn replay(run: &Path, dir: Option<PathBuf>) -> Result<Validity> {

@@ -29,7 +29,8 @@ pub(super) fn list() {
         }
     }
     say!(
-        "\nRun one with `trireme chaos run NAME`; those of the first group also with `trireme chaos attach NAME`."
+        "\nRun a scenario with `trireme chaos run NAME`. Those in the first section also work with \
+         `trireme chaos attach NAME`."
     );
 }
 
@@ -41,10 +42,10 @@ pub(super) fn show(name: &str) -> Result<()> {
 /// Writes `NAME.toml` from the commented template.
 pub(super) fn new(name: &str) -> Result<()> {
     let path = PathBuf::from(name).with_extension("toml");
-    ensure!(!OsDisk.exists(&path), "{} exists already", path.display());
-    let stem = path.file_stem().and_then(|stem| stem.to_str()).context("a name is missing")?;
+    ensure!(!OsDisk.exists(&path), "{} already exists", path.display());
+    let stem = path.file_stem().and_then(|stem| stem.to_str()).context("the scenario name is empty")?;
     files::write(&path, &TEMPLATE.replace("my-scenario", stem))?;
-    say!("{} is written; change it, then: trireme chaos run {}", path.display(), path.display());
+    say!("wrote {}; edit it, then run: trireme chaos run {}", path.display(), path.display());
     Ok(())
 }
 
@@ -53,7 +54,7 @@ pub(super) fn read(name: &str) -> Result<(Scenario, String)> {
     let text = match builtin_text(name) {
         Some(text) => text.to_owned(),
         None => files::read(name.as_ref())
-            .with_context(|| format!("cannot read {name}, and {}", unknown_name(name)))?,
+            .with_context(|| format!("failed to read {name}, and {}", unknown_name(name)))?,
     };
     Ok((Scenario::parse(&text, name)?, text))
 }
@@ -90,7 +91,7 @@ fn builtin_text(name: &str) -> Option<&'static str> {
 
 fn unknown_name(name: &str) -> String {
     let names: Vec<_> = BUILTIN_SCENARIOS.iter().map(|shipped| shipped.name).collect();
-    format!("no scenario ships by the name {name}; there are {}", names.join(", "))
+    format!("there is no built-in scenario {name}; the built-in scenarios are {}", names.join(", "))
 }
 
 #[cfg(test)]

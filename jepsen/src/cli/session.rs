@@ -45,7 +45,10 @@ impl Session {
         say!("{}: {} (about {} s)", scenario.name, scenario.about, runner::estimated_secs(&scenario));
         say!("seed {seed} (run again with --seed {seed})");
         if undo.is_some() {
-            say!("should this program itself be killed: sh {}", dir.join(runner::UNDO_FILE).display());
+            say!(
+                "if this process is killed, restore the group with: sh {}",
+                dir.join(runner::UNDO_FILE).display()
+            );
         }
         let (stop, stopped) = watch::channel(false);
         let console = Console::new();
@@ -74,9 +77,8 @@ impl Session {
             };
             tokio::spawn(async move {
                 next_signal().await;
-                console.line(
-                    "stopping: the group is healed and drained, then judged; once more gives that up too",
-                );
+                console
+                    .line("stopping: healing, draining and checking the group; press Ctrl-C again to abort");
                 stop.send_replace(true);
                 next_signal().await;
                 // Nodes that the run started exit with this process.
@@ -86,7 +88,7 @@ impl Session {
             runner::run(options).await
         })?;
         say!("\n{}", render(&results).trim_end());
-        say!("everything about it: {}", dir.join(runner::REPORT_FILE).display());
+        say!("full report: {}", dir.join(runner::REPORT_FILE).display());
         Ok(results.validity)
     }
 }

@@ -55,7 +55,7 @@ impl AttachedGroup {
     /// # Errors
     /// If the group or one of its nodes cannot be found.
     pub async fn discover(commands: AttachSpec) -> Result<Self> {
-        let namesrv = commands.namesrv.as_deref().context("say where a name server is, with --namesrv")?;
+        let namesrv = commands.namesrv.as_deref().context("no name server was given; use --namesrv")?;
         let namesrv: Vec<String> = namesrv
             .split([';', ','])
             .map(|addr| addr.trim().to_owned())
@@ -160,8 +160,9 @@ impl AttachedGroup {
         let (name, addr) = (self.nodes.name(node), self.nodes.addr(node));
         let connected = timeout(EFFECT_TIMEOUT, self.client.platform().net.connect(&addr)).await;
         let mut connection = connected.map_err(anyhow::Error::from).and_then(|connection| Ok(connection?));
-        let connection =
-            connection.as_mut().map_err(|error| anyhow::anyhow!("{name} was not there before: {error}"))?;
+        let connection = connection
+            .as_mut()
+            .map_err(|error| anyhow::anyhow!("{name} was already unreachable: {error}"))?;
         let mut byte = [0];
         let gone = async {
             tokio::select! {
@@ -178,8 +179,9 @@ impl AttachedGroup {
             result = self.run_command(node, template, ProcessState::Down) => result?,
         }
         let result = timeout(EFFECT_TIMEOUT, gone).await;
-        result
-            .with_context(|| format!("{name} is still there {EFFECT_TIMEOUT:?} after the command to end it"))
+        result.with_context(|| {
+            format!("{name} is still running {EFFECT_TIMEOUT:?} after the command to stop it")
+        })
     }
 
     /// Restarts a node. If there is no start command, the node must restart on its own.
@@ -200,7 +202,7 @@ impl AttachedGroup {
     /// If there is no pause command, the command fails, or the node keeps responding.
     pub async fn pause(&self, node: usize) -> Result<()> {
         let (Some(pause), Some(_)) = (&self.commands.pause, &self.commands.resume) else {
-            bail!("there are no commands to hold a node and to let it go on (--pause, --resume)");
+            bail!("there are no commands to pause and resume a node (--pause, --resume)");
         };
         self.run_command(node, pause, ProcessState::Paused).await?;
         let addr = self.nodes.addr(node);
@@ -211,7 +213,10 @@ impl AttachedGroup {
         };
         let result = timeout(EFFECT_TIMEOUT, silent).await;
         result.with_context(|| {
-            format!("{} answers {EFFECT_TIMEOUT:?} after the command to hold it", self.nodes.name(node))
+            format!(
+                "{} still responds {EFFECT_TIMEOUT:?} after the command to pause it",
+                self.nodes.name(node)
+            )
         })
     }
 
@@ -221,7 +226,7 @@ impl AttachedGroup {
     /// If the command fails.
     pub async fn resume(&self, node: usize) -> Result<()> {
         let resume =
-            self.commands.resume.as_deref().context("there is no command to let a node go on (--resume)")?;
+            self.commands.resume.as_deref().context("there is no command to resume a node (--resume)")?;
         self.run_command(node, resume, ProcessState::Paused).await?;
         self.set_state(node, ProcessState::Up);
         Ok(())
@@ -252,7 +257,7 @@ impl AttachedGroup {
                     .as_ref()
                     .map_or_else(String::new, |template| self.expand_command(node, template));
                 errors.push(format!(
-                    "{} is not as it was: {error:#}; run by hand: {command}",
+                    "failed to restore {}: {error:#}; run this by hand: {command}",
                     self.nodes.name(node)
                 ));
             }

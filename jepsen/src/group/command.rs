@@ -48,15 +48,16 @@ pub async fn run(command: &str) -> Result<()> {
         .process_group(0)
         .kill_on_drop(true)
         .spawn()
-        .context("start `sh`")?;
+        .context("failed to start `sh`")?;
     let result = timeout(COMMAND_TIMEOUT, child.wait_with_output()).await;
-    let output = result.with_context(|| format!("`{command}` still runs after {COMMAND_TIMEOUT:?}"))??;
+    let output =
+        result.with_context(|| format!("`{command}` is still running after {COMMAND_TIMEOUT:?}"))??;
     if !output.status.success() {
         let text = [output.stdout, output.stderr].concat();
         let text = String::from_utf8_lossy(&text);
         let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
         let last = lines[lines.len().saturating_sub(ERROR_LINES)..].join("; ");
-        bail!("`{command}` ended with {}: {last}", output.status);
+        bail!("`{command}` failed with {}: {last}", output.status);
     }
     Ok(())
 }

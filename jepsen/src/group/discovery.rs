@@ -53,7 +53,7 @@ pub async fn discover(
         None => {
             let names: Vec<_> = groups.keys().map(String::as_str).collect();
             bail!(
-                "{} knows {} broker groups ({}); say which with --group",
+                "{} knows {} broker groups ({}); choose one with --group",
                 namesrv.join(";"),
                 names.len(),
                 names.join(", ")
@@ -66,14 +66,19 @@ pub async fn discover(
     })?;
     let mut found = Vec::new();
     for addr in members.values() {
-        found.push(describe(client, addr).await.with_context(|| format!("ask {addr} of {name} who it is"))?);
+        found.push(
+            describe(client, addr)
+                .await
+                .with_context(|| format!("failed to identify node {addr} of {name}"))?,
+        );
     }
     found.sort_by_key(|node| (node.name.len(), node.name.clone()));
     let configured = found.iter().map(|node| node.members).max().unwrap_or(0);
     let names: Vec<_> = found.iter().map(|node| node.name.as_str()).collect();
     ensure!(
         found.len() >= configured,
-        "{name} has {configured} members, and the name server knows {} of them ({}); start the others first",
+        "{name} has {configured} members, but only {} are registered with the name server ({}); start the \
+         others first",
         found.len(),
         names.join(", ")
     );
@@ -89,15 +94,15 @@ async fn groups(client: &RawClient, namesrv: &[String]) -> Result<BTreeMap<Strin
         let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO);
         match client.call_ok(addr, request, REQUEST_TIMEOUT).await {
             Ok(response) => {
-                let info =
-                    ClusterInfo::read(&response.body).with_context(|| format!("cluster info of {addr}"))?;
+                let info = ClusterInfo::read(&response.body)
+                    .with_context(|| format!("failed to parse the cluster info from {addr}"))?;
                 let groups = info.broker_addr_table.into_iter();
                 return Ok(groups.map(|(name, group)| (name, group.broker_addrs)).collect());
             }
             Err(error) => last_error = Some(error),
         }
     }
-    Err(last_error.context("no name server is given")?.context("ask the name server for its broker groups"))
+    Err(last_error.context("no name server was given")?.context("failed to list the broker groups"))
 }
 
 /// The addresses of a group's registered nodes, by broker ID. The leader has ID 0.
@@ -135,12 +140,12 @@ fn parse_config(addr: &str, config: &str) -> Result<NodeInfo> {
             .map(|(_, value)| value.trim())
             .filter(|value| !value.is_empty())
     };
-    let name =
-        value("dLegerSelfId").context("it has no dLegerSelfId: not a node of a DLedger or Raft group")?;
+    let name = value("dLegerSelfId")
+        .context("it has no dLegerSelfId, so it is not a node of a DLedger or Raft group")?;
     let members =
         value("dLegerPeers").map_or(0, |peers| peers.split(';').filter(|peer| !peer.is_empty()).count());
     let http_port = value("httpPort");
-    let (host, _) = addr.rsplit_once(':').context("an address without a port")?;
+    let (host, _) = addr.rsplit_once(':').context("the address has no port")?;
     let http = http_port.filter(|port| *port != "0").map(|port| format!("{host}:{port}").into());
     Ok(NodeInfo {
         name: name.to_owned(),

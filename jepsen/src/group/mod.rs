@@ -32,7 +32,7 @@ impl Group {
     pub fn started(&self) -> Result<&Arc<Cluster>> {
         match self {
             Self::Started(cluster) => Ok(cluster),
-            Self::Attached(_) => bail!("only a group that this run has started can be attacked so"),
+            Self::Attached(_) => bail!("this fault works only with `trireme chaos run`"),
         }
     }
 
@@ -68,7 +68,7 @@ impl Group {
                 harness::poll_until(
                     what,
                     timeout,
-                    PathBuf::from("with the group's owner"),
+                    PathBuf::from("on the group's hosts"),
                     || group.view(),
                     condition,
                 )
@@ -153,7 +153,7 @@ impl Group {
             Self::Started(cluster) => cluster.transfer_leader(from, to).await,
             Self::Attached(group) => {
                 let nodes = group.nodes();
-                let http = nodes.addrs(from).http.context("such brokers hand over no lead")?;
+                let http = nodes.addrs(from).http.context("RocketMQ brokers cannot transfer leadership")?;
                 harness::transfer_leadership(group.client(), &http, &nodes.name(to)).await
             }
         }

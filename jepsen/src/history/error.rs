@@ -53,7 +53,7 @@ pub enum HistoryError {
         process: u64,
     },
     /// An event's index or time is out of order.
-    #[error("event {event} stands after event {before}, but is not later")]
+    #[error("event {event} follows event {before}, but its index or time is not later")]
     Backwards {
         /// The later line.
         event: u64,

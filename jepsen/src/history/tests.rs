@@ -63,7 +63,7 @@ fn a_history_that_contradicts_itself_is_refused() {
         (&[invoke, r#"{"i":2,"t":2,"p":3,"type":"ok","f":"send","P":1}"#], "event 2 lacks `Q`"),
         (
             &[invoke, r#"{"i":2,"t":0,"p":3,"type":"info","f":"send"}"#],
-            "event 2 stands after event 1, but is not later",
+            "event 2 follows event 1, but its index or time is not later",
         ),
     ];
     for (lines, expected) in cases {

@@ -129,14 +129,14 @@ impl Nemesis {
     /// that was first observed. Returns a range of log indexes that all of them have.
     async fn wait_for_catch_up(&self, deadline: Instant) -> Result<(u64, u64)> {
         let mut target_index = None;
-        let what = "every node to hold what the others hold, and to be unfenced";
+        let what = "every node to catch up and be unfenced";
         let timeout = deadline.saturating_duration_since(Instant::now());
         let cluster = self.group.started()?;
         cluster
             .try_wait_for(what, timeout, |view| {
                 // A crashed node is not restarted until the final healing, so waiting is pointless.
                 if let Some(exited) = view.nodes.iter().find(|node| node.state == ProcessState::Crashed) {
-                    return Some(Err(anyhow!("{} has ended by itself", node_name(exited.id))));
+                    return Some(Err(anyhow!("{} exited unexpectedly", node_name(exited.id))));
                 }
                 let leader = view.converged()?;
                 let target_index = *target_index.get_or_insert(view.status(leader)?.commit_index);
@@ -195,7 +195,7 @@ impl Nemesis {
             self.group
                 .started()?
                 .unfill_disk(*node)
-                .with_context(|| format!("empty the disk of {}", node_name(*node)))?;
+                .with_context(|| format!("failed to free the disk of {}", node_name(*node)))?;
         }
         self.record(Function::FullDisk, nodes, FaultState::Healed, None);
         Ok(())

@@ -209,7 +209,7 @@ impl Nemesis {
             self.group.stop(*node).await?;
             sleep(down).await;
             self.group.start_node(*node).await?;
-            let what = format!("the group to be whole after {} came back", self.nodes.name(*node));
+            let what = format!("all nodes to be serving after {} restarted", self.nodes.name(*node));
             self.group.try_wait_for(&what, REJOIN_TIMEOUT, ClusterView::converged).await?;
         }
         self.record(Function::RollingRestart, nodes, FaultState::Healed, None);
@@ -232,8 +232,11 @@ impl Nemesis {
             view.is_some() && (leader.is_some() || !target.needs_leader())
         });
         let view = match timeout(LEADER_TIMEOUT, seen).await {
-            Ok(view) => view.context("nobody watches any more")?.clone().context("nothing seen")?,
-            Err(_) => bail!("nobody led for {LEADER_TIMEOUT:?}"),
+            Ok(view) => view
+                .context("the status monitor has stopped")?
+                .clone()
+                .context("no status has been sampled")?,
+            Err(_) => bail!("no leader for {LEADER_TIMEOUT:?}"),
         };
         let up: Vec<bool> = view.nodes.iter().map(|node| node.state == ProcessState::Up).collect();
         let mut nodes = target.resolve(&up, running_leader(&view), &mut rng)?;
@@ -272,12 +275,12 @@ impl Nemesis {
             }
             FaultState::Healed => {
                 self.progress.healed(label);
-                self.progress.log(&format!("{label}: over{detail}"));
+                self.progress.log(&format!("{label}: healed{detail}"));
             }
             FaultState::Skipped => self.progress.log(&format!("{label}: SKIPPED{detail}")),
             FaultState::Indeterminate => {
                 self.progress.healed(label);
-                self.progress.log(&format!("{label}: nobody knows whether it is in force{detail}"));
+                self.progress.log(&format!("{label}: state unknown{detail}"));
             }
         }
     }

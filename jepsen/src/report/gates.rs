@@ -19,7 +19,7 @@ pub fn coverage(scenario: &Scenario, history: &History, stats: &Stats) -> Verdic
     for (op, required) in &scenario.require.ops {
         require(
             &mut verdict,
-            &format!("`{op}` with success"),
+            &format!("successful `{op}` operations"),
             *required,
             stats.ops.get(op.as_str()).map_or(0, |op| op.ok),
         );
@@ -28,14 +28,14 @@ pub fn coverage(scenario: &Scenario, history: &History, stats: &Stats) -> Verdic
     if history.sends.iter().any(|send| send.term.is_some()) {
         require(
             &mut verdict,
-            "polls that bear their leader's term",
+            "polls with the leader's term",
             stats.polls_answered / TERM_ONE_IN,
             stats.polls_with_term,
         );
     } else if stats.acked > 0 {
-        verdict
-            .notes
-            .push("no answer bears a term: what different leaders told was not compared (C5)".to_owned());
+        verdict.notes.push(
+            "responses carry no term, so queue bounds were not compared across leaders (C5)".to_owned(),
+        );
     }
     for (kind, required) in &scenario.require.faults {
         let installed = stats.faults.get(kind.as_str()).map_or(0, |fault| fault.installed);
@@ -140,7 +140,7 @@ mod tests {
             coverage.notes,
             [
                 "messages acknowledged: 2 of the 3 required",
-                "no answer bears a term: what different leaders told was not compared (C5)",
+                "responses carry no term, so queue bounds were not compared across leaders (C5)",
                 "fault `kill-all` installed: 0 of the 1 required"
             ]
         );

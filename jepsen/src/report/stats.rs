@@ -215,7 +215,7 @@ fn causes(history: &History) -> BTreeMap<String, u64> {
     let mut causes = BTreeMap::new();
     for send in history.sends.iter().filter(|send| send.outcome != Outcome::Acked) {
         let kind = if send.outcome == Outcome::Failed { "fail" } else { "info" };
-        let cause = send.cause.as_deref().unwrap_or("no answer before the end");
+        let cause = send.cause.as_deref().unwrap_or("no response before the end of the run");
         let mut text = format!("{kind}: ");
         for c in cause.chars() {
             let c = if c.is_ascii_digit() { '#' } else { c };

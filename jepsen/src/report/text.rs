@@ -15,13 +15,13 @@ pub fn render(results: &Results) -> String {
         write_verdict(&mut text, verdict);
     }
     if let Some(failure) = &results.harness_failure {
-        let _ = writeln!(text, "\nthe run could not be finished: {failure}");
+        let _ = writeln!(text, "\nthe run did not finish: {failure}");
     }
     let summary = match results.validity {
-        Validity::Unjudged => "not judged",
-        Validity::Valid => "valid: every promise checked was kept",
-        Validity::Unknown => "unknown: nothing was found broken, but too little was seen",
-        Validity::Invalid => "INVALID: a promise was broken",
+        Validity::Unjudged => "not checked",
+        Validity::Valid => "valid: all checks passed",
+        Validity::Unknown => "unknown: no check failed, but coverage was insufficient",
+        Validity::Invalid => "INVALID: a check failed",
     };
     let _ = writeln!(text, "\n{} (seed {}): {summary}", results.scenario, results.seed);
     text
@@ -35,17 +35,17 @@ fn statistics(text: &mut String, stats: &Stats) {
     line(
         "sends",
         format!(
-            "{} in {:.0} s: {} acknowledged, {} failed, {} unknown ({} of those did come to pass)",
+            "{} in {:.0} s: {} acknowledged, {} failed, {} unknown ({} of those were stored)",
             sends.invoked, stats.seconds, sends.ok, sends.fail, sends.info, stats.unknown_but_read
         ),
     );
     line("messages read", stats.read.to_string());
-    line("latency, quiet", quantiles(&stats.latency_quiet_ms));
-    line("latency, under faults", quantiles(&stats.latency_faulty_ms));
+    line("latency without faults", quantiles(&stats.latency_quiet_ms));
+    line("latency under faults", quantiles(&stats.latency_faulty_ms));
     line(
         "unavailable",
         format!(
-            "{} times, together {:.0} ms; available {} of the time, {} of sends acknowledged",
+            "{} times, {:.0} ms in total; availability {}, {} of sends acknowledged",
             stats.unavailable.len(),
             stats.unavailable_total_ms,
             percent(stats.availability_percent),
@@ -61,7 +61,7 @@ fn statistics(text: &mut String, stats: &Stats) {
         }
         if fault.next_ack_ms.count > 0 {
             let Quantiles { p50, max, .. } = &fault.next_ack_ms;
-            let _ = write!(value, "; next acknowledgement after p50 {p50:.0} ms, max {max:.0} ms");
+            let _ = write!(value, "; time to next ack: p50 {p50:.0} ms, max {max:.0} ms");
         }
         line(&format!("fault {kind}"), value);
     }
@@ -75,7 +75,7 @@ fn quantiles(quantiles: &Quantiles) -> String {
         return "none".to_owned();
     }
     let Quantiles { count, p50, p99, p999, max } = quantiles;
-    format!("p50 {p50:.1} ms, p99 {p99:.1} ms, p99.9 {p999:.1} ms, max {max:.1} ms of {count}")
+    format!("p50 {p50:.1} ms, p99 {p99:.1} ms, p99.9 {p999:.1} ms, max {max:.1} ms ({count} sends)")
 }
 
 fn write_verdict(text: &mut String, verdict: &Verdict) {

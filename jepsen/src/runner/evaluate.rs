@@ -39,7 +39,9 @@ pub enum Replicas {
 /// If the nodes do not become idle, or one does not respond.
 pub async fn digests(group: &Group, dir: &Path) -> Result<Replicas> {
     let Group::Started(cluster) = group else {
-        return Ok(Replicas::Unavailable("others may write to this group, so its nodes are never at rest"));
+        return Ok(Replicas::Unavailable(
+            "other clients may write to an attached group, so its nodes are never idle",
+        ));
     };
     let digests = digests_of(cluster).await?;
     files::write(&dir.join("digests.json"), &format!("{:#}\n", json!(digests)))?;
@@ -66,7 +68,7 @@ async fn digests_of(cluster: &Cluster) -> Result<Vec<Value>> {
                 return Ok(digests);
             }
         }
-        ensure!(Instant::now() < deadline, "something writes to the group on and on, though nobody sends");
+        ensure!(Instant::now() < deadline, "the log keeps growing although no client is sending");
     }
 }
 
@@ -168,7 +170,7 @@ fn agreement(replicas: &Replicas) -> Verdict {
     let digests = match replicas {
         Replicas::Digests(digests) => digests,
         Replicas::NotIdle => {
-            verdict.mark_unknown("the nodes did not come to rest, or one did not answer".to_owned());
+            verdict.mark_unknown("the nodes did not become idle, or one did not respond".to_owned());
             return verdict;
         }
         Replicas::Unavailable(reason) => return verdict.skip(reason),

@@ -84,7 +84,7 @@ pub struct RunOptions {
 pub async fn run(options: RunOptions) -> Result<Results> {
     let RunOptions { scenario, scenario_text, seed, dir, source, keep, replay, undo, console, stop } =
         options;
-    ensure!(!OsDisk.exists(&dir), "{} exists already", dir.display());
+    ensure!(!OsDisk.exists(&dir), "{} already exists", dir.display());
     OsDisk.create_dir_all(&dir)?;
     files::write(&dir.join("scenario.toml"), &scenario_text)?;
     files::write(&dir.join("seed"), &format!("{seed}\n"))?;
@@ -124,7 +124,7 @@ pub async fn run(options: RunOptions) -> Result<Results> {
     let run = Run { scenario, replay, testbed, clients, recorder, rng, dir, progress, stop };
     let (replicas, mut failure) = match run.drive().await {
         Ok(replicas) if run.is_stopped() => {
-            (replicas, Some("interrupted: judged by what had happened until then".to_owned()))
+            (replicas, Some("interrupted; only the history up to that point was checked".to_owned()))
         }
         Ok(replicas) => (replicas, None),
         Err(error) => (Replicas::NotIdle, Some(format!("{error:#}"))),
@@ -134,7 +134,7 @@ pub async fn run(options: RunOptions) -> Result<Results> {
         let error = format!("{error:#}");
         failure = Some(failure.map_or_else(|| error.clone(), |failure| format!("{failure}; {error}")));
     }
-    let events = run.recorder.finish().context("write the history")?;
+    let events = run.recorder.finish().context("failed to write the history")?;
     let (subject, command) = run.testbed.describe(&run.scenario, seed);
     let evaluation = Evaluation {
         scenario: &run.scenario,
@@ -312,7 +312,7 @@ impl Run {
     async fn wait_for_recovery(&self, timeout: Duration) -> Result<()> {
         self.testbed
             .group
-            .try_wait_for("the healed group to serve with all nodes", timeout, ClusterView::converged)
+            .try_wait_for("all nodes to be serving after healing", timeout, ClusterView::converged)
             .await?;
         if let Some(proxy) = &self.testbed.proxy {
             proxy.wait_until_ready().await?;

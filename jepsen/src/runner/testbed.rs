@@ -129,20 +129,20 @@ impl Testbed {
         match &self.group {
             Group::Started(_) if self.proxy.is_some() => (
                 format!(
-                    "{size} nodes of Trireme {} behind a proxy, started for this run",
+                    "{size} Trireme {} nodes behind a proxy, started for this run",
                     env!("CARGO_PKG_VERSION")
                 ),
                 format!("run {name} --seed {seed} --clients proxy"),
             ),
             Group::Started(_) => (
-                format!("{size} nodes of Trireme {}, started for this run", env!("CARGO_PKG_VERSION")),
+                format!("{size} Trireme {} nodes, started for this run", env!("CARGO_PKG_VERSION")),
                 format!("run {name} --seed {seed}"),
             ),
             Group::Attached(group) => {
                 let product = if group.is_trireme() { "Trireme" } else { "RocketMQ" };
                 let namesrv = group.namesrv().join(";");
                 (
-                    format!("{size} nodes of {product}, group {} at {namesrv}", group.name()),
+                    format!("{size} {product} nodes, group {} at {namesrv}", group.name()),
                     format!("attach {name} --seed {seed} --namesrv '{namesrv}' --group {} …", group.name()),
                 )
             }
@@ -171,7 +171,7 @@ impl Testbed {
                 .await;
         }
         let leader =
-            self.group.try_wait_for("a leader to make topics at", ADMIN_TIMEOUT, ClusterView::leader).await?;
+            self.group.try_wait_for("a leader, to create topics", ADMIN_TIMEOUT, ClusterView::leader).await?;
         let addr = self.nodes.addr(leader);
         for (name, spec) in self.topics(workload) {
             let queues = spec.queues as u32;
@@ -230,7 +230,7 @@ impl Testbed {
             return Ok(());
         }
         let mut leftovers = Vec::new();
-        let what = "a leader to remove topics at";
+        let what = "a leader, to delete topics";
         let leader = self.group.try_wait_for(what, ADMIN_TIMEOUT, ClusterView::leader).await?;
         let addr = self.nodes.addr(leader);
         for (name, _) in self.topics(workload) {
@@ -252,7 +252,7 @@ impl Testbed {
                 leftovers.push(format!("consumer group {name}: {error:#}"));
             }
         }
-        ensure!(leftovers.is_empty(), "left behind: {}", leftovers.join("; "));
+        ensure!(leftovers.is_empty(), "failed to delete {}", leftovers.join("; "));
         Ok(())
     }
 }

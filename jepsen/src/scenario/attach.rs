@@ -4,29 +4,29 @@
 use clap::Args;
 use serde::Deserialize;
 
-/// `[attach]` of a scenario, and the options of `trireme chaos attach`, which come first.
+/// The `[attach]` table of a scenario, and the equivalent command-line options, which take precedence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Deserialize)]
 #[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
 pub struct AttachSpec {
-    /// A name server that knows the group; several with `;` between them
+    /// Name server address; separate several with `;`
     #[arg(short, long, value_name = "HOST:PORT")]
     pub namesrv: Option<String>,
-    /// The broker group (brokerName); needed where the name server knows several
+    /// Broker group (brokerName); required if the name server knows several
     #[arg(long, value_name = "NAME")]
     pub group: Option<String>,
-    /// Ends a node at once, as `kill -9` does
+    /// Command that kills a node immediately, like `kill -9`
     #[arg(long, value_name = "COMMAND")]
     pub kill: Option<String>,
-    /// Starts it again; without it, it has to come back by itself
+    /// Command that starts a node; omit it if nodes restart on their own
     #[arg(long, value_name = "COMMAND")]
     pub start: Option<String>,
-    /// Ends a node in order; without it, rolling restarts use `kill`
+    /// Command that shuts a node down cleanly, for rolling restarts [default: the --kill command]
     #[arg(long, value_name = "COMMAND")]
     pub stop: Option<String>,
-    /// Holds a node, as SIGSTOP does
+    /// Command that pauses a node, like SIGSTOP
     #[arg(long, value_name = "COMMAND")]
     pub pause: Option<String>,
-    /// Lets it go on
+    /// Command that resumes a paused node, like SIGCONT
     #[arg(long, value_name = "COMMAND")]
     pub resume: Option<String>,
 }

@@ -30,10 +30,10 @@ pub const BUILTIN_SCENARIOS: &[BuiltinScenario] = shipped![
         "swizzle", "slow-link";
     "disks": "wipe-one", "wipe-under-enforce", "disk-rollback", "corrupt-log", "enospc", "enospc-leader",
         "full-disks-delayed", "power-cut-all", "slow-read";
-    "time and surroundings": "clock-jump", "stuck-log";
+    "clocks and logging": "clock-jump", "stuck-log";
     "through the proxy": "proxy-kill-leader", "proxy-pause-leader", "proxy-partition", "proxy-transfer-storm", "kill-proxy",
         "proxy-mixed-faults";
-    "everything": "all-loads-kill-leader", "mixed-faults", "mixed-faults-30min";
+    "mixed": "all-loads-kill-leader", "mixed-faults", "mixed-faults-30min";
 ];
 
 /// The commented template that `trireme chaos new` writes.

@@ -186,13 +186,13 @@ impl FaultSpec {
 
     pub(super) fn problem(&self, nodes: usize) -> Option<String> {
         if self.every.is_some() == self.at.is_some() {
-            return Some("give `every` or `at`, one of them".to_owned());
+            return Some("set exactly one of `every` and `at`".to_owned());
         }
         if self
             .every
             .is_some_and(|every| every.mean.saturating_sub(every.jitter) < Duration::from_millis(100))
         {
-            return Some("`every` may come within less than 100ms".to_owned());
+            return Some("`every` must be at least 100ms, after subtracting its jitter".to_owned());
         }
         let [target, down, lasts, by] = self.kind.keys();
         let keys = [
@@ -207,17 +207,17 @@ impl FaultSpec {
                 return Some(format!("`{key}` is missing"));
             }
             if !applies && given {
-                return Some(format!("`{key}` means nothing here"));
+                return Some(format!("`{key}` does not apply to this fault"));
             }
         }
         if self.shape.is_some() && self.kind != FaultKind::Partition {
-            return Some("`shape` means nothing here".to_owned());
+            return Some("`shape` does not apply to this fault".to_owned());
         }
         if self.shape == Some(Shape::Ring) && nodes < 4 {
-            return Some(format!("a ring of {nodes} nodes lacks no link; 4 are needed"));
+            return Some(format!("a ring of {nodes} nodes cuts no link; it needs at least 4"));
         }
         if self.kind == FaultKind::SlowLink && self.by.is_some_and(|by| by.ms <= 0) {
-            return Some("no link takes less than no time".to_owned());
+            return Some("`by` must be positive".to_owned());
         }
         self.target.as_ref().and_then(|target| target.problem(nodes))
     }

@@ -36,42 +36,42 @@ pub enum ScenarioError {
         /// The parser's message, which quotes the line.
         message: String,
     },
-    /// Everything that is well-formed and still impossible.
+    /// The file is well formed, but describes something that cannot be run.
     #[error("{file} cannot be run:\n  {}", .problems.join("\n  "))]
     Invalid {
-        /// Where it came from.
+        /// The file's name.
         file: String,
-        /// One sentence each.
+        /// One sentence per problem.
         problems: Vec<String>,
     },
 }
 
-/// A whole scenario, checked.
+/// A validated scenario.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// Its name, which is also its file's.
+    /// The scenario's name, which matches its file name.
     pub name: String,
-    /// What it shows, in a sentence.
+    /// A one-sentence description.
     #[serde(default)]
     pub about: String,
-    /// Of every random choice; 0 picks one and records it.
+    /// The random seed. With 0, the run picks one and records it.
     #[serde(default)]
     pub seed: u64,
-    /// What is started.
+    /// The group to start.
     #[serde(default)]
     pub cluster: ClusterSpec,
-    /// A group that runs anyway, for `trireme chaos attach`.
+    /// The existing group to use with `trireme chaos attach`.
     #[serde(default)]
     pub attach: Option<AttachSpec>,
-    /// What it is loaded with.
+    /// The workloads, which run concurrently.
     pub workload: Vec<Workload>,
-    /// What happens when, one after the other.
+    /// The phases, which run in order.
     pub phase: Vec<Phase>,
-    /// What must have been seen for the verdict to count; otherwise it is *unknown*.
+    /// The minimum coverage. A run that falls short is *unknown*.
     #[serde(default)]
     pub require: Require,
-    /// What the figures must not exceed; otherwise the verdict is *invalid*.
+    /// Upper limits on the results. A run that exceeds one is *invalid*.
     #[serde(default)]
     pub limits: Limits,
 }
@@ -80,23 +80,23 @@ pub struct Scenario {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterSpec {
-    /// Nodes of the broker group.
+    /// The number of broker nodes.
     pub nodes: usize,
-    /// Name servers.
+    /// The number of name servers.
     pub namesrv: usize,
-    /// When an acknowledged message is on disk.
+    /// The flush mode.
     pub flush: Flush,
-    /// Where the processes run.
+    /// How the nodes are networked.
     pub backend: Backend,
     /// How the workloads reach the group.
     pub clients: ClientPath,
-    /// What the stores lie on.
+    /// The kind of disk under each store.
     pub disk: DiskKind,
     /// Size of each store's disk in MiB, unless it is a directory.
     pub disk_mib: u32,
     /// Whether clients must sign their requests.
     pub access: AccessMode,
-    /// Properties of every node, beside the harness's own.
+    /// Broker properties that add to or override those of the harness.
     pub properties: BTreeMap<String, String>,
 }
 
@@ -112,19 +112,19 @@ impl ClusterSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessMode {
-    /// Anybody may do anything.
+    /// Requests are not checked.
     Off,
     /// The run creates a super user and switches the group to `enforce`. The workloads sign as that user.
     Enforce,
 }
 
-/// What the stores lie on. Everything but a directory needs root.
+/// The kind of disk under each store. All but `Dir` need root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DiskKind {
-    /// A directory under the run's own.
+    /// A subdirectory of the output directory.
     Dir,
-    /// Memory, of a certain size.
+    /// A tmpfs of a fixed size.
     Tmpfs,
     /// An ext4 image on a loop device.
     Ext4,
@@ -146,7 +146,7 @@ impl Default for ClusterSpec {
     }
 }
 
-/// `flushDiskType`, in short.
+/// The short names of the `flushDiskType` values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Flush {
@@ -157,7 +157,7 @@ pub enum Flush {
 }
 
 impl Flush {
-    /// The word of the property file.
+    /// The value of `flushDiskType`.
     pub fn property(self) -> &'static str {
         match self {
             Self::Sync => "SYNC_FLUSH",
@@ -166,13 +166,13 @@ impl Flush {
     }
 }
 
-/// Where the processes run, and what lies between them.
+/// How the nodes are networked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Backend {
-    /// On this machine's own address, behind proxies that hold back what is cut
+    /// Loopback, through TCP relays that buffer data while a link is cut
     Proxy,
-    /// Each on a host of its own, between which packets are lost (root, iproute2)
+    /// One network namespace per node; a cut link drops packets (needs root and iproute2)
     Netns,
 }
 
@@ -186,46 +186,45 @@ pub enum ClientPath {
     Proxy,
 }
 
-/// One load.
+/// One workload.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Workload {
-    /// Which.
+    /// The kind of workload.
     #[serde(rename = "use")]
     pub kind: WorkloadKind,
-    /// Topics written to. `offsets` and `leader` have none of their own.
+    /// The number of topics. Applies only to workloads that have their own.
     #[serde(default = "one")]
     pub topics: usize,
-    /// Queues a topic.
+    /// Queues per topic.
     #[serde(default = "four")]
     pub queues: usize,
-    /// Consumer groups, each reading everything.
+    /// The number of consumer groups, each of which reads everything.
     #[serde(default = "one")]
     pub groups: usize,
-    /// Operations a second, over all workers.
+    /// Operations per second, across all workers.
     pub rate: u32,
-    /// Workers, each with one operation under way at a time, or with `in_flight` sends.
+    /// The number of workers. Each has one operation in flight, or up to `in_flight` sends.
     #[serde(default = "four")]
     pub concurrency: usize,
-    /// Sends of `log` that each worker has under way at a time, at most. With more than one it has a
-    /// connection of its own, does not wait for answers, and sends one message object to all topics again and
-    /// again, so that many share a unique key.
+    /// The most sends that each `log` worker has in flight. Above 1, each worker pipelines its sends on its
+    /// own connection, and many messages share a unique key, as when an application reuses a message object.
     #[serde(default = "one")]
     pub in_flight: usize,
     /// Which nodes the senders of `log` connect to.
     #[serde(default)]
     pub connect: Connect,
-    /// Bytes a body, at least; the value and its checksum need about 60.
+    /// The minimum body size. The value and its checksum need about 60 bytes.
     #[serde(default = "default_body_bytes")]
     pub body_bytes: usize,
-    /// How long one send may take until its outcome is unknown.
+    /// The request timeout, after which the outcome is unknown.
     #[serde(default = "default_timeout")]
     pub timeout: Span,
-    /// How long a queue lock holds that is not renewed (of RocketMQ's brokers a minute), or a popped message
-    /// is its consumer's.
+    /// The lifetime of a queue lock that is not renewed (a minute in RocketMQ), or the invisible time of a
+    /// pop.
     #[serde(default = "default_lease")]
     pub lease: Span,
-    /// Delay levels used, each of RocketMQ's own.
+    /// The delay levels to use, from RocketMQ's defaults.
     #[serde(default = "default_levels")]
     pub levels: Vec<u8>,
 }
@@ -237,27 +236,27 @@ pub enum Connect {
     /// Any node.
     #[default]
     Any,
-    /// Nodes that do not lead. When one of them does, its senders connect to another node.
+    /// Only followers. When a follower is elected, its senders move to another node.
     Followers,
 }
 
-/// The loads that this version knows.
+/// The kinds of workloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum WorkloadKind {
-    /// Unique messages to queues, read back by several consumers.
+    /// Sends unique messages, and reads them back with several consumers.
     Log,
-    /// Consumer offsets of `groups` groups in the queues of `log`, stored, asked for and reset.
+    /// Commits, queries and resets the offsets of `groups` consumer groups in the queues of `log`.
     Offsets,
-    /// Questions for the leader at every node and at the name server.
+    /// Queries the leader at every node and at the name server.
     Leader,
-    /// Messages that are to be delivered later, to topics of their own.
+    /// Sends delayed messages to its own topics.
     Delay,
-    /// Messages that are delivered if their transaction is committed, to topics of their own.
+    /// Sends transactional messages to its own topics.
     Txn,
-    /// Messages that members of a consumer group have for a time, in topics of their own.
+    /// Sends messages to its own topics, and consumes them with pop.
     Pop,
-    /// Members of a consumer group that lock the queues of `log`, and say how far it is.
+    /// Ordered consumers that compete for locks on the queues of `log`, and commit offsets.
     Ordered,
     /// Requests without a signature, which every node must refuse.
     Unsigned,
@@ -295,46 +294,46 @@ impl WorkloadKind {
     }
 }
 
-/// How long RocketMQ's first delay levels hold a message back, in milliseconds: level 1 and on.
+/// The delays of RocketMQ's first delay levels in milliseconds, starting at level 1.
 pub const DELAY_LEVELS_MS: [u64; 5] = [1_000, 5_000, 10_000, 30_000, 60_000];
 
-/// A stretch of the run.
+/// One phase of a run.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Phase {
-    /// What it is called in the report. `drain` is the final reading.
+    /// The phase's name in the report. The name `drain` selects the final read.
     pub name: String,
-    /// How long it lasts; for `drain`, how long it may last.
+    /// The phase's duration or, for `drain`, its timeout.
     pub secs: Option<u64>,
     /// Whether messages are sent.
     #[serde(default = "yes")]
     pub sends: bool,
-    /// Every so long other faults of this phase are drawn, or none, and the rest stay away.
+    /// At this interval, a new random subset of the phase's faults becomes active.
     pub mix: Option<Span>,
-    /// Heals everything and waits, at most this long, until the group serves again.
+    /// Makes this a healing phase: ends all faults, and waits up to this long for the group to recover.
     pub recover_within: Option<Span>,
-    /// What happens in it.
+    /// The faults to inject.
     #[serde(default)]
     pub fault: Vec<FaultSpec>,
 }
 
-/// What a run must have seen.
+/// The minimum coverage of a run.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Require {
-    /// How often each fault was installed, at least.
+    /// Injected faults of each kind.
     pub faults: BTreeMap<FaultKind, u64>,
-    /// Acknowledged messages, at least.
+    /// Acknowledged messages.
     pub acked: u64,
-    /// Operations of each function that took effect, at least.
+    /// Successful operations of each kind.
     pub ops: BTreeMap<String, u64>,
-    /// Changes of who leads, counted with the first leader, at least.
+    /// Leader changes, counting the first leader.
     pub leaders_seen: u64,
-    /// Messages of `log` that retention has deleted, at least.
+    /// Messages of `log` that retention has deleted.
     pub expired: u64,
 }
 
-/// What the figures must not exceed.
+/// Upper limits on the results of a run.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
@@ -456,15 +455,15 @@ impl Scenario {
         let mut problems = Vec::new();
         let nodes = self.cluster.nodes;
         if !(1..=9).contains(&nodes) {
-            problems.push(format!("cluster.nodes is {nodes}; between 1 and 9 are possible"));
+            problems.push(format!("cluster.nodes is {nodes}; it must be between 1 and 9"));
         }
         if self.cluster.namesrv != 1 {
-            problems.push(format!("cluster.namesrv is {}; this version starts one", self.cluster.namesrv));
+            problems.push(format!("cluster.namesrv is {}; only 1 is supported", self.cluster.namesrv));
         }
         for workload in &self.workload {
             workload.problems(&mut problems);
             if workload.connect == Connect::Followers && nodes == 1 {
-                problems.push("workload.connect wants followers; one node has none".to_owned());
+                problems.push("workload.connect = \"followers\" needs more than one node".to_owned());
             }
         }
         self.client_path_problems(&mut problems);
@@ -472,7 +471,7 @@ impl Scenario {
             let count = self.workload.iter().filter(|workload| workload.kind == kind).count();
             // Without the `log` workload, nothing shows whether the group was available at all.
             if count > 1 || (kind == WorkloadKind::Log && count == 0) {
-                problems.push(format!("workload `{}` stands there {count} times", kind.name()));
+                problems.push(format!("workload `{}` appears {count} times", kind.name()));
             }
         }
         if self.workload_of(WorkloadKind::Unsigned).is_some() && self.cluster.access != AccessMode::Enforce {
@@ -484,10 +483,13 @@ impl Scenario {
             );
         }
         for op in self.require.ops.keys().filter(|op| !OPS.contains(&op.as_str())) {
-            problems.push(format!("require.ops wants `{op}`; there are {}", OPS.join(", ")));
+            problems.push(format!(
+                "require.ops names the unknown operation `{op}`; expected one of {}",
+                OPS.join(", ")
+            ));
         }
         if self.phase.is_empty() {
-            problems.push("no phase: nothing would happen".to_owned());
+            problems.push("there must be at least one phase".to_owned());
         }
         for (at, phase) in self.phase.iter().enumerate() {
             phase.problems(nodes, at + 1 == self.phase.len(), &mut problems);
@@ -495,7 +497,7 @@ impl Scenario {
         for kind in self.require.faults.keys() {
             let planned = self.faults().any(|fault| fault.kind == *kind);
             if !planned {
-                problems.push(format!("require.faults wants `{}`, which no phase does", kind.as_str()));
+                problems.push(format!("require.faults names `{}`, but no phase injects it", kind.as_str()));
             }
         }
         problems
@@ -529,7 +531,7 @@ impl Workload {
     fn problems(&self, problems: &mut Vec<String>) {
         if self.is_pipelined() && self.kind != WorkloadKind::Log {
             let name = self.kind.name();
-            problems.push(format!("workload `{name}`: `in_flight` and `connect` are for `log`"));
+            problems.push(format!("workload `{name}`: `in_flight` and `connect` apply only to `log`"));
         }
         let bounds = [
             ("topics", self.topics as u64, 1, 100),
@@ -542,13 +544,15 @@ impl Workload {
         ];
         for (name, value, min, max) in bounds {
             if !(min..=max).contains(&value) {
-                problems.push(format!("workload.{name} is {value}; between {min} and {max} are possible"));
+                problems.push(format!("workload.{name} is {value}; it must be between {min} and {max}"));
             }
         }
         let highest = DELAY_LEVELS_MS.len() as u8;
         if self.levels.is_empty() || self.levels.iter().any(|level| !(1..=highest).contains(level)) {
-            problems
-                .push(format!("workload.levels is {:?}; levels 1 to {highest} are possible", self.levels));
+            problems.push(format!(
+                "workload.levels is {:?}; levels must be between 1 and {highest}",
+                self.levels
+            ));
         }
     }
 }
@@ -569,13 +573,13 @@ impl Phase {
             _ => {}
         }
         if self.is_drain() && !last {
-            problems.push("phase `drain` is not the last one".to_owned());
+            problems.push("phase `drain` must be the last one".to_owned());
         }
         if (self.is_drain() || self.recover_within.is_some()) && !self.fault.is_empty() {
-            problems.push(format!("phase `{name}` heals, and has faults"));
+            problems.push(format!("phase `{name}` heals or drains, so it cannot have faults"));
         }
         if self.mix.is_some_and(|mix| mix.mean < Duration::from_secs(1) || !mix.jitter.is_zero()) {
-            problems.push(format!("phase `{name}`, `mix`: a second or more is possible, without +-"));
+            problems.push(format!("phase `{name}`: `mix` must be at least 1s and have no jitter"));
         }
         for fault in &self.fault {
             let problem = fault.problem(nodes).or_else(|| fault.schedule_problem(self.secs?));

@@ -187,7 +187,7 @@ mod tests {
         assert!((1..10).contains(&with_kills.len()), "{with_kills:?}");
         for interval_with_kills in with_kills {
             let kills = faults.iter().filter(|fault| interval(fault) == interval_with_kills).count();
-            assert!(kills >= 4, "a stretch has a fault in full, or not at all: {faults:?}");
+            assert!(kills >= 4, "a fault is active for a whole interval or not at all: {faults:?}");
         }
     }
 

@@ -10,13 +10,13 @@ use serde::{Deserialize, Deserializer};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SpanError {
     /// The number or the unit is missing or invalid.
-    #[error("`{text}` is not a duration; write 500ms, 15s or 2m, with jitter 15s+-5s")]
+    #[error("`{text}` is not a duration; use a form like 500ms, 15s, 2m or 15s+-5s")]
     Duration {
         /// The text.
         text: String,
     },
     /// The jitter could make the duration negative.
-    #[error("`{text}` varies by more than it lasts")]
+    #[error("the jitter of `{text}` exceeds its duration")]
     Jitter {
         /// The text.
         text: String,

@@ -31,16 +31,16 @@ const TARGET_NAMES: &str = "leader, follower, random, node:nK, majority, minorit
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TargetError {
     /// The name is not a known target.
-    #[error("`{text}` is not a target; there are {TARGET_NAMES}")]
+    #[error("`{text}` is not a target; expected one of {TARGET_NAMES}")]
     Unknown {
         /// The name.
         text: String,
     },
     /// The target depends on the leader, and there is none.
-    #[error("nobody leads")]
+    #[error("there is no leader")]
     NoLeader,
     /// No matching node is running.
-    #[error("none of those nodes runs")]
+    #[error("none of the target nodes is running")]
     NotRunning,
 }
 
@@ -145,6 +145,6 @@ mod tests {
         assert_eq!(resolve("leader", &[true; 3], None), Err(TargetError::NoLeader));
         assert_eq!(resolve("node:n1", &[true, false, true], None), Err(TargetError::NotRunning));
         let error = Target::parse("leeder").unwrap_err().to_string();
-        assert_eq!(error, format!("`leeder` is not a target; there are {TARGET_NAMES}"));
+        assert_eq!(error, format!("`leeder` is not a target; expected one of {TARGET_NAMES}"));
     }
 }

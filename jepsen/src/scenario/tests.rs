@@ -7,7 +7,7 @@ fn builtin_scenarios_are_valid_and_named_after_their_files() {
     for shipped in BUILTIN_SCENARIOS {
         let scenario = Scenario::parse(shipped.text, shipped.name).unwrap();
         assert_eq!(scenario.name, shipped.name);
-        assert!(!scenario.about.is_empty(), "{} says nothing about itself", shipped.name);
+        assert!(!scenario.about.is_empty(), "{} has no description", shipped.name);
         assert!(scenario.require.acked > 0, "{} would pass without a message", shipped.name);
         assert!(scenario.phase.last().unwrap().is_drain(), "{} does not drain", shipped.name);
     }
@@ -39,22 +39,19 @@ fn invalid_faults_are_rejected_with_a_reason() {
     };
     let cases = [
         ("{ do = \"explode\", at = \"1s\" }", "unknown variant `explode`, expected one of `kill`"),
-        (
-            "{ do = \"kill\", shape = \"ring\", target = \"leader\", at = \"1s\" }",
-            "`shape` means nothing here",
-        ),
+        ("{ do = \"kill\", shape = \"ring\", target = \"leader\", at = \"1s\" }", "`shape` does not apply"),
         (
             "{ do = \"partition\", shape = \"ring\", target = \"all\", at = \"1s\", for = \"1s\" }",
-            "4 are needed",
+            "it needs at least 4",
         ),
         ("{ do = \"kill\", target = \"leeder\", at = \"1s\" }", "`leeder` is not a target"),
         ("{ do = \"kill\", target = \"leader\", at = \"1h\" }", "`1h` is not a duration"),
         ("{ do = \"kill\", at = \"1s\" }", "phase `a`, `kill`: `target` is missing"),
-        ("{ do = \"kill\", target = \"leader\" }", "give `every` or `at`"),
-        ("{ do = \"kill-all\", target = \"all\", at = \"1s\" }", "`kill-all`: `target` means nothing here"),
+        ("{ do = \"kill\", target = \"leader\" }", "set exactly one of `every` and `at`"),
+        ("{ do = \"kill-all\", target = \"all\", at = \"1s\" }", "`kill-all`: `target` does not apply"),
         ("{ do = \"pause\", target = \"leader\", at = \"1s\" }", "`pause`: `for` is missing"),
         ("{ do = \"kill\", target = \"node:n3\", at = \"1s\" }", "node:n3, but the nodes are n0 to n2"),
-        ("{ do = \"kill\", target = \"leader\", every = \"50ms\" }", "less than 100ms"),
+        ("{ do = \"kill\", target = \"leader\", every = \"50ms\" }", "at least 100ms"),
     ];
     for (text, expected) in cases {
         let message = fault(text);
@@ -99,9 +96,9 @@ fn only_the_log_workload_may_set_connect() {
     let followers = ", connect = \"followers\", in_flight = 8 }]";
     let parsed = Scenario::parse(&scenario(3, followers), "mine.toml").unwrap();
     assert_eq!((parsed.workload[0].connect, parsed.workload[0].in_flight), (Connect::Followers, 8));
-    assert!(parse_error(&scenario(1, followers)).contains("wants followers; one node has none"));
+    assert!(parse_error(&scenario(1, followers)).contains("needs more than one node"));
     let message = parse_error(&scenario(3, "}, { use = \"pop\", rate = 1, in_flight = 8 }]"));
-    assert!(message.contains("workload `pop`: `in_flight` and `connect` are for `log`"), "{message}");
+    assert!(message.contains("workload `pop`: `in_flight` and `connect` apply only to `log`"), "{message}");
     assert!(parse_error(&scenario(3, ", in_flight = 0 }]")).contains("workload.in_flight is 0"));
 }
 
@@ -131,11 +128,11 @@ fn all_problems_are_reported_at_once() {
         message.lines().collect::<Vec<_>>(),
         [
             "mine.toml cannot be run:",
-            "  cluster.nodes is 0; between 1 and 9 are possible",
-            "  workload.rate is 0; between 1 and 100000 are possible",
-            "  phase `drain` is not the last one",
+            "  cluster.nodes is 0; it must be between 1 and 9",
+            "  workload.rate is 0; it must be between 1 and 100000",
+            "  phase `drain` must be the last one",
             "  phase `b` has neither `secs` nor `recover_within`",
-            "  require.faults wants `pause`, which no phase does",
+            "  require.faults names `pause`, but no phase injects it",
         ]
     );
 }

@@ -107,7 +107,7 @@ async fn drain_queue(clients: &Clients, source: Source, queue: &Queue, sentinel:
                     worker,
                     Kind::Fail,
                     Function::Drain,
-                    error_fields("it would have another one asked"),
+                    error_fields("redirected to another node"),
                 );
                 node = next_node(node);
             }

@@ -173,7 +173,7 @@ impl Consumer {
                     held = true;
                     (Kind::Ok, Fields::default())
                 }
-                Ok(false) => (Kind::Fail, error_fields("held by another one")),
+                Ok(false) => (Kind::Fail, error_fields("held by another client")),
                 Err(error) => (Kind::Info, error_fields(&format!("{error:#}"))),
             }
         };

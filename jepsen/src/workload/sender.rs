@@ -96,7 +96,7 @@ pub(super) fn send_completion(outcome: &Outcome, sent: Option<SendAck>) -> (Kind
             };
             (Kind::Ok, fields)
         }
-        (Outcome::Acked, None) => (Kind::Info, error_fields("acknowledged without a place")),
+        (Outcome::Acked, None) => (Kind::Info, error_fields("acknowledged without a position")),
         (Outcome::Failed(cause), _) => (Kind::Fail, error_fields(cause)),
         (Outcome::Unknown(cause), _) => (Kind::Info, error_fields(cause)),
     }

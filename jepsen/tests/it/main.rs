@@ -79,9 +79,9 @@ async fn a_short_run_with_kills_and_a_pause_is_valid() {
     };
     let results = run(options).await.unwrap();
     println!("{}", render(&results));
-    assert_eq!(results.validity, Validity::Valid, "everything about it is in {}", dir.display());
+    assert_eq!(results.validity, Validity::Valid, "see {}", dir.display());
 
-    assert_eq!(validity_of(&results, "C24"), Some(Validity::Valid), "liveness was judged");
+    assert_eq!(validity_of(&results, "C24"), Some(Validity::Valid), "liveness was checked");
 
     // The saved files give the same verdict.
     let history = History::from_text(&files::read(&dir.join("history.jsonl")).unwrap()).unwrap();
@@ -166,7 +166,7 @@ async fn an_interrupted_run_is_checked_and_leaves_no_stores() {
     stop.send_replace(true);
     let results = running.await.unwrap().unwrap();
     println!("{}", render(&results));
-    assert_eq!(results.validity, Validity::Unknown, "everything about it is in {}", dir.display());
+    assert_eq!(results.validity, Validity::Unknown, "see {}", dir.display());
     assert!(results.harness_failure.unwrap().contains("interrupted"));
     assert!(OsDisk.exists(&dir.join("results.json")) && OsDisk.exists(&dir.join("history.jsonl")));
     let left: Vec<_> = OsDisk.list(&dir).unwrap().into_iter().filter(|path| path.is_dir()).collect();

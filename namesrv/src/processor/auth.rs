@@ -32,8 +32,7 @@ impl BrokerAuth {
         if !is_broker_request || self.secret.is_proved(command, &challenge) {
             return None;
         }
-        let remark =
-            "this name server has a registerSecret, and this request does not prove that its sender knows it";
+        let remark = "this name server requires registerSecret, and the request is not authenticated with it";
         Some(
             Command::response_to(command, response::SYSTEM_ERROR)
                 .with_remark(remark)

@@ -39,7 +39,7 @@ pub(super) fn delete(shared: &Shared, command: &Command) -> HandlerResult {
 
 /// Logs a storage error for the operator, and converts it to a response.
 pub(super) fn kv_error(error: &crate::KvError) -> RequestError {
-    tracing::error!(%error, "KV config not changed");
+    tracing::error!(%error, "failed to update the KV config");
     RequestError::system(error.to_string())
 }
 

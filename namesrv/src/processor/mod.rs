@@ -62,7 +62,7 @@ fn handle(shared: &Shared, connection: u64, request: &Command) -> Command {
             request = request.code,
             code = error.code,
             remark = error.remark,
-            "refused"
+            "request rejected"
         );
         Command::response_to(request, error.code).with_remark(error.remark)
     })

@@ -41,7 +41,7 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
     let registered =
         shared.table_mut().register(registration, is_complete, shared.now()).map_err(|error| {
             if let Some(suppressed) = shared.rejection_log.admit() {
-                tracing::warn!(group, broker_id, addr, %error, suppressed, "registration refused");
+                tracing::warn!(group, broker_id, addr, %error, suppressed, "registration rejected");
             }
             RequestError::system(format!("register broker failed: {error}"))
         })?;
@@ -120,7 +120,7 @@ pub(super) fn log_auth_failure(shared: &Shared, command: &Command) {
             group,
             addr,
             suppressed,
-            "refused: it does not prove registerSecret"
+            "rejected a request that is not authenticated with registerSecret"
         );
     }
 }

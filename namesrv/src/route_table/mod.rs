@@ -225,7 +225,7 @@ impl RouteTable {
     }
 
     fn group_of(&self, name: &str) -> &Group {
-        self.groups.get(name).expect("a topic names groups that are known")
+        self.groups.get(name).expect("topics refer only to registered groups")
     }
 
     /// Returns the group with this name.
@@ -250,7 +250,7 @@ impl RouteTable {
     /// All topics, each with the queues of the first group that serves it.
     pub fn topics(&self) -> impl Iterator<Item = (&str, Queues)> {
         self.topics.iter().map(|(topic, queues)| {
-            (topic.as_str(), *queues.values().next().expect("a topic without queues is forgotten"))
+            (topic.as_str(), *queues.values().next().expect("topics without queues are removed"))
         })
     }
 

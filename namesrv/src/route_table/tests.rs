@@ -155,11 +155,7 @@ fn java_brokers_replace_each_other_as_in_java() {
 fn follower_sets_topics_only_without_a_leader_and_never_to_older_data() {
     let mut fixture = Fixture::default();
     fixture.register(with_topics(broker(1, 2, version(1, 4)), &[("t1", READ_WRITE), ("old", READ_WRITE)]));
-    assert_eq!(
-        fixture.perm("old"),
-        Some(READ_WRITE),
-        "a name server that has just started learns from anybody"
-    );
+    assert_eq!(fixture.perm("old"), Some(READ_WRITE), "a new name server learns topics from any node");
     fixture.register(with_topics(broker(0, 1, version(1, 5)), &[("t1", READ), ("t2", READ_WRITE)]));
     fixture.register(with_topics(broker(1, 2, version(2, 9)), &[("t1", WRITE), ("more", READ_WRITE)]));
     assert_eq!((fixture.perm("t1"), fixture.perm("more")), (Some(READ), None), "somebody leads");
@@ -169,7 +165,7 @@ fn follower_sets_topics_only_without_a_leader_and_never_to_older_data() {
     assert_eq!(
         (fixture.perm("t1"), fixture.perm("more")),
         (Some(READ), None),
-        "older data, though of a newer term"
+        "older data, despite the newer term"
     );
     fixture.register(with_topics(broker(2, 3, version(3, 6)), &[("t1", WRITE), ("more", READ_WRITE)]));
     assert_eq!(fixture.perm("more"), None, "not the lowest id");

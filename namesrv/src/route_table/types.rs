@@ -95,16 +95,21 @@ pub(crate) struct LeaderChange {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RegisterError {
     /// An incremental registration from an unknown broker. RocketMQ responds with "register broker failed".
-    #[error("broker id {id} of {group} is not known here, and an increment of one topic does not make it so")]
+    #[error(
+        "broker id {id} of {group} is not registered, so it must register in full rather than with a \
+         single topic"
+    )]
     SingleTopic { group: String, id: i64 },
     /// The broker name belongs to another cluster, whose brokers this one would replace.
     #[error(
-        "brokerName {group} is taken: cluster {known} has it at {addr}. Give the brokers of cluster {cluster} another brokerName, or stop those of {known} first"
+        "brokerName {group} is in use by cluster {known} at {addr}; choose another brokerName for cluster \
+         {cluster}, or stop the brokers of {known} first"
     )]
     OtherCluster { group: String, cluster: String, known: String, addr: String },
     /// The group cannot have held this many elections.
     #[error(
-        "term {term} of {group} is absurd: the highest on record is {known}, and it cannot be above {bound} yet"
+        "term {term} of {group} is implausible: the highest on record is {known}, so it cannot exceed \
+         {bound} yet"
     )]
     ImplausibleTerm { group: String, term: i64, known: i64, bound: i64 },
 }
@@ -265,7 +270,7 @@ impl Group {
         }
         if new.id == LEADER_ID {
             self.led_at = now;
-            assert!(self.term() <= new.version.state_version, "the term of {} goes back", self.name);
+            assert!(self.term() <= new.version.state_version, "the term of {} went backward", self.name);
             if self.accepts_topics_of(new) {
                 self.leader_version = Some(new.version);
             }

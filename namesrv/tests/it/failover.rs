@@ -118,7 +118,10 @@ async fn http_reports_the_leader() {
     assert_eq!(server.http("/groups").await, (200, "{\"groups\":[]}\n".to_owned()));
     let (status, body) = server.http("/groups/RaftNode00/leader").await;
     assert_eq!(status, 404);
-    assert_eq!(body.trim_end(), r#"{"error":"no broker of a group \"RaftNode00\" is registered here"}"#);
+    assert_eq!(
+        body.trim_end(),
+        r#"{"error":"group \"RaftNode00\" is not registered with this name server"}"#
+    );
     let (status, _) = server.http("/nonsense").await;
     assert_eq!(status, 404);
 

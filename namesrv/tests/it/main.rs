@@ -1,5 +1,5 @@
 //! Integration tests of the name server over real sockets.
-#![expect(clippy::unwrap_used, reason = "a story that cannot go on fails")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod auth;
 mod failover;

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 pub const DEADLINE: Duration = Duration::from_secs(20);
 
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    timeout(DEADLINE, future).await.unwrap_or_else(|_| panic!("waited in vain for {what}"))
+    timeout(DEADLINE, future).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
 }
 
 /// Builds a configuration with free loopback ports, plus the lines in `extra`.
@@ -29,7 +29,7 @@ pub fn config(dir: &Path, extra: &str) -> Config {
     let kv = dir.join("kv.json");
     let text =
         format!("bindAddress=127.0.0.1\nlistenPort=0\nhttpPort=0\nkvConfigPath={}\n{extra}", kv.display());
-    Config::read(Properties::parse(text.as_bytes(), "story.conf").unwrap(), "/nowhere").unwrap().0
+    Config::read(Properties::parse(text.as_bytes(), "test.conf").unwrap(), "/nowhere").unwrap().0
 }
 
 /// A running name server and its data directory.

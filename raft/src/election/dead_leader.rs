@@ -270,10 +270,10 @@ impl DeadLeaderDetector {
                         return false;
                     }
                     self.state().refused = Some(refused);
-                    format!("nobody listens at {addr}")
+                    format!("connection refused at {addr}")
                 }
-                ProbeResult::Restarted => "its process was started again".to_owned(),
-                ProbeResult::NotLeader => "it says that it does not lead".to_owned(),
+                ProbeResult::Restarted => "its process has restarted".to_owned(),
+                ProbeResult::NotLeader => "it reports that it is not the leader".to_owned(),
             };
             if self.leadership() == Some(leadership) {
                 self.mark_dead(leadership, reason);
@@ -315,8 +315,8 @@ impl DeadLeaderDetector {
         warn!(
             node,
             leader,
-            "connections to the leader are refused, as they were to {other} less than {COOLDOWN:?} ago, which may have lived: \
-             left to the time-outs"
+            "the leader refuses connections, but so did {other} less than {COOLDOWN:?} ago, and it may \
+             have been alive; waiting for the election timeout"
         );
         true
     }
@@ -364,14 +364,14 @@ impl DeadLeaderDetector {
                 leader,
                 term = leadership.term,
                 has_yielded,
-                "no election because the leader is gone"
+                "the leader is gone, but this node is not starting an election"
             );
         }
-        info!(node, leader, term = leadership.term + 1, "asks for votes because the leader is gone");
+        info!(node, leader, term = leadership.term + 1, "the leader is gone; starting an election");
         self.release_lease(leadership).await;
         // Skip openraft's pre-vote, since we have just run our own.
         if let Err(fatal) = self.raft.trigger().elect(false).await {
-            warn!(node, %fatal, "no election");
+            warn!(node, %fatal, "failed to start an election");
         }
     }
 
@@ -396,7 +396,7 @@ impl DeadLeaderDetector {
         // It ignores the request unless that leader's vote is still the latest.
         let release = TransferLeaderRequest::new(vote, leadership.leader, None);
         if let Err(fatal) = self.raft.handle_transfer_leader(release).await {
-            warn!(node = node_name(*self.raft.node_id()), %fatal, "no vote");
+            warn!(node = node_name(*self.raft.node_id()), %fatal, "failed to release the leader's lease");
         }
     }
 }

@@ -102,7 +102,7 @@ impl Network {
             return ProbeResult::Inconclusive(format!("{} is not known", node_name(id)));
         };
         let result = timeout(time_limit, self.try_probe(&peer, term)).await;
-        result.unwrap_or_else(|_| ProbeResult::Inconclusive(format!("no answer within {time_limit:?}")))
+        result.unwrap_or_else(|_| ProbeResult::Inconclusive(format!("no response within {time_limit:?}")))
     }
 
     async fn try_probe(&self, peer: &Peer, term: u64) -> ProbeResult {

@@ -87,13 +87,13 @@ impl SlowVoteElection {
         let request_vote = |id| network.request_vote(id, &vote, last, VOTE_TIMEOUT);
         let started_at = self.clock.monotonic();
         let has_votes = poll_majority(&self.raft, None, request_pre_vote).await && {
-            info!(node = node_name(own_id), term, "asks for votes, and waits until they are on disk");
+            info!(node = node_name(own_id), term, "requesting votes and waiting for them to be flushed");
             poll_majority(&self.raft, None, request_vote).await
         };
         if has_votes && self.vote_if_leaderless() == Some(initial_vote) {
             // Skip openraft's pre-vote, since we have just run our own.
             if let Err(fatal) = self.raft.trigger().elect(false).await {
-                warn!(node = node_name(own_id), %fatal, "no election");
+                warn!(node = node_name(own_id), %fatal, "failed to start an election");
             }
             // Flushing our own vote should take about as long. Bound the wait, so that a failed election does
             // not delay the next one much.
@@ -142,7 +142,7 @@ where
             Some((id, Ok(true))) => drop(granted.insert(id)),
             Some((id, refusal)) => {
                 let (node, voter) = (node_name(own_id), node_name(id));
-                info!(node, voter, ?refusal, "does not vote for this node");
+                info!(node, voter, ?refusal, "vote not granted");
             }
         }
     }

@@ -32,9 +32,9 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 const ROUNDS_PER_REMINDER: u32 = 100;
 
 /// The alarm for a group in which no member has any entries.
-const EMPTY_GROUP_ALARM: &str = "no member of this group has any entry: what there was is lost, or never was more than a name. Nobody founds it \
-                       anew unasked. Put back a copy of a store; or, to begin with nothing, stop every node, empty all \
-                       directories, and start them";
+const EMPTY_GROUP_ALARM: &str = "no member of this group has any log entries: the data is lost, or the group never finished \
+     bootstrapping. It will not be bootstrapped again automatically. Restore a store from a backup, or, to \
+     start empty, stop every node, empty all store directories and start the nodes again";
 
 /// The task that manages this node's fence.
 pub(crate) struct FenceTask {
@@ -83,7 +83,7 @@ impl FenceTask {
                 match self.lift().await {
                     Ok(()) => return self.on_lifted(metrics.current_term),
                     Err(error) => {
-                        return error!(node = node_name(self.own_id()), %error, "cannot lift the fence");
+                        return error!(node = node_name(self.own_id()), %error, "failed to lift the fence");
                     }
                 }
             }
@@ -102,7 +102,7 @@ impl FenceTask {
                     self.report_progress(&decision, rounds);
                 }
                 if let Err(error) = self.act_on(&decision, &voters, &reports).await {
-                    error!(node = node_name(self.own_id()), %error, "cannot write down whose directory this is");
+                    error!(node = node_name(self.own_id()), %error, "failed to write this directory's identity");
                 }
                 last_decision = Some(decision);
             } else if rounds.is_multiple_of(ROUNDS_PER_REMINDER) {
@@ -184,11 +184,11 @@ impl FenceTask {
         // The peers' last handshake with this node predates its new group id and generation.
         self.network.reconnect_all();
         if is_founder && let Err(error) = self.raft.initialize(initial_members(voters.clone())).await {
-            error!(node = node_name(self.own_id()), %error, "cannot form the group");
+            error!(node = node_name(self.own_id()), %error, "failed to bootstrap the group");
         }
         let may_campaign = fence.admits(u64::MAX, self.files.reader().last());
         self.raft.runtime_config().elect(may_campaign);
-        info!(node = node_name(self.own_id()), %group_id, is_founder, ?fence, may_campaign, "heard of every other voter");
+        info!(node = node_name(self.own_id()), %group_id, is_founder, ?fence, may_campaign, "received reports from all other voters");
         Ok(())
     }
 
@@ -202,9 +202,10 @@ impl FenceTask {
                     |id: &NodeId| self.network.peer(*id)?.unreachable(Duration::ZERO, Duration::ZERO);
                 let tried: Vec<_> = missing.iter().filter_map(connect_error).collect();
                 let missing = node_names(missing);
-                let hint = if tried.is_empty() { "" } else { ", or correct dLegerPeers: tried " };
+                let hint = if tried.is_empty() { "" } else { ", or correct dLegerPeers; tried " };
                 let text = format!(
-                    "waits for {missing}: has no vote before every member was heard of once; start them{hint}{}",
+                    "waiting for {missing}: this node cannot vote until it has contacted every member \
+                     once; start them{hint}{}",
                     tried.join(", ")
                 );
                 warn!(node, missing, "{text}");
@@ -212,13 +213,13 @@ impl FenceTask {
             }
             FenceDecision::AwaitFounder(founder) if rounds > 0 => {
                 let founder = node_name(*founder);
-                warn!(node, founder, "there is no group yet, and this member is to found it");
+                warn!(node, founder, "waiting for the founder to bootstrap the group");
             }
             FenceDecision::ConflictingGroups(groups) => {
                 let ids: Vec<_> = groups.iter().map(ToString::to_string).collect();
                 let text = format!(
-                    "the members in dLegerPeers belong to different groups ({}): one address or one disk is of another \
-                     cluster; this node does nothing before that is put right",
+                    "the members in dLegerPeers belong to different groups ({}): an address or a disk is \
+                     from another cluster; this node stays fenced until that is fixed",
                     ids.join(", ")
                 );
                 self.network.raise_alarm(Alarm::Group, text);
@@ -236,7 +237,7 @@ impl FenceTask {
             }));
             Ok(())
         })?;
-        flushed.await.map_err(|_| std::io::Error::other("the log's flusher is gone"))??;
+        flushed.await.map_err(|_| std::io::Error::other("the log's flusher has stopped"))??;
         self.files.mark_intact()?;
         self.files.with_log(store::CommitLog::lift_fence)
     }
@@ -248,6 +249,6 @@ impl FenceTask {
             self.network.clear_alarm(alarm);
         }
         self.raft.runtime_config().elect(true);
-        info!(node = node_name(self.own_id()), term, "fence lifted: caught up with a leader");
+        info!(node = node_name(self.own_id()), term, "fence lifted: caught up with the leader");
     }
 }

@@ -51,7 +51,7 @@ pub(crate) async fn finish_restoring(raft: RaftHandle, files: Arc<Files>) {
         let retry = raft.with_state_machine(|machine: &mut StateMachine| {
             Box::pin(async move {
                 if let Err(error) = machine.retry_restore().await {
-                    error!(%error, "the state cannot be restored");
+                    error!(%error, "failed to restore the state");
                 }
             })
         });

@@ -46,7 +46,7 @@ pub(crate) async fn step_down_when_halted(
         raft.runtime_config().elect(false);
         let is_leader = raft.metrics().borrow_watched().state == ServerState::Leader;
         if is_leader {
-            step_down(&network, &raft, "this node cannot apply what is committed").await;
+            step_down(&network, &raft, "this node cannot apply a committed entry").await;
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -92,7 +92,7 @@ pub(crate) async fn step_down_when_blocked(
         {
             // A leader that has already purged the entry will send that follower a snapshot instead.
             last_step_down = Some(Instant::now());
-            let reason = "a follower waits for an entry that is damaged here, and that no other node has";
+            let reason = "a follower needs an entry that is damaged on this node and that no other node has";
             step_down(&network, &raft, reason).await;
         }
     }
@@ -128,9 +128,9 @@ async fn survey_voters(network: &Network, raft: &RaftHandle) -> Vec<(Option<LogP
 /// voters elect it, and this node then truncates the entries that only it had.
 async fn offer_leadership(to: NodeId, damaged: LogPoint, network: &Network, raft: &RaftHandle) {
     let vote = raft.metrics().borrow_watched().vote;
-    info!(to = node_name(to), %damaged, "leaving the lead: no other node has this entry, and it is damaged here");
+    info!(to = node_name(to), %damaged, "giving up leadership: this entry is damaged and no other node has it");
     if let Err(error) = network.offer_leadership(to, &vote, REQUEST_TIMEOUT).await {
-        warn!(to = node_name(to), %error, "does not take the lead");
+        warn!(to = node_name(to), %error, "failed to offer leadership; retrying");
     }
 }
 
@@ -138,9 +138,10 @@ async fn offer_leadership(to: NodeId, damaged: LogPoint, network: &Network, raft
 /// the entry, so an operator has to decide.
 fn sole_copy_alarm(damaged: LogPoint, to: NodeId) -> String {
     format!(
-        "entry {damaged} is damaged here, and no other node has it; {} was offered the lead {OFFERS_MAX} times, \
-         and is not elected without it. Nobody serves. What lies from there on in this node's log is nowhere else: to go \
-         on without it, stop every node, empty this one's directory, and start all",
+        "entry {damaged} is damaged on this node, and no other node has it. {} was offered leadership \
+         {OFFERS_MAX} times but cannot be elected without the entry, so the group is unavailable. This node \
+         has the only copy of the log from that entry on; to continue without it, stop every node, empty \
+         this node's store directory and start all nodes again",
         node_name(to)
     )
 }
@@ -150,9 +151,9 @@ async fn step_down(network: &Network, raft: &RaftHandle, reason: &str) {
         if network.check_may_lead(to, REQUEST_TIMEOUT).await.is_err() {
             continue;
         }
-        info!(to = node_name(to), reason, "handing the lead over");
+        info!(to = node_name(to), reason, "transferring leadership");
         if let Err(error) = raft.trigger().transfer_leader(to).await {
-            warn!(to = node_name(to), %error, "lead not handed over");
+            warn!(to = node_name(to), %error, "failed to transfer leadership; retrying");
         }
         return;
     }

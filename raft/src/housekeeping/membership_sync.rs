@@ -75,7 +75,7 @@ impl MembershipSync {
         let differs = !members.is_empty() && members != configured && self.configured.len() > 1;
         let warning = differs.then(|| {
             format!(
-                "dLegerPeers names {}, the group's log {}: the log counts",
+                "dLegerPeers lists {}, but the group's log lists {}; the log takes precedence",
                 names(&configured),
                 names(&members)
             )
@@ -105,19 +105,19 @@ impl MembershipSync {
         }
         let change = match codec::encode(&GroupChange::RaiseLevel(supported)) {
             Ok(change) => Bytes::from(change),
-            Err(error) => return warn!(%error, "the feature level does not rise"),
+            Err(error) => return warn!(%error, "failed to raise the feature level"),
         };
         info!(
             node = node_name(self.node),
             from = current,
             to = supported,
-            "every member can: raising the group's feature level"
+            "raising the group's feature level, which every member supports"
         );
         // The entry is valid only in the term in which we checked the members.
         let leader = CommittedLeaderId::new(term);
         let written = self.raft.write(Proposed::Group(change)).with_leader(leader).await;
         if let Err(error) = written {
-            debug!(%error, "the feature level was not raised");
+            debug!(%error, "failed to raise the feature level; retrying");
         }
     }
 
@@ -143,11 +143,11 @@ impl MembershipSync {
         info!(
             node = node_name(self.node),
             members = names(&changed.keys().copied().collect::<Vec<_>>()),
-            "new addresses of members"
+            "updating member addresses"
         );
         let change = self.raft.change_membership(ChangeMembers::SetNodes(changed), true);
         if let Ok(Err(error)) = timeout(CHANGE_TIMEOUT, change).await {
-            debug!(%error, "the addresses of members were not written");
+            debug!(%error, "failed to update member addresses; retrying");
         }
     }
 }

@@ -60,7 +60,7 @@ pub(crate) async fn record_peer_progress(network: Arc<Network>, files: Arc<Files
         if let Err(error) = files.record_acknowledged(points) {
             network.raise_alarm(
                 Alarm::PeerRecords,
-                format!("cannot write down what the peers acknowledged: {error}"),
+                format!("failed to save the peers' replication progress: {error}"),
             );
         }
     }
@@ -92,7 +92,7 @@ mod tests {
         assert_eq!(history.push(Some(sample(1, 20))), None, "its disk may be slow");
         assert_eq!(history.push(Some(sample(1, 30))), Some((1, LogPoint { term: 1, log_index: 10 })));
         assert_eq!(history.push(None), None, "it may be dead");
-        assert_eq!(history.push(Some(sample(2, 40))), None, "it is another one");
+        assert_eq!(history.push(Some(sample(2, 40))), None, "the leader has changed");
         assert_eq!(history.push(Some(sample(2, 50))), None);
         assert_eq!(history.push(Some(sample(2, 60))), Some((2, LogPoint { term: 2, log_index: 40 })));
     }

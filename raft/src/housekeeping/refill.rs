@@ -39,15 +39,15 @@ pub(crate) async fn refill(
             continue; // this node may have the only remaining copy
         }
         let reason = format!(
-            "entry {log_index} is damaged in this node's log, and the others have purged it: once started again, this node \
-             begins with an empty log, and the leader fills it"
+            "entry {log_index} is damaged in this node's log, and the other nodes have purged it; after a \
+             restart, this node starts with an empty log and copies the data from the leader"
         );
         let owned = Arc::clone(&files);
         let result =
             files.tasks().spawn_blocking(move || owned.with_log(|log| log.stop_and_reset(&reason))).await;
         match result {
             Ok(()) => return network.invalidate_view(),
-            Err(error) => error!(%error, log_index, "cannot give up a log that is of no use any more"),
+            Err(error) => error!(%error, log_index, "failed to discard the unrepairable log; retrying"),
         }
     }
 }

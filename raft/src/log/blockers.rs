@@ -71,16 +71,16 @@ impl Blockers {
     pub(crate) fn describe(&self) -> Option<String> {
         self.with(|blockers| match (&blockers.restore, blockers.apply, blockers.offsets) {
             (Some(reason), ..) => Some(format!(
-                "queues and index cannot be built from the log before what is damaged in it is fetched from another \
-                 node: {reason}"
+                "the consume queues and the key index cannot be rebuilt until the damaged part of the log \
+                 is fetched from another node: {reason}"
             )),
             (None, Some(log_index), _) => Some(format!(
-                "entry {log_index} is damaged in this node's log: nothing is applied before it is fetched from another \
-                 node"
+                "entry {log_index} is damaged in this node's log; applying is paused until it is fetched \
+                 from another node"
             )),
             (None, None, Some(log_index)) => Some(format!(
-                "entry {log_index} is damaged in this node's log: new messages get no queue offsets before it is fetched \
-                 from another node"
+                "entry {log_index} is damaged in this node's log; queue offsets cannot be assigned until \
+                 it is fetched from another node"
             )),
             (None, None, None) => None,
         })

@@ -215,7 +215,7 @@ impl Files {
             Some(_) if !vote_existed => {
                 return Err(file_error(&vote_path)(io::Error::new(
                     io::ErrorKind::NotFound,
-                    "the vote is gone",
+                    "the vote file is missing",
                 )));
             }
             _ => {}
@@ -354,12 +354,12 @@ impl Files {
     }
 
     fn read_identity<T>(&self, read: impl Fn(&Identity) -> T) -> T {
-        read(lock(&self.identity).value.as_ref().expect("it is written when the files are opened"))
+        read(lock(&self.identity).value.as_ref().expect("the identity is written when the files are opened"))
     }
 
     fn update_identity(&self, change: impl FnOnce(&mut Identity)) -> io::Result<()> {
         let mut slot = lock(&self.identity);
-        let mut identity = slot.value.clone().expect("it is written when the files are opened");
+        let mut identity = slot.value.clone().expect("the identity is written when the files are opened");
         change(&mut identity);
         if slot.value.as_ref() == Some(&identity) { Ok(()) } else { slot.write(identity) }
     }

@@ -66,7 +66,7 @@ impl LogStore {
             match self.log.read_existing(range, bytes_max, Verify::ForApply)? {
                 Ok(entries) => {
                     if self.files.blockers().set_apply(None) {
-                        info!(first = ?entries.first().map(RaftEntry::index), "goes on applying: the entry was mended");
+                        info!(first = ?entries.first().map(RaftEntry::index), "entry repaired; applying has resumed");
                     }
                     return Ok(entries);
                 }
@@ -74,7 +74,7 @@ impl LogStore {
                     if self.files.blockers().set_apply(Some(log_index)) {
                         warn!(
                             log_index,
-                            "a committed entry is damaged in this node's log: waits until it is mended"
+                            "a committed entry is damaged in this node's log; waiting for its repair"
                         );
                     }
                     sleep(REPAIR_POLL_INTERVAL).await;
@@ -123,7 +123,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
                 self.files.blockers().set_replication(Some(log_index));
                 warn!(
                     log_index,
-                    "an entry for a follower is damaged in this node's log: waits until it is mended"
+                    "an entry that a follower needs is damaged in this node's log; waiting for its repair"
                 );
             }
             // openraft may only be probing for the follower's matching index, which needs no entries. An
@@ -155,7 +155,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
                     let chunk = stream::iter(entries.into_iter().map(Ok));
                     Ok(Some((chunk, (store, last + 1))))
                 }
-                _ => Err(io::Error::other(format!("entry {next} is to be applied, and not in the log"))),
+                _ => Err(io::Error::other(format!("cannot apply entry {next}: it is not in the log"))),
             }
         });
         chunks.try_flatten()
@@ -214,7 +214,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 }));
                 Ok(())
             })?;
-            flushed.await.map_err(|_| io::Error::other("the log's flusher is gone"))??;
+            flushed.await.map_err(|_| io::Error::other("the log's flusher has stopped"))??;
         }
         self.files.save_vote(vote)
     }
@@ -266,8 +266,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let kept = last_kept.map_or("nothing".to_string(), |kept| kept.index.to_string());
             let committed = committed.map_or(0, |committed| committed.log_index);
             return Err(io::Error::other(format!(
-                "a leader wants the log cut back to {kept}, but all up to {committed} is committed: two groups have \
-                 written under one name, or disks were put back"
+                "a leader asked to truncate the log after {kept}, but entries up to {committed} are \
+                 committed: two groups share this name, or disks were rolled back"
             )));
         }
         if is_active("skip-truncation") {
@@ -290,7 +290,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // time.
         drop(self.files.tasks().spawn_blocking(move || {
             if let Err(error) = files.prune_checkpoints() {
-                warn!(%error, "cannot remove old checkpoints");
+                warn!(%error, "failed to delete old checkpoints");
             }
             Ok(())
         }));

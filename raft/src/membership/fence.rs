@@ -257,7 +257,7 @@ mod tests {
         assert_eq!(
             decide_for(1, true, false, &[(2, by_another)]),
             FenceDecision::Missing(vec![3]),
-            "not said of this node"
+            "the override was given to another node"
         );
         let (voters, reports) = (BTreeSet::new(), BTreeMap::new());
         let inputs = FenceInputs {
@@ -324,7 +324,7 @@ mod tests {
         assert_eq!(
             decide_for(2, true, false, &[(1, joined.clone()), (3, new())]),
             FenceDecision::Join(GroupId(7), fence),
-            "it is for another to found it"
+            "another node is the founder"
         );
         let with_an_entry = PeerReport { last: point(0, 0), ..joined.clone() };
         assert!(matches!(decide_with_group_id(&[(2, with_an_entry), (3, new())]), FenceDecision::Join(..)));

@@ -93,19 +93,18 @@ pub(crate) struct PeerClaim {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Rollback {
     #[error(
-        "its directory is of generation {said}, but generation {remembered} is known: a disk that was replaced is back"
+        "its directory has generation {said}, but generation {remembered} was already seen: a replaced \
+         disk is back in use"
     )]
     Generation { said: u64, remembered: u64 },
-    #[error("another directory of generation {generation} is known: one of the two is a copy")]
+    #[error("another directory with generation {generation} was already seen: one of the two is a copy")]
     Directory { generation: u64 },
-    #[error(
-        "it was started {said} times, but {remembered} starts are known: its disk was put back to an older state"
-    )]
+    #[error("it reports {said} starts, but {remembered} were already seen: its disk was rolled back")]
     Starts { said: u64, remembered: u64 },
-    #[error("its start {starts} is known to be another one: its disk was put back to an older state")]
+    #[error("its start number {starts} was already used by another process: its disk was rolled back")]
     Nonce { starts: u64 },
     #[error(
-        "its log ends at {}, but it acknowledged {remembered}: its disk was put back to an older state",
+        "its log ends at {}, but it acknowledged {remembered}: its disk was rolled back",
         said.map_or("nothing".to_string(), |said| said.to_string())
     )]
     Entries { said: Option<LogPoint>, remembered: LogPoint },
@@ -207,11 +206,15 @@ mod tests {
     #[test]
     fn a_claim_below_the_record_is_a_rollback() {
         let mut record = PeerRecord::default();
-        assert_eq!(record.check(&claim(1, 1, None)), Ok(()), "nothing is remembered yet");
+        assert_eq!(record.check(&claim(1, 1, None)), Ok(()), "nothing is recorded yet");
         assert!(record.update(&claim(1, 4, Some(point(2, 9)))));
         assert!(record.record_acknowledged(point(2, 9)) && !record.record_acknowledged(point(1, 10)));
         assert_eq!(record.check(&claim(1, 4, Some(point(2, 9)))), Ok(()), "a new connection");
-        assert_eq!(record.check(&claim(1, 5, Some(point(3, 4)))), Ok(()), "what was not committed was cut");
+        assert_eq!(
+            record.check(&claim(1, 5, Some(point(3, 4)))),
+            Ok(()),
+            "uncommitted entries were truncated"
+        );
         let short = claim(1, 5, Some(point(2, 8)));
         let entries = Rollback::Entries { said: short.last, remembered: point(2, 9) };
         assert_eq!(record.check(&short), Err(entries));
@@ -235,7 +238,7 @@ mod tests {
         assert_eq!(record.check(&again), Err(Rollback::Nonce { starts: 5 }));
         let mut damaged = claim(1, 4, None);
         damaged.incarnation.start(true, 3);
-        assert_eq!(record.check(&damaged), Ok(()), "it knows that it may have forgotten one");
+        assert_eq!(record.check(&damaged), Ok(()), "it knows that it may have lost a start");
     }
 
     /// During a rolling upgrade, older builds compare the `directory` and `starts` fields as plain numbers.
@@ -263,7 +266,7 @@ mod tests {
             is_fenced: true,
         };
         assert_eq!(record.check(&new_directory), Ok(()));
-        assert!(!record.update(&new_directory), "it has no place yet");
+        assert!(!record.update(&new_directory), "it has no generation yet");
         let joined = PeerClaim {
             incarnation: Incarnation { generation: 2, ..new_directory.incarnation },
             ..new_directory

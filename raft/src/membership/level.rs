@@ -66,7 +66,7 @@ pub(crate) fn check(level: u16) -> Result<(), LevelError> {
 
 /// This build is too old for the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the group's feature level is {level}, this build has {ours}; it takes a newer build")]
+#[error("the group's feature level is {level}, this build has {ours}; a newer build is required")]
 pub(crate) struct LevelError {
     level: u16,
     ours: u16,

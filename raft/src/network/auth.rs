@@ -114,10 +114,10 @@ pub(crate) enum AuthError {
     #[error("{} does not know this node's peerSecret", node_name(*.0))]
     Listener(NodeId),
     /// The caller does not know the secret.
-    #[error("it calls itself {} and does not know the peerSecret", node_name(*.0))]
+    #[error("it claims to be {} but does not know the peerSecret", node_name(*.0))]
     Caller(NodeId),
     /// The caller meant to reach a different node.
-    #[error("{} is wanted", node_name(*.0))]
+    #[error("the caller expected {}", node_name(*.0))]
     WrongNode(NodeId),
 }
 
@@ -222,7 +222,7 @@ mod tests {
         assert!(caller.unwrap_err().to_string().contains("does not know this node's peerSecret"));
         assert!(listener.is_err());
         let (_, listener) = authenticate((SECRET, None), (SECRET, None), 3).await;
-        assert!(listener.unwrap_err().to_string().contains("n2 is wanted"));
+        assert!(listener.unwrap_err().to_string().contains("expected n2"));
     }
 
     /// A relay has a separate TLS connection to each node, so the channel keys differ.

@@ -15,7 +15,7 @@ pub(crate) enum LaneError {
     #[error("not sent: {0}")]
     NotSent(String),
     /// The request was sent, and its outcome is unknown.
-    #[error("no answer: {0}")]
+    #[error("no response: {0}")]
     NoResponse(String),
 }
 
@@ -67,7 +67,7 @@ impl PendingCall {
         match timeout(time_limit, self.0).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(LaneError::NoResponse("the node is stopped".into())),
-            Err(_) => Err(LaneError::NoResponse(format!("nothing within {time_limit:?}"))),
+            Err(_) => Err(LaneError::NoResponse(format!("timed out after {time_limit:?}"))),
         }
     }
 }

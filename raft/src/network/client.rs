@@ -34,7 +34,7 @@ use crate::types::{AppendRequest, AppendResult, Snapshot, TypeConfig, Vote};
 
 /// Fails openraft's pre-vote so that the slow-vote election can take over.
 #[derive(Debug, thiserror::Error)]
-#[error("the last election came to nothing; the next one waits for votes to be on disk")]
+#[error("the last election timed out; the next one will wait for votes to be flushed")]
 struct SlowElectionPending;
 
 /// Heartbeats are throttled after this many in a row get no response.
@@ -44,7 +44,7 @@ const BACKOFF_INTERVALS: u32 = 20;
 
 /// Returned to openraft instead of sending a throttled heartbeat.
 #[derive(Debug, thiserror::Error)]
-#[error("the last {UNANSWERED_MAX} heartbeats were not answered")]
+#[error("the last {UNANSWERED_MAX} heartbeats got no response")]
 struct HeartbeatSuppressed;
 
 /// Creates clients for openraft.
@@ -169,7 +169,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         request: AppendRequest,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        assert!(request.entries.is_empty(), "entries go over the bulk lane");
+        assert!(request.entries.is_empty(), "entries are sent on the replication lane");
         let ack = (request.vote.leader_id.term, self.network.clocks().now());
         let contact = self.peer().map_err(unreachable_because)?.last_contact.load(Ordering::Relaxed);
         if !self.heartbeats.try_send(contact, ack.1.instant, option.hard_ttl()) {
@@ -299,8 +299,8 @@ mod tests {
         let until = UNANSWERED_MAX;
         assert_eq!(sent(7, 0..until), (0..until).collect::<Vec<_>>());
         let next = until - 1 + BACKOFF_INTERVALS;
-        assert_eq!(sent(7, until..next + 5), [next], "one now and then, for who comes back");
+        assert_eq!(sent(7, until..next + 5), [next], "an occasional heartbeat, in case the peer returns");
         // Only heartbeats that were sent are counted, so a pause of the leader does not trigger the throttle.
-        assert_eq!(sent(8, 60..62), [60, 61], "the peer was heard");
+        assert_eq!(sent(8, 60..62), [60, 61], "the peer responded");
     }
 }

@@ -24,13 +24,13 @@ pub(crate) enum PeerError {
     #[error(transparent)]
     Codec(#[from] CodecError),
     /// The peer did not complete the handshake.
-    #[error("no welcome: {0}")]
+    #[error("no handshake response: {0}")]
     NoWelcome(#[source] FrameError),
     /// The peer rejected the connection for the given reason.
     #[error("{0}")]
     Rejected(String),
     /// The TLS handshake failed.
-    #[error("it does not speak TLS ({0}); all members need the same peerSecret")]
+    #[error("TLS handshake failed ({0}); all members need the same peerSecret")]
     Tls(#[source] std::io::Error),
     /// One side does not know the secret.
     #[error(transparent)]
@@ -39,10 +39,10 @@ pub(crate) enum PeerError {
     #[error(transparent)]
     Mismatch(#[from] Mismatch),
     /// A different node is listening at the address.
-    #[error("{} answered", node_name(*.0))]
+    #[error("{} responded instead", node_name(*.0))]
     WrongNode(NodeId),
     /// The peer's record shows that this node's disk was rolled back.
-    #[error("{} remembers more of this node: {step_back}", node_name(*.peer))]
+    #[error("{} has seen a newer state of this node: {step_back}", node_name(*.peer))]
     RolledBack {
         /// The peer that has the record.
         peer: NodeId,
@@ -50,7 +50,7 @@ pub(crate) enum PeerError {
         step_back: Rollback,
     },
     /// The peer's disk was rolled back.
-    #[error("{}: {step_back}; it is to be fenced and filled again", node_name(*.peer))]
+    #[error("{}: {step_back}; it will be fenced and refilled", node_name(*.peer))]
     PeerRolledBack {
         /// The peer.
         peer: NodeId,
@@ -58,7 +58,7 @@ pub(crate) enum PeerError {
         step_back: Rollback,
     },
     /// The peer's incarnation could not be saved.
-    #[error("cannot remember {}: {source}", node_name(*.peer))]
+    #[error("failed to save the record of {}: {source}", node_name(*.peer))]
     SaveRecord {
         /// The peer.
         peer: NodeId,
@@ -81,7 +81,7 @@ pub(crate) enum PeerError {
     #[error("no connection within {0:?}")]
     ConnectTimeout(Duration),
     /// The peer stopped acknowledging entries.
-    #[error("{} silent for {silence_max:?} with entries on the way", node_name(*.peer))]
+    #[error("{} has been silent for {silence_max:?} with entries in flight", node_name(*.peer))]
     Silent {
         /// The peer.
         peer: NodeId,
@@ -92,7 +92,7 @@ pub(crate) enum PeerError {
     #[error("{0}")]
     Moved(String),
     /// An acknowledgment arrived out of order.
-    #[error("acknowledgement {found} where {expected:?} was due")]
+    #[error("received acknowledgment {found}, expected {expected:?}")]
     OutOfOrder {
         /// The frame id that was received.
         found: u64,

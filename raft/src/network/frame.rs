@@ -92,7 +92,7 @@ pub(crate) enum FrameError {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The header is invalid.
-    #[error("not a frame of a raft peer")]
+    #[error("not a Raft peer frame")]
     Header,
     /// The announced body exceeds the limit.
     #[error("{kind:?} frame of {bytes} bytes exceeds the limit of {limit} bytes")]
@@ -105,7 +105,7 @@ pub(crate) enum FrameError {
         limit: usize,
     },
     /// This kind of frame is not allowed at this point.
-    #[error("{0:?} frame where it does not belong")]
+    #[error("unexpected {0:?} frame")]
     Unexpected(FrameKind),
     /// The body is invalid.
     #[error("bad body: {0}")]

@@ -120,8 +120,8 @@ impl Network {
     /// Fences this node after a peer's record has shown that its disk was rolled back.
     pub(super) fn handle_own_rollback(&self, detected_by: NodeId, handle_own_rollback: Rollback) {
         let text = format!(
-            "{} remembers more of this node than this node does: {handle_own_rollback}. It is fenced and filled again from the \
-             others, once it has heard all of them",
+            "{} has seen a newer state of this node: {handle_own_rollback}. This node is fenced, and will \
+             be refilled once it has contacted every other member",
             node_name(detected_by)
         );
         self.raise_alarm(Alarm::Fence, text);
@@ -133,7 +133,7 @@ impl Network {
         if let Some(files) = self.files.upgrade()
             && let Err(error) = files.mark_rolled_back()
         {
-            self.warn_throttled(format!("cannot write down that this node is fenced: {error}"));
+            self.warn_throttled(format!("failed to record that this node is fenced: {error}"));
         }
         self.fence_raised.notify_one();
     }
@@ -222,7 +222,7 @@ impl Network {
         let frame = welcome.map_err(PeerError::NoWelcome)?;
         if frame.kind == FrameKind::Rejection {
             let reason = String::from_utf8_lossy(&frame.body).into_owned();
-            let text = format!("{} at {addr} refused this node: {reason}", node_name(peer.id));
+            let text = format!("{} at {addr} rejected this node: {reason}", node_name(peer.id));
             self.raise_alarm(Alarm::Peer(peer.id), text);
             return Err(PeerError::Rejected(reason));
         }
@@ -245,7 +245,7 @@ impl Peer {
         tokio::select! {
             biased;
             reason = self.moved_from(addr) => reason,
-            () = reconnect_requested(network) => format!("{} is to be greeted again", node_name(self.id)),
+            () = reconnect_requested(network) => format!("the handshake with {} must be repeated", node_name(self.id)),
         }
     }
 }

@@ -87,11 +87,11 @@ async fn run(network: Weak<Network>, peer: Weak<Peer>, lane: Lane, mut calls: mp
                 if is_broken && lane == Lane::Control {
                     network.mark_disconnected(&peer).await;
                 }
-                debug!(node = node_name(network.node), peer = node_name(peer.id), ?lane, %reason, "connection ended");
+                debug!(node = node_name(network.node), peer = node_name(peer.id), ?lane, %reason, "connection closed");
             }
             Err(error) => {
                 let reason = error.to_string();
-                debug!(node = node_name(network.node), peer = node_name(peer.id), ?lane, %reason, "cannot connect");
+                debug!(node = node_name(network.node), peer = node_name(peer.id), ?lane, %reason, "failed to connect");
                 // Fail the calls that queued up in the meantime too, since they would have used this
                 // connection.
                 let mut unsent = Some(first);
@@ -180,7 +180,7 @@ async fn serve_connection(
         loop {
             tick.tick().await;
             if lock().is_silent_too_long() {
-                return Err::<(), String>(format!("silent for {SILENCE_TIMEOUT:?} with calls open"));
+                return Err::<(), String>(format!("no response for {SILENCE_TIMEOUT:?} with calls pending"));
             }
         }
     };

@@ -77,24 +77,24 @@ impl Record for Hello {
 /// Why two nodes cannot talk to each other. It is sent to the other side as text and logged on both.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Mismatch {
-    #[error("protocol version {theirs} here is {ours}")]
+    #[error("the peer uses protocol version {theirs}, this node uses {ours}")]
     Protocol { theirs: u32, ours: u32 },
-    #[error("layout version {theirs} here is {ours}")]
+    #[error("the peer uses layout version {theirs}, this node uses {ours}")]
     Layout { theirs: u32, ours: u32 },
-    #[error("segments of {theirs} bytes, here they are of {ours} bytes")]
+    #[error("the peer has segments of {theirs} bytes, this node has segments of {ours} bytes")]
     Segment { theirs: u64, ours: u64 },
-    #[error("group {theirs}, this is group {ours}")]
+    #[error("the peer is in group {theirs}, this is group {ours}")]
     Group { theirs: String, ours: String },
     #[error(
-        "the group has id {theirs}, here it has id {ours}: two groups of the same name; one address or one disk is of \
-         another cluster"
+        "the peer's group has id {theirs}, this node's has id {ours}: two groups have the same name; an \
+         address or a disk is from another cluster"
     )]
     GroupId { theirs: GroupId, ours: GroupId },
-    #[error("a build of feature level {build}, the group has {group}: {} takes a newer build", node_name(*.node))]
+    #[error("its build supports feature level {build}, but the group is at level {group}: {} needs a newer build", node_name(*.node))]
     Level { build: u16, group: u16, node: NodeId },
-    #[error("{} was asked for, this is {}: correct the caller's dLegerPeers", node_name(*.asked), node_name(*.ours))]
+    #[error("the caller expected {}, but this is {}: correct the caller's dLegerPeers", node_name(*.asked), node_name(*.ours))]
     Node { asked: NodeId, ours: NodeId },
-    #[error("the caller has the id of this node, {}", node_name(*.0))]
+    #[error("the caller has the same id as this node, {}", node_name(*.0))]
     SameId(NodeId),
 }
 
@@ -367,7 +367,7 @@ impl Response {
     /// Encodes the response as a frame body. One that is too large is replaced by a rejection that says so.
     pub(crate) fn to_bytes(&self) -> Bytes {
         let encoded = codec::encode(self).or_else(|error| codec::encode(&Self::Rejected(error.to_string())));
-        Bytes::from(encoded.expect("an error of the codec is a short text"))
+        Bytes::from(encoded.expect("a codec error is a short message"))
     }
 
     /// Wraps a response that does not match its request in an error.
@@ -384,7 +384,7 @@ impl std::fmt::Display for UnexpectedResponse {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &*self.0 {
             Response::Rejected(reason) => f.write_str(reason),
-            other => write!(f, "unfitting answer {other:?}"),
+            other => write!(f, "unexpected response {other:?}"),
         }
     }
 }
@@ -425,7 +425,7 @@ pub(crate) fn encode_append(request: &AppendRequest) -> Vec<Bytes> {
 pub(crate) fn decode_append(mut body: Bytes) -> Result<AppendRequest, FrameError> {
     if body.len() < APPEND_HEAD_BYTES {
         return Err(FrameError::Body(format!(
-            "append head of {} bytes instead of {APPEND_HEAD_BYTES}",
+            "append header has {} bytes, expected {APPEND_HEAD_BYTES}",
             body.len()
         )));
     }
@@ -446,7 +446,7 @@ pub(crate) fn decode_append(mut body: Bytes) -> Result<AppendRequest, FrameError
             .map_err(|error| FrameError::Body(format!("entry {}: {error}", stored.header.point())))?;
         let found = stored.header.log_index;
         if let Some(expected) = expected.filter(|expected| *expected != found) {
-            return Err(FrameError::Body(format!("entry {found} where entry {expected} belongs")));
+            return Err(FrameError::Body(format!("received entry {found}, expected entry {expected}")));
         }
         expected = Some(found + 1);
         if stored.header.kind == EntryKind::Membership {
@@ -489,7 +489,10 @@ mod tests {
         let old = Hello { from: 3, feature_level: 1, ..hello.clone() };
         let ours = Hello { from: 2, group_level: 2, ..hello };
         let message = old.check(&ours).unwrap_err().to_string();
-        assert_eq!(message, "a build of feature level 1, the group has 2: n2 takes a newer build");
+        assert_eq!(
+            message,
+            "its build supports feature level 1, but the group is at level 2: n2 needs a newer build"
+        );
         let (vote, id) = (WireVote(3, 2, true), WireLogId(3, 700));
         golden(
             &[
@@ -540,7 +543,7 @@ mod tests {
     #[test]
     fn an_oversized_response_becomes_a_rejection() {
         let bytes = Response::Rejected("x".repeat(2 << 20)).to_bytes();
-        let Ok(Response::Rejected(reason)) = codec::decode(&bytes) else { panic!("no refusal") };
+        let Ok(Response::Rejected(reason)) = codec::decode(&bytes) else { panic!("expected a rejection") };
         assert!(reason.contains("exceeds the limit of 1048576 bytes"), "{reason}");
     }
 }

@@ -145,7 +145,7 @@ mod tests {
     fn an_older_connection_is_rejected_once_a_newer_one_is_used() {
         let connections = ConnectionOrder::default();
         let (first, second) = (connections.accept(), connections.accept());
-        assert!(connections.admit(first), "the second one has brought nothing yet");
+        assert!(connections.admit(first), "the second connection has delivered nothing yet");
         assert!(connections.admit(second));
         assert!(!connections.admit(first));
         assert!(connections.admit(second));

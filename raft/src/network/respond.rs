@@ -49,12 +49,12 @@ pub(super) enum AppendRejection {
     #[error(transparent)]
     Ack(#[from] AckRejection),
     #[error(
-        "the leader of term {term} has another entry at log index {log_index} than the one this node knows to be committed (up \
-         to {committed}): the group was founded twice, or disks were put back. Nothing is taken from that leader; keep \
-         both logs, and decide which one counts"
+        "the leader of term {term} has a different entry at log index {log_index} than this node, which \
+         has committed up to {committed}: the group was bootstrapped twice, or disks were rolled back. This \
+         node rejects that leader's entries; keep both logs and decide which one is authoritative"
     )]
     Contradiction { term: u64, log_index: u64, committed: LogPoint },
-    #[error("no room on the disk: {bytes} bytes of entries, {left} bytes left")]
+    #[error("not enough disk space: {bytes} bytes of entries, {left} bytes left")]
     NoSpace { bytes: u64, left: u64 },
 }
 
@@ -78,7 +78,7 @@ const TERM_STEP_MAX: u64 = 1 << 20;
 /// A term that elections cannot have produced, so the sender is faulty or not a member. Accepting it could
 /// exhaust the term space.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("term {term} is more than {TERM_STEP_MAX} above term {ours} of this node: no election leads there")]
+#[error("term {term} is implausible: it is more than {TERM_STEP_MAX} above term {ours} of this node")]
 pub(super) struct ImplausibleTerm {
     term: u64,
     ours: u64,
@@ -112,7 +112,7 @@ impl Responder {
     pub(super) async fn respond(&self, from: NodeId, request: Request) -> Response {
         let (raft, network) = (&self.raft, &self.network);
         if let Some(Err(error)) = request.term().map(|term| check_term(raft, term)) {
-            network.warn_throttled(format!("refused a call of {}: {error}", node_name(from)));
+            network.warn_throttled(format!("rejected a request from {}: {error}", node_name(from)));
             return reject(error);
         }
         match request {
@@ -121,7 +121,7 @@ impl Responder {
             Request::Vote { last, vote, .. } | Request::PreVote { last, vote, .. }
                 if !network.fence().admits(vote.term(), last.map(|last| log_point(&last.into()))) =>
             {
-                reject("this node may have forgotten entries and does not vote for this candidate")
+                reject("this node is fenced and cannot vote for this candidate")
             }
             Request::Vote { vote, last, transfer } => self.vote(from, vote, last, transfer).await,
             Request::PreVote { vote, last, leader_is_gone } => {
@@ -159,7 +159,7 @@ impl Responder {
             Ok(AppendEntriesResponse::PartialSuccess(upto)) => Response::Appended(upto.map(Into::into)),
             Ok(AppendEntriesResponse::Conflict) => match prev_log_id {
                 Some(log_id) => Response::from(AppendResult::Err(StreamAppendError::Conflict(log_id))),
-                None => reject("a conflict without a place"),
+                None => reject("conflict without a previous log id"),
             },
             Ok(AppendEntriesResponse::HigherVote(vote)) => Response::HigherVote((&vote).into()),
             Err(error) => reject(error),
@@ -218,13 +218,13 @@ impl Responder {
     ) -> Response {
         if let Some(reserved_for) = self.network.reserved_for_other(from) {
             return reject(format_args!(
-                "this node waits for {}, which asks for votes",
+                "this node is waiting for the election of {}",
                 node_name(reserved_for)
             ));
         }
         let known_last = last.map(|last| log_point(&last.into()));
         if leader_is_gone && !self.monitor.on_dead_leader_pre_vote(from, vote.term(), known_last).await {
-            return reject("this node asks for votes itself");
+            return reject("this node is campaigning too");
         }
         self.raft.pre_vote(vote_request(vote, last, false)).await.map_or_else(reject, Response::from)
     }

@@ -73,7 +73,7 @@ pub(crate) async fn serve(
                 });
             }
             Err(error) => {
-                server.network.warn_throttled(format!("cannot accept a connection: {error}"));
+                server.network.warn_throttled(format!("failed to accept a connection: {error}"));
                 sleep(ACCEPT_BACKOFF).await;
             }
         }
@@ -109,16 +109,16 @@ impl Server {
             // The caller has the wrong address, which is not an authentication failure.
             Ok(Err(AuthError::WrongNode(expected))) => {
                 let mismatch = Mismatch::Node { asked: expected, ours: network.node };
-                network.warn_throttled(format!("refused {}: {mismatch}", from.ip()));
+                network.warn_throttled(format!("rejected {}: {mismatch}", from.ip()));
                 reject(writer, &mismatch).await;
                 return None;
             }
             Ok(Err(reason)) => reason.to_string(),
-            Err(_) => format!("no proof within {HELLO_TIMEOUT:?}"),
+            Err(_) => format!("timed out after {HELLO_TIMEOUT:?}"),
         };
-        network.warn_throttled(format!("dropped {}: no proof of membership: {reason}", from.ip()));
+        network.warn_throttled(format!("dropped {}: authentication failed: {reason}", from.ip()));
         // This reveals nothing to an outsider, and tells a misconfigured member what to fix.
-        reject(writer, &"the members of this group prove that they know its peerSecret").await;
+        reject(writer, &"this group requires authentication with its peerSecret").await;
         None
     }
 
@@ -126,7 +126,7 @@ impl Server {
         let (network, from) = (&self.network, serve_connection.peer);
         let opened = match timeout(HELLO_TIMEOUT, network.secure_inbound(serve_connection)).await {
             Ok(Ok(opened)) => opened,
-            Ok(Err(AcceptError::Silent)) | Err(_) => return debug!(%from, "a connection without a word"),
+            Ok(Err(AcceptError::Silent)) | Err(_) => return debug!(%from, "the connection sent no data"),
             Ok(Err(reason)) => return network.warn_throttled(format!("dropped {}: {reason}", from.ip())),
         };
         let (Connection { reader, mut writer, .. }, channel) = opened;
@@ -136,8 +136,8 @@ impl Server {
         let hello: Hello =
             match timeout(HELLO_TIMEOUT, reader.next(&[FrameKind::Hello, FrameKind::Challenge])).await {
                 Ok(Ok(frame)) if frame.kind == FrameKind::Challenge => {
-                    let reason = "this node has no peerSecret, and the caller wants proof of it";
-                    network.warn_throttled(format!("refused {}: {reason}", from.ip()));
+                    let reason = "the caller requires authentication, but this node has no peerSecret";
+                    network.warn_throttled(format!("rejected {}: {reason}", from.ip()));
                     return reject(&mut *writer, &reason).await;
                 }
                 Ok(Ok(frame)) => match codec::decode::<Hello>(&frame.body) {
@@ -147,23 +147,28 @@ impl Server {
                             // Tell a node with an incompatible build why it is rejected.
                             reject(&mut *writer, &error).await;
                         }
-                        return network.warn_throttled(format!("dropped {}: bad hello: {error}", from.ip()));
+                        return network
+                            .warn_throttled(format!("dropped {}: invalid handshake: {error}", from.ip()));
                     }
                 },
-                Ok(Err(FrameError::Io(_))) => return debug!(%from, "a connection without a word"),
+                Ok(Err(FrameError::Io(_))) => return debug!(%from, "the connection sent no data"),
                 Ok(Err(error)) => return network.warn_throttled(format!("dropped {}: {error}", from.ip())),
                 Err(_) => {
-                    return network
-                        .warn_throttled(format!("dropped {}: no hello within {HELLO_TIMEOUT:?}", from.ip()));
+                    return network.warn_throttled(format!(
+                        "dropped {}: no handshake within {HELLO_TIMEOUT:?}",
+                        from.ip()
+                    ));
                 }
             };
         if authenticated.is_some_and(|authenticated| authenticated != hello.from) {
-            return network
-                .warn_throttled(format!("dropped {}: it proved another name than it has", from.ip()));
+            return network.warn_throttled(format!(
+                "dropped {}: it authenticated as a different node than its handshake names",
+                from.ip()
+            ));
         }
         let ours = network.hello(hello.from, hello.lane);
         if let Err(mismatch) = hello.check(&ours) {
-            let text = format!("refused {} from {}: {mismatch}", node_name(hello.from), from.ip());
+            let text = format!("rejected {} from {}: {mismatch}", node_name(hello.from), from.ip());
             match mismatch {
                 // Raise alarms only for members, since an outsider could invent any number of ids.
                 Mismatch::GroupId { .. } if network.peer(hello.from).is_some() => {
@@ -175,7 +180,7 @@ impl Server {
         }
         let Some(peer) = network.peer(hello.from) else {
             let reason = format!("{} is not known to {}", node_name(hello.from), node_name(ours.from));
-            network.warn_throttled(format!("refused {}: {reason}", from.ip()));
+            network.warn_throttled(format!("rejected {}: {reason}", from.ip()));
             return reject(&mut *writer, &reason).await;
         };
         // Send the welcome even to a rolled-back node, because that is how it finds out.
@@ -187,7 +192,10 @@ impl Server {
         let welcome = match codec::encode(&ours) {
             Ok(welcome) => OutboundFrames::new(FrameKind::Welcome, 0, [Bytes::from(welcome)]),
             Err(error) => {
-                return network.warn_throttled(format!("cannot greet {}: {error}", node_name(peer.id)));
+                return network.warn_throttled(format!(
+                    "failed to encode the handshake for {}: {error}",
+                    node_name(peer.id)
+                ));
             }
         };
         let outcome = match welcome.write_to(&mut *writer).await {
@@ -200,11 +208,11 @@ impl Server {
         match outcome {
             Ok(()) => {}
             Err(FrameError::Io(_)) => {
-                debug!(peer = node_name(peer.id), lane = ?hello.lane, "connection ended");
+                debug!(peer = node_name(peer.id), lane = ?hello.lane, "connection closed");
             }
             Err(error) => {
                 network.warn_throttled(format!(
-                    "dropped {:?} connection of {}: {}",
+                    "dropped the {:?} connection from {}: {}",
                     hello.lane,
                     node_name(peer.id),
                     describe_close(&error)
@@ -409,7 +417,7 @@ fn response_frame(id: u64, response: &Response) -> OutboundFrames {
 fn app_response_frame(id: u64, bytes: Bytes) -> OutboundFrames {
     let limit = FrameKind::AppResponse.body_bytes_max();
     if bytes.len() > limit {
-        error!(bytes = bytes.len(), limit, "the answer to a peer's call exceeds the limit");
+        error!(bytes = bytes.len(), limit, "the response to a peer's call exceeds the size limit");
         return OutboundFrames::new(FrameKind::AppResponse, id, []);
     }
     OutboundFrames::new(FrameKind::AppResponse, id, [bytes])

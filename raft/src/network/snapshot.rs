@@ -61,7 +61,7 @@ pub(super) fn decode_chunk(mut body: Bytes) -> Result<(ChunkHeader, Bytes), Code
     body.advance(body.len() - rest.len());
     let computed = crc32c::crc32c(&body);
     if header.crc32c != computed {
-        return Err(CodecError::Checksum { name: "bytes of a snapshot", found: header.crc32c, computed });
+        return Err(CodecError::Checksum { name: "snapshot chunk", found: header.crc32c, computed });
     }
     Ok((header, body))
 }
@@ -108,9 +108,9 @@ pub(super) async fn send(
 /// Why a snapshot chunk was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ChunkError {
-    #[error("the first piece of the snapshot is missing")]
+    #[error("the first snapshot chunk is missing")]
     MissingFirst,
-    #[error("a piece of the snapshot at {at} where {due} is due")]
+    #[error("received a snapshot chunk at offset {at}, expected offset {due}")]
     OutOfOrder { at: u64, due: u64 },
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),

@@ -111,10 +111,13 @@ pub(crate) enum Alarm {
 /// Why a node with a new directory does not acknowledge a leader's entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AckRejection {
-    #[error("this node has a new directory, and acknowledges nothing before it has heard every member")]
+    #[error(
+        "this node has a new directory, and cannot acknowledge entries until it has contacted every member"
+    )]
     AwaitingReports,
     #[error(
-        "this node has a new directory, and acknowledges nothing of term {term} since it heard of term {heard}"
+        "this node has a new directory and has seen term {heard}, so it cannot acknowledge entries of term \
+         {term}"
     )]
     OldTerm { term: u64, heard: u64 },
 }
@@ -359,16 +362,15 @@ impl Network {
     /// Why the group cannot count on this node, as a leader or for a quorum.
     pub(crate) fn unfit_reason(&self) -> Option<String> {
         if self.is_fenced() {
-            return Some(
-                "this node may have forgotten entries and cannot lead before it has caught up".into(),
-            );
+            return Some("this node is fenced and cannot become the leader until it has caught up".into());
         }
         if self.is_halted() {
-            return Some("this node cannot apply what is committed, and does not lead".into());
+            return Some("this node cannot apply a committed entry, so it cannot become the leader".into());
         }
         if self.blocked_reason().is_some() {
             return Some(
-                "a part of this node's log is damaged, and it does not lead before that is mended".into(),
+                "part of this node's log is damaged, so it cannot become the leader until that is repaired"
+                    .into(),
             );
         }
         self.unfit.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -381,7 +383,7 @@ impl Network {
 
     /// Attaches the openraft instance. Must be called only once.
     pub(crate) fn set_raft(&self, raft: RaftHandle) {
-        assert!(self.raft.set(raft).is_ok(), "a network works for one raft");
+        assert!(self.raft.set(raft).is_ok(), "the openraft instance is set only once");
     }
 
     pub(crate) fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {

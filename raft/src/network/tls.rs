@@ -37,11 +37,11 @@ pub(super) enum AuthMode {
 /// Why an inbound connection was dropped.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AcceptError {
-    #[error("a connection without a word")]
+    #[error("the connection closed before sending any data")]
     Silent,
-    #[error("no TLS: {0}")]
+    #[error("TLS handshake failed: {0}")]
     Tls(std::io::Error),
-    #[error("it speaks plain text, and the members of this group speak TLS")]
+    #[error("it uses plaintext, but this group requires TLS")]
     Plain,
 }
 

@@ -73,7 +73,7 @@ mod tests {
         tracker.record_request(4);
         tracker.record_request(2);
         assert!(tracker.has_failed(None) && tracker.has_failed(Some(3)));
-        assert!(!tracker.has_failed(Some(4)), "somebody won it");
+        assert!(!tracker.has_failed(Some(4)), "another node won it");
         assert!(
             tracker.has_campaigned_in(3) && tracker.has_campaigned_in(4) && !tracker.has_campaigned_in(5)
         );
@@ -90,7 +90,7 @@ mod tests {
         assert!(!tracker.has_failed(None));
         tracker.record_request(5);
         tracker.record_response(4);
-        assert!(tracker.has_failed(None), "an answer of an older election");
+        assert!(tracker.has_failed(None), "the response was for an older election");
     }
 
     #[test]

@@ -15,7 +15,7 @@ pub struct Reply {
 
 /// A checkpoint could not be written or restored.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot write or restore the state: {cause}")]
+#[error("failed to save or restore the state: {cause}")]
 pub struct ApplyError {
     /// The cause.
     #[source]

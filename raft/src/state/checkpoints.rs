@@ -73,7 +73,8 @@ pub(crate) fn check_all_read(checkpoint: &Checkpoint) -> io::Result<()> {
     let unread = checkpoint.sections.unread();
     let Some((name, kind)) = unread.first() else { return Ok(()) };
     Err(io::Error::other(format!(
-        "the checkpoint after {} holds {name:?} (kind {kind:#06x}), which this build does not know; it takes a newer build",
+        "the checkpoint after {} contains {name:?} (kind {kind:#06x}), which this build does not know; a \
+         newer build is required",
         checkpoint.last
     )))
 }
@@ -123,7 +124,7 @@ impl CheckpointWriter {
             Ok(())
         });
         if let Err(error) = barrier {
-            info!(%error, "no checkpoint");
+            info!(%error, "skipping a checkpoint");
         }
     }
 }
@@ -160,7 +161,7 @@ impl WriterWorker {
     fn write(&mut self, mut job: Job) {
         let outcome = write(&job, &self.files);
         if let Err(error) = &outcome {
-            error!(last = %job.state.last, %error, "cannot write a checkpoint, which is tried again");
+            error!(last = %job.state.last, %error, "failed to write a checkpoint; retrying");
             self.warnings.set_checkpoint(Some(format!("checkpoint after {}: {error}", job.state.last)));
         }
         match (outcome, job.done.take()) {
@@ -194,7 +195,7 @@ impl WriterWorker {
 
 fn write(job: &Job, files: &Files) -> io::Result<()> {
     if let Err(error) = &job.flushed {
-        return Err(io::Error::new(error.kind(), format!("the log is not on disk: {error}")));
+        return Err(io::Error::new(error.kind(), format!("failed to flush the log: {error}")));
     }
     let dir = files.checkpoints().dir();
     let unnamed = job.state.write(&dir).map_err(io::Error::other)?;

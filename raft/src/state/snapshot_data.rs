@@ -19,7 +19,7 @@ impl SnapshotData {
     pub(crate) fn into_unnamed(self, dir: &CheckpointDir) -> io::Result<StagedCheckpoint> {
         match self {
             Self::Received(unnamed) => Ok(unnamed),
-            Self::Empty => Err(io::Error::other("an empty snapshot")),
+            Self::Empty => Err(io::Error::other("the snapshot is empty")),
             Self::Stored(checkpoint) => {
                 let mut receiving = dir.receive().map_err(io::Error::other)?;
                 while receiving.bytes() < checkpoint.sections.file_bytes() {

@@ -135,7 +135,7 @@ impl StateMachine {
 
     fn apply(&mut self) -> &mut dyn Apply {
         let apply = self.apply.get_mut().unwrap_or_else(PoisonError::into_inner);
-        &mut **apply.as_mut().expect("it is taken only while its one user waits for it")
+        &mut **apply.as_mut().expect("it is taken only during a restore, which holds `&mut self`")
     }
 
     /// Whether the checkpoint still has to be restored.
@@ -147,7 +147,7 @@ impl StateMachine {
     pub(crate) async fn retry_restore(&mut self) -> io::Result<()> {
         let Some(checkpoint) = self.pending.take() else { return Ok(()) };
         let apply = self.apply.get_mut().unwrap_or_else(PoisonError::into_inner).take();
-        let mut apply = apply.expect("it is taken only while its one user waits for it");
+        let mut apply = apply.expect("it is taken only during a restore, which holds `&mut self`");
         let files = Arc::clone(&self.files);
         let restoring = self.files.tasks().spawn_blocking(move || {
             let restored = restore(&mut *apply, &checkpoint, &files);
@@ -158,7 +158,7 @@ impl StateMachine {
         if restored.map_err(io::Error::other)? {
             self.pending = Some(checkpoint);
         } else {
-            info!(last = ?self.applied, "queues and index are built: the log was mended");
+            info!(last = ?self.applied, "log repaired; rebuilt the consume queues and the key index");
         }
         Ok(())
     }
@@ -235,7 +235,7 @@ impl StateMachine {
     /// Stops applying entries. The node keeps running, keeps its log, still votes, and reports the reason.
     fn halt(&mut self, id: &LogId, halt: &Halt) {
         let reason = format!("cannot apply entry {} of term {}: {halt}", id.index, id.leader_id.term);
-        error!(log_index = id.index, term = id.leader_id.term, reason = %halt, "nothing more is applied on this node");
+        error!(log_index = id.index, term = id.leader_id.term, reason = %halt, "this node has stopped applying entries");
         let applied_index = self.applied.map_or(0, |applied| applied.log_index);
         self.halted.send_replace(Some(Halted { applied_index, reason }));
     }
@@ -264,12 +264,13 @@ impl StateMachine {
                 && stored.verify().is_err()
             {
                 if !self.apply().can_apply_damaged(stored) {
-                    let reason = "it is damaged on every node, and what is left of it does not say where its messages belong";
+                    let reason = "it is damaged on every node, and the queue positions of its messages cannot be \
+                         recovered";
                     return Err(Halt::Entry(reason.into()));
                 }
                 warn!(
                     log_index = id.index,
-                    "taken in, though damaged on every node: what is damaged in it is refused"
+                    "applying an entry that is damaged on every node; its damaged messages cannot be read"
                 );
             }
             if matches!(stored.header.kind, EntryKind::Units | EntryKind::Command) {
@@ -299,7 +300,7 @@ impl StateMachine {
             GroupChange::RaiseLevel(level) => {
                 level::check(level).map_err(|error| Halt::Entry(error.to_string()))?;
                 self.files.level().raise(level);
-                info!(log_index = entry.header.log_index, level, "the group's feature level");
+                info!(log_index = entry.header.log_index, level, "raised the group's feature level");
             }
         }
         Ok(())
@@ -370,7 +371,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if files.has_checkpoint(purged).await.unwrap_or_default() {
             return Some(SnapshotBuilder { files, source: SnapshotSource::Stored(purged) });
         }
-        warn!(%purged, "the checkpoint at the purge point is gone; followers behind it will get the newest state");
+        warn!(%purged, "the checkpoint at the purge point is missing; followers behind it will get the latest state");
         Some(self.get_snapshot_builder().await)
     }
 
@@ -387,7 +388,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let unnamed = data.into_unnamed(&dir)?;
         let (announced, found) = (meta.last_log_id.as_ref().map(log_point), unnamed.checkpoint.last);
         if announced != Some(found) {
-            return Err(io::Error::other(format!("snapshot of {announced:?} holds a checkpoint of {found}")));
+            return Err(io::Error::other(format!(
+                "the snapshot for {announced:?} contains the checkpoint for {found}"
+            )));
         }
         // Make the checkpoint durable before changing anything else, so that recovery can finish the install
         // after a crash.
@@ -460,7 +463,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let checkpoint = match std::mem::replace(&mut self.source, SnapshotSource::Empty) {
             SnapshotSource::Stored(point) => {
-                let missing = move || io::Error::other(format!("the checkpoint after {point} is gone"));
+                let missing = move || io::Error::other(format!("the checkpoint after {point} is missing"));
                 let file = self.files.checkpoints().find(point).ok_or_else(missing)?;
                 let load = move || file.load().map_err(io::Error::other)?.ok_or_else(missing);
                 self.files.tasks().spawn_blocking(load).await?

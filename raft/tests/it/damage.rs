@@ -46,7 +46,7 @@ async fn a_leader_keeps_serving_while_an_entry_for_a_follower_is_damaged() {
         let damaged = from + 10;
         corrupt(&group, leader, entry_offset(&group, leader, damaged), byte);
         group.start_node(lagging);
-        wait_for("the damage to be told", || {
+        wait_for("the damage to be reported", || {
             let view = group.view(leader);
             let reported = group.node(leader).log().first_damaged(0);
             if reported.is_some() { Ok(()) } else { Err(view) }
@@ -55,7 +55,7 @@ async fn a_leader_keeps_serving_while_an_entry_for_a_follower_is_damaged() {
         // The group keeps serving, and no node stops.
         group.command("meanwhile").await;
         assert!(group.view(leader).fatal.is_none(), "byte {byte}");
-        assert!(group.view(lagging).last_log_index < damaged, "byte {byte}: nothing damaged is handed on");
+        assert!(group.view(lagging).last_log_index < damaged, "byte {byte}: a damaged entry was replicated");
         repair(&group, leader, witness);
         let state = group.settle().await;
         assert_eq!(state.commands.len(), 32, "byte {byte}");
@@ -77,12 +77,15 @@ async fn a_node_that_starts_with_a_hole_resumes_applying_after_the_repair() {
         group.crash(victim).await;
         corrupt(&group, victim, offset, byte);
         group.start_node(victim);
-        assert!(group.node(victim).log().last().unwrap().log_index >= last, "byte {byte}: nothing is cut");
+        assert!(
+            group.node(victim).log().last().unwrap().log_index >= last,
+            "byte {byte}: the log was truncated"
+        );
         if byte == 1 {
             // The magic number can be restored in place, and the checksum confirms it.
             assert_eq!(group.node(victim).log().damage(), []);
         } else {
-            let message = wait_for("the node to say what it waits for", || {
+            let message = wait_for("the node to report that it is blocked", || {
                 let view = group.view(victim);
                 view.blocked_reason.clone().ok_or(view)
             })
@@ -96,7 +99,7 @@ async fn a_node_that_starts_with_a_hole_resumes_applying_after_the_repair() {
         }
         group.command("after").await;
         group.settle().await;
-        wait_for("the node to wait for nothing more", || {
+        wait_for("the node to be unblocked", || {
             let view = group.view(victim);
             if view.blocked_reason.is_none() { Ok(()) } else { Err(view) }
         })
@@ -119,7 +122,7 @@ async fn a_failed_checkpoint_is_reported_and_retried_and_never_partly_used() {
     for n in 0..30 {
         group.command(&format!("{n} {}", "oar".repeat(20_000))).await;
     }
-    let message = wait_for("the checkpoint's failure to be told", || {
+    let message = wait_for("the checkpoint failure to be reported", || {
         let view = group.view(1);
         view.checkpoint_error.clone().ok_or(view)
     })
@@ -134,7 +137,7 @@ async fn a_failed_checkpoint_is_reported_and_retried_and_never_partly_used() {
     assert_eq!(group.recorder(1).commands().len(), 32);
     disk.refuse_checkpoints(false);
     group.node(1).checkpoint_now().await.unwrap();
-    wait_for("nothing more to be told", || {
+    wait_for("the checkpoint error to clear", || {
         let view = group.view(1);
         if view.checkpoint_error.is_none() { Ok(()) } else { Err(view) }
     })

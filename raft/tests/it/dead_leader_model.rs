@@ -21,7 +21,7 @@ struct Rules {
 /// The rules that `election/dead_leader.rs` implements.
 const OURS: Rules = Rules { probes: true, voter_probes: true };
 
-#[expect(clippy::struct_excessive_bools, reason = "a state to be searched, not one to be used")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent parts of the model's state")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Follower {
     /// Its connection to the leader has closed since its last probe.
@@ -37,7 +37,7 @@ struct Follower {
     granted: bool,
 }
 
-#[expect(clippy::struct_excessive_bools, reason = "a state to be searched, not one to be used")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent parts of the model's state")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
     /// The leader's process is running.
@@ -157,12 +157,12 @@ impl Model for Group {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(
-                "a leader that leads is deposed only where both were walled off",
+                "an active leader is deposed only if both followers were firewalled",
                 |_, state: &State| {
                     !state.was_deposed || state.followers.iter().all(|follower| follower.was_firewalled)
                 },
             ),
-            Property::always("where nothing but connections ended, nobody is elected", |_, state: &State| {
+            Property::always("closed connections alone never cause an election", |_, state: &State| {
                 let only_breaks = state.is_alive
                     && state.is_leader
                     && state.starts == 0
@@ -172,7 +172,7 @@ impl Model for Group {
             Property::sometimes("a leader that was killed is replaced", |_, state: &State| {
                 state.elected && !state.is_alive && !state.was_deposed && state.starts == 0
             }),
-            Property::sometimes("one that was started again is replaced", |_, state: &State| {
+            Property::sometimes("a leader that restarted is replaced", |_, state: &State| {
                 state.elected && state.is_alive && state.starts == 1
             }),
         ]
@@ -184,10 +184,10 @@ fn violations(rules: Rules) -> Vec<&'static str> {
     let checker = Group(rules).checker().threads(2).spawn_bfs().join();
     println!("{rules:?}: {} states", checker.unique_state_count());
     let invariants = [
-        "a leader that leads is deposed only where both were walled off",
-        "where nothing but connections ended, nobody is elected",
+        "an active leader is deposed only if both followers were firewalled",
+        "closed connections alone never cause an election",
     ];
-    for example in ["a leader that was killed is replaced", "one that was started again is replaced"] {
+    for example in ["a leader that was killed is replaced", "a leader that restarted is replaced"] {
         assert!(checker.discovery(example).is_some(), "never {example}");
     }
     invariants.into_iter().filter(|invariant| checker.discovery(invariant).is_some()).collect()

@@ -178,9 +178,9 @@ async fn a_new_node_promptly_reports_the_missing_members() {
     let mut group = Group::stopped(3);
     group.start_node(1);
     let started_at = tokio::time::Instant::now();
-    wait_for("an alarm that names the missing", || {
+    wait_for("an alarm that names the missing members", || {
         let view = group.view(1);
-        let has_alarm = view.alarms.iter().any(|alarm| alarm.contains("waits for n1, n2"));
+        let has_alarm = view.alarms.iter().any(|alarm| alarm.contains("waiting for n1, n2"));
         if has_alarm { Ok(()) } else { Err(view) }
     })
     .await;
@@ -189,7 +189,7 @@ async fn a_new_node_promptly_reports_the_missing_members() {
     group.start_node(2);
     group.start_node(3);
     group.command("all there").await;
-    wait_for("the alarm to end", || {
+    wait_for("the alarm to clear", || {
         let view = group.view(1);
         if view.alarms.is_empty() { Ok(()) } else { Err(view) }
     })

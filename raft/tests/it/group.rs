@@ -30,7 +30,7 @@ pub async fn wait_for<T, S: Debug>(what: &str, mut check: impl FnMut() -> Result
         match check() {
             Ok(found) => return found,
             Err(observed) if tokio::time::Instant::now() > deadline => {
-                panic!("waited for {what}, saw last {observed:?}")
+                panic!("timed out waiting for {what}; last observed {observed:?}")
             }
             Err(_) => {}
         }
@@ -243,7 +243,7 @@ impl Group {
         }
         let node = Node::start(config, platform, recorder.clone(), Arc::new(Echo)).unwrap();
         let before = self.members.get_mut(&id).unwrap().running.replace((node, recorder));
-        assert!(before.is_none(), "node {id} runs already");
+        assert!(before.is_none(), "node {id} is already running");
     }
 
     /// Makes a node use `disk` from its next start on.
@@ -256,11 +256,11 @@ impl Group {
     }
 
     pub fn node(&self, id: NodeId) -> Node {
-        self.members[&id].running.as_ref().expect("the node runs").0.clone()
+        self.members[&id].running.as_ref().expect("the node is running").0.clone()
     }
 
     pub fn recorder(&self, id: NodeId) -> Recorder {
-        self.members[&id].running.as_ref().expect("the node runs").1.clone()
+        self.members[&id].running.as_ref().expect("the node is running").1.clone()
     }
 
     pub fn view(&self, id: NodeId) -> View {
@@ -273,13 +273,13 @@ impl Group {
 
     /// Stops a node as if it had crashed.
     pub async fn crash(&mut self, id: NodeId) {
-        let (node, _) = self.members.get_mut(&id).unwrap().running.take().expect("the node runs");
+        let (node, _) = self.members.get_mut(&id).unwrap().running.take().expect("the node is running");
         node.crash().await;
     }
 
     /// Shuts a node down cleanly.
     pub async fn shut_down(&mut self, id: NodeId) {
-        let (node, _) = self.members.get_mut(&id).unwrap().running.take().expect("the node runs");
+        let (node, _) = self.members.get_mut(&id).unwrap().running.take().expect("the node is running");
         node.shutdown().await.unwrap();
     }
 

@@ -74,7 +74,7 @@ async fn a_halted_node_steps_down_and_keeps_running() {
         }
     };
     assert_eq!(poisoned, Err(ProposeError::Unknown), "it is committed, and not applied here");
-    let reason = wait_for("the fearful one to tell why", || {
+    let reason = wait_for("the node to report why it halted", || {
         group.view(leader).halted.ok_or_else(|| group.view(leader))
     })
     .await;

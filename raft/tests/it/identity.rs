@@ -29,11 +29,11 @@ pub fn wipe(group: &Group, id: NodeId) {
 }
 
 async fn assert_no_leader(group: &Group) {
-    let elected = wait_for("a leader, in vain", || {
+    let elected = wait_for("a leader that must not appear", || {
         let views: Vec<_> = group.running().into_iter().map(|id| group.view(id)).collect();
         if views.iter().any(raft::View::is_ready) { Ok(()) } else { Err(views) }
     });
-    assert!(timeout(NO_PROGRESS_TIMEOUT, elected).await.is_err(), "somebody leads");
+    assert!(timeout(NO_PROGRESS_TIMEOUT, elected).await.is_err(), "a leader was elected");
 }
 
 async fn wait_until_unfenced(group: &Group) {
@@ -50,7 +50,7 @@ async fn two_new_disks_do_not_bootstrap_while_the_third_member_is_down() {
     let mut group = Group::start(3);
     commands(&group, "early", 10).await;
     group.settle().await;
-    let first = group.view(1).group_id.expect("it is founded");
+    let first = group.view(1).group_id.expect("the group is bootstrapped");
     for id in group.running() {
         group.crash(id).await;
     }
@@ -80,7 +80,7 @@ async fn bootstrapping_without_a_member_needs_an_override() {
     group.node(3).skip_missing_members().unwrap();
     commands(&group, "by two", 3).await;
     let rejected = group.node(3).skip_missing_members().unwrap_err();
-    assert!(rejected.to_string().contains("waits for no member"), "{rejected}");
+    assert!(rejected.to_string().contains("is not waiting for any member"), "{rejected}");
     group.start_node(1);
     commands(&group, "by three", 3).await;
     assert_eq!(group.settle().await.commands.len(), 6);
@@ -101,7 +101,7 @@ async fn joining_without_a_lost_member_needs_an_override() {
     group.start_node(2);
     assert_no_leader(&group).await;
     let rejected = group.node(2).skip_missing_members().unwrap_err();
-    assert!(rejected.to_string().contains("waits for no member"), "{rejected}");
+    assert!(rejected.to_string().contains("is not waiting for any member"), "{rejected}");
     group.node(1).skip_missing_members().unwrap();
     commands(&group, "by two", 3).await;
     assert_eq!(group.settle().await.commands.len(), 13);
@@ -121,7 +121,7 @@ async fn a_disk_from_another_group_with_the_same_name_raises_alarms() {
     wipe(&group, 3);
     copy_dir(other.dir(3), group.dir(3));
     group.start_node(3);
-    wait_for("words on both sides", || {
+    wait_for("alarms on both sides", || {
         let views: Vec<_> = group.running().into_iter().map(|id| group.view(id)).collect();
         let with_alarm = views.iter().filter(|view| {
             view.alarms
@@ -131,7 +131,7 @@ async fn a_disk_from_another_group_with_the_same_name_raises_alarms() {
         if with_alarm.count() == 3 { Ok(()) } else { Err(views) }
     })
     .await;
-    assert_eq!(group.recorder(3).commands().len(), 9, "nothing was taken in");
+    assert_eq!(group.recorder(3).commands().len(), 9, "no entries were accepted");
     group.command("ours again").await;
     assert!(group.view(3).fatal.is_none());
 }
@@ -188,9 +188,9 @@ async fn a_rolled_back_disk_is_detected_fenced_and_refilled() {
     group.shut_down(victim).await;
     roll_back(&group, victim, backup.path());
     group.start_node(victim);
-    wait_for("the node to be told", || {
+    wait_for("the node to detect the rollback", || {
         let view = group.view(victim);
-        let has_alarm = view.alarms.iter().any(|alarm| alarm.contains("put back to an older state"));
+        let has_alarm = view.alarms.iter().any(|alarm| alarm.contains("was rolled back"));
         if has_alarm && view.fenced { Ok(()) } else { Err(view) }
     })
     .await;

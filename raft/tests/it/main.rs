@@ -1,7 +1,10 @@
 //! Integration tests that run several Raft nodes in one process, over real sockets and files.
 
-#![expect(clippy::unwrap_used, reason = "a story that cannot go on fails")]
-#![expect(clippy::result_large_err, reason = "what was seen instead is for the reader of a failure")]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+#![expect(
+    clippy::result_large_err,
+    reason = "the error is the last observed state, which a failing test prints"
+)]
 
 mod damage;
 mod dead_leader;

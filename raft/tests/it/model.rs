@@ -325,11 +325,11 @@ impl Model for Disks {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("one entry is acknowledged for one place", |_, state: &State| {
+            Property::always("at most one entry is acknowledged per index", |_, state: &State| {
                 !state.contradicted
             }),
             Property::sometimes(
-                "a lost disk is whole again after something was acknowledged",
+                "a node recovers from a lost disk after entries were acknowledged",
                 |_, state: &State| {
                     let acknowledged = state.acknowledged.iter().flatten().count();
                     state.losses == 1
@@ -346,9 +346,11 @@ fn contradiction(rules: Rules, may_lose_tail: bool) -> Option<Vec<Step>> {
     let checker = Disks { rules, may_lose_tail, losses_max: 1 }.checker().threads(2).spawn_bfs().join();
     println!("{rules:?}: {} states", checker.unique_state_count());
     let path =
-        checker.discovery("one entry is acknowledged for one place").map(stateright::Path::into_actions);
+        checker.discovery("at most one entry is acknowledged per index").map(stateright::Path::into_actions);
     if path.is_none() {
-        assert!(checker.discovery("a lost disk is whole again after something was acknowledged").is_some());
+        assert!(
+            checker.discovery("a node recovers from a lost disk after entries were acknowledged").is_some()
+        );
     }
     path
 }
@@ -360,7 +362,7 @@ fn a_new_disk_that_acknowledges_too_early_is_unsafe() {
         contradiction(Rules { new_disk: Permissions { acknowledge: true, ..OURS.new_disk }, ..OURS }, false);
     println!("{path:#?}");
     assert!(
-        path.expect("the rules of before are known to fail")
+        path.expect("these rules are known to be unsafe")
             .iter()
             .any(|step| matches!(step, Step::LoseDisk(_)))
     );

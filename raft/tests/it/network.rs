@@ -27,7 +27,7 @@ async fn random_bytes_on_the_peer_port_change_nothing() {
         // The node may close the connection in the middle of the write.
         let _ = writer.write_all(&bytes).await;
         let closed = tokio::time::timeout(Duration::from_secs(10), reader.read_to_end(&mut Vec::new())).await;
-        assert!(closed.is_ok(), "the node listens on to nonsense");
+        assert!(closed.is_ok(), "the node kept a connection that sent garbage");
     }
     group.command("after").await;
     assert_eq!(group.settle().await.commands.len(), 2);
@@ -50,9 +50,9 @@ async fn group_with_misconfigured_node(
     is_misconfigured.store(true, Ordering::Relaxed);
     group.start_node(3);
     group.command("without it").await;
-    wait_for("the odd one to be refused in words", || {
+    wait_for("the misconfigured node to report its rejection", || {
         let view = group.view(3);
-        if view.alarms.iter().any(|alarm| alarm.contains("refused this node")) { Ok(()) } else { Err(view) }
+        if view.alarms.iter().any(|alarm| alarm.contains("rejected this node")) { Ok(()) } else { Err(view) }
     })
     .await;
     let view = group.view(3);
@@ -78,7 +78,7 @@ async fn a_node_of_another_group_is_rejected() {
 /// Node 3's alarms, except the one about missing members.
 fn rejection_alarms(group: &Group) -> Vec<String> {
     let alarms = group.view(3).alarms.into_iter();
-    let rejections: Vec<_> = alarms.filter(|alarm| !alarm.starts_with("waits for")).collect();
+    let rejections: Vec<_> = alarms.filter(|alarm| !alarm.starts_with("waiting for")).collect();
     assert!(!rejections.is_empty());
     rejections
 }
@@ -102,7 +102,7 @@ async fn a_node_with_the_wrong_secret_is_rejected_and_raises_an_alarm() {
     knows.store(false, Ordering::Relaxed);
     group.start_node(3);
     group.command("two know it").await;
-    wait_for("words about the secret", || {
+    wait_for("alarms about the secret", || {
         let view = group.view(3);
         let has_alarms = view.alarms.iter().filter(|alarm| alarm.contains("peerSecret")).count() == 2;
         if has_alarms && view.leader.is_none() { Ok(()) } else { Err(view) }

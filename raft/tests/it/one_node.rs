@@ -106,7 +106,7 @@ async fn accepted_while_disk_hangs(mutant: Option<&'static str>) -> usize {
 async fn a_hanging_disk_causes_backpressure() {
     let accepted = accepted_while_disk_hangs(None).await;
     assert!((200..=256).contains(&accepted), "{accepted} proposals, 64 MiB are 256");
-    assert_eq!(accepted_while_disk_hangs(Some("no-backpressure")).await, 400, "the harness is alive");
+    assert_eq!(accepted_while_disk_hangs(Some("no-backpressure")).await, 400, "the mutant is detected");
 }
 
 #[tokio::test]

@@ -81,7 +81,7 @@ async fn a_transfer_waits_until_the_target_is_eligible() {
         || if group.view(to).is_ready() { Ok(()) } else { Err(group.view(to)) },
     )
     .await;
-    assert_eq!(group.view(to).term, term + 1, "an election came between");
+    assert_eq!(group.view(to).term, term + 1, "an extra election took place");
 }
 
 #[tokio::test]

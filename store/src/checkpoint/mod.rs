@@ -127,7 +127,7 @@ impl Drop for TempFile {
             && let Err(error) = self.disk.remove_file(&self.path)
         {
             // The next startup removes it.
-            tracing::warn!(path = %self.path.display(), %error, "a half-written checkpoint is left");
+            tracing::warn!(path = %self.path.display(), %error, "failed to remove a partial checkpoint");
         }
     }
 }
@@ -218,7 +218,7 @@ impl IncomingCheckpoint {
 fn read(file: Arc<dyn DiskFile>) -> io::Result<Checkpoint> {
     let (FileHeader { last, next_offset }, sections) = Sections::open(file)?;
     let seal = sections.read::<SealState>()?;
-    let seal = seal.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "there is no seal state"))?;
+    let seal = seal.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the seal state is missing"))?;
     Ok(Checkpoint { last, next_offset, seal, sections })
 }
 
@@ -387,12 +387,12 @@ impl CheckpointFile {
     pub fn load(self) -> Result<Option<Checkpoint>, CheckpointError> {
         let Self { disk, path, last } = self;
         let damaged = |reason: &dyn std::fmt::Display| {
-            tracing::warn!(path = %path.display(), %reason, "damaged checkpoint, passed over");
+            tracing::warn!(path = %path.display(), %reason, "skipping a corrupt checkpoint");
             Ok(None)
         };
         match disk.open(&path, OpenMode::Read).and_then(read) {
             Ok(checkpoint) if checkpoint.last == last => Ok(Some(checkpoint)),
-            Ok(other) => damaged(&format_args!("it is after {}", other.last)),
+            Ok(other) => damaged(&format_args!("it was taken at entry {}", other.last)),
             Err(error) => match unsupported_cause(&error) {
                 Some(source) => Err(CheckpointError::Unsupported { last, source }),
                 None if is_damage(&error) => damaged(&error),

@@ -164,19 +164,19 @@ fn read_chunk(file: &dyn DiskFile, position: u64, end: u64, chunk: &mut Vec<u8>)
         |reason: &str| io::Error::new(io::ErrorKind::InvalidData, format!("{reason} at byte {position}"));
     let body_position = position + CHUNK_HEADER_BYTES as u64;
     if body_position > end {
-        return Err(damaged("a piece is cut short"));
+        return Err(damaged("truncated chunk"));
     }
     let mut header = [0; CHUNK_HEADER_BYTES];
     file.read_exact_at(&mut header, position)?;
     let [n0, n1, n2, n3, ..] = header;
     let bytes = u32::from_be_bytes([n0, n1, n2, n3]) as usize;
     if bytes > CHUNK_BYTES || body_position + bytes as u64 > end {
-        return Err(damaged("a piece is too long"));
+        return Err(damaged("oversized chunk"));
     }
     chunk.resize(bytes, 0);
     file.read_exact_at(chunk, body_position)?;
     if chunk_header(chunk) != header {
-        return Err(damaged("a piece is damaged"));
+        return Err(damaged("corrupt chunk"));
     }
     Ok(body_position + bytes as u64)
 }
@@ -220,7 +220,10 @@ impl Sections {
             if is_kind::<FileFooter>(&*file, position, bytes)? {
                 let end = read_record::<FileFooter>(&*file, &mut position, bytes)?;
                 if end.bytes != begin || end.sections as usize != sections.len() || position != bytes {
-                    return Err(io::Error::new(io::ErrorKind::InvalidData, "the file has another end"));
+                    return Err(io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        "the footer does not match the file",
+                    ));
                 }
                 return Ok((file_header, Self(Some(Arc::new(Inner { file, bytes, sections })))));
             }
@@ -265,7 +268,7 @@ impl Sections {
             let mut rest = [0];
             return match reader.read(&mut rest)? {
                 0 => Ok(Some(table)),
-                _ => Err(CodecError::content::<R>(&"something is left over").into()),
+                _ => Err(CodecError::content::<R>(&"trailing bytes in the section").into()),
             };
         }
         if (R::OLDEST..R::VERSION).contains(&found) {
@@ -380,7 +383,7 @@ mod tests {
         assert_eq!(
             unread,
             [("seal-state".into(), 0x010b), ("section".into(), 0x0109)],
-            "nobody asked for them"
+            "these were never read"
         );
         let whole = sections.read_file(0, usize::MAX).unwrap();
         let receive = |bytes: &[u8]| {
@@ -394,10 +397,10 @@ mod tests {
         for position in (0..whole.len()).step_by(100_003).chain([whole.len() - 1]) {
             let mut damaged = whole.clone();
             damaged[position] ^= 0x10;
-            receive(&damaged).expect_err("a damaged byte");
-            receive(&whole[..position]).expect_err("a file cut short");
+            receive(&damaged).expect_err("corrupt byte");
+            receive(&whole[..position]).expect_err("truncated file");
         }
-        receive(&[&whole[..], b"x"].concat()).expect_err("something behind its end");
-        assert!(disk.list(Path::new("/c")).unwrap().is_empty(), "what has no name does not stay");
+        receive(&[&whole[..], b"x"].concat()).expect_err("trailing bytes");
+        assert!(disk.list(Path::new("/c")).unwrap().is_empty(), "unpublished files are removed");
     }
 }

@@ -24,13 +24,13 @@ pub fn check<R: Record + PartialEq + Debug>(dir: &Path, newest: &[R], old: &[(u1
     }
     let file = path(R::VERSION);
     if std::env::var_os("TRIREME_WRITE_GOLDEN").is_some() && !file.exists() {
-        std::fs::create_dir_all(dir).expect("testdata can be made");
-        std::fs::write(&file, &current).expect("golden bytes can be written");
+        std::fs::create_dir_all(dir).expect("failed to create testdata");
+        std::fs::write(&file, &current).expect("failed to write the golden file");
     }
     let versions = old.iter().copied().chain([(R::VERSION, newest)]);
     let supplied: Vec<u16> = versions.clone().map(|(version, _)| version).collect();
     let expected: Vec<u16> = (R::OLDEST..=R::VERSION).collect();
-    assert_eq!(supplied, expected, "{name}: every version that is read has its samples, in order");
+    assert_eq!(supplied, expected, "{name}: every supported version needs samples, in order");
     for (version, samples) in versions {
         let file = path(version);
         let golden = std::fs::read(&file).unwrap_or_else(|error| {
@@ -39,14 +39,14 @@ pub fn check<R: Record + PartialEq + Debug>(dir: &Path, newest: &[R], old: &[(u1
         let mut rest = golden.as_slice();
         for sample in samples {
             let read: R = decode_prefix(&mut rest)
-                .unwrap_or_else(|error| panic!("{name} version {version} is not read any more: {error}"));
-            assert_eq!(read, *sample, "{name} version {version} does not stand for what it stood for");
+                .unwrap_or_else(|error| panic!("{name} version {version} no longer decodes: {error}"));
+            assert_eq!(read, *sample, "{name} version {version} decodes to a different value");
         }
         assert!(rest.is_empty(), "{name} version {version}: {} golden bytes are left over", rest.len());
         assert!(
             version != R::VERSION || golden == current,
-            "{name} is not written as it was: raise the version of {name}, keep the reader of the old one, and \
-             add its golden bytes"
+            "the encoding of {name} changed: bump its version, keep a decoder for the old one, and add a \
+             golden file"
         );
     }
 }

@@ -235,7 +235,7 @@ impl CommitLog {
         let log_index = header.log_index;
         assert!(
             bytes.len() == header.entry_bytes as usize,
-            "a stored entry of {} bytes has {}",
+            "entry header declares {} bytes, but the buffer has {}",
             header.entry_bytes,
             bytes.len()
         );
@@ -272,7 +272,7 @@ impl CommitLog {
         if let Some(last) = last {
             assert!(
                 self.may_follow(last, next.log_index),
-                "draft {next} cannot follow {last}: a gap or a repeat"
+                "draft {next} cannot follow {last}: gap or duplicate"
             );
             assert!(next.term >= last.term, "draft {next} cannot follow {last}: its term is lower");
         }
@@ -295,7 +295,7 @@ impl CommitLog {
         let mut start = end;
         for (header, image) in batch.headers.iter().zip(&batch.encoded) {
             if header.offset.0 >= segment.limit() {
-                let filler = fillers.next().expect("one a roll");
+                let filler = fillers.next().expect("one filler per roll");
                 slices.extend(filler.as_ref().map(|filler| IoSlice::new(filler)));
                 write(&segment, start, &slices)?;
                 slices.clear();
@@ -343,7 +343,7 @@ impl CommitLog {
                     written.push(Arc::clone(&segment));
                     sidecars.extend(seal_tail(state.segments.back_mut().expect("a log has a segment")));
                     let index = SegmentIndex::new(segment.base());
-                    tracing::info!(base = segment.base(), "new segment");
+                    tracing::info!(base = segment.base(), "rolled to a new segment");
                     state.segments.push_back(IndexedSegment { segment, index });
                 }
                 state.segments.back_mut().expect("a log has a segment").index.push(header);
@@ -351,7 +351,7 @@ impl CommitLog {
             state.appended = end;
             state.last = last;
         }
-        let tail = Arc::clone(written.last().expect("it has the old tail at least"));
+        let tail = Arc::clone(written.last().expect("contains at least the old tail"));
         self.maintenance.on_written(&tail, before, end);
         self.prepare_next(&tail, end);
         let needs_sync = self.options.flush == FlushMode::Sync;
@@ -395,6 +395,9 @@ fn write(segment: &Segment, offset: u64, slices: &[IoSlice<'_>]) -> io::Result<(
         return Ok(());
     }
     segment.write(offset, slices).map_err(|error| {
-        io::Error::new(error.kind(), format!("write of {} at {offset}: {error}", segment.path().display()))
+        io::Error::new(
+            error.kind(),
+            format!("failed to write {} at {offset}: {error}", segment.path().display()),
+        )
     })
 }

@@ -35,7 +35,7 @@ impl CommitLog {
         self.flusher.flush_and_wait(appended)?;
         let reader = self.reader();
         let position = reader.start_offset_of(first_dropped).map_err(io::Error::other)?;
-        let end = position.expect("an entry behind the kept ones exists");
+        let end = position.expect("the first dropped entry exists");
         // If the first dropped entry starts a segment, the filler before it must go too, so the log ends
         // where the previous entry does.
         let end = self.end_before(first_dropped).unwrap_or(end);
@@ -48,7 +48,7 @@ impl CommitLog {
             );
             assert!(end <= state.appended, "truncate to {end}, but the log ends at {}", state.appended);
         }
-        tracing::info!(first_dropped, end, appended, "truncating");
+        tracing::info!(first_dropped, end, appended, "truncating the log");
         self.truncate_at(first_dropped, end)
     }
 
@@ -165,7 +165,7 @@ impl CommitLog {
             }
         }
         self.sealer.commit(upto.log_index);
-        tracing::info!(%upto, min, segments = removed.len(), "purged");
+        tracing::info!(%upto, min, segments = removed.len(), "purged the log");
         self.maintenance.on_purged(PurgeTask { upto, record: self.purge_slot.file(), bases: removed });
         Ok(())
     }
@@ -211,11 +211,11 @@ impl CommitLog {
             && committed.log_index >= checkpoint.last.log_index
         {
             return Err(io::Error::other(format!(
-                "a checkpoint after {} contradicts the log, which is committed to {committed}",
+                "the checkpoint at {} conflicts with the log, which is committed up to {committed}",
                 checkpoint.last
             )));
         }
-        tracing::info!(last = %checkpoint.last, min = %checkpoint.next_offset, "restarting the log behind a checkpoint");
+        tracing::info!(last = %checkpoint.last, min = %checkpoint.next_offset, "resetting the log to a checkpoint");
         let appended = self.appended();
         self.flusher.flush_and_wait(appended)?;
         self.maintenance.discard_next();

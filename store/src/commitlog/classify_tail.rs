@@ -74,7 +74,7 @@ impl LogMetadata {
         }
         tracing::error!(
             last = ?scanned.last, end = scanned.end, %error,
-            "the log is damaged: it is cut there, and what follows is fetched again from the other nodes"
+            "the log is damaged; truncating it here and fetching the rest from the other nodes"
         );
         Ok(Tail::Hole)
     }

@@ -39,7 +39,7 @@ fn recent_entries_have_no_gap_and_follow_a_truncation() {
     log.truncate_after(Some(3)).unwrap();
     assert!(recent(&log, 4, u64::MAX).is_empty());
     append(&mut log, 4, 2, 10);
-    assert!(recent(&log, 4, u64::MAX).is_empty(), "the one in memory is of another term");
+    assert!(recent(&log, 4, u64::MAX).is_empty(), "the cached entry is from another term");
     for log_index in 5..8 {
         append(&mut log, log_index, 2, 900_000);
     }

@@ -186,7 +186,7 @@ fn check(disk: &SimDisk, flush: FlushMode, model: &mut Model) -> (CommitLog, Che
     }
     assert!(last <= model.entries.len(), "ends at {last}, only {} entries were written", model.entries.len());
     let purged = recovery.purged.map_or(0, |purged| purged.log_index as usize);
-    assert!(purged <= model.purged, "purged to {purged}, only {} was asked for", model.purged);
+    assert!(purged <= model.purged, "purged to {purged}, but only {} was requested", model.purged);
     assert_eq!(
         recovery.committed.map_or(0, |point| point.log_index as usize).max(model.committed),
         model.committed

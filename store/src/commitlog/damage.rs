@@ -43,7 +43,7 @@ impl Shared {
         if self.has_range(&range) && sync::lock(&self.damage).insert(range, info).is_none() {
             tracing::error!(
                 from = %range.start, to = %range.end, first_index = range.first_index, reason,
-                "the log is damaged: what is missing in this stretch is fetched from another node"
+                "the log is damaged; fetching the missing entries from another node"
             );
             self.damage_generation.fetch_add(1, Ordering::AcqRel);
         }

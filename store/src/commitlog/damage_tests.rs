@@ -88,7 +88,7 @@ fn segment_age_comes_from_its_last_message() {
         fill(&mut log, 1, 100);
     }
     let segments = log.reader().segments();
-    assert!(segments[0].last.log_index > 1_100, "more than one stretch: {}", segments[0].last);
+    assert!(segments[0].last.log_index > 1_100, "more than one header batch: {}", segments[0].last);
     assert_eq!(log.reader().last_stored_ms(&segments[0]).unwrap(), Some(testing::START_MS + 3_000));
     assert_eq!(log.reader().last_stored_ms(&segments[1]).unwrap(), None);
     log.set_committed(u64::MAX).unwrap();
@@ -168,11 +168,7 @@ fn bad_entry_below_the_durable_mark_is_a_hole() {
                 let messages = draft(units(102, 1, vec![unit("T", 0, b"b", "", 0)]));
                 log.append(messages, ignore()).unwrap();
             } else {
-                assert_eq!(
-                    damage,
-                    [],
-                    "the header of entry {n}, byte {at}, follows from its place and checksum"
-                );
+                assert_eq!(damage, [], "the header of entry {n}, byte {at}, can be reconstructed");
             }
             assert_eq!(reader.digest(1, 100).unwrap(), original, "entry {n}, byte {at}");
             drop(log);
@@ -211,7 +207,7 @@ fn durable_mark_follows_truncation_and_advances_when_idle() {
     let end = log.reader().ends().appended.0;
     let deadline = platform.clock.monotonic() + std::time::Duration::from_secs(20);
     while durable_mark::DurableMark::read(&segment).unwrap().is_none_or(|mark| mark.flushed < end) {
-        assert!(platform.clock.monotonic() < deadline, "not proved up to {end}");
+        assert!(platform.clock.monotonic() < deadline, "the durable mark did not reach {end}");
         std::thread::yield_now();
     }
 }
@@ -231,7 +227,7 @@ fn a_damaged_slot_fences_and_the_fence_outlives_the_slot() {
             let fenced =
                 |disk: &SimDisk| reopen(disk, SYNC).map(|(_, recovery, _)| recovery.may_have_lost_data);
             let original = !fenced(&disk.kill(0)).unwrap();
-            assert!(original, "{name} as it was");
+            assert!(original, "{name}, undamaged");
             match fenced(&damaged) {
                 Ok(is_fenced) => assert!(is_fenced, "{name}, slot at {slot}"),
                 // A stale purge point refers to deleted entries, so opening fails.
@@ -298,8 +294,8 @@ fn scrub_finds_damage_and_a_replica_repairs_it() {
     // Without an intact copy, nothing overwrites the entry.
     disk.corrupt(&segment_path(0), offset as usize + 60);
     assert!(matches!(reader.digest(1, 60), Err(ReadError::Damaged { log_index: 5, .. })));
-    assert_eq!(reader.damage().len(), 1, "a reader that tests a checksum tells of it as well");
-    reader.report_damage(CommitlogOffset(log.reader().ends().appended.0 - 8), "intact all the same");
+    assert_eq!(reader.damage().len(), 1, "a reader that verifies a checksum also reports the damage");
+    reader.report_damage(CommitlogOffset(log.reader().ends().appended.0 - 8), "actually intact");
     assert_eq!(reader.damage().len(), 1);
     assert!(!reader.damage()[0].is_lost);
     reader.set_lost(&reader.damage()[0].range, true);
@@ -416,7 +412,7 @@ fn replicas_with_different_damage_repair_each_other() {
         }
         assert_eq!(missing, [(7, 8)]);
         assert_eq!(reader.entries(1..7, 1 << 20).unwrap().len(), 6);
-        assert_eq!(reader.entries(8..10, 1 << 20).unwrap().len(), 2, "behind it all can be read");
+        assert_eq!(reader.entries(8..10, 1 << 20).unwrap().len(), 2, "later entries are readable");
         reader.entries(7..8, 1 << 20).unwrap_err();
     }
     let (other, _) = make();
@@ -442,7 +438,7 @@ fn corrupt_header_does_not_stop_the_writer() {
     disk.corrupt(&segment_path(0), at(&log, middle) + 1);
     log.set_committed(middle + 1).unwrap();
     let committed = log.committed().map_or(0, |committed| committed.log_index);
-    assert!(committed <= middle + 1, "it may lag, and is not wrong: {committed}");
+    assert!(committed <= middle + 1, "the commit point may lag, but never leads: {committed}");
     log.set_committed(sealed.last.log_index + 1).unwrap();
     assert_eq!(log.committed().unwrap().log_index, sealed.last.log_index + 1);
     let tail = reader.segments().last().unwrap().base.0;
@@ -483,7 +479,7 @@ fn full_disk_is_detected_early_and_clears_when_space_returns() {
             std::thread::yield_now();
         }
     };
-    wait("the next segment is there", &|| disk.exists(&segment_path(4096)));
+    wait("the next segment exists", &|| disk.exists(&segment_path(4096)));
     disk.set_capacity(Some(46_000)); // enough for the existing files only
     let roll = |log: &mut CommitLog| {
         let sealed = reader.segments().len();
@@ -493,16 +489,16 @@ fn full_disk_is_detected_early_and_clears_when_space_returns() {
     };
     fill(&mut log, 1, 1);
     roll(&mut log);
-    wait("no room", &|| reader.remaining_capacity().is_some());
+    wait("out of space", &|| reader.remaining_capacity().is_some());
     let left = reader.remaining_capacity().unwrap();
-    assert!(left > 3_000, "{left} bytes are left for what is on its way");
+    assert!(left > 3_000, "only {left} bytes remain for in-flight appends");
     fill(&mut log, 1, 10);
     assert!(reader.remaining_capacity().unwrap() < left);
     let next = reader.last().unwrap().log_index + 1;
     let too_much = log.append(draft(command(next, 1, &[0; 3_500])), ignore());
     assert!(matches!(too_much, Err(AppendError::Segment { .. })), "{too_much:?}");
     disk.set_capacity(None);
-    wait("room again, without anybody's doing", &|| reader.remaining_capacity().is_none());
+    wait("preallocation is retried automatically", &|| reader.remaining_capacity().is_none());
     roll(&mut log);
     let last = reader.last().unwrap();
     log.close().unwrap();

@@ -33,7 +33,7 @@ pub enum OpenError {
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
     /// The configured segment size is invalid.
-    #[error("segments of {bytes} bytes: it must be a multiple of {unit}, at most {limit}")]
+    #[error("invalid segment size of {bytes} bytes: must be a multiple of {unit} and at most {limit}")]
     BadSegmentBytes {
         /// The configured size.
         bytes: u64,
@@ -43,7 +43,7 @@ pub enum OpenError {
         limit: u64,
     },
     /// The log was written with a different segment size.
-    #[error("{}: the log has segments of {found} bytes, not of {configured}", path.display())]
+    #[error("{}: the log has segments of {found} bytes, but {configured} is configured", path.display())]
     SegmentBytes {
         /// The directory, or the segment.
         path: PathBuf,
@@ -53,7 +53,7 @@ pub enum OpenError {
         configured: u64,
     },
     /// The first segment is missing, but later ones exist.
-    #[error("{}: damaged: the segment is missing, and one at {following} is there", path.display())]
+    #[error("{}: damaged: the segment is missing, but a later one exists at offset {following}", path.display())]
     Missing {
         /// The missing segment.
         path: PathBuf,
@@ -62,7 +62,7 @@ pub enum OpenError {
     },
     /// Data that was durable is corrupt.
     #[error(
-        "{}: damaged at byte {at}: the log ends at {offset}, but was on disk up to {flushed}: {reason}",
+        "{}: damaged at byte {at}: the log ends at {offset}, but was durable up to {flushed}: {reason}",
         path.display()
     )]
     DamagedBelowFlushed {
@@ -79,7 +79,7 @@ pub enum OpenError {
     },
     /// A bad entry precedes an intact one, and no power loss can explain it.
     #[error(
-        "{}: damaged at byte {at}: no entry at {offset} ({reason}), but entry {later} is intact behind it",
+        "{}: damaged at byte {at}: no valid entry at {offset} ({reason}), but the later entry {later} is intact",
         path.display()
     )]
     DamagedBeforeLater {
@@ -125,7 +125,7 @@ pub enum AppendError {
         reason: String,
     },
     /// Queue offsets cannot be assigned until a damaged entry has been repaired from another node.
-    #[error("queue offsets cannot be counted before entry {log_index}, which is damaged, is mended")]
+    #[error("cannot assign queue offsets until the damaged entry {log_index} is repaired")]
     OffsetsUnknown {
         /// The entry.
         log_index: u64,
@@ -139,7 +139,7 @@ pub enum AppendError {
         limit: u64,
     },
     /// The next segment could not be created, usually because the disk is full. The append can be retried.
-    #[error("cannot make the segment {}: {source}", path.display())]
+    #[error("failed to create the segment {}: {source}", path.display())]
     Segment {
         /// The segment.
         path: PathBuf,
@@ -163,7 +163,7 @@ pub enum AppendError {
         last: LogPoint,
     },
     /// A sealed entry belongs at a different commitlog offset.
-    #[error("entry {log_index} is for commitlog offset {found}, its place here is {expected}")]
+    #[error("entry {log_index} was sealed for commitlog offset {found}, but would be written at {expected}")]
     Offset {
         /// The entry.
         log_index: u64,
@@ -212,7 +212,7 @@ pub enum ReadError {
         source: io::Error,
     },
     /// The offset is below the start of the log.
-    #[error("commitlog offset {offset} is purged, the log begins at {min}")]
+    #[error("commitlog offset {offset} is purged; the log starts at {min}")]
     Purged {
         /// The requested offset.
         offset: CommitlogOffset,
@@ -220,7 +220,7 @@ pub enum ReadError {
         min: CommitlogOffset,
     },
     /// The entry has been purged.
-    #[error("entry {log_index} is purged, as all up to {purged}")]
+    #[error("entry {log_index} is purged; the log is purged up to entry {purged}")]
     PurgedIndex {
         /// The requested log index.
         log_index: u64,
@@ -228,7 +228,7 @@ pub enum ReadError {
         purged: u64,
     },
     /// The requested bytes are not committed, and may still change.
-    #[error("up to commitlog offset {end} is not committed, only up to {committed}")]
+    #[error("the read ends at commitlog offset {end}, but the log is only committed up to {committed}")]
     NotCommitted {
         /// The end of the requested range.
         end: CommitlogOffset,
@@ -236,7 +236,7 @@ pub enum ReadError {
         committed: CommitlogOffset,
     },
     /// The requested range spans two segments, which no message does.
-    #[error("{offset}..{end} is not in one segment")]
+    #[error("{offset}..{end} crosses a segment boundary")]
     AcrossSegments {
         /// The start of the range.
         offset: CommitlogOffset,
@@ -244,7 +244,7 @@ pub enum ReadError {
         end: CommitlogOffset,
     },
     /// The entry was truncated while it was being read.
-    #[error("entry {log_index} has just been truncated")]
+    #[error("entry {log_index} was truncated during the read")]
     Truncated {
         /// The entry.
         log_index: u64,
@@ -256,7 +256,7 @@ pub enum ReadError {
         log_index: u64,
     },
     /// An intact entry contains an invalid message.
-    #[error("no message in the entry at commitlog offset {offset}: {source}")]
+    #[error("invalid message in the entry at commitlog offset {offset}: {source}")]
     Unit {
         /// The entry's commitlog offset.
         offset: CommitlogOffset,

@@ -92,7 +92,7 @@ impl Flusher {
                 flush.notify();
             }
             Self::Worker { jobs, .. } => {
-                let jobs = jobs.as_ref().expect("the queue ends on drop only");
+                let jobs = jobs.as_ref().expect("the queue is only closed on drop");
                 assert!(jobs.send(job), "the flusher lives as long as its queue");
             }
         }
@@ -108,7 +108,7 @@ impl Flusher {
         if let Self::Worker { jobs: Some(jobs), .. } = self {
             jobs.expedite();
         }
-        receiver.recv().unwrap_or_else(|_| Err(io::Error::other("the flusher is gone")))
+        receiver.recv().unwrap_or_else(|_| Err(io::Error::other("the flusher has stopped")))
     }
 }
 
@@ -252,7 +252,7 @@ impl FlushState {
         for (base, bytes) in sidecars {
             let path = sidecar_path(&self.shared.dir, base);
             if let Err(error) = write_sidecar(&self.shared, &path, &bytes) {
-                tracing::warn!(path = %path.display(), %error, "no sidecar: the next start reads the segment");
+                tracing::warn!(path = %path.display(), %error, "failed to write a segment index; the next startup will scan the segment");
             }
         }
     }
@@ -271,7 +271,7 @@ impl FlushState {
             return;
         }
         if let Err(error) = self.shared.mark_writer.write(segment, || self.shared.flushed()) {
-            self.shared.fail(&format!("write to {}: {error}", segment.path().display()));
+            self.shared.fail(&format!("failed to write {}: {error}", segment.path().display()));
         }
     }
 
@@ -287,7 +287,7 @@ impl FlushState {
         let elapsed = self.clock.monotonic().saturating_sub(started);
         self.shared.sync_times.record(elapsed.as_micros() as u64);
         if let Err(error) = synced {
-            self.shared.fail(&format!("sync of {}: {error}", segment.path().display()));
+            self.shared.fail(&format!("failed to sync {}: {error}", segment.path().display()));
         }
     }
 }

@@ -154,13 +154,13 @@ impl EntryHeader {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EntryError {
     /// Wrong magic: a torn write, or the payload of another entry.
-    #[error("magic {found:#010x} is not that of an entry")]
+    #[error("invalid entry magic {found:#010x}")]
     Magic {
         /// The first four bytes.
         found: u32,
     },
     /// An unsupported layout version.
-    #[error("entry layout {found}, only {LAYOUT_VERSION} is known")]
+    #[error("unsupported entry layout version {found}, expected {LAYOUT_VERSION}")]
     Version {
         /// The version in the header.
         found: u16,
@@ -180,7 +180,7 @@ pub enum EntryError {
         payload_bytes: u32,
     },
     /// The buffer is shorter or longer than the header declares.
-    #[error("{found} bytes are there, the entry needs {needed}")]
+    #[error("found {found} bytes, but the entry needs {needed}")]
     Bytes {
         /// Bytes available.
         found: u64,
@@ -188,7 +188,7 @@ pub enum EntryError {
         needed: u64,
     },
     /// The effects flag is set, but the list is truncated.
-    #[error("effects: {found} bytes are there, {needed} are needed")]
+    #[error("truncated effect list: found {found} bytes, expected {needed}")]
     Effects {
         /// Bytes available.
         found: u64,
@@ -196,7 +196,7 @@ pub enum EntryError {
         needed: u64,
     },
     /// An effect refers to units that the entry does not have.
-    #[error("an effect belongs to units up to {end} (exclusive), the entry has {unit_count}")]
+    #[error("an effect refers to units up to {end} (exclusive), but the entry has {unit_count}")]
     EffectUnits {
         /// The end of the effect's unit range, exclusive.
         end: u64,
@@ -204,7 +204,7 @@ pub enum EntryError {
         unit_count: u32,
     },
     /// The checksum does not match: a torn write, or corruption.
-    #[error("crc32c is {computed:#010x}, the header says {stored:#010x}")]
+    #[error("crc32c mismatch (computed {computed:#010x}, stored {stored:#010x})")]
     Crc {
         /// The checksum of the bytes.
         computed: u32,

@@ -29,7 +29,7 @@ pub(super) struct DamageInfo {
 #[derive(Debug, thiserror::Error)]
 pub enum LogRangeError {
     /// The data has the wrong length.
-    #[error("{found} bytes instead of {expected}")]
+    #[error("found {found} bytes, expected {expected}")]
     Length {
         /// The actual length.
         found: u64,
@@ -48,7 +48,8 @@ pub enum LogRangeError {
     },
     /// An entry is intact, but has the wrong offset, index or term.
     #[error(
-        "entry {found_index} of term {found_term} for {found_offset}, not entry {log_index} of term {term} at {offset}"
+        "found entry {found_index} of term {found_term} for offset {found_offset}, expected entry \
+         {log_index} of term {term} at {offset}"
     )]
     Mismatch {
         /// The log index found.

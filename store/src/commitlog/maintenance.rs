@@ -173,7 +173,7 @@ impl Drop for Maintenance {
         if let Some(worker) = self.worker.take()
             && !worker.join()
         {
-            tracing::error!("the log's helper panicked");
+            tracing::error!("the log maintenance worker panicked");
         }
     }
 }
@@ -209,7 +209,7 @@ impl Work<Task> for MaintenanceWorker {
 
 fn finish_purge(shared: &Shared, purged: &PurgeTask) {
     if let Err(error) = purged.record.sync_data() {
-        return shared.fail(&format!("cannot write down what is purged: {error}"));
+        return shared.fail(&format!("failed to sync the purge record: {error}"));
     }
     *sync::lock(&shared.durably_purged) = Some(purged.upto);
     if !purged.bases.is_empty() {
@@ -223,10 +223,10 @@ fn prepare(shared: &Shared, next: &NextSegment, base: u64) -> Result<(), u64> {
     if let Err(error) = &created
         && shared.set_has_space(false)
     {
-        tracing::error!(base, %error, "no room for the next segment of the log: messages are refused until there is");
+        tracing::error!(base, %error, "failed to preallocate the next segment; rejecting messages until space is available");
     }
     if created.is_ok() && shared.set_has_space(true) {
-        tracing::info!(base, "there is room for the next segment of the log");
+        tracing::info!(base, "preallocated the next segment; space is available again");
     }
     let has_failed = created.is_err();
     *sync::lock(&next.slot) = created.map_or(Slot::Failed, Slot::Ready);

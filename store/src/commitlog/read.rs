@@ -53,8 +53,7 @@ impl HeaderCursor {
             .map_err(|source| self.io_error(self.position.offset, source))?;
         if header.log_index != self.position.log_index || header.end().0 > self.end {
             // The entry was just truncated, or is corrupt.
-            self.shared
-                .report_damage(self.position.offset, "the header there is not the one that was written");
+            self.shared.report_damage(self.position.offset, "the entry header does not match the index");
             return Err(ReadError::Truncated { log_index: self.position.log_index });
         }
         self.position = EntryStart { log_index: header.log_index + 1, offset: header.end().0 };

@@ -49,7 +49,7 @@ impl OffsetRebuild {
         match self.run(reader) {
             Ok(sealer) => Ok((sealer, None)),
             Err(RebuildError::Damaged { log_index, source }) if has_peers => {
-                tracing::warn!(log_index, %source, "queue offsets are counted once this entry is mended");
+                tracing::warn!(log_index, %source, "deferring the rebuild of queue offsets until this entry is repaired");
                 Ok((Sealer::new(&self.base), Some(self)))
             }
             Err(RebuildError::Damaged { log_index, source }) => Err(OpenError::Entry { log_index, source }),
@@ -68,7 +68,7 @@ impl OffsetRebuild {
                 // The damage may come after intact entries of the same read.
                 Err(error) if error.is_damage() => {
                     let log_index = reader.first_damaged(next).unwrap_or(next);
-                    tracing::debug!(log_index, %error, "queue offsets are not counted");
+                    tracing::debug!(log_index, %error, "failed to rebuild queue offsets");
                     let source = EntryError::Magic { found: 0 };
                     return Err(RebuildError::Damaged { log_index, source });
                 }
@@ -92,7 +92,10 @@ impl OffsetRebuild {
                         (Ok(()), None) => {}
                         // No node has an intact copy, but the queue positions of its messages are consistent.
                         (Ok(()), Some(_)) => {
-                            tracing::warn!(log_index, "counted, though damaged on every node");
+                            tracing::warn!(
+                                log_index,
+                                "using the queue offsets of an entry that is damaged on every node"
+                            );
                         }
                         (Err(_), Some(source)) => return Err(RebuildError::Damaged { log_index, source }),
                         (Err(source), None) => {
@@ -101,7 +104,7 @@ impl OffsetRebuild {
                     }
                 }
             }
-            assert!(!entries.is_empty(), "entry {next} is in the index and cannot be read");
+            assert!(!entries.is_empty(), "entry {next} is indexed, but the read returned nothing");
             next += entries.len() as u64;
         }
         if let Some(committed) = reader.committed() {

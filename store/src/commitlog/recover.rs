@@ -190,7 +190,7 @@ fn open_ends(
     let path = dir.join("ends");
     match SlotFile::open(disk, &path) {
         Err(SlotError::Damaged { path }) => {
-            tracing::error!(path = %path.display(), "the record of the log's ends is damaged and starts anew");
+            tracing::error!(path = %path.display(), "the log's ends file is damaged; recreating it");
             raise_fence()?;
             disk.remove_file(&path).map_err(io_at(&path))?;
             Ok((SlotFile::open(disk, &path)?, true))
@@ -233,11 +233,11 @@ fn choose_checkpoint(
                 return Ok((None, Some(checkpoint), has_shrunk));
             }
         } else if is_ahead {
-            tracing::warn!(checkpoint = %info.last, ?last, "dropping a checkpoint that the log does not reach");
+            tracing::warn!(checkpoint = %info.last, ?last, "dropping a checkpoint that is ahead of the log");
             has_shrunk |= info.kind != CheckpointKind::Installed;
             checkpoints.remove(info.last)?;
         } else if reader.purged().is_none_or(|purged| purged.log_index < info.last.log_index) {
-            tracing::warn!(checkpoint = %info.last, "dropping a checkpoint of an entry that the log does not have");
+            tracing::warn!(checkpoint = %info.last, "dropping a checkpoint whose last entry is not in the log");
             checkpoints.remove(info.last)?;
         }
     }

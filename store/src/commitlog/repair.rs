@@ -26,13 +26,13 @@ const RESPONSE_BYTES_MAX: usize = 8 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     /// The range has been purged or truncated.
-    #[error("the log has no stretch {}..{} any more", stretch.start, stretch.end)]
+    #[error("the log no longer contains the range {}..{}", stretch.start, stretch.end)]
     Gone {
         /// The range.
         stretch: LogRange,
     },
     /// The write failed, or the data did not read back correctly.
-    #[error("{}..{} cannot be written: {source}", stretch.start, stretch.end)]
+    #[error("failed to write the range {}..{}: {source}", stretch.start, stretch.end)]
     Io {
         /// The range.
         stretch: LogRange,
@@ -103,7 +103,7 @@ impl LogReader {
             let Some((segment, stretch)) = self.range_of(next) else { break };
             let entries = self.shared.intact_entries(&segment, &stretch);
             if (entries.len() as u64) < stretch.next_index - stretch.first_index {
-                self.shared.report_damage(stretch.start.0, "entries are missing in it");
+                self.shared.report_damage(stretch.start.0, "the range has missing entries");
             }
             for (header, entry) in entries {
                 if (next..next_index).contains(&header.log_index) {
@@ -169,7 +169,7 @@ impl LogReader {
             if let Some(log_index) =
                 replacements.keys().find(|log_index| contains_index(&missing, **log_index))
             {
-                let message = format!("entry {log_index} does not come back as it was written");
+                let message = format!("entry {log_index} did not read back as written");
                 return Err(io(io::Error::other(message)));
             }
         }
@@ -239,7 +239,7 @@ impl LogReader {
             self.shared.repair_count.fetch_add(1, Ordering::Relaxed);
             tracing::info!(
                 from = %stretch.start, to = %stretch.end, first_index = stretch.first_index,
-                "the damaged stretch was written anew with the bytes of another node"
+                "repaired a damaged range with entries from another node"
             );
         }
         Ok(())

@@ -29,14 +29,14 @@ const WINDOW_BYTES: u64 = 1 << 20;
 pub enum BadEntry {
     /// Zeros. Segments start out zeroed, `truncate_at` and recovery zero headers, and a torn `write_batch`
     /// can lack its first sector.
-    #[error("nothing is written there")]
+    #[error("the data is all zeros")]
     Blank,
     /// An invalid entry, left by a `write_batch` that lacks some sectors. An unknown version or kind with a
     /// valid checksum comes from a newer build, not from a crash.
     #[error("{0}")]
     Entry(#[from] EntryError),
     /// The header names a different offset. No write of ours causes this.
-    #[error("the entry there is for commitlog offset {found}")]
+    #[error("the entry header names commitlog offset {found}")]
     Offset {
         /// The offset in the header.
         found: CommitlogOffset,
@@ -52,7 +52,7 @@ pub enum BadEntry {
     },
     /// A filler of the wrong length. No write of ours causes this, and its 8 bytes are in one sector, so it
     /// cannot be torn.
-    #[error("a filler of {found} bytes where {expected} are left")]
+    #[error("a filler of {found} bytes, but {expected} bytes remain in the segment")]
     Filler {
         /// The length in the filler.
         found: u32,

@@ -22,7 +22,7 @@ pub enum SealError {
         source: UnitError,
     },
     /// The unit count in the header does not match the payload.
-    #[error("the payload has {found} message units, the header says {stated}")]
+    #[error("the payload has {found} message units, but the header declares {stated}")]
     Count {
         /// The count in the payload.
         found: u32,
@@ -38,7 +38,7 @@ pub enum SealError {
         queue_id: i32,
     },
     /// A gap or a duplicate in a queue.
-    #[error("message unit {unit}: queue offset {found} of {topic}-{queue_id}, the next is {expected}")]
+    #[error("message unit {unit}: queue offset {found} in {topic}-{queue_id}, expected {expected}")]
     QueueOffset {
         /// The index of the unit within the entry.
         unit: u32,
@@ -52,7 +52,7 @@ pub enum SealError {
         expected: u64,
     },
     /// The unit was sealed for a different commitlog offset.
-    #[error("message unit {unit}: commitlog offset {found}, it lies at {expected}")]
+    #[error("message unit {unit}: commitlog offset {found}, expected {expected}")]
     Offset {
         /// The index of the unit within the entry.
         unit: u32,
@@ -62,7 +62,7 @@ pub enum SealError {
         expected: u64,
     },
     /// The store timestamp decreased.
-    #[error("message unit {unit}: store timestamp {found} is before the last one, {last}")]
+    #[error("message unit {unit}: store timestamp {found} is earlier than the previous one, {last}")]
     Timestamp {
         /// The index of the unit within the entry.
         unit: u32,
@@ -211,7 +211,7 @@ impl Sealer {
     /// Rolls back all entries from `log_index` on.
     pub(crate) fn undo_from(&mut self, log_index: u64) {
         while self.undo.back().is_some_and(|undo| undo.log_index >= log_index) {
-            let undo = self.undo.pop_back().expect("it has just been seen");
+            let undo = self.undo.pop_back().expect("checked by the loop condition");
             for (slot, previous) in undo.changed.into_iter().rev() {
                 self.next[slot] = previous;
             }
@@ -236,7 +236,7 @@ impl Sealer {
             u32::try_from(view.queue_id).map_err(|_| SealError::QueueId { unit, queue_id: view.queue_id })?;
         let slot = self.slot(view.topic, queue_id);
         let next = self.next[slot];
-        let changed = &mut self.undo.back_mut().expect("an entry has begun").changed;
+        let changed = &mut self.undo.back_mut().expect("start_entry was called").changed;
         if changed.last().is_none_or(|(last, _)| *last != slot) {
             changed.push((slot, next));
         }

@@ -163,12 +163,12 @@ impl Shared {
                 if self.disk.exists(&path)
                     && let Err(error) = self.disk.remove_file(&path)
                 {
-                    tracing::warn!(path = %path.display(), %error, "cannot remove a purged file");
+                    tracing::warn!(path = %path.display(), %error, "failed to remove a purged file");
                 }
             }
         }
         if let Err(error) = self.disk.sync_dir(&self.dir) {
-            self.fail(&format!("sync of {}: {error}", self.dir.display()));
+            self.fail(&format!("failed to sync {}: {error}", self.dir.display()));
         }
     }
 }

@@ -325,7 +325,7 @@ fn a_full_disk_at_a_roll_is_an_error_that_loses_nothing() {
         let before = (log.reader().last(), log.reader().ends(), log.seal_state());
         let next = before.0.unwrap().log_index + 1;
         match log.append(draft(units(next, 1, vec![unit("T", 0, &[7; 200], "", 0)])), ignore()) {
-            Ok(_) => assert_eq!(rejected, 0, "after a refusal the next append rolls too"),
+            Ok(_) => assert_eq!(rejected, 0, "every append after a rejection needs a new segment too"),
             Err(AppendError::Segment { source, .. }) => {
                 assert_eq!(source.kind(), io::ErrorKind::StorageFull);
                 assert_eq!((log.reader().last(), log.reader().ends(), log.seal_state()), before);
@@ -372,7 +372,7 @@ fn failed_directory_sync_stops_the_log() {
             break error;
         }
     };
-    assert!(rejected.to_string().contains("simulated failure of a sync of a directory"), "{rejected}");
+    assert!(rejected.to_string().contains("simulated directory sync failure"), "{rejected}");
     assert!(log.reader().failure().is_some());
     let last = log.reader().last();
     drop(log);
@@ -444,7 +444,7 @@ fn reset_to_an_existing_entry_only_purges() {
     assert!(matches!(reader.entries(30..40, 1), Err(ReadError::PurgedIndex { log_index: 30, purged: 30 })));
     assert_eq!(reader.point(30), Some(checkpoint.last));
     assert_eq!(reader.entries(31..61, u64::MAX).unwrap().len(), 30);
-    assert!(!disk.exists(&segment_path(0)), "a segment wholly below goes");
+    assert!(!disk.exists(&segment_path(0)), "a fully purged segment is deleted");
     let before = reader.digest(31, 60).unwrap();
     drop(log);
     let (log, recovery, _) = reopen(&disk.crash(5), SYNC).unwrap();
@@ -475,7 +475,7 @@ fn fence_persists_until_it_is_lifted() {
         (log, recovery.may_have_lost_data)
     };
     let disk = written(ASYNC, 3);
-    assert!(!fenced(&disk.kill(0), ASYNC).1, "a kill forgets nothing");
+    assert!(!fenced(&disk.kill(0), ASYNC).1, "a kill loses nothing");
     let disk = disk.crash(0);
     assert!(fenced(&disk, ASYNC).1);
     let disk = disk.kill(0);
@@ -504,7 +504,7 @@ fn different_segment_size_and_second_writer_are_rejected() {
         CommitLog::open(&platform, options, &mut checkpoints).err().unwrap();
     }
     let error = OpenError::SegmentBytes { path: "/x".into(), found: 4096, configured: 8192 };
-    assert_eq!(error.to_string(), "/x: the log has segments of 4096 bytes, not of 8192");
+    assert_eq!(error.to_string(), "/x: the log has segments of 4096 bytes, but 8192 is configured");
 }
 
 #[test]
@@ -594,12 +594,16 @@ fn real_files_and_threads_give_the_same_log_with_callbacks_in_order() {
         let entries = log.reader().entries(1..3001, u64::MAX).unwrap();
         assert_eq!(entries.len(), 3000);
         let (first, second) = (&entries[0].bytes, &entries[1].bytes);
-        assert_eq!(first.as_ptr_range().end, second.as_ptr_range().start, "neighbours, not copied");
+        assert_eq!(
+            first.as_ptr_range().end,
+            second.as_ptr_range().start,
+            "adjacent entries share one buffer"
+        );
         log.purge_to(LogPoint { term: 1, log_index: 1500 }).unwrap();
         let digest = log.reader().digest(1501, 3000).unwrap();
         let reader = log.reader();
         log.close().unwrap();
-        assert_eq!(reader.durably_purged(), reader.purged(), "the helper makes it last before it ends");
+        assert_eq!(reader.durably_purged(), reader.purged(), "the purge is durable after close");
         entries[0].verify().unwrap(); // the deleted segment is still mapped
         drop(reader);
         let (log, recovery) = match CommitLog::open(&platform, options.clone(), &mut checkpoints) {

@@ -48,7 +48,7 @@ mod tests {
             (0..1_000).filter_map(|at| Some((at, hints.lower_bound(QueueOffset(at))?))).collect();
         assert!(known.iter().all(|(at, bound)| *bound <= offset(*at)));
         assert!(known.iter().all(|(at, bound)| bound.0 + 2 * STEP_BYTES > offset(*at).0));
-        assert_eq!(hints.lower_bound(QueueOffset(0)), None, "long forgotten");
+        assert_eq!(hints.lower_bound(QueueOffset(0)), None, "evicted long ago");
         assert_eq!(hints.0.len(), HINTS_MAX);
         assert!(known.last().is_some_and(|(at, _)| *at == 999));
     }

@@ -242,7 +242,8 @@ impl ConsumeQueue {
     }
 
     fn missing_unit_error(&self, from: QueueOffset) -> io::Error {
-        let message = format!("{}-{}: a unit at or behind {from} is missing", self.topic, self.queue_id);
+        let message =
+            format!("{}-{}: a unit at or after queue offset {from} is missing", self.topic, self.queue_id);
         io::Error::new(io::ErrorKind::InvalidData, message)
     }
 
@@ -253,7 +254,7 @@ impl ConsumeQueue {
     pub(super) fn append(&self, at: QueueOffset, unit: QueueUnit) -> AppendOutcome {
         let mut state = sync::lock(&self.state);
         let (topic, queue_id) = (&self.topic, self.queue_id);
-        assert!(at.0 == state.max, "unit {at} of {topic}-{queue_id}, but the next is {}", state.max);
+        assert!(at.0 == state.max, "unit {at} of {topic}-{queue_id} is out of order: expected {}", state.max);
         assert!(unit.size > 0, "unit {at} of {topic}-{queue_id} has no bytes");
         state.buffer.push_back(unit.to_bytes());
         state.hints.record(at.0, unit.offset);

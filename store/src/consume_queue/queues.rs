@@ -376,7 +376,7 @@ impl Queues {
     pub fn flush(&self) -> io::Result<()> {
         let mut has_failed = sync::lock(&self.flushing);
         if *has_failed {
-            return Err(io::Error::other("an earlier sync of consume queues has failed"));
+            return Err(io::Error::other("an earlier sync of the consume queues failed"));
         }
         // Concurrent appends may be in the state without being below `covered`. Recovery skips them.
         let covered = CommitlogOffset(self.covered.load(Ordering::Acquire));
@@ -453,7 +453,7 @@ impl Queues {
         let mark = FlushMark { covered: mark.covered.min(end), seal: both };
         if let Err(error) = flush_mark::write(disk, &self.dir, &mark) {
             // A node must be able to start on a full disk.
-            tracing::warn!(%error, "cannot note how much of the consume queues is on disk");
+            tracing::warn!(%error, "failed to write the flush mark of the consume queues");
             flush_mark::remove_marks(disk, &self.dir)?;
         }
         Ok(mark)
@@ -465,7 +465,7 @@ impl Queues {
             self.write_out().and_then(|()| flush_mark::write_boot_mark(&**self.files.disk(), &self.dir));
         if let Err(error) = result {
             // A node must be able to start on a full disk, so that it can free space.
-            tracing::warn!(%error, "cannot note that consume queues may be trusted: the next start may build them anew");
+            tracing::warn!(%error, "failed to write the boot mark of the consume queues; the next startup may rebuild them");
         }
     }
 

@@ -188,7 +188,7 @@ fn rewritten_units_do_not_count_as_synced() {
         // The units below the replay point must exist.
         let kept = queues.get("T", 0).map_or(QueueOffset(0), |queue| queue.max());
         if matches!(recovered, Recovered::From(_)) {
-            assert!(kept.0 <= 15, "seed {seed}: units up to {kept} are taken for whole");
+            assert!(kept.0 <= 15, "seed {seed}: units up to {kept} are trusted");
         }
     }
 }
@@ -239,7 +239,7 @@ fn reset_queues_and_dropped_topics_keep_their_offsets() {
     queues.flush().unwrap();
     queues.trim_below(CommitlogOffset(0)).unwrap();
     let files = disk.list(Path::new("/q/T/0")).unwrap();
-    assert_eq!(files.len(), 1, "the files that are passed go: {files:?}");
+    assert_eq!(files.len(), 1, "expired files are deleted: {files:?}");
     let reopened = open(&disk.crash(0));
     assert_eq!(reopened.truncate_all(&state(&[("T", 0, 47)])).unwrap(), Restored::Complete);
     reopened.advance_min("T", 0, QueueOffset(47)); // the broker's tables supply this
@@ -265,16 +265,12 @@ fn a_trim_moves_the_first_unit_to_the_first_message_left() {
         assert_eq!(
             (queue.min(), queue.max()),
             (QueueOffset(min), QueueOffset(45)),
-            "log begins at {log_min}"
+            "log starts at {log_min}"
         );
         assert_eq!(queue.read(QueueOffset(min), 1).unwrap(), (min..45).take(1).map(at).collect::<Vec<_>>());
     }
     let names: Vec<_> = disk.list(Path::new("/q/T/0")).unwrap();
-    assert_eq!(
-        names,
-        [Path::new("/q/T/0/00000000000000000800")],
-        "the last file stays and says where the queue is"
-    );
+    assert_eq!(names, [Path::new("/q/T/0/00000000000000000800")], "the last file records the queue's offset");
     let idle = queues.get("idle", 0).unwrap();
     assert_eq!(idle.min(), idle.max());
 }
@@ -552,7 +548,7 @@ fn restart_trims_queues_to_the_log_start() {
     restore(&log.reader(), &checkpoint, &queues, &index).unwrap();
     let queue = queues.get("T", 0).unwrap();
     let first = queue.unit(queue.min()).unwrap().unwrap();
-    assert!(first.offset >= log.reader().ends().min, "{first:?} lies below the log's beginning");
+    assert!(first.offset >= log.reader().ends().min, "{first:?} is below the log start");
     assert!(queue.min() > QueueOffset(0));
     log.reader().slice(first.offset, first.size).unwrap();
 }
@@ -615,7 +611,7 @@ fn corrupt_units_are_repaired_from_the_log() {
         let repaired = repaired.unwrap();
         // Only the scrub finds damage beyond an intact neighbor.
         if read() != expected {
-            assert_eq!(round % 4 / 2, 1, "seed {seed}, round {round}, mended {repaired}");
+            assert_eq!(round % 4 / 2, 1, "seed {seed}, round {round}, repaired {repaired}");
             assert!(check_queues(&queues, &reader, reader.ends().min, reader.ends().committed).unwrap() > 0);
         }
         assert_eq!(read(), expected, "seed {seed}, round {round}");

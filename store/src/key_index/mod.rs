@@ -114,7 +114,7 @@ impl KeyIndex {
                 Some(run) if is_run && state.is_next(&run) => state.runs.push(Arc::new(run)),
                 Some(run) if is_part && !is_known(&run) && state.is_next(&run) => state.part = Some(run),
                 _ => {
-                    tracing::debug!(path = %path.display(), "dropping a file of the key index");
+                    tracing::debug!(path = %path.display(), "dropping a key index file");
                     disk.remove_file(&path)?;
                     state.is_dir_dirty = true;
                 }
@@ -310,7 +310,7 @@ impl KeyIndex {
     /// The caller must hold `file_lock`.
     fn flush_locked(&self) -> io::Result<()> {
         if sync::lock(&self.state).has_failed {
-            return Err(io::Error::other("an earlier sync of the key index has failed"));
+            return Err(io::Error::other("an earlier sync of the key index failed"));
         }
         let mut is_fatal = true;
         let result = self.try_flush(&mut is_fatal);

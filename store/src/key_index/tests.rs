@@ -114,7 +114,7 @@ fn after_a_crash_all_keys_below_the_covered_end_are_there() {
     for seed in 0..1000 {
         let index = open(&disk.crash(seed));
         let covered = index.covered().0;
-        assert!(covered > 3 * RUN + 50, "what was flushed is there");
+        assert!(covered > 3 * RUN + 50, "flushed keys survive");
         let expected = (1..covered).filter(|n| n % 10 == 3).count();
         let found = index.query("T", "3", usize::MAX, 0, u64::MAX).unwrap();
         assert_eq!(

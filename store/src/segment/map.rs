@@ -8,7 +8,7 @@
 //! - Pages are populated before use, so an unreadable sector is an error rather than a signal.
 //! - Committed bytes never change. Only the log's writer modifies later bytes, and their readers verify
 //!   checksums.
-#![expect(unsafe_code, reason = "mapping a file cannot be done without; see above")]
+#![expect(unsafe_code, reason = "memory mapping requires it; see the module docs")]
 
 use std::fs::File;
 use std::io;

@@ -27,7 +27,7 @@ pub(crate) const TRAILER_BYTES: u64 = 4096;
 
 /// The segment directory could not be synced.
 #[derive(Debug, thiserror::Error)]
-#[error("sync of {dir}: {source}")]
+#[error("failed to sync {dir}: {source}")]
 pub(crate) struct DirSyncError {
     dir: String,
     source: io::Error,
@@ -90,12 +90,12 @@ impl Segment {
     }
 
     fn from_file(path: PathBuf, file: Arc<dyn DiskFile>, base: u64, bytes: u64) -> io::Result<Self> {
-        assert!(base.is_multiple_of(bytes), "segment of {bytes} bytes cannot begin at {base}");
+        assert!(base.is_multiple_of(bytes), "a segment of {bytes} bytes cannot start at {base}");
         let found = file.len()?;
         if found < bytes {
             return Err(io::Error::new(
                 io::ErrorKind::UnexpectedEof,
-                format!("segment has {found} bytes and should have {bytes}"),
+                format!("segment has {found} bytes, expected {bytes}"),
             ));
         }
         let map = file.as_file().map(|file| SegmentMap::new(file, bytes as usize)).transpose()?;
@@ -213,7 +213,7 @@ struct MappedSlice {
 
 impl AsRef<[u8]> for MappedSlice {
     fn as_ref(&self) -> &[u8] {
-        let map = self.segment.map.as_ref().expect("a view is made of a mapped segment only");
+        let map = self.segment.map.as_ref().expect("only mapped segments have slices");
         &map.bytes()[self.at..self.at + self.bytes]
     }
 }

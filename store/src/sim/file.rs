@@ -185,7 +185,7 @@ impl DiskFile for SimFile {
             }
             if fails {
                 inode.lose_pending();
-                return Err(io::Error::other("simulated failure of a sync"));
+                return Err(io::Error::other("simulated sync failure"));
             }
             if !is_ignored {
                 inode.sync();

@@ -387,7 +387,7 @@ impl Disk for SimDisk {
                 change.apply(&mut state.synced_names);
             }
         }
-        if fails { Err(io::Error::other("simulated failure of a sync of a directory")) } else { Ok(()) }
+        if fails { Err(io::Error::other("simulated directory sync failure")) } else { Ok(()) }
     }
 
     fn space(&self, _path: &Path) -> io::Result<Space> {

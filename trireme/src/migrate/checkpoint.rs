@@ -51,7 +51,7 @@ pub fn convert_checkpoint(old: &[u8]) -> Result<Vec<u8>> {
     let header = take(&mut from, 8)?;
     ensure!(
         header[..4] == MAGIC.to_be_bytes() && header[4..] == crc32c::crc32c(from).to_be_bytes(),
-        "it is damaged"
+        "the checkpoint is corrupt"
     );
     take(&mut from, 8)?; // checkpoint version and table version
     let mut position = Vec::new();
@@ -83,7 +83,7 @@ pub fn convert_checkpoint(old: &[u8]) -> Result<Vec<u8>> {
         }
         put_section(&mut new, name, kind, &table);
     }
-    ensure!(tables.is_empty(), "{} bytes of its tables are left over", tables.len());
+    ensure!(tables.is_empty(), "{} unexpected bytes after the last table", tables.len());
     let mut end = (TABLES.len() as u32 + 2).to_be_bytes().to_vec();
     end.extend_from_slice(&(new.len() as u64).to_be_bytes());
     new.extend(record(0x010a, &end));

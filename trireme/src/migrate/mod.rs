@@ -31,9 +31,9 @@ pub fn run(args: &MigrateArgs) -> Result<ExitCode> {
     let (old, new) = (&args.old, &args.new);
     if !OsDisk.exists(&old.join("commitlog/raft/identity")) {
         broker::check_not_rocketmq(&OsDisk, old)?;
-        bail!("{} is not the store of a node", old.display());
+        bail!("{} is not a Trireme store", old.display());
     }
-    ensure!(!OsDisk.exists(new), "{} is there already", new.display());
+    ensure!(!OsDisk.exists(new), "{} already exists", new.display());
     ensure!(
         !is_inside(new, old)?,
         "{} is inside {}; choose a directory outside it",
@@ -61,7 +61,7 @@ pub fn run(args: &MigrateArgs) -> Result<ExitCode> {
         write(&path, &converted)?;
     }
     Sink::stdout().line(&format!(
-        "{} is carried over. Do so at every node, then start them with storePathRootDir = {}",
+        "converted the store into {}. Convert the other nodes too, then start each with storePathRootDir = {}",
         new.display(),
         new.display()
     ));
@@ -78,15 +78,15 @@ fn is_inside(new: &Path, old: &Path) -> Result<bool> {
 /// Checks that the store is version 1 and was shut down cleanly.
 fn check_convertible(old: &Path) -> Result<()> {
     let slots = read(&old.join("commitlog/commitlog/run"))?;
-    let value = newest_slot(&slots).context("commitlog/commitlog/run is damaged")?;
+    let value = newest_slot(&slots).context("commitlog/commitlog/run is corrupt")?;
     if value.first_chunk().is_some_and(|kind| *kind == 0x0103_u16.to_be_bytes()) {
-        bail!("{} has format version 2 already: this build opens it as it is", old.display());
+        bail!("{} is already at format version 2 and needs no conversion", old.display());
     }
     let mut run = value;
-    take_text(ByteOrder::Big, &mut run).context("commitlog/commitlog/run is not of format version 1")?;
+    take_text(ByteOrder::Big, &mut run).context("commitlog/commitlog/run is not in format version 1")?;
     ensure!(
         take(&mut run, 1)? == [1],
-        "the node was not stopped in order: start it with its old build, and stop it with SIGTERM"
+        "the node was not shut down cleanly; start it with the old build, then stop it with SIGTERM"
     );
     Ok(())
 }
@@ -120,7 +120,10 @@ fn convert_identity(old: &[u8]) -> Result<Vec<u8>> {
     let mut to = Vec::new();
     put_text(group, &mut to);
     transcode(&Shape::Number(8), ByteOrder::Little, &mut from, &mut to)?; // the node id
-    ensure!(take(&mut from, 1)? == [0], "the node never heard of its group: give it an empty directory");
+    ensure!(
+        take(&mut from, 1)? == [0],
+        "this node never joined its group; start it with an empty directory instead"
+    );
     to.push(1);
     for part in 0..4_u8 {
         to.extend_from_slice(&crc32c::crc32c_append(crc32c::crc32c(&[part]), group).to_be_bytes());

@@ -16,7 +16,7 @@ pub const MEMBERSHIP: &[Shape] =
 /// # Errors
 /// If `record` is not a version 1 record.
 pub fn body(record: &[u8]) -> Result<&[u8]> {
-    format_v1::body(record).context("it is not a record of format version 1")
+    format_v1::body(record).context("not a format version 1 record")
 }
 
 /// Frames a version 2 record: kind, kind version (1), length, checksum, body.
@@ -38,6 +38,6 @@ pub fn convert_record(kind: u16, shapes: &[Shape], old: &[u8]) -> Result<Vec<u8>
     for shape in shapes {
         transcode(shape, ByteOrder::Little, &mut from, &mut to)?;
     }
-    anyhow::ensure!(from.is_empty(), "{} bytes are left over", from.len());
+    anyhow::ensure!(from.is_empty(), "{} unexpected bytes at the end of the record", from.len());
     Ok(record(kind, &to))
 }

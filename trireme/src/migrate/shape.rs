@@ -87,7 +87,7 @@ fn take_u64(order: ByteOrder, from: &mut &[u8]) -> Result<u64> {
 /// # Errors
 /// If `from` is too short.
 pub fn take<'a>(from: &mut &'a [u8], bytes: usize) -> Result<&'a [u8]> {
-    let (taken, rest) = from.split_at_checked(bytes).context("a record is cut short")?;
+    let (taken, rest) = from.split_at_checked(bytes).context("truncated record")?;
     *from = rest;
     Ok(taken)
 }

@@ -86,7 +86,7 @@ impl Child {
         &mut self,
         now: Duration,
     ) -> io::Result<impl Future<Output = io::Result<ExitStatus>> + Send + 'static> {
-        assert!(self.running.is_none(), "{} runs already", self.process.name);
+        assert!(self.running.is_none(), "{} is already running", self.process.name);
         // Not opened through `Disk`: the child needs a real file descriptor in append mode.
         let log = OpenOptions::new().create(true).append(true).open(&self.process.log)?;
         let mut child = Command::new(&self.process.command[0])

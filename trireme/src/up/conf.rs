@@ -121,7 +121,7 @@ pub(crate) fn proxy_tls(server: &ServerSettings, upstream: Option<&ClientSetting
 /// Appends the pairs of `--set`, which the caller has validated.
 pub(crate) fn with_set(mut conf: String, set: &[String]) -> String {
     for pair in set {
-        let (key, value) = pair.split_once('=').expect("pairs were checked before");
+        let (key, value) = pair.split_once('=').expect("the caller validated the pairs");
         let key: String = key.trim().chars().fold(String::new(), |mut key, c| {
             if " :=#!\t".contains(c) {
                 key.push('\\');
@@ -129,7 +129,7 @@ pub(crate) fn with_set(mut conf: String, set: &[String]) -> String {
             key.push_str(&escape(c.encode_utf8(&mut [0; 4])));
             key
         });
-        writeln!(conf, "{key} = {}", escape(value.trim())).expect("a String takes all");
+        writeln!(conf, "{key} = {}", escape(value.trim())).expect("writing to a String cannot fail");
     }
     conf
 }

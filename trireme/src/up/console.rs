@@ -24,11 +24,11 @@ pub(crate) fn describe_exit(status: &std::io::Result<ExitStatus>) -> String {
     use std::os::unix::process::ExitStatusExt;
     match status {
         Ok(status) => match (status.code(), status.signal()) {
-            (Some(code), _) => format!("ended with status {code}"),
+            (Some(code), _) => format!("exited with status {code}"),
             (None, Some(signal)) => format!("killed by signal {signal}"),
             (None, None) => status.to_string(),
         },
-        Err(error) => format!("lost: {error}"),
+        Err(error) => format!("failed to wait for it: {error}"),
     }
 }
 
@@ -82,22 +82,22 @@ fn next_steps(plan: &Plan, pids: &[Option<u32>], leader: Leader, cwd: &Path) -> 
     };
     let mut lines = vec![
         String::new(),
-        "Try, in another terminal:".to_owned(),
+        "Try this in another terminal:".to_owned(),
         format!("  export NAMESRV_ADDR={addr}"),
-        "  # send a message, and see it".to_owned(),
+        "  # send a message and read it back".to_owned(),
         format!("  {program} admin sendMessage -t TopicTest -p 'Hello'"),
         format!("  {program} admin consumeMessage -t TopicTest"),
-        "  # the same with RocketMQ's own example, or any client of yours".to_owned(),
+        "  # or use RocketMQ's own example, or any other client".to_owned(),
         "  sh bin/tools.sh org.apache.rocketmq.example.quickstart.Producer".to_owned(),
-        "  # who leads, confirmed by a majority".to_owned(),
+        "  # show the leader, confirmed by a quorum".to_owned(),
         format!("  curl http://{http}/leader"),
     ];
     if let Some(pid) = pids[leader.node] {
-        let clients = if plan.proxy.is_some() { ", and clients go on" } else { "" };
-        lines.push(format!("  # kill the leader: another node leads at once{clients}"));
+        let clients = if plan.proxy.is_some() { " and clients carry on" } else { "" };
+        lines.push(format!("  # kill the leader: another node takes over{clients}"));
         lines.push(format!("  kill -9 {pid}"));
     }
-    lines.push("\nCtrl-C stops everything; the next start finds the data again.\n".to_owned());
+    lines.push("\nCtrl-C stops everything. The data is kept for the next run.\n".to_owned());
     lines
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn count(disk: &dyn Disk, dir: &Path, requested: Option<&str>) -> any
         None => match (count_from_conf(disk, dir), requested) {
             (Some(members), _) | (None, Some(members)) => members,
             (None, None) => bail!(
-                "{} holds data of {} and does not tell how many nodes the group has; say so with --nodes 1 or --nodes 3",
+                "{} has data for {}, but the size of the group is unknown; pass --nodes 1 or --nodes 3",
                 dir.display(),
                 names(&present)
             ),
@@ -42,15 +42,15 @@ pub(crate) fn count(disk: &dyn Disk, dir: &Path, requested: Option<&str>) -> any
     };
     if let Some(requested) = requested.filter(|requested| *requested != members) {
         bail!(
-            "{} holds a group of {members}, not of {requested}; leave --nodes out, or choose another --dir",
+            "{} holds a group of {members}, not {requested}; omit --nodes, or choose another --dir",
             dir.display()
         );
     }
     let missing: Vec<u16> = (0..members).filter(|index| !present.contains(index)).collect();
     if !present.is_empty() && missing.len() > usize::from(members / 2) {
         bail!(
-            "the data of {} of {members} nodes is gone from {} ({}): what a majority acknowledged may be lost; put it \
-             back, or begin anew with another --dir",
+            "the data of {} of {members} nodes is missing from {} ({}), so acknowledged messages may be \
+             lost; restore it, or start over with another --dir",
             missing.len(),
             dir.display(),
             names(&missing)
@@ -90,10 +90,7 @@ fn read_recorded(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Option<u16>> {
     let is_valid = text.lines().enumerate().all(|(index, line)| line == format!("n{index}"))
         && [1, NODES].contains(&count);
     if !is_valid {
-        bail!(
-            "{} does not name the members n0, or n0, n1 and n2, one a line; it says {text:?}",
-            path.display()
-        );
+        bail!("{} must list either n0, or n0, n1 and n2, one per line; found {text:?}", path.display());
     }
     Ok(Some(count))
 }
@@ -163,15 +160,15 @@ mod tests {
         dir.delete(1);
         assert_eq!((dir.count(None).unwrap(), dir.count(Some("3")).unwrap()), (3, 3));
         assert_eq!(missing(&OsDisk, dir.0.path(), 3), ["n1"]);
-        assert!(dir.error(Some("1")).contains("holds a group of 3, not of 1"));
+        assert!(dir.error(Some("1")).contains("holds a group of 3, not 1"));
         dir.delete(0);
         let error = dir.error(None);
         assert!(
-            error.contains("the data of 2 of 3 nodes is gone") && error.contains("(n0 and n1)"),
+            error.contains("the data of 2 of 3 nodes is missing") && error.contains("(n0 and n1)"),
             "{error}"
         );
         dir.delete(2);
-        assert_eq!(dir.count(None).unwrap(), 3, "nothing is left that could be contradicted");
+        assert_eq!(dir.count(None).unwrap(), 3, "no data is left, so this is a new group");
     }
 
     #[test]
@@ -184,7 +181,7 @@ mod tests {
     #[test]
     fn size_is_inferred_from_property_files_without_a_member_file() {
         let dir = Dir::with_nodes(&[0, 2]);
-        assert!(dir.error(None).contains("holds data of n0 and n2 and does not tell"));
+        assert!(dir.error(None).contains("has data for n0 and n2, but the size of the group is unknown"));
         assert_eq!(dir.count(Some("3")).unwrap(), 3);
         let conf = dir.0.path().join("conf");
         OsDisk.create_dir_all(&conf).unwrap();
@@ -199,7 +196,7 @@ mod tests {
         let dir = Dir::with_nodes(&[0]);
         for text in ["", "n0\nn1\n", "n1\n", "n0\nn1\nn2\nn3\n"] {
             files::replace(&OsDisk, &dir.0.path().join(FILE), text).unwrap();
-            assert!(dir.error(None).contains("does not name the members"), "{text:?}");
+            assert!(dir.error(None).contains("must list either n0"), "{text:?}");
         }
     }
 }

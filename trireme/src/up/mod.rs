@@ -31,7 +31,7 @@ use supervisor::Supervisor;
 /// Runs the cluster until a signal stops it.
 pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
     let platform = Platform::os();
-    let exe = std::env::current_exe().context("cannot find the file of this program")?;
+    let exe = std::env::current_exe().context("cannot find the path of this executable")?;
     let dir = std::path::absolute(&args.dir)
         .with_context(|| format!("{} is not a directory", args.dir.display()))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -41,7 +41,8 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
         if !args.direct {
             foreign::check_proxy_conf(disk, &dir)?;
         }
-        disk.create_dir_all(&dir).with_context(|| format!("cannot make the directory {}", dir.display()))?;
+        disk.create_dir_all(&dir)
+            .with_context(|| format!("cannot create the directory {}", dir.display()))?;
         let _lock = lock(disk, &dir)?;
         let node_count = members::count(disk, &dir, args.nodes.as_deref())?;
         let (plan, notices) = Plan::new(args, &dir, &exe, node_count)?;
@@ -51,7 +52,7 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
         ports::check(&*platform.net, &plan).await?;
         for name in members::missing(disk, &dir, node_count) {
             console::line(&format!(
-                "note: the data of {name} is gone; it begins again as an empty node of the group"
+                "note: the data of {name} is missing; it will rejoin the group as an empty node"
             ));
         }
         prepare(disk, &plan)?;
@@ -66,7 +67,7 @@ fn lock(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Box<dyn DiskLock>> {
     let Some(lock) = disk.lock(&path).with_context(context)? else {
         let pid = files::last_lines(disk, &path, 1).pop();
         let pid = pid.map_or_else(String::new, |pid| format!(" (pid {pid})"));
-        bail!("another trireme up{pid} runs in {}; stop it, or choose another --dir", dir.display());
+        bail!("another trireme up{pid} is running in {}; stop it, or choose another --dir", dir.display());
     };
     let write_pid = || -> io::Result<()> {
         let file = disk.open(&path, OpenMode::Create)?;
@@ -83,11 +84,13 @@ fn prepare(disk: &dyn Disk, plan: &Plan) -> anyhow::Result<()> {
     const SEGMENTS: u64 = 2;
     let new_nodes = plan.nodes.iter().filter(|node| !disk.exists(&node.store)).count() as u64;
     let needed = new_nodes * SEGMENTS * plan.segment_bytes;
-    let space = disk.space(&plan.dir).with_context(|| format!("cannot look at {}", plan.dir.display()))?;
+    let space = disk
+        .space(&plan.dir)
+        .with_context(|| format!("cannot check the free space in {}", plan.dir.display()))?;
     if space.available_bytes < needed {
         bail!(
-            "the disk of {} has {} MiB left, and {new_nodes} new nodes need {} MiB; make room, choose another --dir, or \
-             make segments smaller with --set mappedFileSizeCommitLog=BYTES",
+            "{} has {} MiB free, but {new_nodes} new nodes need {} MiB; free some space, choose another \
+             --dir, or use smaller segments with --set mappedFileSizeCommitLog=BYTES",
             plan.dir.display(),
             space.available_bytes >> 20,
             needed.div_ceil(1 << 20),
@@ -96,7 +99,7 @@ fn prepare(disk: &dyn Disk, plan: &Plan) -> anyhow::Result<()> {
     members::record(disk, &plan.dir, plan.nodes.len() as u16)?;
     let dirs = ["conf", "logs"].map(|name| plan.dir.join(name));
     for dir in dirs.iter().chain(plan.nodes.iter().map(|node| &node.store)) {
-        disk.create_dir_all(dir).with_context(|| format!("cannot make the directory {}", dir.display()))?;
+        disk.create_dir_all(dir).with_context(|| format!("cannot create the directory {}", dir.display()))?;
     }
     for process in plan.processes() {
         let result = files::replace(disk, &process.conf, &process.conf_text);
@@ -116,7 +119,7 @@ mod tests {
         let held = lock(&OsDisk, dir.path()).unwrap();
         let error = lock(&OsDisk, dir.path()).map(|_| ()).unwrap_err().to_string();
         let expected =
-            format!("another trireme up (pid {}) runs in {}", std::process::id(), dir.path().display());
+            format!("another trireme up (pid {}) is running in {}", std::process::id(), dir.path().display());
         assert!(error.starts_with(&expected), "{error}");
         drop(held);
         lock(&OsDisk, dir.path()).unwrap();

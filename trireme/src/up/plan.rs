@@ -145,9 +145,9 @@ impl Plan {
                 config = parse_config(&base_conf, &args.set, advertised)?;
                 check_proxy_is_trusted(&config, proxy_source)?;
             }
-            let mut listeners = vec![("clients", bound(remoting)), ("old clients", bound(vip))];
+            let mut listeners = vec![("clients", bound(remoting)), ("VIP channel", bound(vip))];
             let second = config.network.second_listen.into_iter().flatten();
-            listeners.extend(["second name", "second name, old clients"].into_iter().zip(second));
+            listeners.extend(["second name", "second name, VIP channel"].into_iter().zip(second));
             listeners.extend([("peers", raft), ("HTTP", bound(http))]);
             let process = Process {
                 command: command(exe, "broker", &conf),
@@ -160,8 +160,8 @@ impl Plan {
             let node = Node { process, remoting, raft, http, store };
             if !matches_plan(&config, &node, args.host, namesrv_addr, node_count) {
                 bail!(
-                    "--set must not change addresses, ports, peers and store paths, which trireme up decides; \
-                     use --port-offset, --host and --dir"
+                    "--set must not change addresses, ports, peers or store paths, because trireme up \
+                     manages them; use --port-offset, --host or --dir"
                 );
             }
             nodes.push(node);
@@ -187,7 +187,7 @@ impl Plan {
                 log: dir.join("logs/proxy.log"),
                 listeners: vec![
                     ("clients", bound(proxy_addr)),
-                    ("old clients", bound(vip)),
+                    ("VIP channel", bound(vip)),
                     ("HTTP", bound(http)),
                 ],
             };
@@ -237,8 +237,8 @@ fn direct_mode_reason(config: &BrokerConfig, set: &[String]) -> Option<&'static 
 fn check_proxy_is_trusted(config: &BrokerConfig, proxy_source: IpAddr) -> anyhow::Result<()> {
     if !config.network.trusted_proxies.contains(proxy_source) {
         bail!(
-            "--set trustedProxies leaves out {proxy_source}, which the proxy of trireme up connects from; add it to \
-             the list, or use --direct"
+            "--set trustedProxies does not include {proxy_source}, which the proxy of trireme up connects \
+             from; add it, or use --direct"
         );
     }
     Ok(())
@@ -260,8 +260,8 @@ fn advertised_host(host: IpAddr, local: impl FnOnce() -> IpAddr) -> anyhow::Resu
     let local = local();
     if local.is_loopback() || local.is_unspecified() {
         bail!(
-            "--host {host} listens on every address, but this machine has none that others could be told; name the one \
-             they reach it by"
+            "--host {host} listens on every interface, but this machine has no external address to \
+             advertise; pass the address that clients will use"
         );
     }
     Ok(local)
@@ -332,7 +332,7 @@ mod tests {
             let mut all: Vec<_> =
                 plan.processes().flat_map(|process| &process.listeners).map(|(_, addr)| addr).collect();
             assert_eq!(all.len(), 2 + 3 * 4 + 3);
-            assert!(all.iter().all(|addr| addr.port() < 32_768), "S30: outgoing connections take the others");
+            assert!(all.iter().all(|addr| addr.port() < 32_768), "ports from 32768 up are ephemeral");
             all.sort();
             all.dedup();
             assert_eq!(all.len(), 2 + 3 * 4 + 3, "two listeners share a port");
@@ -345,10 +345,7 @@ mod tests {
         let (plan, notices) =
             plan(&["--set", "maxMessageSize=1024", "--set", "color=C:\\red # x"], 3).unwrap();
         assert_eq!(notices.len(), 1);
-        assert!(
-            notices[0].to_string().starts_with("command line: color is no known property"),
-            "{notices:?}"
-        );
+        assert!(notices[0].to_string().starts_with("command line: unknown property color"), "{notices:?}");
         for node in &plan.nodes {
             let properties = Properties::parse(node.process.conf_text.as_bytes(), "f").unwrap();
             assert_eq!(properties.get("color").unwrap().value, "C:\\red # x");
@@ -366,12 +363,12 @@ mod tests {
     #[test]
     fn invalid_overrides_are_rejected_before_startup() {
         for (set, expected) in [
-            ("flushDiskType=never", "command line: flushDiskType = \"never\" is refused"),
+            ("flushDiskType=never", "command line: invalid value \"never\" for flushDiskType"),
             ("listenPort=1234", "must not change"),
             ("dLedgerSelfId=n2", "must not change"),
             ("storePathRootDir=/elsewhere", "must not change"),
             ("enableDLegerCommitLog=false", "must not change"),
-            ("trustedProxies=10.0.0.0/8", "leaves out 127.0.0.1"),
+            ("trustedProxies=10.0.0.0/8", "does not include 127.0.0.1"),
             ("nonsense", "expected key=value"),
         ] {
             let error = plan(&["--set", set], 3).unwrap_err().to_string();
@@ -389,7 +386,11 @@ mod tests {
         assert_eq!(advertised("10.0.0.7", "10.0.0.8"), ip("10.0.0.7"));
         assert_eq!(advertised("0.0.0.0", "10.0.0.8"), ip("10.0.0.8"));
         assert_eq!(advertised("::", "10.0.0.8"), ip("10.0.0.8"));
-        assert!(advertised("0.0.0.0", "127.0.0.1").unwrap_err().contains("name the one they reach it by"));
+        assert!(
+            advertised("0.0.0.0", "127.0.0.1")
+                .unwrap_err()
+                .contains("pass the address that clients will use")
+        );
     }
 
     #[test]
@@ -397,7 +398,7 @@ mod tests {
         let planned = plan(&["--host", "0.0.0.0"], 3);
         if machine::detect().local_ip.is_loopback() {
             let error = planned.map(drop).unwrap_err().to_string();
-            return assert!(error.contains("name the one they reach it by"), "{error}");
+            return assert!(error.contains("pass the address that clients will use"), "{error}");
         }
         let (plan, notices) = planned.unwrap();
         assert_eq!(notices, []);

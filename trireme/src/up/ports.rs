@@ -36,7 +36,8 @@ fn describe_error(name: &str, purpose: &str, addr: SocketAddr, error: &io::Error
     let (port, ip) = (addr.port(), addr.ip());
     match error.kind() {
         io::ErrorKind::AddrInUse => format!(
-            "port {port} is in use ({name}: {purpose}); stop what listens there, or move all ports with --port-offset N"
+            "port {port} is in use ({name}: {purpose}); stop the process that holds it, or shift all ports \
+             with --port-offset N"
         ),
         io::ErrorKind::PermissionDenied => {
             format!("no permission to listen on port {port} ({name}: {purpose})")
@@ -71,7 +72,9 @@ mod tests {
             let port = taken.local_addr().port();
             let error = check(&TokioNet, &plan).await.unwrap_err().to_string();
             assert!(
-                error.starts_with(&format!("port {port} is in use (n1: HTTP); stop what listens there")),
+                error.starts_with(&format!(
+                    "port {port} is in use (n1: HTTP); stop the process that holds it"
+                )),
                 "{error}"
             );
             return;

@@ -60,7 +60,7 @@ pub(crate) fn write(
 }
 
 fn render(plan: &Plan, pids: &[Option<u32>], proxy_pid: Option<u32>) -> String {
-    assert_eq!(plan.nodes.len(), pids.len(), "one process id a node");
+    assert_eq!(plan.nodes.len(), pids.len(), "one process id per node");
     let nodes = plan.nodes.iter().zip(pids).map(|(node, pid)| UpNode {
         id: &node.process.name,
         pid: *pid,

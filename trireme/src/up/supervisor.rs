@@ -197,7 +197,7 @@ impl Supervisor {
                 self.on_exit(index, &status)?;
             }
             if self.now() >= deadline {
-                bail!("the name server does not answer at {addr} after {NAMESRV_START_TIMEOUT:?}");
+                bail!("the name server at {addr} did not start within {NAMESRV_START_TIMEOUT:?}");
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -217,7 +217,7 @@ impl Supervisor {
         let exited_itself = status.as_ref().is_ok_and(|status| status.code().is_some());
         if exited_itself && self.leader.is_none() {
             bail!(
-                "{} does not start: it {cause}; the end of its log is{}",
+                "{} failed to start ({cause}); the end of its log:{}",
                 self.name(index),
                 self.last_lines(index)
             );
@@ -232,14 +232,14 @@ impl Supervisor {
             self.children[index].restart_at = Some(exit.restart_at);
             let delay = exit.restart_at.saturating_sub(now);
             let restart_note =
-                if delay.is_zero() { "back at once".into() } else { format!("back in {delay:?}") };
-            self.report(&format!("{subject} is gone ({cause} after {uptime:.1} s), {restart_note}{log}"));
+                if delay.is_zero() { "restarting now".into() } else { format!("restarting in {delay:?}") };
+            self.report(&format!("{subject} is down ({cause} after {uptime:.1} s); {restart_note}{log}"));
             if delay.is_zero() {
                 self.restart(index);
             }
         } else {
             self.report(&format!(
-                "{subject} is gone ({cause} after {uptime:.1} s), and stays so (--no-restart){log}"
+                "{subject} is down ({cause} after {uptime:.1} s); not restarting (--no-restart){log}"
             ));
         }
         Ok(())
@@ -250,11 +250,11 @@ impl Supervisor {
         match self.start(index) {
             Ok(()) => {
                 let pid = self.children[index].pid().expect("it was just started");
-                self.report(&format!("{} is back with pid {pid}", self.name(index)));
+                self.report(&format!("{} restarted with pid {pid}", self.name(index)));
             }
             Err(error) => {
                 self.children[index].restart_at = Some(self.now() + SPAWN_RETRY_INTERVAL);
-                self.report(&format!("{error:#}; trying again in {SPAWN_RETRY_INTERVAL:?}"));
+                self.report(&format!("{error:#}; retrying in {SPAWN_RETRY_INTERVAL:?}"));
             }
         }
         self.try_write_state();
@@ -275,13 +275,10 @@ impl Supervisor {
             }
             Some(last) if last != leader => {
                 let gap = since.map_or_else(String::new, |since| {
-                    format!(
-                        ", {:.2} s after the last one was missed",
-                        now.saturating_sub(since).as_secs_f64()
-                    )
+                    format!(", after {:.2} s without one", now.saturating_sub(since).as_secs_f64())
                 });
                 self.report(&format!(
-                    "{} leads now, in term {}{gap}",
+                    "{} is now the leader (term {}){gap}",
                     self.name(leader.node + 1),
                     leader.term
                 ));
@@ -313,8 +310,11 @@ impl Supervisor {
             let down: Vec<_> =
                 self.plan.nodes.iter().zip(self.pids()).filter(|(_, pid)| pid.is_none()).collect();
             let down: Vec<_> = down.iter().map(|(node, _)| node.process.name.as_str()).collect();
-            let detail =
-                if down.is_empty() { "all nodes run".into() } else { format!("down: {}", down.join(", ")) };
+            let detail = if down.is_empty() {
+                "all nodes are running".into()
+            } else {
+                format!("down: {}", down.join(", "))
+            };
             let (since, logs) = (now.saturating_sub(since).as_secs_f64(), self.plan.dir.join("logs"));
             // The first leader counts only once the proxy has found it.
             let behind =

@@ -44,7 +44,7 @@ impl Admin<'_> {
     /// The single JSON line that a command prints.
     fn json(&self, args: &[&str]) -> Value {
         let mut lines = self.lines(args);
-        assert_eq!(lines.len(), 1, "{args:?} says {lines:?}");
+        assert_eq!(lines.len(), 1, "{args:?} printed {lines:?}");
         lines.remove(0)
     }
 
@@ -60,7 +60,7 @@ impl Admin<'_> {
         let output = self.run(args);
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{args:?}: {stderr}");
-        assert!(stderr.contains(expected), "{args:?} says {stderr}, not {expected}");
+        assert!(stderr.contains(expected), "{args:?} printed {stderr}, expected {expected}");
     }
 
     /// Polls until the command succeeds with the expected output. The name server learns of a new topic
@@ -81,7 +81,7 @@ impl Admin<'_> {
                 }
             }
         }
-        panic!("{args:?} still says {last}")
+        panic!("{args:?} still prints {last}")
     }
 }
 
@@ -232,7 +232,7 @@ fn groups_and_offsets(admin: &Admin<'_>, leader: &str) {
     let copied = admin.json(&["cloneGroupOffset", "-s", GROUP, "-d", "admin_test_copy", "-t", TOPIC]);
     assert_eq!(offsets(&copied), [2, 0, 0, 0]);
     let copy = ["cloneGroupOffset", "-s", "no_such_group", "-d", "admin_test_copy", "-t", TOPIC];
-    admin.assert_fails(&copy, 1, "has no offset of topic");
+    admin.assert_fails(&copy, 1, "has no offsets for topic");
     let skipped = admin.json(&["skipAccumulatedMessage", "-g", GROUP, "-t", TOPIC, "-f", "true"]);
     assert_eq!(offsets(&skipped), [3, 2, 0, 0]);
     let mode = ["setConsumeMode", "-c", CLUSTER, "-t", TOPIC, "-g", GROUP, "-m"];
@@ -425,21 +425,25 @@ fn latency_probes(admin: &Admin<'_>) {
 fn errors(admin: &Admin<'_>) {
     admin.assert_fails(&["topicRoute", "-t", "NoSuchTopic"], 1, "no route for topic NoSuchTopic");
     admin.assert_fails(&["consumerProgress", "-g", "no_such_group"], 1, "no_such_group");
-    admin.assert_fails(&["consumerProgress", "-g", "no_such_group", "-t", TOPIC], 1, "no broker group knows");
-    admin.assert_fails(&["getConsumerConfig", "-g", "no_such_group"], 1, "no broker group knows");
+    admin.assert_fails(
+        &["consumerProgress", "-g", "no_such_group", "-t", TOPIC],
+        1,
+        "does not exist on any broker",
+    );
+    admin.assert_fails(&["getConsumerConfig", "-g", "no_such_group"], 1, "does not exist on any broker");
     admin.assert_fails(&["brokerStatus", "-b", "127.0.0.1:1"], 1, "127.0.0.1:1");
-    admin.assert_fails(&["clusterList", "-c", "NoSuchCluster"], 1, "no cluster NoSuchCluster");
+    admin.assert_fails(&["clusterList", "-c", "NoSuchCluster"], 1, "unknown cluster NoSuchCluster");
     admin.assert_fails(&["updateTopic", "-b", "a:1", "-c", CLUSTER, "-t", "T"], 2, "cannot be used with");
     for (key, value) in [("diskMaxUsedSpaceRatio", "500"), ("deleteWhen", "40"), ("syncFlushTimeout", "0")] {
         admin.assert_fails(
             &["updateBrokerConfig", "-c", CLUSTER, "-k", key, "-v", value],
             1,
-            "is refused; allowed is",
+            "invalid value",
         );
     }
-    admin.assert_fails(&["queryMsgById", "-i", "nonsense"], 1, "say its topic with -t");
+    admin.assert_fails(&["queryMsgById", "-i", "nonsense"], 1, "pass its topic with -t");
     admin.assert_fails(&["consumeMessage", "-t", TOPIC, "-i", "0"], 2, "--brokerName");
-    admin.assert_fails(&["getAclConfig", "-c", CLUSTER], 1, "has nothing to act on in Trireme: getAclConfig");
+    admin.assert_fails(&["getAclConfig", "-c", CLUSTER], 1, "getAclConfig is not supported");
     admin.assert_fails(&["TOPICLST"], 2, "did you mean topicList?");
     let dead = Admin { namesrv: "127.0.0.1:1" };
     dead.assert_fails(&["topicList"], 1, "none of the name servers");
@@ -450,14 +454,14 @@ fn errors(admin: &Admin<'_>) {
 /// Run last: these transfer leadership and delete the group and the topic.
 fn destructive_commands(admin: &Admin<'_>) {
     let http = admin.json(&["status"])[0]["http"].as_str().map(str::to_owned).unwrap();
-    admin.assert_fails(&["bootstrap", "-a", &http], 1, "waits until it has heard every member once");
+    admin.assert_fails(&["bootstrap", "-a", &http], 1, "waits until it has reached every member");
     admin.assert_fails(&["bootstrap", "-a", &http, "--force"], 1, "waits for no member");
     let node = |nodes: &Value| nodes[0]["leader"].as_str().map(str::to_owned);
     let old = node(&admin.json(&["leader"])).unwrap();
-    assert!(admin.text(&["transferLeader"]).contains("leads now"));
+    assert!(admin.text(&["transferLeader"]).contains("transferred leadership"));
     admin.poll_until(&["leader", "--local"], |nodes| node(nodes).is_some_and(|new| new != old));
     admin.text(&["deleteSubGroup", "-c", CLUSTER, "-g", GROUP, "-r", "true"]);
-    admin.assert_fails(&["getConsumerConfig", "-g", GROUP], 1, "no broker group knows");
+    admin.assert_fails(&["getConsumerConfig", "-g", GROUP], 1, "does not exist on any broker");
     admin.text(&["deleteTopic", "-c", CLUSTER, "-t", TOPIC]);
     admin.assert_fails(&["topicRoute", "-t", TOPIC], 1, "no route");
 }

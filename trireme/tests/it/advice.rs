@@ -125,10 +125,10 @@ fn the_examples_for_servers_are_accepted() {
     }
     for example in [examples(dir, ""), examples(dir, "up")].concat() {
         let error = fail(dir, &format!("{} --set flushDiskType=stop", example.replace("/tmp/", "")));
-        assert!(error.lines().count() == 1 && error.contains("\"stop\" is refused"), "{example}: {error}");
+        assert!(error.lines().count() == 1 && error.contains("invalid value \"stop\""), "{example}: {error}");
     }
     for example in examples(dir, "migrate") {
-        assert!(fail(dir, &example.replace("/var/lib/", "")).contains("is not the store of a node"));
+        assert!(fail(dir, &example.replace("/var/lib/", "")).contains("is not a Trireme store"));
     }
 }
 

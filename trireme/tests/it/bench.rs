@@ -42,7 +42,10 @@ fn every_kind_of_load_is_counted() {
         messages(&bench(&words, &group.namesrv)["reads"])
     };
     assert_eq!(read_by(3), 3 * read_by(1));
-    assert!(report["reads"]["seconds"].as_f64().unwrap() < 30.0, "it ends when all is read: {report}");
+    assert!(
+        report["reads"]["seconds"].as_f64().unwrap() < 30.0,
+        "it stops once everything is read: {report}"
+    );
 }
 
 #[test]

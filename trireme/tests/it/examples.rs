@@ -22,10 +22,10 @@ const PORT_OFFSET_STEP: u16 = 40;
 const EXAMPLES: &[(&str, &[&str], &str)] = &[
     ("producer", &["TopicTest", "50"], "\n50 messages stored\n"),
     ("consumer", &["TopicTest", "*", "8"], "\n50 messages received\n"),
-    ("ordered", &[], "all came, 0 of them out of turn, "),
+    ("ordered", &[], "all steps received: 0 out of order, "),
     ("many", &[], "1000 of 1000 asynchronous sends stored\n"),
     ("pull", &[], "100 messages polled"),
-    ("broadcast", &[], "50 came to the first member and 50 to the second\n"),
+    ("broadcast", &[], "the first member received 50 and the second 50\n"),
     ("retry", &[], "b\"hopeless\" is in %DLQ%example_hesitant\n"),
     ("admin", &[], "1 messages have the key"),
     ("throughput", &["1", "16"], ", 0 failed;"),

@@ -42,7 +42,7 @@ fn check(args: &[&str], code: i32, on_stdout: &str, on_stderr: &str) {
 
 #[test]
 fn prints_help_and_version() {
-    check(&["--help"], 0, "a message broker that speaks RocketMQ", "");
+    check(&["--help"], 0, "a RocketMQ-compatible message broker", "");
     for command in ["up", "namesrv", "broker"] {
         check(&[command, "--help"], 0, "Example", "");
         check(&["-h"], 0, command, "");
@@ -88,7 +88,7 @@ fn samples_are_embedded_in_the_binary() {
             assert!(String::from_utf8(sample.stdout).unwrap().contains("consumerProgress"), "{name}");
         }
     }
-    check(&["conf", "brokr.conf"], 1, "", "no sample is called \"brokr.conf\"");
+    check(&["conf", "brokr.conf"], 1, "", "unknown sample \"brokr.conf\"");
 }
 
 #[test]
@@ -118,8 +118,10 @@ fn startup_errors_are_explained_and_exit_with_1() {
         "trireme: cannot read the configuration missing.conf: No such file",
     );
     let lines = [
-        format!("{conf} line 1: listenPort = \"nine\" is refused; allowed is a whole number from 3 to 65535"),
-        format!("{conf} line 3: flushDiskType = \"MAYBE\" is refused; allowed is SYNC_FLUSH or ASYNC_FLUSH"),
+        format!("{conf} line 1: invalid value \"nine\" for listenPort; expected an integer from 3 to 65535"),
+        format!(
+            "{conf} line 3: invalid value \"MAYBE\" for flushDiskType; expected SYNC_FLUSH or ASYNC_FLUSH"
+        ),
     ];
     for line in &lines {
         check(&["broker", "-c", conf], 1, "", line);
@@ -127,14 +129,11 @@ fn startup_errors_are_explained_and_exit_with_1() {
     // Any of these would otherwise start a standalone node, without replication.
     let wrong_file = dir.path().join("strange.conf");
     for (text, expected) in [
-        ("", "is not a broker's configuration: it sets nothing"),
-        (
-            "color=red\nshape=round\n",
-            "none of the 2 names it sets is known, the first of them being \"color\"",
-        ),
+        ("", "is not a broker configuration: it sets no properties"),
+        ("color=red\nshape=round\n", "none of its 2 properties is known (the first is \"color\")"),
         (
             "brokerName=a\nenableDLegerCommitLog = tru\n",
-            "strange.conf line 2: enableDLegerCommitLog = \"tru\" is refused; allowed is true or false",
+            "strange.conf line 2: invalid value \"tru\" for enableDLegerCommitLog; expected true or false",
         ),
         (
             "dLegerPeers=n0-a:1;n1-b:1;n2-c:1\n",
@@ -145,7 +144,7 @@ fn startup_errors_are_explained_and_exit_with_1() {
         check(&["broker", "-c", wrong_file.to_str().unwrap()], 1, "", expected);
     }
     check(&["broker", "--set", "nonsense"], 1, "", "--set nonsense: expected key=value");
-    check(&["up", "--dir", conf], 1, "", "trireme: cannot make the directory");
+    check(&["up", "--dir", conf], 1, "", "trireme: cannot create the directory");
 }
 
 #[test]
@@ -273,5 +272,5 @@ fn a_child_exits_when_its_parent_closes_the_pipe() {
     let mut stderr = String::new();
     child.stderr.take().unwrap().read_to_string(&mut stderr).unwrap();
     child.wait().unwrap();
-    assert!(stderr.contains("the process that started this one is gone"), "{stderr}");
+    assert!(stderr.contains("parent process has exited"), "{stderr}");
 }

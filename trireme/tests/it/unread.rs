@@ -60,13 +60,13 @@ impl Node {
     /// responds.
     fn assert_serves_while_dropping_logs(&self) {
         eventually("lost lines", || self.lost_lines().filter(|lost| *lost > 100.0));
-        assert!(self.get("/leader").expect("an answer of the leader").contains("\"linearizable\":true"));
+        assert!(self.get("/leader").expect("a response from /leader").contains("\"linearizable\":true"));
     }
 
     fn assert_stops(mut self) {
         let pid = rustix::process::Pid::from_child(&self.child);
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
-        let status = eventually("the end", || self.child.try_wait().unwrap());
+        let status = eventually("the process to exit", || self.child.try_wait().unwrap());
         assert!(status.success(), "{status}");
     }
 }
@@ -85,7 +85,7 @@ fn eventually<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
         }
         std::thread::park_timeout(POLL_INTERVAL);
     }
-    panic!("waited for {what} in vain")
+    panic!("timed out waiting for {what}")
 }
 
 #[test]

@@ -49,7 +49,8 @@ pub async fn require_permission(
         && let Some(reason) = node.group.why_behind()
     {
         let error = format!(
-            "this node is not caught up ({reason}), so it cannot check permissions. Run the command on its machine, against 127.0.0.1"
+            "this node is not caught up ({reason}), so it cannot check permissions; run the command on the \
+             node's own host, against 127.0.0.1"
         );
         return web::json(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": error}));
     }
@@ -81,7 +82,8 @@ pub async fn require_permission(
         node.own::<AccessReport>().record(&node, &caller, vec![(Some(access), denied.clone())]);
         if mode == AccessMode::Enforce {
             let error = format!(
-                "refused: {denied} This call needs a user: `curl -u`, or tools.yml for `trireme admin`"
+                "refused: {denied} This endpoint requires a user: use `curl -u`, or tools.yml for `trireme \
+                 admin`"
             );
             return web::json(StatusCode::FORBIDDEN, &json!({"error": error}));
         }

@@ -46,10 +46,7 @@ fn is_waiting_for_members(node: &Node, view: &View) -> bool {
 pub async fn readyz(State(node): State<Arc<Node>>) -> Response {
     let view = node.group.raft.view();
     let (is_ready, reason) = if is_waiting_for_members(&node, &view) {
-        (
-            true,
-            Some("the group is founded when all members have been started once: start the others".to_owned()),
-        )
+        (true, Some("the group bootstraps once every member has been started; start the others".to_owned()))
     } else {
         let disk_full =
             || node.group.is_disk_full().then(|| "the disk is full: sends are refused".to_owned());

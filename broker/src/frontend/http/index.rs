@@ -9,14 +9,14 @@ use raft::node_name;
 use crate::node::Node;
 
 const ENDPOINTS: &str = "\
-/leader           who leads, confirmed by a majority
+/leader           the current leader, confirmed by a quorum
 /status           role, term, log, disk, peers, alarms
-/access           who may do what, and who would be refused
-/events           what happened to this node
-/metrics          for Prometheus
+/access           access control mode and recent denials
+/events           this node's event log
+/metrics          Prometheus metrics
 /healthz          200 while the process is alive
-/readyz           200 while the node does its part
-/is-leader        200 on the leader, 503 elsewhere: for load balancers
+/readyz           200 while the node can serve clients
+/is-leader        200 on the leader, 503 elsewhere; for load balancers
 ";
 
 pub async fn index(State(node): State<Arc<Node>>) -> Response {

@@ -71,7 +71,7 @@ pub async fn transfer(State(node): State<Arc<Node>>, Query(query): Query<Transfe
         let leader_hint = view.leader.map(node_name);
         return web::json(
             StatusCode::CONFLICT,
-            &json!({"error": "this node does not lead", "leader": leader_hint, "term": view.term}),
+            &json!({"error": "this node is not the leader", "leader": leader_hint, "term": view.term}),
         );
     }
     let target = match &query.to {
@@ -82,17 +82,17 @@ pub async fn transfer(State(node): State<Arc<Node>>, Query(query): Query<Transfe
             Some(peer) => peer.id,
             None => {
                 let peer_names: Vec<_> = view.peers.iter().map(|peer| node_name(peer.id)).collect();
-                let error = format!("no other node is named {name:?}; there are {}", peer_names.join(", "));
+                let error = format!("no peer is named {name:?}; the peers are {}", peer_names.join(", "));
                 return web::json(StatusCode::BAD_REQUEST, &json!({"error": error}));
             }
         },
         None => match view.peers.iter().max_by_key(|peer| peer.matched_index) {
             Some(peer) => peer.id,
-            None => return web::json(StatusCode::CONFLICT, &json!({"error": "the group has one node only"})),
+            None => return web::json(StatusCode::CONFLICT, &json!({"error": "the group has only one node"})),
         },
     };
     let to = node_name(target);
-    node.events.record("operator", format!("asked to hand the lead to {to}"), json!({"to": to}));
+    node.events.record("operator", format!("leadership transfer to {to} requested"), json!({"to": to}));
     match node.group.transfer_leadership(target, TRANSFER_TIMEOUT).await {
         Ok(()) => web::json(
             StatusCode::OK,
@@ -119,11 +119,7 @@ pub async fn drain(State(node): State<Arc<Node>>, Query(query): Query<DrainQuery
         let error = format!("{reason}. Bring the other nodes back first, or force the drain");
         return web::json(StatusCode::CONFLICT, &json!({"error": error}));
     }
-    let text = if query.off {
-        "told that it is not stopped after all"
-    } else {
-        "told that it is about to be stopped"
-    };
+    let text = if query.off { "drain canceled" } else { "drain requested" };
     node.events.record("operator", text, json!({}));
     drain::set_draining(&node, !query.off);
     let remaining_ms = drain::time_remaining(&node).map(|remaining| remaining.as_millis() as u64);
@@ -139,13 +135,13 @@ pub struct BootstrapQuery {
 /// Lets this node bootstrap or rejoin its group without waiting for the missing members.
 pub async fn bootstrap(State(node): State<Arc<Node>>, Query(query): Query<BootstrapQuery>) -> Response {
     if !query.force {
-        let error = "a node waits until it has heard every member once; force=true says that the missing ones hold \
-                     nothing, or are lost for good";
+        let error = "a node waits until it has heard from every member once; pass force=true to confirm that the \
+             missing members have no data or are permanently lost";
         return web::json(StatusCode::BAD_REQUEST, &json!({"error": error}));
     }
     match node.group.raft.skip_missing_members() {
         Ok(()) => {
-            let text = "told that the members which are missing hold nothing, and may be left out";
+            let text = "forced to proceed without the missing members";
             node.events.record("operator", text, json!({}));
             web::json(StatusCode::OK, &json!({"node": node_name(node.group.node_id()), "forced": true}))
         }

@@ -451,7 +451,7 @@ mod tests {
         assert_eq!(consumers.subscription("CG", "T").unwrap().expression(), "TagB");
         let two = [subscribed("T", "TagB", 2), subscribed("U", "*", 2)];
         assert!(consumers.beat(&beat(&two), &info(1), 0), "one more topic");
-        assert!(consumers.beat(&beat(&two[..1]), &info(1), 0), "one topic less");
+        assert!(consumers.beat(&beat(&two[..1]), &info(1), 0), "one topic fewer");
         assert!(consumers.subscription("CG", "U").is_none());
     }
 
@@ -481,7 +481,7 @@ mod tests {
         let topics = [subscribed("T", "*", 1)];
         let second = ClientInfo { client_id: "c1".into(), ..info(3) };
         assert!(consumers.beat(&beat(&topics), &info(1), 0));
-        assert!(!consumers.beat(&beat(&topics), &second, 0), "nothing to tell anybody");
+        assert!(!consumers.beat(&beat(&topics), &second, 0), "no rebalance is needed");
         consumers.beat(&beat(&topics), &info(2), 0);
         assert_eq!(consumers.client_ids("CG"), ["c1", "c2"]);
         assert_eq!(consumers.view("CG").unwrap().clients.len(), 2);

@@ -65,7 +65,11 @@ impl Events {
         let started = tasks.start("events", Some(WRITE_QUEUE_MAX), writer);
         // The thread exits when its queue closes, and this is the only sender.
         let lines = started.map(|(lines, _)| lines);
-        let lines = lines.inspect_err(|error| warn!(%error, "events are kept in memory only")).ok();
+        let lines = lines
+            .inspect_err(
+                |error| warn!(%error, "failed to start the event writer; keeping events in memory only"),
+            )
+            .ok();
         Self {
             clock,
             buffer: Mutex::new(buffer),
@@ -103,12 +107,12 @@ impl Events {
     pub fn record_boot(&self) {
         let last = self.lock().events.back().cloned();
         let previous_run = match &last {
-            None => "the first start in this directory".to_owned(),
+            None => "first start in this directory".to_owned(),
             Some(last) if last["kind"] == EXIT => {
-                format!("the run before ended: {}", last["text"].as_str().unwrap_or("?"))
+                format!("the previous run ended: {}", last["text"].as_str().unwrap_or("?"))
             }
             Some(last) => format!(
-                "the run before ended without a word (killed, or the machine went down); last event: {} at {}",
+                "the previous run ended abruptly (killed, or the machine went down); last event: {} at {}",
                 last["text"].as_str().unwrap_or("?"),
                 last["at"].as_str().unwrap_or("?")
             ),
@@ -176,7 +180,7 @@ impl Work<String> for Writer {
             if let Err(error) = &result {
                 self.file = None;
                 if self.last_write_ok {
-                    warn!(dir = %self.dir.display(), %error, "events are not written; they stay in memory");
+                    warn!(dir = %self.dir.display(), %error, "failed to write events; keeping them in memory");
                 }
             }
             self.last_write_ok = result.is_ok();
@@ -251,12 +255,12 @@ mod tests {
         let numbers: Vec<_> = all.iter().map(|event| event["n"].as_u64().unwrap()).collect();
         assert_eq!(numbers, [0, 1, 2, 3]);
         assert_eq!((&all[1]["term"], &all[1]["kind"]), (&json!(7), &json!("term")));
-        assert!(all[0]["text"].as_str().unwrap().contains("the first start"), "{}", all[0]);
-        assert!(all[2]["text"].as_str().unwrap().contains("without a word"), "{}", all[2]);
+        assert!(all[0]["text"].as_str().unwrap().contains("first start"), "{}", all[0]);
+        assert!(all[2]["text"].as_str().unwrap().contains("ended abruptly"), "{}", all[2]);
         wait_for_lines(dir.path(), 4);
         let events = open(dir.path());
         events.record_boot();
-        assert!(events.since(4, 1)[0]["text"].as_str().unwrap().contains("the run before ended: SIGTERM"));
+        assert!(events.since(4, 1)[0]["text"].as_str().unwrap().contains("the previous run ended: SIGTERM"));
     }
 
     #[test]

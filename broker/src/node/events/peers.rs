@@ -84,17 +84,20 @@ pub(crate) async fn diagnose(net: &dyn Net, peer: &PeerView) -> String {
         Ok(connected) if peer.last_contact_ms.is_some_and(|ms| ms < DOWN_AFTER_MS) => {
             let reason =
                 connected.err().map(|error| format!("{addr}: {error}")).or_else(|| peer.unreachable.clone());
-            let reason = reason.unwrap_or_else(|| "it was just refused".to_owned());
-            format!("it runs, and cannot be reached where dLegerPeers of this node says: {reason}")
+            let reason = reason.unwrap_or_else(|| "the last connection was refused".to_owned());
+            format!(
+                "it is running, but cannot be reached at its address in this node's dLegerPeers: {reason}"
+            )
         }
-        Err(_) => format!("{addr} does not answer: the machine is down, or the network between is cut"),
+        Err(_) => format!("{addr} does not respond: the machine is down or the network is partitioned"),
         Ok(Ok(_)) => format!(
-            "{addr} takes connections and says nothing: the process is paused or hangs, or is refused"
+            "{addr} accepts connections but does not respond: the process is paused or hung, or its \
+             handshake is rejected"
         ),
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
             let hint = match peer.last_contact_ms {
                 Some(_) => "",
-                None => ", or dLegerPeers of this node has a wrong address for it",
+                None => ", or this node's dLegerPeers has the wrong address for it",
             };
             format!("nothing listens at {addr}: the process is not running{hint}")
         }
@@ -107,7 +110,8 @@ pub(crate) fn link_alarm(peer: &PeerView) -> Option<String> {
     let (name, reason) = (node_name(peer.id), peer.unreachable.as_ref()?);
     Some(if peer.last_contact_ms.is_some_and(|ms| ms < POLL_INTERVAL_MS_MAX) {
         format!(
-            "{name} is running, but this node cannot connect to it at {reason}; check dLegerPeers of this node, and the firewall"
+            "{name} is running, but this node cannot connect to it at {reason}; check this node's \
+             dLegerPeers and the firewall"
         )
     } else {
         format!("cannot connect to {name} at {reason}")
@@ -177,13 +181,13 @@ mod tests {
         let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().to_string();
         let peer = PeerView { id: 2, addr: addr.clone(), ..PeerView::default() };
-        assert!(diagnose(&TokioNet, &peer).await.contains("takes connections and says nothing"));
+        assert!(diagnose(&TokioNet, &peer).await.contains("accepts connections but does not respond"));
         drop(listener);
         let running = PeerView { last_contact_ms: Some(9), ..peer.clone() };
-        assert!(diagnose(&TokioNet, &running).await.starts_with("it runs, and cannot be reached"));
+        assert!(diagnose(&TokioNet, &running).await.starts_with("it is running, but cannot be reached"));
         let reason = diagnose(&TokioNet, &peer).await;
         assert!(reason.contains("nothing listens at") && reason.contains(&addr), "{reason}");
-        assert!(reason.ends_with("dLegerPeers of this node has a wrong address for it"), "{reason}");
+        assert!(reason.ends_with("this node's dLegerPeers has the wrong address for it"), "{reason}");
         outages.put(2, Outage { since_ms: 7, cause: reason.clone() });
         let rows = rows(&view(Role::Leader, Some(9_000)), 1, &outages);
         assert_eq!((&*rows[0].id, rows[0].up), ("n0", Some(true)));

@@ -112,10 +112,10 @@ fn ack_fails_after_the_lease_expires() {
         [AckResult::Acked, AckResult::AlreadyAcked]
     );
     assert_eq!(expire(&mut tables, &[(0, pop_ms), (1, pop_ms)], Some(0)), 1);
-    assert_eq!(ack(&mut tables, 1, pop_ms), AckResult::NotHeld, "it comes again");
+    assert_eq!(ack(&mut tables, 1, pop_ms), AckResult::NotHeld, "it is being redelivered");
     assert_eq!(ack(&mut tables, 2, pop_ms), AckResult::Acked);
     assert_eq!(ack(&mut tables, 5, pop_ms), AckResult::NotHeld, "never popped");
-    assert_eq!(ack(&mut tables, 2, pop_ms + 9), AckResult::NotHeld, "nobody's handle");
+    assert_eq!(ack(&mut tables, 2, pop_ms + 9), AckResult::NotHeld, "no such handle");
 }
 
 /// RocketMQ lost a message if its invisible time was changed in the millisecond in which it was popped.
@@ -127,7 +127,7 @@ fn lease_change_invalidates_the_old_handle() {
     assert!(new > old);
     assert_eq!(ack(&mut tables, 0, old), AckResult::NotHeld);
     assert_eq!(change(&mut tables, 0, old, NOW), Err(AckResult::NotHeld));
-    assert_eq!(expire(&mut tables, &[(0, old)], Some(0)), 0, "the old time is over, not the new one");
+    assert_eq!(expire(&mut tables, &[(0, old)], Some(0)), 0, "only the old lease has expired");
     assert_eq!(ack(&mut tables, 0, new), AckResult::Acked);
     assert_eq!(change(&mut tables, 0, new, NOW), Err(AckResult::AlreadyAcked));
 }
@@ -140,7 +140,7 @@ fn second_pop_gets_a_new_handle_even_if_the_clock_goes_back() {
     tables.apply(&Change::ResetOffsets { rows, now_ms: 2 });
     let (second, _) = pop_as(&mut tables, 0..2, false, None, NOW - 60_000).unwrap();
     assert!(second > first);
-    assert_eq!(tables.pending_reset("G", "T", 0), None, "the group followed by popping from there");
+    assert_eq!(tables.pending_reset("G", "T", 0), None, "the pop completes the reset");
     assert_eq!(
         [ack(&mut tables, 0, first), ack(&mut tables, 0, second)],
         [AckResult::NotHeld, AckResult::Acked]
@@ -171,18 +171,22 @@ fn ordered_pop_blocks_until_acked_and_counts_attempts() {
     let in_order = |tables: &mut Tables, offsets, attempt| pop_as(tables, offsets, true, attempt, NOW);
     let (pop_ms, counts) = in_order(&mut tables, 0..3, None).unwrap();
     assert_eq!((counts, tables.consumer_offset("G", "T", 0)), (vec![0, 0, 0], Some(0)));
-    assert_eq!(in_order(&mut tables, 0..3, None), None, "the group has them");
+    assert_eq!(in_order(&mut tables, 0..3, None), None, "the queue is blocked");
     ack(&mut tables, 1, pop_ms);
     expire(&mut tables, &[(0, pop_ms), (2, pop_ms)], None);
     // A smaller pop does not reset the attempt counts of the other messages.
     let (pop_ms, counts) = in_order(&mut tables, 0..1, None).unwrap();
     assert_eq!(counts, [1]);
     assert_eq!(ack(&mut tables, 0, pop_ms), AckResult::Acked);
-    assert_eq!(tables.consumer_offset("G", "T", 0), Some(1), "what lay behind it comes again, done or not");
+    assert_eq!(
+        tables.consumer_offset("G", "T", 0),
+        Some(1),
+        "later messages are redelivered even if acknowledged"
+    );
     let (pop_ms, counts) = in_order(&mut tables, 1..4, Some("a")).unwrap();
     assert_eq!(counts, [1, 1, 0]);
     let (again, counts) = in_order(&mut tables, 1..4, Some("a")).unwrap();
-    assert_eq!(counts, [1, 1, 0], "the same attempt is the same round");
+    assert_eq!(counts, [1, 1, 0], "a repeated attempt id is not a new attempt");
     assert_eq!(in_order(&mut tables, 1..4, Some("b")), None);
     assert_eq!(ack(&mut tables, 2, pop_ms), AckResult::NotHeld, "it has a newer handle");
     // Repeating the attempt with fewer messages blocks on those only.
@@ -230,8 +234,8 @@ fn deleting_a_topic_or_group_drops_its_leases() {
         tables.apply(&change);
         assert_eq!((tables.lease_count(), tables.topic("%RETRY%G+T")), (0, None));
         assert_eq!(expire(&mut tables, &[(1, pop_ms)], Some(1)), 0);
-        assert_eq!(tables.topic("%RETRY%G+T"), None, "a copy on its way makes no topic");
+        assert_eq!(tables.topic("%RETRY%G+T"), None, "a copy in flight does not create the topic");
         let retry = PoppedQueue { topic: "%RETRY%G+T".into(), ..queue() };
-        assert!(tables.popped(&retry).unwrap().is_void(1), "and is never seen in one that is made anew");
+        assert!(tables.popped(&retry).unwrap().is_void(1), "and stays void if the topic is recreated");
     }
 }

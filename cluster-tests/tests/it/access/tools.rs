@@ -71,10 +71,10 @@ async fn an_import_does_what_its_plan_says_and_widens_nothing() {
     files::write(&cluster.dir().join("plain_acl.yml"), file).unwrap();
     let import = format!("importAcl -b {addr} plain_acl.yml");
     let plan = verb(cluster, &format!("{import} --plan")).await;
-    assert_eq!(verb(cluster, &import).await, plan.replace("would be taken over", "are taken over"));
+    assert_eq!(verb(cluster, &import).await, plan.replace("would be imported", "imported"));
     assert!(plan.starts_with("2 users") && plan.contains("user second: only a super user"), "{plan}");
     write_tools_yml(cluster, ROOT).await;
-    assert!(verb(cluster, &import).await.starts_with("1 users are taken over\n  second (Super)"));
+    assert!(verb(cluster, &import).await.starts_with("1 users imported\n  second (Super)"));
 
     verb(cluster, "access enforce --force").await;
     let limited = admin(cluster, Some(("limited", "pw"))).await;

@@ -7,10 +7,10 @@ use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
-/// Its flags.
+/// Options of `allocateMQ`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AllocateMq {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
     /// Client ids, separated by commas
@@ -20,7 +20,7 @@ pub(crate) struct AllocateMq {
 
 impl Verb for AllocateMq {
     const NAME: &'static str = "allocateMQ";
-    const ABOUT: &'static str = "Show how consumers would divide the queues of a topic";
+    const ABOUT: &'static str = "Preview how queues would be assigned to consumers";
     const EXAMPLES: &'static [&'static str] = &["-t TopicTest -i 10.0.0.1,10.0.0.2"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {

@@ -12,33 +12,32 @@ use crate::verb::Verb;
 
 use crate::report::Report;
 
-/// A node answers this at once.
+/// The node responds immediately.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Flags of `bootstrap`.
+/// Options of `bootstrap`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Bootstrap {
-    /// HTTP address of the node that waits for the missing ones, host:port
+    /// HTTP address of the waiting node, as host:port
     #[arg(short = 'a', long = "http", value_name = "ADDRESS")]
     http: String,
-    /// Say that the missing members hold nothing, or are lost for good. If one of them comes back with data,
-    /// a group that was founded without it will contradict it; and what only it and this node's old disk had
-    /// is gone
+    /// Confirm that the missing members have no data or are permanently lost. If one returns with data, it
+    /// will conflict with a group that was created without it, and anything that only it and this node's old
+    /// disk held is lost
     #[arg(long)]
     force: bool,
 }
 
 impl Verb for Bootstrap {
     const NAME: &'static str = "bootstrap";
-    const ABOUT: &'static str =
-        "Let a new or emptied node go on although members are missing (a majority has to be there)";
+    const ABOUT: &'static str = "Start an empty node with only a majority present";
     const EXAMPLES: &'static [&'static str] = &["-a 127.0.0.1:30913 --force"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         if !self.force {
             bail!(
-                "a new or emptied node waits until it has heard every member once. With --force a majority is enough; be \
-                 certain that the missing ones never held anything, or are lost for good"
+                "a new or emptied node waits until it has reached every member. With --force, a majority \
+                 is enough; first make sure that the missing members have no data or are permanently lost"
             );
         }
         let response = post(context, &self.http, "/group/found?force=true", REQUEST_TIMEOUT).await?;
@@ -46,7 +45,8 @@ impl Verb for Bootstrap {
             bail!("{}: {}", self.http, ErrorBody::from_response(&response).error);
         }
         Ok(Report::Done(format!(
-            "{} waits for the missing members no longer: it founds the group, or comes back to it, as soon as a majority is there",
+            "{} has stopped waiting for the missing members; it will create or rejoin the group once a \
+             majority is reachable",
             self.http
         )))
     }

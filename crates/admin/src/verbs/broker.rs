@@ -7,7 +7,7 @@ use crate::context::{Context, Target};
 use crate::report::Report;
 use crate::verb::Verb;
 
-/// Flags of `brokerStatus`.
+/// Options of `brokerStatus`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct BrokerStatus {
     #[command(flatten)]
@@ -16,7 +16,7 @@ pub(crate) struct BrokerStatus {
 
 impl Verb for BrokerStatus {
     const NAME: &'static str = "brokerStatus";
-    const ABOUT: &'static str = "All figures of a broker, or of all nodes of a cluster";
+    const ABOUT: &'static str = "Show a broker's runtime statistics";
     const EXAMPLES: &'static [&'static str] = &["-b 127.0.0.1:30911", "-c RaftCluster"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -37,17 +37,16 @@ impl Verb for BrokerStatus {
     }
 }
 
-/// A chore of brokers: flags, name, words, call.
+/// Defines a cleanup command from its type, name, description and client call.
 macro_rules! chore {
     ($(#[doc = $doc:literal] $verb:ident = $name:literal, $about:literal, $call:ident;)+) => {$(
         #[doc = $doc]
         #[derive(Debug, clap::Args)]
         pub(crate) struct $verb {
-            /// One broker, host:port; all nodes of all clusters if neither is given, and of both the broker
-            /// counts
+            /// Broker address, as host:port; takes precedence over -c. With neither, runs on every node
             #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
             broker: Option<String>,
-            /// The nodes of a cluster
+            /// Cluster name
             #[arg(short = 'c', long = "cluster", value_name = "CLUSTER")]
             cluster: Option<String>,
         }
@@ -61,19 +60,19 @@ macro_rules! chore {
                 let admin = context.admin().await?;
                 let nodes = all_nodes(context, self.broker, self.cluster).await?;
                 context.at_each(&nodes, async |addr: &str| Ok(admin.$call(addr).await?)).await?;
-                Ok(Report::Done(format!("done at {}", nodes.join(", "))))
+                Ok(Report::Done(format!("done on {}", nodes.join(", "))))
             }
         }
     )+};
 }
 
 chore! {
-    #[doc = "Flags of `cleanExpiredCQ`."]
-    CleanExpiredCq = "cleanExpiredCQ", "Drop consume queue files behind the retention", clean_expired_queues_at;
-    #[doc = "Flags of `cleanUnusedTopic`."]
-    CleanUnusedTopic = "cleanUnusedTopic", "Drop what is left of removed topics", clean_unused_topics_at;
-    #[doc = "Flags of `deleteExpiredCommitLog`."]
-    DeleteExpiredCommitLog = "deleteExpiredCommitLog", "Drop commitlog segments behind the retention", delete_expired_commitlog_at;
+    #[doc = "Options of `cleanExpiredCQ`."]
+    CleanExpiredCq = "cleanExpiredCQ", "Delete expired consume queue files", clean_expired_queues_at;
+    #[doc = "Options of `cleanUnusedTopic`."]
+    CleanUnusedTopic = "cleanUnusedTopic", "Delete the leftover files of deleted topics", clean_unused_topics_at;
+    #[doc = "Options of `deleteExpiredCommitLog`."]
+    DeleteExpiredCommitLog = "deleteExpiredCommitLog", "Delete expired commitlog segments", delete_expired_commitlog_at;
 }
 
 async fn all_nodes(

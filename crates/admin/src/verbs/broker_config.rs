@@ -7,19 +7,19 @@ use crate::printf::printf;
 use crate::report::{Report, plain};
 use crate::verb::{JavaBool, Verb};
 
-/// Flags of `getBrokerConfig`.
+/// Options of `getBrokerConfig`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetBrokerConfig {
     #[command(flatten)]
     target: EitherTarget,
-    /// Only names that contain this
+    /// Show only properties whose name contains TEXT
     #[arg(short = 'k', long = "key", value_name = "TEXT")]
     key: Option<String>,
 }
 
 impl Verb for GetBrokerConfig {
     const NAME: &'static str = "getBrokerConfig";
-    const ABOUT: &'static str = "The configuration in force at a broker, or at all nodes of a cluster";
+    const ABOUT: &'static str = "Show a broker's effective configuration";
     const EXAMPLES: &'static [&'static str] = &["-b 127.0.0.1:30911", "-c RaftCluster -k flush"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -73,25 +73,25 @@ pub(super) fn properties(text: &str) -> Map<String, Value> {
     lines.into_iter().map(|(name, value)| (name.trim().to_owned(), value.trim().into())).collect()
 }
 
-/// Flags of `updateBrokerConfig`.
+/// Options of `updateBrokerConfig`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateBrokerConfig {
     #[command(flatten)]
     target: EitherTarget,
-    /// All nodes of the cluster, not only its leaders
+    /// Update all nodes of the cluster, not only the leaders
     #[arg(short = 'a', long = "updateAllBroker", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     all: JavaBool,
-    /// The property
+    /// Property name
     #[arg(short = 'k', long = "key", value_name = "NAME")]
     key: String,
-    /// Its value
+    /// New value
     #[arg(short = 'v', long = "value", value_name = "VALUE")]
     value: String,
 }
 
 impl Verb for UpdateBrokerConfig {
     const NAME: &'static str = "updateBrokerConfig";
-    const ABOUT: &'static str = "Change a property of a broker while it runs";
+    const ABOUT: &'static str = "Change a broker property at runtime";
     const EXAMPLES: &'static [&'static str] = &[
         "-b 127.0.0.1:30911 -k fileReservedTime -v 48",
         "-c RaftCluster -a -k autoCreateTopicEnable -v false",
@@ -107,7 +107,7 @@ impl Verb for UpdateBrokerConfig {
             .await?;
         let classic: Vec<_> =
             nodes.iter().map(|addr| format!("update broker config success, {addr}")).collect();
-        let message = format!("{}={} at {}", self.key, self.value, nodes.join(", "));
+        let message = format!("set {}={} on {}", self.key, self.value, nodes.join(", "));
         Ok(Report::done(message, classic.join("\n")))
     }
 }

@@ -9,26 +9,26 @@ use crate::report::{Report, Table};
 use crate::time;
 use crate::verb::{JavaBool, Verb};
 
-/// Its flags.
+/// Options of `brokerConsumeStats`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct BrokerConsumeStats {
-    /// The broker, host:port
+    /// Broker address, as host:port
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     broker: String,
-    /// Time for the broker to answer, in milliseconds; it looks at every queue
+    /// Timeout in milliseconds; the broker has to scan every queue
     #[arg(short = 't', long = "timeoutMillis", value_name = "MS", default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(1..))]
     timeout_ms: u64,
-    /// Only queues where at least this many messages wait
+    /// Show only queues with a lag of at least N messages
     #[arg(short = 'l', long = "level", value_name = "N", default_value_t = 0)]
     level: i64,
-    /// Whether only ordered topics are asked for
+    /// Show only ordered topics
     #[arg(short = 'o', long = "order", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     order: JavaBool,
 }
 
 impl Verb for BrokerConsumeStats {
     const NAME: &'static str = "brokerConsumeStats";
-    const ABOUT: &'static str = "How far all consumer groups of a broker have come, queue by queue";
+    const ABOUT: &'static str = "Show the lag of every consumer group on a broker";
     const EXAMPLES: &'static [&'static str] = &["-b 127.0.0.1:30911", "-b 127.0.0.1:30911 -l 1000"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -45,7 +45,7 @@ impl Verb for BrokerConsumeStats {
             ("queueId", "Queue"),
             ("brokerOffset", "Broker offset"),
             ("consumerOffset", "Consumer offset"),
-            ("diff", "Waiting"),
+            ("diff", "Lag"),
             ("lastTime", "Last consumed"),
         ]);
         for (group, topics) in stats.consume_stats_list.iter().flatten() {

@@ -13,23 +13,23 @@ use crate::report::{Report, Table};
 use crate::terminal::print_error;
 use crate::verb::Verb;
 
-/// Its flags.
+/// Options of `clusterList`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ClusterList {
-    /// One cluster only
+    /// Show only this cluster
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: Option<String>,
-    /// Messages in and out, yesterday and today, in place of the load
+    /// Show message totals for yesterday and today instead of the load
     #[arg(short = 'm', long = "moreStats")]
     more: bool,
-    /// Repeat at this interval, in seconds, until Ctrl-C
+    /// Repeat every SECONDS until interrupted
     #[arg(short = 'i', long = "interval", value_name = "SECONDS")]
     interval: Option<u64>,
 }
 
 impl Verb for ClusterList {
     const NAME: &'static str = "clusterList";
-    const ABOUT: &'static str = "List the nodes of all clusters, with their load";
+    const ABOUT: &'static str = "List the nodes of every cluster, with their load";
     const EXAMPLES: &'static [&'static str] = &["", "-c RaftCluster", "-m", "-i 5", "--json"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -43,7 +43,7 @@ impl Verb for ClusterList {
             return Ok(report);
         }
         context.print(&report)?;
-        let missing = format!("not there: {}", missing.join("; "));
+        let missing = format!("unreachable: {}", missing.join("; "));
         if context.is_classic() {
             // RocketMQ's tool succeeds in this case, and scripts rely on that.
             print_error(&format!("mqadmin: {missing}"));
@@ -120,7 +120,7 @@ fn load_table(nodes: &[Value]) -> Table {
         ("role", "Role"),
         ("inTps", "In/s (queue)"),
         ("outTps", "Out/s (queue)"),
-        ("earliestMessageHours", "Keeps h"),
+        ("earliestMessageHours", "Oldest (h)"),
         ("diskRatio", "Disk"),
         ("active", "Active"),
     ]);
@@ -137,7 +137,7 @@ fn load_table(nodes: &[Value]) -> Table {
             field("brokerName"),
             field("brokerId"),
             field("addr"),
-            if is_reachable { field("version") } else { json!("no answer") },
+            if is_reachable { field("version") } else { json!("no response") },
             field("role"),
             json!(load("inTps", "send")),
             json!(load("outTps", "pull")),
@@ -234,7 +234,7 @@ mod tests {
     #[test]
     fn a_node_that_does_not_answer_has_a_row() {
         let nodes = [json!({"error": "refused", "addr": "a:1"})];
-        assert!(Report::Table(load_table(&nodes)).to_text().contains("no answer"));
+        assert!(Report::Table(load_table(&nodes)).to_text().contains("no response"));
         assert!(Report::Table(totals_table(&nodes)).to_text().contains("refused"));
     }
 

@@ -14,19 +14,19 @@ use crate::file;
 use crate::report::Report;
 use crate::verb::Verb;
 
-/// Flags of `updateTopicList`.
+/// Options of `updateTopicList`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateTopicList {
     #[command(flatten)]
     target: Target,
-    /// A file with a JSON array of topics, or what exportMetadata wrote
+    /// JSON array of topics, or a file written by exportMetadata
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
     file: PathBuf,
 }
 
 impl Verb for UpdateTopicList {
     const NAME: &'static str = "updateTopicList";
-    const ABOUT: &'static str = "Create or change the topics that a file lists";
+    const ABOUT: &'static str = "Create or update topics from a file";
     const EXAMPLES: &'static [&'static str] =
         &["-c RaftCluster -f topics.json", "-b 127.0.0.1:30911 -f /tmp/rocketmq/export/topic.json"];
 
@@ -49,19 +49,19 @@ impl Verb for UpdateTopicList {
     }
 }
 
-/// Flags of `updateSubGroupList`.
+/// Options of `updateSubGroupList`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateSubGroupList {
     #[command(flatten)]
     target: Target,
-    /// A file with a JSON array of consumer groups, or what exportMetadata wrote
+    /// JSON array of consumer groups, or a file written by exportMetadata
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
     file: PathBuf,
 }
 
 impl Verb for UpdateSubGroupList {
     const NAME: &'static str = "updateSubGroupList";
-    const ABOUT: &'static str = "Create or change the consumer groups that a file lists";
+    const ABOUT: &'static str = "Create or update consumer groups from a file";
     const EXAMPLES: &'static [&'static str] = &[
         "-c RaftCluster -f groups.json",
         "-b 127.0.0.1:30911 -f /tmp/rocketmq/export/subscriptionGroup.json",
@@ -93,7 +93,7 @@ fn confirmation(description: &str, kind: &str, addrs: &[String]) -> Report {
         format!("submit batch of {kind} config to {addr} success, please check the result later.")
     };
     let classic: Vec<_> = addrs.iter().map(line).collect();
-    Report::done(format!("{description} are set at {}", addrs.join(", ")), classic.join("\n"))
+    Report::done(format!("updated {description} on {}", addrs.join(", ")), classic.join("\n"))
 }
 
 /// Reads a file that holds either a JSON array or an object whose `table` key maps names to items.
@@ -107,9 +107,9 @@ fn parse<T: FromJson>(text: &[u8], table: &str) -> anyhow::Result<Vec<T>> {
         Value::Array(items) => items,
         Value::Object(mut members) => match members.remove(table) {
             Some(Value::Object(table)) => table.into_iter().map(|(_, item)| item).collect(),
-            _ => bail!("neither a JSON array nor an object with {table}"),
+            _ => bail!("expected a JSON array, or an object with the key {table}"),
         },
-        _ => bail!("neither a JSON array nor an object with {table}"),
+        _ => bail!("expected a JSON array, or an object with the key {table}"),
     };
     if items.is_empty() {
         bail!("the list is empty");

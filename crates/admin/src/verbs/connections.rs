@@ -9,20 +9,20 @@ use crate::report::{Report, Table};
 use crate::time;
 use crate::verb::Verb;
 
-/// Flags of `consumerConnection`.
+/// Options of `consumerConnection`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConsumerConnection {
-    /// The consumer group
+    /// Consumer group
     #[arg(short = 'g', long = "consumerGroup", value_name = "GROUP")]
     group: String,
-    /// Ask this broker only
+    /// Query only this broker, as host:port
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     broker: Option<String>,
 }
 
 impl Verb for ConsumerConnection {
     const NAME: &'static str = "consumerConnection";
-    const ABOUT: &'static str = "The members of a consumer group and what they subscribe";
+    const ABOUT: &'static str = "List a consumer group's members and subscriptions";
     const EXAMPLES: &'static [&'static str] = &["-g my_consumers", "-g my_consumers -b 127.0.0.1:30911"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -48,20 +48,20 @@ impl Verb for ConsumerConnection {
     }
 }
 
-/// Flags of `producerConnection`.
+/// Options of `producerConnection`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ProducerConnection {
-    /// The producer group
+    /// Producer group
     #[arg(short = 'g', long = "producerGroup", value_name = "GROUP")]
     group: String,
-    /// A topic that it sends to
+    /// A topic that the group sends to
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
 }
 
 impl Verb for ProducerConnection {
     const NAME: &'static str = "producerConnection";
-    const ABOUT: &'static str = "The members of a producer group";
+    const ABOUT: &'static str = "List a producer group's members";
     const EXAMPLES: &'static [&'static str] = &["-g my_producers -t TopicTest"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -70,17 +70,17 @@ impl Verb for ProducerConnection {
     }
 }
 
-/// Flags of `producer`.
+/// Options of `producer`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Producers {
-    /// The broker, host:port
+    /// Broker address, as host:port
     #[arg(short = 'b', long = "broker", value_name = "ADDR")]
     broker: String,
 }
 
 impl Verb for Producers {
     const NAME: &'static str = "producer";
-    const ABOUT: &'static str = "All producers that a broker knows";
+    const ABOUT: &'static str = "List the producers connected to a broker";
     const EXAMPLES: &'static [&'static str] = &["-b 127.0.0.1:30911"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -91,7 +91,7 @@ impl Verb for Producers {
             ("remoteIP", "Address"),
             ("language", "Language"),
             ("version", "Version"),
-            ("lastUpdated", "Last heard"),
+            ("lastUpdated", "Last heartbeat"),
         ]);
         for (group, producers) in &table.data {
             for client in producers {

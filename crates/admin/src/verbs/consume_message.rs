@@ -12,38 +12,38 @@ use crate::context::Context;
 use crate::report::{self, Report, Table};
 use crate::verb::{JavaBool, Verb};
 
-/// Flags of `consumeMessage`.
+/// Options of `consumeMessage`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConsumeMessage {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// One broker group only, by name
+    /// Read only from this broker group
     #[arg(short = 'b', long = "brokerName", value_name = "NAME")]
     broker: Option<String>,
-    /// One queue of that broker group only
+    /// Read only this queue; requires -b
     #[arg(short = 'i', long = "queueId", value_name = "ID", requires = "broker")]
     queue: Option<i32>,
-    /// Begin at this offset of that queue
+    /// Start at this queue offset; requires -i
     #[arg(short = 'o', long = "offset", value_name = "OFFSET", requires = "queue")]
     offset: Option<i64>,
-    /// Accepted for RocketMQ's sake
+    /// Accepted for compatibility, and ignored
     #[arg(short = 'g', long = "consumerGroup", hide = true)]
     group: Option<String>,
-    /// Stored not before this time: now, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
+    /// Earliest store time: now, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
     #[arg(short = 's', long = "beginTimestamp", value_name = "TIME")]
     begin: Option<String>,
-    /// Stored not after this time
+    /// Latest store time
     #[arg(short = 'e', long = "endTimestamp", value_name = "TIME")]
     end: Option<String>,
-    /// At most this many messages
+    /// Maximum number of messages
     #[arg(short = 'c', long = "MessageNumber", value_name = "N", default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..))]
     count: u32,
 }
 
 impl Verb for ConsumeMessage {
     const NAME: &'static str = "consumeMessage";
-    const ABOUT: &'static str = "Read messages, without moving any consumer offset";
+    const ABOUT: &'static str = "Read messages without moving any consumer offset";
     const EXAMPLES: &'static [&'static str] = &[
         "-t TopicTest",
         "-t TopicTest -c 10",
@@ -66,31 +66,31 @@ impl Verb for ConsumeMessage {
     }
 }
 
-/// Flags of `printMsg`.
+/// Options of `printMsg`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct PrintMsg {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Tags, separated by two bars
+    /// Tags to match, separated by ||
     #[arg(short = 's', long = "subExpression", value_name = "TAGS", default_value = "*")]
     expression: String,
     #[command(flatten)]
     period: PeriodArgs,
-    /// Whether the body is printed
+    /// Print message bodies
     #[arg(short = 'd', long = "printBody", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "true")]
     body: JavaBool,
-    /// What bodies are read as: UTF-8, US-ASCII, ISO-8859-1, UTF-16; in digits if they are not that
+    /// Body encoding: UTF-8, US-ASCII, ISO-8859-1 or UTF-16; other data is shown as hex
     #[arg(short = 'c', long = "charsetName", value_name = "NAME", default_value = "UTF-8")]
     charset: Charset,
-    /// Accepted for RocketMQ's sake: there are no light queues
+    /// Accepted for compatibility, and ignored: Trireme has no light message queues
     #[arg(short = 'l', long = "lmqParentTopic", hide = true)]
     parent: Option<String>,
 }
 
 impl Verb for PrintMsg {
     const NAME: &'static str = "printMsg";
-    const ABOUT: &'static str = "Print all messages of a topic";
+    const ABOUT: &'static str = "Print every message in a topic";
     const EXAMPLES: &'static [&'static str] = &["-t TopicTest", "-t TopicTest -s 'TagA || TagB' -d false"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -108,40 +108,40 @@ impl Verb for PrintMsg {
     }
 }
 
-/// Flags of `printMsgByQueue`.
+/// Options of `printMsgByQueue`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct PrintMsgByQueue {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// The broker group, by name
+    /// Broker group name
     #[arg(short = 'a', long = "brokerName", value_name = "NAME")]
     broker: String,
-    /// The queue
+    /// Queue id
     #[arg(short = 'i', long = "queueId", value_name = "ID")]
     queue: i32,
-    /// Tags, separated by two bars
+    /// Tags to match, separated by ||
     #[arg(short = 's', long = "subExpression", value_name = "TAGS", default_value = "*")]
     expression: String,
     #[command(flatten)]
     period: PeriodArgs,
-    /// Whether messages are printed; if not given, unless they are counted
+    /// Print the messages; on by default unless -f is given
     #[arg(short = 'p', long = "print", alias = "print msg", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
     print: Option<JavaBool>,
-    /// Whether the body is printed
+    /// Print message bodies
     #[arg(short = 'd', long = "printBody", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     body: JavaBool,
-    /// Whether messages are counted by tag
+    /// Count the messages by tag
     #[arg(short = 'f', long = "calculate", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     count: JavaBool,
-    /// What bodies are read as: UTF-8, US-ASCII, ISO-8859-1, UTF-16; in digits if they are not that
+    /// Body encoding: UTF-8, US-ASCII, ISO-8859-1 or UTF-16; other data is shown as hex
     #[arg(short = 'c', long = "charsetName", value_name = "NAME", default_value = "UTF-8")]
     charset: Charset,
 }
 
 impl Verb for PrintMsgByQueue {
     const NAME: &'static str = "printMsgByQueue";
-    const ABOUT: &'static str = "Print the messages of one queue, or count them by tag";
+    const ABOUT: &'static str = "Print a queue's messages, or count them by tag";
     const EXAMPLES: &'static [&'static str] =
         &["-t TopicTest -a RaftNode00 -i 0 -d true", "-t TopicTest -a RaftNode00 -i 0 -f true"];
 

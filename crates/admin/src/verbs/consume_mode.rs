@@ -6,29 +6,28 @@ use crate::context::{Context, EitherTarget};
 use crate::report::Report;
 use crate::verb::Verb;
 
-/// Its flags.
+/// Options of `setConsumeMode`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetConsumeMode {
     #[command(flatten)]
     target: EitherTarget,
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topicName", value_name = "TOPIC")]
     topic: String,
-    /// The consumer group
+    /// Consumer group
     #[arg(short = 'g', long = "groupName", value_name = "GROUP")]
     group: String,
-    /// PULL or POP
+    /// Consume mode; applies to clients that let the broker assign their queues
     #[arg(short = 'm', long = "mode", value_name = "MODE", value_parser = ["PULL", "POP"], ignore_case = true)]
     mode: String,
-    /// With POP: how many others share a queue
+    /// In POP mode, how many other consumers share each queue
     #[arg(short = 'q', long = "popShareQueueNum", value_name = "N", default_value_t = 0)]
     share: i32,
 }
 
 impl Verb for SetConsumeMode {
     const NAME: &'static str = "setConsumeMode";
-    const ABOUT: &'static str =
-        "Set how a consumer group gets at a topic, for clients that ask the broker for their queues";
+    const ABOUT: &'static str = "Switch a consumer group between PULL and POP";
     const EXAMPLES: &'static [&'static str] = &["-c RaftCluster -t TopicTest -g my_consumers -m PULL"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -50,7 +49,7 @@ impl Verb for SetConsumeMode {
             self.topic, self.group, mode.mode, self.share
         ));
         let message = format!(
-            "group {} gets at topic {} by {}, at {}",
+            "group {} now consumes topic {} in {} mode on {}",
             self.group,
             self.topic,
             mode.mode,

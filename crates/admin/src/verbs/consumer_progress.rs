@@ -11,26 +11,26 @@ use crate::report::{Report, Table};
 use crate::time;
 use crate::verb::{JavaBool, Verb};
 
-/// Its flags.
+/// Options of `consumerProgress`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConsumerProgress {
-    /// One consumer group, queue by queue
+    /// Show this consumer group, queue by queue
     #[arg(short = 'g', long = "groupName", value_name = "GROUP")]
     group: Option<String>,
-    /// One topic only
+    /// Show only this topic
     #[arg(short = 't', long = "topicName", value_name = "TOPIC")]
     topic: Option<String>,
-    /// Also which client has which queue
+    /// Show which client owns each queue
     #[arg(short = 's', long = "showClientIP", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     show_client: JavaBool,
-    /// Accepted for RocketMQ's sake
+    /// Accepted for compatibility, and ignored
     #[arg(short = 'c', long = "cluster", value_name = "CLUSTER", hide = true)]
     cluster: Option<String>,
 }
 
 impl Verb for ConsumerProgress {
     const NAME: &'static str = "consumerProgress";
-    const ABOUT: &'static str = "How far consumer groups have come, and what waits for them";
+    const ABOUT: &'static str = "Show consumer offsets and lag";
     const EXAMPLES: &'static [&'static str] =
         &["", "-g my_consumers", "-g my_consumers -t TopicTest -s true"];
 
@@ -58,7 +58,7 @@ async fn group_progress(
         // Explain an empty result: the group is either offline or broadcasting.
         let connection = admin.consumer_connection(group).await?;
         if connection.message_model == MessageModel::Broadcasting {
-            anyhow::bail!("group {group} is broadcasting: each member keeps its own offsets");
+            anyhow::bail!("group {group} is in broadcasting mode, so each member keeps its own offsets");
         }
     }
     let owners = if show_client { owners(admin, group).await? } else { Vec::new() };
@@ -69,7 +69,7 @@ async fn group_progress(
         ("brokerOffset", "Broker offset"),
         ("consumerOffset", "Consumer offset"),
         ("clientId", "Client"),
-        ("diff", "Waiting"),
+        ("diff", "Lag"),
         ("inflight", "In flight"),
         ("lastTime", "Last consumed"),
     ]);
@@ -103,7 +103,7 @@ async fn ensure_group_exists(admin: &Admin, group: &str) -> anyhow::Result<()> {
             return Ok(());
         }
     }
-    anyhow::bail!("no broker group knows consumer group {group}")
+    anyhow::bail!("consumer group {group} does not exist on any broker")
 }
 
 fn total_lag(stats: &ConsumeStats) -> i64 {
@@ -139,7 +139,7 @@ async fn all_groups(admin: &Admin) -> anyhow::Result<Report> {
         ("type", "Type"),
         ("model", "Model"),
         ("tps", "Consumed/s"),
-        ("diffTotal", "Waiting"),
+        ("diffTotal", "Lag"),
     ]);
     let mut topics = admin.topics().await?;
     topics.sort();

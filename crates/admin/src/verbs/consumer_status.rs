@@ -14,26 +14,26 @@ use crate::terminal::print_error;
 use crate::time;
 use crate::verb::{JavaBool, Verb};
 
-/// Flags of `consumerStatus`.
+/// Options of `consumerStatus`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConsumerStatus {
-    /// The consumer group
+    /// Consumer group
     #[arg(short = 'g', long = "consumerGroup", value_name = "GROUP")]
     group: String,
-    /// One member only
+    /// Show only this member
     #[arg(short = 'i', long = "clientId", value_name = "ID")]
     client: Option<String>,
-    /// Ask this broker which members there are
+    /// Get the member list from this broker, as host:port
     #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     broker: Option<String>,
-    /// Also its threads
+    /// Include a thread dump
     #[arg(short = 's', long = "jstack", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     threads: JavaBool,
 }
 
 impl Verb for ConsumerStatus {
     const NAME: &'static str = "consumerStatus";
-    const ABOUT: &'static str = "What each member of a consumer group says of itself";
+    const ABOUT: &'static str = "Show the runtime state of a group's consumers";
     const EXAMPLES: &'static [&'static str] = &["-g my_consumers", "-g my_consumers -i 10.0.0.1@4711"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -78,7 +78,7 @@ fn to_files(context: &Context, all: &Map<String, Value>) -> anyhow::Result<Strin
     let (responsive, unresponsive): (Vec<_>, Vec<_>) =
         all.iter().partition(|(_, info)| info["error"].is_null());
     for (client, info) in unresponsive {
-        print_error(&format!("mqadmin: {client} does not answer: {}", plain(&info["error"])));
+        print_error(&format!("mqadmin: no response from {client}: {}", plain(&info["error"])));
     }
     for (index, (client, info)) in (1..).zip(&responsive) {
         // The client chose its own id, so keep it from escaping the directory.
@@ -106,9 +106,9 @@ fn clients(all: &Map<String, Value>) -> Table {
         ("clientId", "Client"),
         ("version", "Version"),
         ("type", "Type"),
-        ("orderly", "In order"),
+        ("orderly", "Orderly"),
         ("start", "Started"),
-        ("subscriptions", "Subscribes"),
+        ("subscriptions", "Subscriptions"),
         ("error", "Error"),
     ]);
     for (client, info) in all {
@@ -144,8 +144,8 @@ fn queues(all: &Map<String, Value>) -> Table {
         ("topic", "Topic"),
         ("brokerName", "Broker"),
         ("queueId", "Queue"),
-        ("commitOffset", "Consumed up to"),
-        ("cachedMsgCount", "Waiting in it"),
+        ("commitOffset", "Commit offset"),
+        ("cachedMsgCount", "Cached"),
         ("lastPull", "Last pull"),
         ("lastConsume", "Last consumed"),
     ]);
@@ -203,9 +203,9 @@ fn subscription_check(all: &Map<String, Value>) -> String {
     let mut responsive = all.values().filter(|info| info["error"].is_null()).map(subscriptions);
     match responsive.next() {
         Some(first) if responsive.any(|other| other != first) => {
-            "WARNING: the members of this group do not subscribe to the same".to_owned()
+            "WARNING: the members of this group have different subscriptions".to_owned()
         }
-        _ => "All members subscribe to the same.".to_owned(),
+        _ => "All members have the same subscriptions.".to_owned(),
     }
 }
 

@@ -4,20 +4,20 @@ use crate::context::Context;
 use crate::report::Report;
 use crate::verb::Verb;
 
-/// Its flags.
+/// Options of `deleteTopic`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DeleteTopic {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// The cluster
+    /// Cluster name
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: String,
 }
 
 impl Verb for DeleteTopic {
     const NAME: &'static str = "deleteTopic";
-    const ABOUT: &'static str = "Remove a topic and its messages from a cluster";
+    const ABOUT: &'static str = "Delete a topic and its messages";
     const EXAMPLES: &'static [&'static str] = &["-c RaftCluster -t TopicTest"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -26,6 +26,6 @@ impl Verb for DeleteTopic {
         let classic = format!(
             "delete topic [{topic}] from cluster [{cluster}] success.\ndelete topic [{topic}] from NameServer success."
         );
-        Ok(Report::done(format!("topic {topic} is removed from cluster {cluster}"), classic))
+        Ok(Report::done(format!("deleted topic {topic} from cluster {cluster}"), classic))
     }
 }

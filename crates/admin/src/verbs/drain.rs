@@ -14,37 +14,37 @@ use crate::verb::Verb;
 
 /// Allows for the node querying its peers before it responds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often the node is asked whether it is drained.
+/// How often to check whether the node has drained.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Builds of this feature level and above refuse by themselves a drain that loses the majority.
+/// From this feature level on, the node itself rejects a drain that would cost the group its quorum.
 const QUORUM_CHECK_FEATURE_LEVEL: u16 = 9;
 
-/// Flags of `drain`.
+/// Options of `drain`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Drain {
-    /// The node that is about to be stopped, such as n1
+    /// Node to drain, such as n1
     #[arg(value_name = "NODE")]
     node: String,
     #[command(flatten)]
     nodes: NodeSelector,
-    /// The broker group, where several have a node of this name
+    /// Broker group, if several have a node with this name
     #[arg(short = 'g', long = "group", value_name = "GROUP")]
     group: Option<String>,
-    /// Return when no client needs the node any more, after at most 35 seconds
+    /// Wait until no client needs the node, which takes at most 35 seconds
     #[arg(long)]
     wait: bool,
-    /// The node is not stopped after all
+    /// Cancel the drain
     #[arg(long, conflicts_with = "wait")]
     off: bool,
-    /// Drain even if the group has no majority without the node
+    /// Drain even if the group has no quorum without this node
     #[arg(long, conflicts_with = "off")]
     force: bool,
 }
 
 impl Verb for Drain {
     const NAME: &'static str = "drain";
-    const ABOUT: &'static str = "Prepare a node for its stop, so that no client notices it";
+    const ABOUT: &'static str = "Move clients off a node before stopping it";
     const EXAMPLES: &'static [&'static str] = &["n1 --wait", "n1 --off"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -52,25 +52,23 @@ impl Verb for Drain {
         let (addr, status) = self.find(context).await?;
         let mut remaining_ms = self.request(context, &addr, &status).await?;
         if *off {
-            return Ok(Report::Done(format!("{node} takes part as before")));
+            return Ok(Report::Done(format!("{node} is no longer draining")));
         }
         while *wait && remaining_ms > 0 {
             sleep(POLL_INTERVAL).await;
             let status = Status::fetch(&*context.config().platform.net, &addr, REQUEST_TIMEOUT).await?;
-            let Some(remaining) = status.drained_in_ms else {
-                bail!("{node} was told that it is not stopped after all")
-            };
+            let Some(remaining) = status.drained_in_ms else { bail!("the drain of {node} was canceled") };
             remaining_ms = remaining;
         }
         if *wait {
             // Another node may have failed, or started draining, in the meantime.
             let recheck = self.request(context, &addr, &status).await;
-            recheck.with_context(|| format!("{node} is still draining; `drain {node} --off` ends that"))?;
+            recheck.with_context(|| format!("{node} is still draining; cancel with `drain {node} --off`"))?;
         }
         Ok(Report::Done(match remaining_ms {
             0 => format!("{node} can be stopped: no client needs it"),
             remaining_ms => {
-                format!("{node} drains, and can be stopped in {} s", remaining_ms.div_ceil(1_000))
+                format!("{node} is draining and can be stopped in {} s", remaining_ms.div_ceil(1_000))
             }
         }))
     }
@@ -85,8 +83,8 @@ impl Drain {
             let others = others.iter().filter(|other| *other != node).count();
             if 2 * others <= voters {
                 bail!(
-                    "{node} does not drain: without it only {others} of {voters} nodes would be available. `status` shows why; \
-                     --force drains it anyway"
+                    "cannot drain {node}: only {others} of {voters} nodes would be available without it; \
+                     run `status` to see why, or use --force"
                 );
             }
         }
@@ -99,11 +97,11 @@ impl Drain {
         match response.status {
             _ if response.is_ok() => Ok(response.json()["drainedInMs"].as_u64().unwrap_or_default()),
             404 => bail!(
-                "{node} runs an older build that cannot drain. If it leads, run `trireme admin transferLeader` and wait 35 s for clients to \
-                 refresh their routes. Then stop it"
+                "{node} runs an older build that cannot drain. If it is the leader, run `trireme admin \
+                 transferLeader` and wait 35 s for clients to refresh their routes. Then stop it"
             ),
-            409 => bail!("{node} does not drain: {} with --force", ErrorBody::from_response(&response).error),
-            _ => bail!("{node} does not drain: {}", ErrorBody::from_response(&response).error),
+            409 => bail!("cannot drain {node}: {} with --force", ErrorBody::from_response(&response).error),
+            _ => bail!("cannot drain {node}: {}", ErrorBody::from_response(&response).error),
         }
     }
 
@@ -128,14 +126,14 @@ impl Drain {
                 let unreachable = if unreachable.is_empty() {
                     String::new()
                 } else {
-                    format!("; no answer from {}", unreachable.join(", "))
+                    format!("; no response from {}", unreachable.join(", "))
                 };
-                bail!("no node is called {:?}; there are {}{unreachable}", self.node, known.join(", "))
+                bail!("unknown node {:?}; known nodes are {}{unreachable}", self.node, known.join(", "))
             }
             several => {
                 let groups: Vec<_> = several.iter().map(|(_, status)| status.group.as_str()).collect();
                 bail!(
-                    "several groups have a node {}: say which with --group: {}",
+                    "several groups have a node {}; choose one with --group: {}",
                     self.node,
                     groups.join(", ")
                 )

@@ -6,19 +6,19 @@ use crate::context::{Context, EitherTarget, Target};
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
-/// Its flags.
+/// Options of `haStatus`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct HaStatus {
     #[command(flatten)]
     target: EitherTarget,
-    /// Repeat at this interval, in seconds, until Ctrl-C
+    /// Repeat every SECONDS until interrupted
     #[arg(short = 'i', long = "interval", value_name = "SECONDS", num_args = 0..=1, default_missing_value = "3")]
     interval: Option<u64>,
 }
 
 impl Verb for HaStatus {
     const NAME: &'static str = "haStatus";
-    const ABOUT: &'static str = "How far the followers of a leader are";
+    const ABOUT: &'static str = "Show the replication lag of each follower";
     const EXAMPLES: &'static [&'static str] = &["-b 127.0.0.1:30911", "-c RaftCluster -i 3"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -33,8 +33,8 @@ async fn followers(context: &Context, target: &Target) -> anyhow::Result<Report>
         let status = admin.ha_status_at(&addr).await?;
         let mut table = Table::new(&[
             ("addr", "Follower"),
-            ("slaveAckOffset", "Has up to"),
-            ("diff", "Behind, bytes"),
+            ("slaveAckOffset", "Acked offset"),
+            ("diff", "Lag (bytes)"),
             ("inSync", "In sync"),
             ("transferredByteInSecond", "Bytes/s"),
         ]);
@@ -52,7 +52,7 @@ async fn followers(context: &Context, target: &Target) -> anyhow::Result<Report>
                 "addr": addr,
                 "master": false,
                 "commitLogMaxOffset": status.master_commit_log_max_offset,
-                "note": "a follower; the leader tells how all of them are",
+                "note": "this node is a follower; query the leader for replication status",
             });
             context.print_item(&Report::fields(fields))?;
             continue;

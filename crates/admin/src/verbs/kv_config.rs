@@ -8,72 +8,72 @@ use crate::context::Context;
 use crate::report::{Report, plain};
 use crate::verb::Verb;
 
-/// Flags of `updateKvConfig`.
+/// Options of `updateKvConfig`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateKvConfig {
-    /// The namespace
+    /// Namespace
     #[arg(short = 's', long = "namespace", value_name = "NAMESPACE")]
     namespace: String,
-    /// The key
+    /// Key
     #[arg(short = 'k', long = "key", value_name = "KEY")]
     key: String,
-    /// The value
+    /// Value
     #[arg(short = 'v', long = "value", value_name = "VALUE")]
     value: String,
 }
 
 impl Verb for UpdateKvConfig {
     const NAME: &'static str = "updateKvConfig";
-    const ABOUT: &'static str = "Put a value into the store of all name servers";
+    const ABOUT: &'static str = "Set a key-value entry on every name server";
     const EXAMPLES: &'static [&'static str] = &["-s ORDER_TOPIC_CONFIG -k Orders -v RaftNode00:4"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         context.admin().await?.put_kv(&self.namespace, &self.key, &self.value).await?;
         let classic = "create or update kv config to namespace success.".to_owned();
-        Ok(Report::done(format!("{}/{} is {}", self.namespace, self.key, self.value), classic))
+        Ok(Report::done(format!("set {}/{} to {}", self.namespace, self.key, self.value), classic))
     }
 }
 
-/// Flags of `deleteKvConfig`.
+/// Options of `deleteKvConfig`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DeleteKvConfig {
-    /// The namespace
+    /// Namespace
     #[arg(short = 's', long = "namespace", value_name = "NAMESPACE")]
     namespace: String,
-    /// The key
+    /// Key
     #[arg(short = 'k', long = "key", value_name = "KEY")]
     key: String,
 }
 
 impl Verb for DeleteKvConfig {
     const NAME: &'static str = "deleteKvConfig";
-    const ABOUT: &'static str = "Remove a value from the store of all name servers";
+    const ABOUT: &'static str = "Delete a key-value entry from every name server";
     const EXAMPLES: &'static [&'static str] = &["-s ORDER_TOPIC_CONFIG -k Orders"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         context.admin().await?.delete_kv(&self.namespace, &self.key).await?;
         let classic = "delete kv config from namespace success.".to_owned();
-        Ok(Report::done(format!("{}/{} is removed", self.namespace, self.key), classic))
+        Ok(Report::done(format!("deleted {}/{}", self.namespace, self.key), classic))
     }
 }
 
-/// Flags of `updateOrderConf`.
+/// Options of `updateOrderConf`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateOrderConf {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// What to do
+    /// Operation
     #[arg(short = 'm', long = "method", value_name = "METHOD", value_parser = ["get", "put", "delete"])]
     method: String,
-    /// The configuration, broker:queues joined by semicolons
+    /// Queue layout as broker:queues, separated by semicolons
     #[arg(short = 'v', long = "orderConf", value_name = "CONF")]
     conf: Option<String>,
 }
 
 impl Verb for UpdateOrderConf {
     const NAME: &'static str = "updateOrderConf";
-    const ABOUT: &'static str = "Show, set or remove the fixed queues of an ordered topic";
+    const ABOUT: &'static str = "Manage the queue layout of an ordered topic";
     const EXAMPLES: &'static [&'static str] =
         &["-t Orders -m get", "-t Orders -m put -v 'RaftNode00:4'", "-t Orders -m delete"];
 
@@ -84,13 +84,13 @@ impl Verb for UpdateOrderConf {
                 admin.put_kv(names::ORDER_TOPIC_NAMESPACE, &self.topic, conf).await?;
                 let topic = &self.topic;
                 let classic = format!("update orderConf success. topic=[{topic}], orderConf=[{conf}]");
-                Ok(Report::done(format!("order of {topic} is {conf}"), classic))
+                Ok(Report::done(format!("set the queue layout of {topic} to {conf}"), classic))
             }
-            ("put", None) => bail!("what to put is missing: -v broker:queues"),
+            ("put", None) => bail!("-m put requires -v broker:queues"),
             ("delete", _) => {
                 admin.delete_kv(names::ORDER_TOPIC_NAMESPACE, &self.topic).await?;
                 let classic = format!("delete orderConf success. topic=[{}]", self.topic);
-                Ok(Report::done(format!("order of {} is removed", self.topic), classic))
+                Ok(Report::done(format!("deleted the queue layout of {}", self.topic), classic))
             }
             _ => {
                 let conf = admin.get_kv(names::ORDER_TOPIC_NAMESPACE, &self.topic).await?;

@@ -18,41 +18,41 @@ use crate::verb::Verb;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for fetching a node's configuration, which names its HTTP port.
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for a change of leader.
+/// The timeout for a leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Where a node's HTTP port is, counted from its client port, unless its configuration says otherwise.
+/// A node's default HTTP port, relative to its client port.
 const HTTP_PORT_OFFSET: u16 = 2;
 
-/// Which nodes to ask.
+/// Options that select the nodes to query.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct NodeSelector {
-    /// HTTP addresses of nodes, host:port; without them the name server tells which nodes there are
+    /// HTTP addresses of the nodes, as host:port; by default, all nodes that the name server lists
     #[arg(short = 'a', long = "httpAddr", value_name = "ADDR", num_args = 1..)]
     http: Vec<String>,
-    /// One cluster only
+    /// Query only this cluster
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: Option<String>,
 }
 
-/// Flags of `leader`.
+/// Options of `leader`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Leader {
     #[command(flatten)]
     nodes: NodeSelector,
-    /// What each node believes, at once and without asking a majority
+    /// Show each node's local view, without confirming it with a quorum
     #[arg(long)]
     local: bool,
 }
 
 impl Verb for Leader {
     const NAME: &'static str = "leader";
-    const ABOUT: &'static str = "Who leads each broker group, confirmed by a majority";
+    const ABOUT: &'static str = "Show each group's leader, confirmed by a quorum";
     const EXAMPLES: &'static [&'static str] = &["", "--local", "-a 127.0.0.1:30913 127.0.0.1:30923"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let consistency = if self.local { Consistency::Local } else { Consistency::Quorum };
         let mut table = Table::new(&[
-            ("asked", "Asked"),
+            ("asked", "Queried"),
             ("group", "Group"),
             ("leader", "Leader"),
             ("addr", "Address"),
@@ -95,19 +95,19 @@ impl Verb for Leader {
     }
 }
 
-/// Flags of `transferLeader`.
+/// Options of `transferLeader`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TransferLeader {
     #[command(flatten)]
     nodes: NodeSelector,
-    /// The node that shall lead, such as n2; the one with the longest log if not given
+    /// New leader, such as n2; by default, the node with the longest log
     #[arg(long = "to", value_name = "NODE")]
     to: Option<String>,
 }
 
 impl Verb for TransferLeader {
     const NAME: &'static str = "transferLeader";
-    const ABOUT: &'static str = "Let another node of a group lead, without a failed send";
+    const ABOUT: &'static str = "Transfer leadership without failing any sends";
     const EXAMPLES: &'static [&'static str] = &["--to n2", "-a 127.0.0.1:30913 --to n1"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -124,9 +124,9 @@ impl Verb for TransferLeader {
                     let (leader, from) = (name("leader"), name("from"));
                     let is_same = leader == from;
                     return Ok(Report::Done(if is_same {
-                        format!("{leader} leads already")
+                        format!("{leader} is already the leader")
                     } else {
-                        format!("{leader} leads now, {from} did")
+                        format!("transferred leadership from {from} to {leader}")
                     }));
                 }
                 Ok(response) if response.status == 409 => {} // not the leader; try the next node
@@ -134,7 +134,7 @@ impl Verb for TransferLeader {
                 Err(error) => last_error = Some(error.to_string()),
             }
         }
-        bail!("{}", last_error.unwrap_or_else(|| "none of the nodes leads".to_owned()))
+        bail!("{}", last_error.unwrap_or_else(|| "none of the nodes is the leader".to_owned()))
     }
 }
 
@@ -164,7 +164,7 @@ impl NodeSelector {
             }
         }
         if nodes.is_empty() {
-            bail!("the name server knows no node");
+            bail!("no nodes are registered with the name server");
         }
         Ok(nodes)
     }
@@ -182,7 +182,7 @@ pub(super) fn http_addr(addr: &str, config: &str) -> anyhow::Result<String> {
         Some(port) => port,
         None => port
             .parse::<u16>()
-            .with_context(|| format!("port of broker address {addr:?}"))?
+            .with_context(|| format!("invalid port in broker address {addr:?}"))?
             .saturating_add(HTTP_PORT_OFFSET),
     };
     Ok(format!("{host}:{port}"))

@@ -58,7 +58,7 @@ macro_rules! verbs {
         pub(crate) async fn dispatch(name: &str, flags: &ArgMatches, context: &Context) -> anyhow::Result<Report> {
             match name {
                 $($(<$verb as Verb>::NAME => <$verb>::from_arg_matches(flags)?.run(context).await,)+)+
-                other => unreachable!("clap knows no verb {other}"),
+                other => unreachable!("clap accepted the unknown command {other}"),
             }
         }
     };

@@ -5,13 +5,13 @@ use crate::context::Context;
 use crate::report::Report;
 use crate::verb::Verb;
 
-/// Flags of `getNamesrvConfig`: none.
+/// `getNamesrvConfig` has no options of its own.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetNamesrvConfig {}
 
 impl Verb for GetNamesrvConfig {
     const NAME: &'static str = "getNamesrvConfig";
-    const ABOUT: &'static str = "The configuration in force at every name server";
+    const ABOUT: &'static str = "Show each name server's effective configuration";
     const EXAMPLES: &'static [&'static str] = &["", "-n 127.0.0.1:9876"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -28,20 +28,20 @@ impl Verb for GetNamesrvConfig {
     }
 }
 
-/// Flags of `updateNamesrvConfig`.
+/// Options of `updateNamesrvConfig`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateNamesrvConfig {
-    /// The property
+    /// Property name
     #[arg(short = 'k', long = "key", value_name = "NAME")]
     key: String,
-    /// Its value
+    /// New value
     #[arg(short = 'v', long = "value", value_name = "VALUE")]
     value: String,
 }
 
 impl Verb for UpdateNamesrvConfig {
     const NAME: &'static str = "updateNamesrvConfig";
-    const ABOUT: &'static str = "Change a property of every name server while it runs";
+    const ABOUT: &'static str = "Change a name server property at runtime";
     const EXAMPLES: &'static [&'static str] = &["-k orderMessageEnable -v true"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -51,6 +51,6 @@ impl Verb for UpdateNamesrvConfig {
         }
         let addrs = admin.namesrv_addrs().join(", ");
         let classic = format!("update name server config success![{addrs}]\n{} : {}", self.key, self.value);
-        Ok(Report::done(format!("{}={} at {addrs}", self.key, self.value), classic))
+        Ok(Report::done(format!("set {}={} on {addrs}", self.key, self.value), classic))
     }
 }

@@ -25,7 +25,11 @@ impl StoreTimeRange {
         if let (Some(start_ms), Some(end_ms)) = (range.start_ms, range.end_ms)
             && start_ms > end_ms
         {
-            bail!("the end {} is before the beginning {}", time::format(end_ms), time::format(start_ms));
+            bail!(
+                "the end time {} is before the start time {}",
+                time::format(end_ms),
+                time::format(start_ms)
+            );
         }
         Ok(range)
     }
@@ -37,13 +41,13 @@ impl From<StoreTimeRange> for TimeRange {
     }
 }
 
-/// The flags for it that most verbs have.
+/// The time range options that most commands share.
 #[derive(Debug, clap::Args)]
 pub(super) struct PeriodArgs {
-    /// Stored not before this time: now, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
+    /// Earliest store time: now, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
     #[arg(short = 'b', long = "beginTimestamp", value_name = "TIME")]
     begin: Option<String>,
-    /// Stored not after this time
+    /// Latest store time
     #[arg(short = 'e', long = "endTimestamp", value_name = "TIME")]
     end: Option<String>,
 }

@@ -9,33 +9,32 @@ use crate::context::Context;
 use crate::report::{Report, Table, or_null, plain};
 use crate::verb::Verb;
 
-/// Its flags.
+/// Options of `queryCq`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct QueryCq {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// The queue
+    /// Queue id
     #[arg(short = 'q', long = "queue", value_name = "ID")]
     queue: i32,
-    /// The first place in the queue
+    /// First queue offset to show
     #[arg(short = 'i', long = "index", value_name = "OFFSET")]
     index: i64,
-    /// How many places to show
+    /// Number of entries to show
     #[arg(short = 'c', long = "count", value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(i32).range(1..))]
     count: i32,
-    /// The broker, host:port; a leader of the topic if not given
+    /// Broker address, as host:port; by default, a leader that has the topic
     #[arg(short = 'b', long = "broker", value_name = "ADDR")]
     broker: Option<String>,
-    /// Also whether the filter of this consumer group lets each message pass
+    /// Also show whether each entry matches this consumer group's filter
     #[arg(short = 'g', long = "consumer", value_name = "GROUP")]
     group: Option<String>,
 }
 
 impl Verb for QueryCq {
     const NAME: &'static str = "queryCq";
-    const ABOUT: &'static str =
-        "Show what a consume queue holds: where each message lies, and the hash of its tag";
+    const ABOUT: &'static str = "Show the entries of a consume queue";
     const EXAMPLES: &'static [&'static str] =
         &["-t TopicTest -q 0 -i 0", "-t TopicTest -q 0 -i 100 -c 50 -b 127.0.0.1:30911 -g my_consumers"];
 
@@ -56,7 +55,7 @@ impl Verb for QueryCq {
             self.count,
             self.group.as_deref(),
         );
-        let body = lenient::parse(&body.await?).context("the answer is not JSON")?;
+        let body = lenient::parse(&body.await?).context("the response is not valid JSON")?;
         let report = report(&body, &addr, self.index, self.group.is_some());
         Ok(Report::Classic(Box::new(report), classic(&body, self.index)))
     }
@@ -70,11 +69,11 @@ fn first_offset(body: &Value, index: i64) -> i64 {
 
 fn report(body: &Value, addr: &str, index: i64, is_filtered: bool) -> Report {
     let mut table = Table::new(&[
-        ("index", "Place"),
+        ("index", "Queue offset"),
         ("physicOffset", "Commitlog offset"),
         ("physicSize", "Bytes"),
         ("tagsCode", "Tag hash"),
-        ("eval", "Passes"),
+        ("eval", "Matches"),
     ]);
     for (queue_offset, entry) in
         (first_offset(body, index)..).zip(body["queueData"].as_array().into_iter().flatten())

@@ -14,35 +14,34 @@ use crate::report::{Report, Table};
 use crate::time;
 use crate::verb::{JavaBool, Verb};
 
-/// Flags of `queryMsgById`.
+/// Options of `queryMsgById`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct QueryMsgById {
-    /// Offset message ids, separated by commas; with -t also unique keys
+    /// Offset message ids, separated by commas; with -t, unique keys also work
     #[arg(short = 'i', long = "msgId", value_name = "ID", value_delimiter = ',', required = true)]
     ids: Vec<String>,
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: Option<String>,
     #[command(flatten)]
     push: PushTarget,
-    /// Send the message to its topic once more
+    /// Resend the message to its topic
     #[arg(short = 's', long = "sendMessage", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
     send: Option<JavaBool>,
-    /// Accepted for RocketMQ's sake: there are no units
+    /// Accepted for compatibility, and ignored
     #[arg(short = 'u', long = "unitName", hide = true)]
     unit: Option<String>,
-    /// What the body is read as: UTF-8, US-ASCII, ISO-8859-1, UTF-16; in digits if it is not that
+    /// Body encoding: UTF-8, US-ASCII, ISO-8859-1 or UTF-16; other data is shown as hex
     #[arg(short = 'f', long = "bodyFormat", value_name = "NAME", default_value = "UTF-8")]
     charset: Charset,
-    /// Accepted for RocketMQ's sake
+    /// Accepted for compatibility, and ignored
     #[arg(short = 'c', long = "cluster", hide = true)]
     cluster: Option<String>,
 }
 
 impl Verb for QueryMsgById {
     const NAME: &'static str = "queryMsgById";
-    const ABOUT: &'static str =
-        "Show the message of an id, and who has consumed it; or have it consumed, or sent, again";
+    const ABOUT: &'static str = "Look up a message by id, or redeliver it";
     const EXAMPLES: &'static [&'static str] = &[
         "-i 7F000001000078BF0000000000000030",
         "-t TopicTest -i 7F00000100002A9F18B4AAC2049C0000",
@@ -79,7 +78,7 @@ impl QueryMsgById {
         let is_unique_key = matches!(error, ClientError::Id { .. });
         let Some(topic) = &self.topic else {
             let error = anyhow::Error::from(error);
-            let hint = "if this is a unique key, say its topic with -t";
+            let hint = "if this is a unique key, pass its topic with -t";
             return Err(if is_unique_key { error.context(hint) } else { error });
         };
         // A unique key can also happen to parse as an offset id.
@@ -92,28 +91,28 @@ impl QueryMsgById {
     }
 }
 
-/// Flags of `queryMsgByKey`.
+/// Options of `queryMsgByKey`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct QueryMsgByKey {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// The key
+    /// Message key
     #[arg(short = 'k', long = "msgKey", value_name = "KEY")]
     key: String,
     #[command(flatten)]
     period: PeriodArgs,
-    /// At most this many messages
+    /// Maximum number of messages
     #[arg(short = 'm', long = "maxNum", value_name = "N", default_value_t = 64)]
     count: i32,
-    /// Accepted for RocketMQ's sake
+    /// Accepted for compatibility, and ignored
     #[arg(short = 'c', long = "cluster", hide = true)]
     cluster: Option<String>,
 }
 
 impl Verb for QueryMsgByKey {
     const NAME: &'static str = "queryMsgByKey";
-    const ABOUT: &'static str = "List the messages that have a key";
+    const ABOUT: &'static str = "Look up messages by key";
     const EXAMPLES: &'static [&'static str] =
         &["-t TopicTest -k order-1", "-t TopicTest -k order-1 -b 2026-11-21 -e now"];
 
@@ -143,29 +142,28 @@ impl Verb for QueryMsgByKey {
     }
 }
 
-/// Flags of `queryMsgByUniqueKey`.
+/// Options of `queryMsgByUniqueKey`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct QueryMsgByUniqueKey {
-    /// The unique key, which clients call message id
+    /// Unique key, which clients call the message id
     #[arg(short = 'i', long = "msgId", value_name = "ID")]
     id: String,
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Show all: a send that was repeated stored more than one
+    /// Show every copy; a retried send can store more than one
     #[arg(short = 'a', long = "showAll")]
     all: bool,
     #[command(flatten)]
     push: PushTarget,
-    /// Accepted for RocketMQ's sake
+    /// Accepted for compatibility, and ignored
     #[arg(short = 'c', long = "cluster", hide = true)]
     cluster: Option<String>,
 }
 
 impl Verb for QueryMsgByUniqueKey {
     const NAME: &'static str = "queryMsgByUniqueKey";
-    const ABOUT: &'static str =
-        "Show the message of a unique key, and who has consumed it; or have it consumed again";
+    const ABOUT: &'static str = "Look up a message by unique key, or redeliver it";
     const EXAMPLES: &'static [&'static str] = &[
         "-t TopicTest -i 7F00000100002A9F18B4AAC2049C0000",
         "-t TopicTest -i 7F00000100002A9F18B4AAC2049C0000 -a",
@@ -189,29 +187,29 @@ impl Verb for QueryMsgByUniqueKey {
     }
 }
 
-/// Flags of `queryMsgByOffset`.
+/// Options of `queryMsgByOffset`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct QueryMsgByOffset {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// The broker group, by name
+    /// Broker group name
     #[arg(short = 'b', long = "brokerName", value_name = "NAME")]
     broker: String,
-    /// The queue
+    /// Queue id
     #[arg(short = 'i', long = "queueId", value_name = "ID")]
     queue: i32,
-    /// The place in the queue
+    /// Queue offset
     #[arg(short = 'o', long = "offset", value_name = "OFFSET")]
     offset: i64,
-    /// What the body is read as: UTF-8, US-ASCII, ISO-8859-1, UTF-16; in digits if it is not that
+    /// Body encoding: UTF-8, US-ASCII, ISO-8859-1 or UTF-16; other data is shown as hex
     #[arg(short = 'f', long = "bodyFormat", value_name = "NAME", default_value = "UTF-8")]
     charset: Charset,
 }
 
 impl Verb for QueryMsgByOffset {
     const NAME: &'static str = "queryMsgByOffset";
-    const ABOUT: &'static str = "Show the message at an offset of a queue, and who has consumed it";
+    const ABOUT: &'static str = "Look up a message by queue offset";
     const EXAMPLES: &'static [&'static str] = &["-t TopicTest -b RaftNode00 -i 0 -o 42"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -224,7 +222,7 @@ impl Verb for QueryMsgByOffset {
         let pulled = pulled?;
         let Some(message) = pulled.messages.iter().find(|message| message.queue_offset == self.offset) else {
             bail!(
-                "{queue} has no message at {}, it goes from {} to {}",
+                "{queue} has no message at offset {}; its offsets range from {} to {}",
                 self.offset,
                 pulled.min_offset,
                 pulled.max_offset

@@ -9,16 +9,16 @@ use super::send_message::sent;
 use crate::context::Context;
 use crate::report::Report;
 
-/// The group that messages are sent again as.
+/// The producer group for resent messages.
 const RESEND_GROUP: &str = "ReSendMsgById";
 
-/// Who shall consume it.
+/// Options that select the consumer to deliver the message to.
 #[derive(Debug, clap::Args)]
 pub(super) struct PushTarget {
-    /// With -d: have a member of this consumer group consume the message, at once
+    /// Deliver the message directly to a member of this consumer group; requires -d
     #[arg(short = 'g', long = "consumerGroup", value_name = "GROUP", requires = "client")]
     group: Option<String>,
-    /// The member, by its client id; consumerConnection lists them
+    /// Client id of that member, as listed by consumerConnection
     #[arg(short = 'd', long = "clientId", value_name = "ID", requires = "group")]
     client: Option<String>,
 }
@@ -38,13 +38,13 @@ pub(super) async fn push(
     message: &ReceivedMessage,
 ) -> anyhow::Result<Report> {
     let info = admin.consumer_running_info(group, client, false).await?;
-    let info = json::parse(&info).context("what the client says of itself is not JSON")?;
+    let info = json::parse(&info).context("the client's running info is not valid JSON")?;
     let kind = info["properties"]["PROP_CONSUME_TYPE"].as_str().unwrap_or_default();
     if kind != "CONSUME_PASSIVELY" {
-        bail!("{client} is not a push consumer: only those can be given a message");
+        bail!("{client} is not a push consumer, so a message cannot be delivered to it directly");
     }
     let result = admin.consume_directly(group, client, message).await?;
-    let mut result = json::parse(&result).context("the client's answer is not JSON")?;
+    let mut result = json::parse(&result).context("the client's response is not valid JSON")?;
     if let Value::Object(fields) = &mut result {
         fields.insert("msgId".to_owned(), message.msg_id().into());
         fields.insert("clientId".to_owned(), client.into());

@@ -13,38 +13,38 @@ use crate::report::{Report, Table};
 use crate::time;
 use crate::verb::{JavaBool, Verb};
 
-/// Flags of `resetOffsetByTime`.
+/// Options of `resetOffsetByTime`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ResetOffsetByTime {
-    /// The consumer group
+    /// Consumer group
     #[arg(short = 'g', long = "group", value_name = "GROUP")]
     group: String,
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// now, -1 for the end, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
+    /// Target time: now, -1 for the end, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
     #[arg(short = 's', long = "timestamp", value_name = "TIME", allow_hyphen_values = true)]
     timestamp: String,
-    /// Also forward, where a broker asks for that
+    /// Allow offsets to move forward, on brokers that require this
     #[arg(short = 'f', long = "force", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "true")]
     force: JavaBool,
-    /// One broker only, host:port
+    /// Reset only on this broker, as host:port
     #[arg(short = 'b', long = "broker", value_name = "ADDR")]
     broker: Option<String>,
-    /// One queue of that broker only
+    /// Reset only this queue; requires -b
     #[arg(short = 'q', long = "queue", value_name = "ID", requires = "broker")]
     queue: Option<i32>,
-    /// Move that queue to this offset, whatever the time
+    /// Reset to this queue offset, ignoring the time; requires -q
     #[arg(short = 'o', long = "offset", value_name = "OFFSET", requires = "queue")]
     offset: Option<i64>,
-    /// Accepted for RocketMQ's sake: without a value in 4.9, with one in 5.x
+    /// Accepted for compatibility, and ignored. It takes a value in 5.x but not in 4.9
     #[arg(short = 'c', long = "cluster", alias = "cplus", num_args = 0..=1, hide = true)]
     cluster: Option<String>,
 }
 
 impl Verb for ResetOffsetByTime {
     const NAME: &'static str = "resetOffsetByTime";
-    const ABOUT: &'static str = "Move a consumer group to a point of time";
+    const ABOUT: &'static str = "Reset a consumer group to a point in time";
     const EXAMPLES: &'static [&'static str] = &[
         "-g my_consumers -t TopicTest -s now",
         "-g my_consumers -t TopicTest -s 2026-11-21#08:00:00:000",
@@ -138,26 +138,26 @@ fn table(offsets: &BTreeMap<MessageQueue, i64>) -> Report {
     Report::Table(table)
 }
 
-/// Flags of `skipAccumulatedMessage`.
+/// Options of `skipAccumulatedMessage`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SkipAccumulatedMessage {
-    /// The consumer group
+    /// Consumer group
     #[arg(short = 'g', long = "group", value_name = "GROUP")]
     group: String,
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Accepted for RocketMQ's sake
+    /// Accepted for compatibility
     #[arg(short = 'f', long = "force", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "true", hide = true)]
     force: JavaBool,
-    /// Accepted for RocketMQ's sake
+    /// Accepted for compatibility, and ignored
     #[arg(short = 'c', long = "cluster", hide = true)]
     cluster: Option<String>,
 }
 
 impl Verb for SkipAccumulatedMessage {
     const NAME: &'static str = "skipAccumulatedMessage";
-    const ABOUT: &'static str = "Move a consumer group to the end: what waits is never consumed";
+    const ABOUT: &'static str = "Skip a consumer group's entire backlog";
     const EXAMPLES: &'static [&'static str] = &["-g my_consumers -t TopicTest"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -166,26 +166,26 @@ impl Verb for SkipAccumulatedMessage {
     }
 }
 
-/// Flags of `cloneGroupOffset`.
+/// Options of `cloneGroupOffset`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CloneGroupOffset {
-    /// The group to copy from
+    /// Consumer group to copy from
     #[arg(short = 's', long = "srcGroup", value_name = "GROUP")]
     source: String,
-    /// The group to copy to; it must exist
+    /// Consumer group to copy to; must already exist
     #[arg(short = 'd', long = "destGroup", value_name = "GROUP")]
     destination: String,
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Accepted for RocketMQ's sake
+    /// Accepted for compatibility, and ignored
     #[arg(short = 'o', long = "offline", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false", hide = true)]
     offline: JavaBool,
 }
 
 impl Verb for CloneGroupOffset {
     const NAME: &'static str = "cloneGroupOffset";
-    const ABOUT: &'static str = "Let one consumer group go on where another is";
+    const ABOUT: &'static str = "Copy offsets from one consumer group to another";
     const EXAMPLES: &'static [&'static str] = &["-s my_consumers -d my_new_consumers -t TopicTest"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -204,7 +204,7 @@ impl Verb for CloneGroupOffset {
             }
         }
         if offsets.is_empty() {
-            bail!("consumer group {} has no offset of topic {}", self.source, self.topic);
+            bail!("consumer group {} has no offsets for topic {}", self.source, self.topic);
         }
         let classic = format!(
             "clone group offset success. srcGroup[{}], destGroup=[{}], topic[{}]",

@@ -235,7 +235,7 @@ mod tests {
         let offset = |queue, offset| format!("{:<32}  {:<32}  {queue:<4}  {offset:<20}", "T", "b");
         let position =
             |line: String| lines.iter().position(|other| *other == line).unwrap_or_else(|| panic!("{text}"));
-        assert_eq!(position(offset(9, 8)) + 1, position(offset(10, 7)), "queues go by their number");
+        assert_eq!(position(offset(9, 8)) + 1, position(offset(10, 7)), "queues are sorted by id");
         assert!(text.contains("ProcessQueueInfo [commitOffset=7, cachedMsgMinOffset=0"), "{text}");
         assert!(text.contains("          1.23           0.00"), "{text}");
     }

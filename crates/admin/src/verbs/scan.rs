@@ -55,7 +55,7 @@ impl QueueScan<'_> {
                 && self.queue_id.is_none_or(|id| queue.queue_id == id)
         });
         if queues.is_empty() {
-            bail!("topic {} has no such queue to read from; topicRoute tells which it has", self.topic);
+            bail!("topic {} has no such readable queue; run topicRoute to list its queues", self.topic);
         }
         let mut remaining = self.count_max;
         for queue in &queues {

@@ -7,31 +7,31 @@ use crate::context::Context;
 use crate::report::Report;
 use crate::verb::Verb;
 
-/// The group that tools send as.
+/// The producer group of the admin tool.
 const GROUP: &str = "TOOLS_PRODUCER";
 
-/// Its flags.
+/// Options of `sendMessage`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SendMessage {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// What it says
+    /// Message body
     #[arg(short = 'p', long = "body", value_name = "TEXT")]
     body: String,
-    /// Its keys, separated by blanks
+    /// Message keys, separated by spaces
     #[arg(short = 'k', long = "key", alias = "keys", value_name = "KEYS")]
     keys: Option<String>,
-    /// Its tag
+    /// Message tag
     #[arg(short = 'c', long = "tags", value_name = "TAG")]
     tags: Option<String>,
-    /// The broker group to send to, by name
+    /// Send to this broker group
     #[arg(short = 'b', long = "broker", value_name = "NAME")]
     broker: Option<String>,
-    /// The queue of that broker group
+    /// Send to this queue; requires -b
     #[arg(short = 'i', long = "qid", value_name = "ID", requires = "broker")]
     queue: Option<i32>,
-    /// Accepted for RocketMQ's sake
+    /// Accepted for compatibility, and ignored
     #[arg(short = 'm', long = "msgTraceEnable", hide = true)]
     trace: Option<String>,
 }
@@ -95,7 +95,7 @@ impl SendMessage {
                 let queues = producer.queues(&self.topic).await?;
                 let queue = queues.into_iter().find(|queue| queue.broker_name == *broker);
                 QueueChoice::Queue(
-                    queue.ok_or_else(|| anyhow::anyhow!("topic {} has no queue at {broker}", self.topic))?,
+                    queue.ok_or_else(|| anyhow::anyhow!("topic {} has no queue on {broker}", self.topic))?,
                 )
             }
             (None, _) => QueueChoice::RoundRobin,

@@ -12,28 +12,28 @@ use crate::report::{Report, Table};
 use crate::time;
 use crate::verb::{JavaBool, Verb};
 
-/// The group that tools measure as.
+/// The producer group of the admin tool.
 const GROUP: &str = "TOOLS_PRODUCER";
-/// Bytes of the message that opens the connection before anything is measured.
+/// The size of the warm-up message, which opens the connection before anything is measured.
 const WARMUP_BYTES: u32 = 16;
 
-/// Flags of `checkMsgSendRT`.
+/// Options of `checkMsgSendRT`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckMsgSendRt {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// How many messages to send
+    /// Number of messages to send
     #[arg(short = 'a', long = "amount", value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     amount: u32,
-    /// Bytes of each message
+    /// Message size in bytes
     #[arg(short = 's', long = "size", value_name = "BYTES", default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..))]
     size: u32,
 }
 
 impl Verb for CheckMsgSendRt {
     const NAME: &'static str = "checkMsgSendRT";
-    const ABOUT: &'static str = "Send messages to the queues of a topic in turn, and tell how long each took";
+    const ABOUT: &'static str = "Measure send latency across a topic's queues";
     const EXAMPLES: &'static [&'static str] = &["-t TopicTest", "-t TopicTest -a 1000 -s 4096"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -54,7 +54,7 @@ impl CheckMsgSendRt {
             ("brokerName", "Broker"),
             ("queueId", "Queue"),
             ("sendResult", "Sent"),
-            ("rtMs", "Time ms"),
+            ("rtMs", "Latency (ms)"),
             ("error", "Error"),
         ]);
         let queues = producer.queues(&self.topic).await?;
@@ -81,24 +81,23 @@ impl CheckMsgSendRt {
     }
 }
 
-/// Flags of `sendMsgStatus`.
+/// Options of `sendMsgStatus`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SendMsgStatus {
-    /// The broker group, by name: the topic that is called like it gets the messages
+    /// Broker group name; messages go to the topic of the same name
     #[arg(short = 'b', long = "brokerName", value_name = "NAME")]
     broker: String,
-    /// Bytes of each message
+    /// Message size in bytes
     #[arg(short = 's', long = "messageSize", value_name = "BYTES", default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..))]
     size: u32,
-    /// How many messages to send
+    /// Number of messages to send
     #[arg(short = 'c', long = "count", value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     count: u32,
 }
 
 impl Verb for SendMsgStatus {
     const NAME: &'static str = "sendMsgStatus";
-    const ABOUT: &'static str =
-        "Send messages to the topic that is called like a broker group, and show each result";
+    const ABOUT: &'static str = "Send test messages to a broker group";
     const EXAMPLES: &'static [&'static str] = &["-b RaftNode00", "-b RaftNode00 -c 10 -s 1024"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -116,7 +115,7 @@ impl Verb for SendMsgStatus {
 impl SendMsgStatus {
     async fn send_all(&self, context: &Context, producer: &Producer) -> anyhow::Result<Report> {
         let mut table = Table::new(&[
-            ("rtMs", "Time ms"),
+            ("rtMs", "Latency (ms)"),
             ("sendStatus", "Result"),
             ("msgId", "Message id"),
             ("offsetMsgId", "Offset message id"),
@@ -143,22 +142,22 @@ impl SendMsgStatus {
     }
 }
 
-/// Flags of `clusterRT`.
+/// Options of `clusterRT`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ClusterRt {
-    /// How many messages to send a round and broker group
+    /// Messages per round and broker group
     #[arg(short = 'a', long = "amount", value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     amount: u32,
-    /// Bytes of each message
+    /// Message size in bytes
     #[arg(short = 's', long = "size", value_name = "BYTES", default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..))]
     size: u32,
-    /// One cluster only
+    /// Measure only this cluster
     #[arg(short = 'c', long = "cluster", value_name = "CLUSTER")]
     cluster: Option<String>,
-    /// Whether lines are printed in place of a table: time|room|cluster|broker|average in ms
+    /// Print log lines instead of a table: time|room|cluster|broker|average ms
     #[arg(short = 'p', long = "print", alias = "print log", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     lines: JavaBool,
-    /// What those lines call this machine's place
+    /// Machine room name for those lines
     #[arg(
         short = 'm',
         long = "machine",
@@ -167,18 +166,17 @@ pub(crate) struct ClusterRt {
         default_value = "noname"
     )]
     room: String,
-    /// Seconds between two rounds
+    /// Seconds between rounds
     #[arg(short = 'i', long = "interval", value_name = "SECONDS", default_value_t = 10)]
     interval: u64,
-    /// How many rounds; until Ctrl-C if not given
+    /// Number of rounds; by default, runs until interrupted
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rounds: Option<u32>,
 }
 
 impl Verb for ClusterRt {
     const NAME: &'static str = "clusterRT";
-    const ABOUT: &'static str =
-        "Send messages to every broker group, round after round, and tell how long they took";
+    const ABOUT: &'static str = "Measure send latency to every broker group";
     const EXAMPLES: &'static [&'static str] =
         &["-a 10 -i 1", "-c RaftCluster -a 100 --rounds 1", "-p true -m room-7"];
 
@@ -212,7 +210,7 @@ impl ClusterRt {
         let mut table = Table::new(&[
             ("cluster", "Cluster"),
             ("brokerName", "Broker"),
-            ("avgRtMs", "Average ms"),
+            ("avgRtMs", "Average (ms)"),
             ("successCount", "Sent"),
             ("failCount", "Failed"),
             ("error", "Last error"),
@@ -242,7 +240,7 @@ impl ClusterRt {
             }
         }
         if lines.is_empty() {
-            bail!("the name server knows no broker group");
+            bail!("no broker groups are registered with the name server");
         }
         Ok(if self.lines.0 { Report::Done(lines.join("\n")) } else { Report::Table(table) })
     }

@@ -9,20 +9,20 @@ use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
-/// Its flags.
+/// Options of `statsAll`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatsAll {
-    /// Only topics that something goes through
+    /// Show only topics with traffic
     #[arg(short = 'a', long = "activeTopic")]
     active: bool,
-    /// One topic only
+    /// Show only this topic
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: Option<String>,
 }
 
 impl Verb for StatsAll {
     const NAME: &'static str = "statsAll";
-    const ABOUT: &'static str = "Messages in and out of every topic, by consumer group";
+    const ABOUT: &'static str = "Show traffic and lag by topic and consumer group";
     const EXAMPLES: &'static [&'static str] = &["", "-a", "-t TopicTest"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -30,7 +30,7 @@ impl Verb for StatsAll {
         let mut table = Table::new(&[
             ("topic", "Topic"),
             ("consumerGroup", "Consumer group"),
-            ("accumulation", "Waiting"),
+            ("accumulation", "Lag"),
             ("inTps", "In/s"),
             ("outTps", "Out/s"),
             ("inMsg24Hour", "In, 24 h"),

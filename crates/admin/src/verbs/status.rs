@@ -15,10 +15,10 @@ use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
-/// How often `health` looks again with `--watch` and `--wait`.
+/// The polling interval of `health --watch` and `health --wait`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Flags of `status`.
+/// Options of `status`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Status {
     #[command(flatten)]
@@ -27,8 +27,7 @@ pub(crate) struct Status {
 
 impl Verb for Status {
     const NAME: &'static str = "status";
-    const ABOUT: &'static str =
-        "Role, term, log, lag and alarms of every voter; exit status 1 if anything is wrong";
+    const ABOUT: &'static str = "Show each node's role, log, lag and alarms";
     const EXAMPLES: &'static [&'static str] = &["", "-a 127.0.0.1:30913", "--json"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -45,10 +44,10 @@ impl Verb for Status {
             ("commitIndex", "Committed"),
             ("appliedIndex", "Applied"),
             ("lagEntries", "Lag"),
-            ("lastContactMs", "Contact ms"),
+            ("lastContactMs", "Contact (ms)"),
             ("diskUsedPercent", "Disk %"),
             ("flush", "Flush"),
-            ("error", "Wrong"),
+            ("error", "Problems"),
         ]);
         for row in &rows {
             let status = row.status.as_ref();
@@ -76,26 +75,26 @@ impl Verb for Status {
             return Ok(Report::Table(table));
         }
         context.print(&Report::Table(table))?;
-        bail!("not well: {}", problems.join("; "))
+        bail!("unhealthy: {}", problems.join("; "))
     }
 }
 
-/// Flags of `health`.
+/// Options of `health`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Health {
     #[command(flatten)]
     nodes: NodeSelector,
-    /// Look again every second, and tell each change, until Ctrl-C
+    /// Check every second and print each change, until interrupted
     #[arg(long, conflicts_with = "wait")]
     watch: bool,
-    /// Wait up to this many seconds until all is well
+    /// Wait up to SECONDS for the cluster to become healthy
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "60")]
     wait: Option<u64>,
 }
 
 impl Verb for Health {
     const NAME: &'static str = "health";
-    const ABOUT: &'static str = "Whether all is well: exit status 0, or 1 with what is wrong";
+    const ABOUT: &'static str = "Check cluster health; exits with 1 on a problem";
     const EXAMPLES: &'static [&'static str] = &["", "--watch", "--wait 60", "-a 127.0.0.1:30913"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -122,7 +121,7 @@ impl Verb for Health {
             } else if is_timed_out {
                 context.print(&report)?;
                 let count = problems.len();
-                bail!("{count} {} wrong", if count == 1 { "thing is" } else { "things are" });
+                bail!("found {count} {}", if count == 1 { "problem" } else { "problems" });
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -137,9 +136,9 @@ fn health(rows: &[NodeRow], problems: &[String]) -> Report {
             Some(format!("{} leads {} in term {}", row.node, row.group, status.term))
         };
         let leaders: Vec<_> = rows.iter().filter_map(describe_leader).collect();
-        format!("well: {} nodes; {}", rows.len(), leaders.join("; "))
+        format!("healthy: {} nodes; {}", rows.len(), leaders.join("; "))
     } else {
-        format!("not well:\n  {}", problems.join("\n  "))
+        format!("unhealthy:\n  {}", problems.join("\n  "))
     };
     Report::WithJson(Box::new(Report::Done(text)), value)
 }
@@ -283,7 +282,7 @@ fn problems(rows: &[NodeRow]) -> Vec<String> {
             row.group == group && row.status.as_ref().is_some_and(views::Status::is_ready_leader)
         };
         if !rows.iter().any(is_leader) {
-            problems.push(format!("nobody leads {group}"));
+            problems.push(format!("{group} has no leader"));
         }
     }
     problems
@@ -335,7 +334,7 @@ mod tests {
         assert_eq!(shown, [("n0", None), ("n1", Some(3)), ("n2", None)]);
         let expected = ["n2 of g: no node knows its HTTP address", "n2 of g: nothing listens at h:2"];
         assert_eq!(problems(&rows), expected);
-        assert!(health(&rows, &problems(&rows)).to_text().starts_with("not well:\n  n2 of g: no node"));
+        assert!(health(&rows, &problems(&rows)).to_text().starts_with("unhealthy:\n  n2 of g: no node"));
     }
 
     #[test]
@@ -368,6 +367,6 @@ mod tests {
         let follower =
             json!({"node": "n1", "group": "g", "role": "follower", "alarms": [], "voters": ["n1"]});
         let rows = rows(vec![response("h:1", "g", follower)]);
-        assert_eq!(problems(&rows), ["nobody leads g"]);
+        assert_eq!(problems(&rows), ["g has no leader"]);
     }
 }

@@ -10,52 +10,52 @@ use crate::context::{Context, EitherTarget, Target};
 use crate::report::{Report, plain};
 use crate::verb::{JavaBool, Verb};
 
-/// Flags of `updateSubGroup`. Defaults are those of RocketMQ's tool.
+/// Options of `updateSubGroup`. The defaults match RocketMQ's tool.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateSubGroup {
     #[command(flatten)]
     target: EitherTarget,
-    /// The consumer group
+    /// Consumer group
     #[arg(short = 'g', long = "groupName", value_name = "GROUP")]
     group: String,
-    /// Whether it may consume at all
+    /// Allow the group to consume
     #[arg(short = 's', long = "consumeEnable", value_name = "true|false", default_value = "true")]
     consume: JavaBool,
-    /// Kept for RocketMQ's sake
+    /// Stored for compatibility with RocketMQ
     #[arg(short = 'm', long = "consumeFromMinEnable", value_name = "true|false", default_value = "false")]
     from_min: JavaBool,
-    /// Whether it may consume by broadcasting
+    /// Allow broadcasting mode
     #[arg(short = 'd', long = "consumeBroadcastEnable", value_name = "true|false", default_value = "false")]
     broadcast: JavaBool,
-    /// Whether it consumes in order
+    /// Consume in order
     #[arg(short = 'o', long = "consumeMessageOrderly", value_name = "true|false", default_value = "false")]
     orderly: JavaBool,
-    /// Queues of its retry topic
+    /// Number of queues in the retry topic
     #[arg(short = 'q', long = "retryQueueNums", value_name = "N", default_value_t = 1)]
     retry_queues: i32,
-    /// How often a message comes again before it goes to the dead letters
+    /// Retries before a message goes to the dead-letter queue
     #[arg(short = 'r', long = "retryMaxTimes", value_name = "N", default_value_t = 16)]
     retries_max: i32,
-    /// JSON of a retry policy, for gRPC clients
+    /// Retry policy for gRPC clients, as JSON
     #[arg(short = 'p', long = "groupRetryPolicy", value_name = "JSON")]
     retry_policy: Option<String>,
-    /// Broker id that consumers should read from
+    /// Broker id that consumers read from
     #[arg(short = 'i', long = "brokerId", value_name = "ID", default_value_t = 0)]
     broker_id: i64,
-    /// Broker id that consumers should read from when they are far behind
+    /// Broker id that consumers read from when they are far behind
     #[arg(short = 'w', long = "whichBrokerWhenConsumeSlowly", value_name = "ID", default_value_t = 1)]
     slow_broker_id: i64,
-    /// Whether its members are told at once when one comes or goes
+    /// Notify members immediately when one joins or leaves
     #[arg(short = 'a', long = "notifyConsumerIdsChanged", value_name = "true|false", default_value = "true")]
     notify: JavaBool,
-    /// +key=value to set, -key to remove, separated by commas
+    /// Attribute changes, separated by commas: +key=value sets, -key removes
     #[arg(long = "attributes", value_name = "ATTRIBUTES", allow_hyphen_values = true)]
     attributes: Option<String>,
 }
 
 impl Verb for UpdateSubGroup {
     const NAME: &'static str = "updateSubGroup";
-    const ABOUT: &'static str = "Create a consumer group, or change it";
+    const ABOUT: &'static str = "Create or update a consumer group";
     const EXAMPLES: &'static [&'static str] = &[
         "-c RaftCluster -g my_consumers",
         "-c RaftCluster -g my_consumers -r 5",
@@ -64,7 +64,7 @@ impl Verb for UpdateSubGroup {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let policy = self.retry_policy.as_deref().map(serde_json::from_str).transpose();
-        let policy = policy.context("-p is not JSON")?;
+        let policy = policy.context("-p is not valid JSON")?;
         let defaults = SubscriptionGroupConfig::default();
         let config = SubscriptionGroupConfig {
             group_name: self.group.clone(),
@@ -89,7 +89,7 @@ impl Verb for UpdateSubGroup {
         let mut classic: Vec<_> =
             addrs.iter().map(|addr| format!("create subscription group to {addr} success.")).collect();
         classic.push(java_string(&config)?);
-        Ok(Report::done(format!("group {} is set at {}", self.group, addrs.join(", ")), classic.join("\n")))
+        Ok(Report::done(format!("updated group {} on {}", self.group, addrs.join(", ")), classic.join("\n")))
     }
 }
 
@@ -101,22 +101,22 @@ fn java_string(config: &SubscriptionGroupConfig) -> anyhow::Result<String> {
     Ok(format!("SubscriptionGroupConfig{{{}}}", fields.join(", ")))
 }
 
-/// Flags of `deleteSubGroup`.
+/// Options of `deleteSubGroup`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DeleteSubGroup {
     #[command(flatten)]
     target: EitherTarget,
-    /// The consumer group
+    /// Consumer group; with -c, its retry and dead-letter topics are deleted too
     #[arg(short = 'g', long = "groupName", value_name = "GROUP")]
     group: String,
-    /// Also its offsets: should it come again, it begins anew
+    /// Also delete its offsets, so that a new group with this name starts afresh
     #[arg(short = 'r', long = "removeOffset", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     remove_offset: JavaBool,
 }
 
 impl Verb for DeleteSubGroup {
     const NAME: &'static str = "deleteSubGroup";
-    const ABOUT: &'static str = "Remove a consumer group, with -c also its retry and dead letter topics";
+    const ABOUT: &'static str = "Delete a consumer group";
     const EXAMPLES: &'static [&'static str] =
         &["-c RaftCluster -g my_consumers", "-c RaftCluster -g my_consumers -r true"];
 
@@ -139,21 +139,21 @@ impl Verb for DeleteSubGroup {
             format!("delete subscription group [{group}] from broker [{addr}]{in_cluster} success.")
         };
         let classic: Vec<_> = addrs.iter().map(line).collect();
-        Ok(Report::done(format!("group {group} is removed from {}", addrs.join(", ")), classic.join("\n")))
+        Ok(Report::done(format!("deleted group {group} from {}", addrs.join(", ")), classic.join("\n")))
     }
 }
 
-/// Flags of `getConsumerConfig`.
+/// Options of `getConsumerConfig`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetConsumerConfig {
-    /// The consumer group
+    /// Consumer group
     #[arg(short = 'g', long = "groupName", value_name = "GROUP")]
     group: String,
 }
 
 impl Verb for GetConsumerConfig {
     const NAME: &'static str = "getConsumerConfig";
-    const ABOUT: &'static str = "Show the settings of a consumer group at every broker group";
+    const ABOUT: &'static str = "Show a consumer group's settings";
     const EXAMPLES: &'static [&'static str] = &["-g my_consumers"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -171,7 +171,7 @@ impl Verb for GetConsumerConfig {
             }
         }
         if group_configs.is_empty() {
-            bail!("no broker group knows consumer group {}", self.group);
+            bail!("consumer group {} does not exist on any broker", self.group);
         }
         let texts: Vec<_> =
             group_configs.iter().map(|config| Report::fields(config.clone()).to_text()).collect();

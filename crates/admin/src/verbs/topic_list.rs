@@ -10,10 +10,10 @@ use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
-/// Flags of `topicList`.
+/// Options of `topicList`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopicList {
-    /// With clusters and consumer groups
+    /// Also show each topic's clusters and consumer groups
     #[arg(short = 'c', long = "clusterModel")]
     cluster_model: bool,
 }
@@ -56,10 +56,10 @@ impl Verb for TopicList {
     }
 }
 
-/// Flags of `topicClusterList`.
+/// Options of `topicClusterList`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopicClusterList {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
 }

@@ -9,20 +9,20 @@ use crate::printf::printf;
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
-/// Its flags.
+/// Options of `topicRoute`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopicRoute {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Called as mqadmin: a list in place of JSON. Otherwise this is always a list
+    /// When invoked as mqadmin, print a list instead of JSON
     #[arg(short = 'l', long = "list", hide = true)]
     list: bool,
 }
 
 impl Verb for TopicRoute {
     const NAME: &'static str = "topicRoute";
-    const ABOUT: &'static str = "Where the queues of a topic are, and who leads there";
+    const ABOUT: &'static str = "Show a topic's route: its queues and brokers";
     const EXAMPLES: &'static [&'static str] = &["-t TopicTest", "-t TopicTest --json"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {

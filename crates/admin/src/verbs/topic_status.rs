@@ -8,20 +8,20 @@ use crate::report::{Report, Table};
 use crate::time;
 use crate::verb::Verb;
 
-/// Its flags.
+/// Options of `topicStatus`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopicStatus {
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// One cluster only
+    /// Show only this cluster
     #[arg(short = 'c', long = "cluster", value_name = "CLUSTER")]
     cluster: Option<String>,
 }
 
 impl Verb for TopicStatus {
     const NAME: &'static str = "topicStatus";
-    const ABOUT: &'static str = "First and last message of each queue of a topic";
+    const ABOUT: &'static str = "Show the min and max offset of a topic's queues";
     const EXAMPLES: &'static [&'static str] = &["-t TopicTest", "-t TopicTest -c RaftCluster"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {

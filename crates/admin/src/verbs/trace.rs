@@ -9,31 +9,30 @@ use crate::report::{Report, Table};
 use crate::time;
 use crate::verb::Verb;
 
-/// Between the notes of one trace message, and between the parts of a note. Source: RocketMQ
+/// The separators between the records of a trace message, and between a record's fields. Source: RocketMQ
 /// `TraceConstants`.
 const RECORD_SEPARATOR: char = '\u{2}';
 const FIELD_SEPARATOR: char = '\u{1}';
 
-/// Its flags.
+/// Options of `queryMsgTraceById`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct QueryMsgTraceById {
-    /// The message id, as its sender got it
+    /// Message id, as returned to the producer
     #[arg(short = 'i', long = "msgId", value_name = "ID")]
     id: String,
-    /// The topic that traces go to
+    /// Trace topic
     #[arg(short = 't', long = "traceTopic", value_name = "TOPIC", default_value = names::TRACE_TOPIC)]
     topic: String,
     #[command(flatten)]
     period: PeriodArgs,
-    /// At most this many trace messages
+    /// Maximum number of trace messages to read
     #[arg(short = 'c', long = "maxNum", value_name = "N", default_value_t = 64)]
     count: i32,
 }
 
 impl Verb for QueryMsgTraceById {
     const NAME: &'static str = "queryMsgTraceById";
-    const ABOUT: &'static str =
-        "Show who sent a message and who consumed it, as clients with tracing on noted it";
+    const ABOUT: &'static str = "Show a message's trace";
     const EXAMPLES: &'static [&'static str] =
         &["-i 7F00000100002A9F18B4AAC2049C0000", "-i 7F00000100002A9F18B4AAC2049C0000 -t MyTraces"];
 
@@ -46,7 +45,7 @@ impl Verb for QueryMsgTraceById {
             ("group", "Group"),
             ("clientHost", "Client"),
             ("time", "Time"),
-            ("costMs", "Took ms"),
+            ("costMs", "Duration (ms)"),
             ("status", "Status"),
         ]);
         let mut records = Vec::new();

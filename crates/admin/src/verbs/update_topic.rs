@@ -11,40 +11,40 @@ use crate::context::{Context, EitherTarget, Target};
 use crate::report::Report;
 use crate::verb::{JavaBool, Verb};
 
-/// Flags of `updateTopic`.
+/// Options of `updateTopic`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateTopic {
     #[command(flatten)]
     target: Target,
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Queues to read from
+    /// Number of read queues
     #[arg(short = 'r', long = "readQueueNums", value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(i32).range(1..=65_536))]
     read_queues: i32,
-    /// Queues to write to
+    /// Number of write queues
     #[arg(short = 'w', long = "writeQueueNums", value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(i32).range(1..=65_536))]
     write_queues: i32,
-    /// 2 to write, 4 to read, 6 for both
+    /// Permission: 2 for write, 4 for read, 6 for both
     #[arg(short = 'p', long = "perm", value_name = "PERM", default_value_t = perm::READ_WRITE, value_parser = clap::value_parser!(i32).range(0..=i64::from(perm::ALL)))]
     perm: i32,
-    /// Whether it is ordered: its queues are then fixed at the name servers
+    /// Make it an ordered topic, whose queue layout is fixed on the name servers
     #[arg(short = 'o', long = "order", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     order: JavaBool,
-    /// Whether it belongs to a unit
+    /// Set RocketMQ's unit flag
     #[arg(short = 'u', long = "unit", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     unit: JavaBool,
-    /// Whether a unit subscribes it
+    /// Set RocketMQ's unit subscription flag
     #[arg(short = 's', long = "hasUnitSub", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     has_unit_sub: JavaBool,
-    /// +key=value to set, -key to remove, separated by commas
+    /// Attribute changes, separated by commas: +key=value sets, -key removes
     #[arg(short = 'a', long = "attributes", value_name = "ATTRIBUTES", allow_hyphen_values = true)]
     attributes: Option<String>,
 }
 
 impl Verb for UpdateTopic {
     const NAME: &'static str = "updateTopic";
-    const ABOUT: &'static str = "Create a topic, or change it";
+    const ABOUT: &'static str = "Create or update a topic";
     const EXAMPLES: &'static [&'static str] = &[
         "-c RaftCluster -t TopicTest",
         "-c RaftCluster -t TopicTest -r 16 -w 16",
@@ -81,7 +81,7 @@ impl Verb for UpdateTopic {
         }
         classic.push(java_string(&config));
         let message = format!(
-            "topic {} has {} queues to read, {} to write, permission {}, at {}",
+            "topic {} now has {} read queues, {} write queues and permission {} on {}",
             self.topic,
             self.read_queues,
             self.write_queues,
@@ -116,28 +116,28 @@ pub(super) fn attributes(text: &str) -> anyhow::Result<BTreeMap<String, String>>
         match (part.split_once('='), part.starts_with('-')) {
             (Some((key, value)), false) => attributes.insert(key.to_owned(), value.to_owned()),
             (None, true) => attributes.insert(part.to_owned(), String::new()),
-            _ => bail!("attribute {part:?} is neither +key=value nor -key"),
+            _ => bail!("invalid attribute {part:?}; expected +key=value or -key"),
         };
     }
     Ok(attributes)
 }
 
-/// Flags of `updateTopicPerm`.
+/// Options of `updateTopicPerm`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateTopicPerm {
     #[command(flatten)]
     target: EitherTarget,
-    /// The topic
+    /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// 2 to write, 4 to read, 6 for both
+    /// Permission: 2 for write, 4 for read, 6 for both
     #[arg(short = 'p', long = "perm", value_name = "PERM", value_parser = clap::value_parser!(i32).range(0..=i64::from(perm::ALL)))]
     perm: i32,
 }
 
 impl Verb for UpdateTopicPerm {
     const NAME: &'static str = "updateTopicPerm";
-    const ABOUT: &'static str = "Change who may write to a topic and read from it";
+    const ABOUT: &'static str = "Set a topic's read and write permission";
     const EXAMPLES: &'static [&'static str] = &["-c RaftCluster -t TopicTest -p 4"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -151,7 +151,7 @@ impl Verb for UpdateTopicPerm {
             let config = TopicConfig { perm: self.perm, attributes: BTreeMap::new(), ..config };
             admin.create_topic_at(&addr, &config).await?;
             changes.push(format!(
-                "{addr}: {} is {} now, was {}",
+                "{addr}: the permission of {} is now {} (was {})",
                 self.topic,
                 perm::text(self.perm),
                 perm::text(before)

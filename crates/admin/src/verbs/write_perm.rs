@@ -6,17 +6,17 @@ use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
-/// Flags of `wipeWritePerm`.
+/// Options of `wipeWritePerm`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct WipeWritePerm {
-    /// The broker group, by name
+    /// Broker group name
     #[arg(short = 'b', long = "brokerName", value_name = "NAME")]
     broker: String,
 }
 
 impl Verb for WipeWritePerm {
     const NAME: &'static str = "wipeWritePerm";
-    const ABOUT: &'static str = "Keep producers off a broker group; consumers go on";
+    const ABOUT: &'static str = "Stop routing producers to a broker group";
     const EXAMPLES: &'static [&'static str] = &["-b RaftNode00"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -24,17 +24,17 @@ impl Verb for WipeWritePerm {
     }
 }
 
-/// Flags of `addWritePerm`.
+/// Options of `addWritePerm`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AddWritePerm {
-    /// The broker group, by name
+    /// Broker group name
     #[arg(short = 'b', long = "brokerName", value_name = "NAME")]
     broker: String,
 }
 
 impl Verb for AddWritePerm {
     const NAME: &'static str = "addWritePerm";
-    const ABOUT: &'static str = "Let producers use a broker group again";
+    const ABOUT: &'static str = "Resume routing producers to a broker group";
     const EXAMPLES: &'static [&'static str] = &["-b RaftNode00"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -44,7 +44,7 @@ impl Verb for AddWritePerm {
 
 fn table(broker: &str, counts: Vec<(String, i32)>) -> Report {
     let mut table =
-        Table::new(&[("namesrv", "Name server"), ("topics", "Topics concerned"), ("brokerName", "Broker")]);
+        Table::new(&[("namesrv", "Name server"), ("topics", "Topics affected"), ("brokerName", "Broker")]);
     for (addr, count) in counts {
         table.push(vec![json!(addr), json!(count), json!(broker)]);
     }

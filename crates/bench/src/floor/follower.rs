@@ -16,7 +16,7 @@ fn parse_entry(bytes: &[u8]) -> Option<(u64, usize)> {
     let index = u64::from_be_bytes(header[4..12].try_into().expect("eight bytes"));
     let entry = bytes.get(HEADER_BYTES..HEADER_BYTES + length)?;
     let checksum = u32::from_be_bytes(header[12..].try_into().expect("four bytes"));
-    assert_eq!(crc32c::crc32c(entry), checksum, "an entry changed on its way");
+    assert_eq!(crc32c::crc32c(entry), checksum, "an entry was corrupted in transit");
     Some((index, HEADER_BYTES + length))
 }
 

@@ -142,7 +142,7 @@ impl Cluster {
     /// If the cluster has no log pipes, or the node is not running.
     pub async fn block_log(&self, id: usize) -> Result<()> {
         let process = self.nodes[id].process.lock().await;
-        process.as_ref().with_context(|| format!("{} does not run", node_name(id)))?.block_log()
+        process.as_ref().with_context(|| format!("{} is not running", node_name(id)))?.block_log()
     }
 
     /// Resumes the reader of a node's log output.
@@ -151,7 +151,7 @@ impl Cluster {
     /// If the cluster has no log pipes, or the node is not running.
     pub async fn unblock_log(&self, id: usize) -> Result<()> {
         let process = self.nodes[id].process.lock().await;
-        process.as_ref().with_context(|| format!("{} does not run", node_name(id)))?.unblock_log()
+        process.as_ref().with_context(|| format!("{} is not running", node_name(id)))?.unblock_log()
     }
 
     /// Evicts the store of a stopped node from the page cache.
@@ -167,7 +167,7 @@ impl Cluster {
     /// # Errors
     /// If it is not running, or this machine cannot throttle reads.
     pub fn slow_reads(&self, id: usize, bytes_per_second: u64) -> Result<()> {
-        let pid = self.pid(id).with_context(|| format!("{} does not run", node_name(id)))?;
+        let pid = self.pid(id).with_context(|| format!("{} is not running", node_name(id)))?;
         let limit = SlowReads::impose(pid, &self.store_dir(id), bytes_per_second)?;
         self.slow().insert(id, limit);
         Ok(())
@@ -183,7 +183,7 @@ impl Cluster {
     /// # Errors
     /// If it is not running, or this machine does not allow `ptrace`.
     pub fn hang_broker(&self, id: usize) -> Result<()> {
-        let pid = self.pid(id).with_context(|| format!("{} does not run", node_name(id)))?;
+        let pid = self.pid(id).with_context(|| format!("{} is not running", node_name(id)))?;
         let hang = Hang::start(pid)?;
         self.hangs().insert(id, hang);
         Ok(())

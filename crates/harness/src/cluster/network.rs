@@ -42,7 +42,7 @@ impl Cluster {
     /// # Errors
     /// If the nodes are not connected through relays.
     pub fn delay_links(&self, directions: &[(usize, usize)], delay: Duration) -> Result<()> {
-        let links = self.links.as_ref().context("only proxies can slow the links between nodes")?;
+        let links = self.links.as_ref().context("links can be delayed only with the proxy backend")?;
         for (from, to) in directions {
             links.delay_one_way(*from, *to, delay);
         }
@@ -50,4 +50,4 @@ impl Cluster {
     }
 }
 
-const NO_LINKS: &str = "the nodes reach each other directly, and nothing can cut them";
+const NO_LINKS: &str = "the nodes are connected directly, so their links cannot be cut";

@@ -449,7 +449,7 @@ mod tests {
             let mut read = Vec::new();
             b.reader.read_to_end(&mut read).await.unwrap();
             assert_eq!(read, sent);
-            assert!(b.writer.write_all(b"x").await.is_err(), "nobody reads it");
+            assert!(b.writer.write_all(b"x").await.is_err(), "the reader is gone");
         }
     }
 
@@ -463,7 +463,7 @@ mod tests {
         assert!(timeout(TIMEOUT, net.host(A).connect("10.0.0.2:7")).await.is_err());
         b.writer.write_all(b"back").await.unwrap();
         a.reader.read_exact(&mut read).await.unwrap();
-        assert_eq!(&read, b"back", "the other way is not cut");
+        assert_eq!(&read, b"back", "the other direction is not cut");
         net.heal();
         b.reader.read_exact(&mut read).await.unwrap();
         assert_eq!(&read, b"oars");

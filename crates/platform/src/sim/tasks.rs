@@ -320,6 +320,6 @@ mod tests {
             assert_eq!(lock(&progress).taken, (0..100).collect::<Vec<_>>());
             assert_eq!(lock(&progress).notified, 100);
         }
-        assert!(was_between, "nothing ever happened between a job and the news of it");
+        assert!(was_between, "never observed a job between processing and notification");
     }
 }

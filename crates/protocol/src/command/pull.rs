@@ -16,7 +16,7 @@ pub mod sys_flag {
     pub const LITE_PULL: i32 = 0x10;
 
     /// Builds a flag from its bits.
-    #[expect(clippy::fn_params_excessive_bools, reason = "one a bit, in the order of the bits")]
+    #[expect(clippy::fn_params_excessive_bools, reason = "one per bit, in bit order")]
     pub fn build(commit_offset: bool, suspend: bool, subscription: bool, class_filter: bool) -> i32 {
         let bit = |set: bool, bit: i32| if set { bit } else { 0 };
         bit(commit_offset, COMMIT_OFFSET)

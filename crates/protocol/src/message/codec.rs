@@ -20,7 +20,7 @@ use crate::text;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum UnitError {
     /// The input is shorter than the unit.
-    #[error("message unit needs {needed} bytes, {got} are there")]
+    #[error("message unit needs {needed} bytes, but only {got} are available")]
     Truncated {
         /// The number of bytes needed, as far as it is known.
         needed: usize,
@@ -36,7 +36,7 @@ pub enum UnitError {
         extra: usize,
     },
     /// The size field is negative, or below the shortest unit.
-    #[error("message unit claims {size} bytes, the least is {least}")]
+    #[error("message unit claims {size} bytes, but the minimum is {least}")]
     Size {
         /// The declared size.
         size: i32,
@@ -44,7 +44,7 @@ pub enum UnitError {
         least: usize,
     },
     /// The magic number is wrong.
-    #[error("magic {magic:#010x} is not that of a message unit")]
+    #[error("invalid message unit magic {magic:#010x}")]
     Magic {
         /// The invalid value.
         magic: u32,

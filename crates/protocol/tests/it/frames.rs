@@ -167,7 +167,7 @@ fn invalid_lengths_are_rejected_before_the_frame_is_complete() {
         (&[0x80, 0, 0, 0], FrameError::Length { length: i32::MIN }),
         (&[0, 0, 0, 3], FrameError::Length { length: 3 }),
         (&[0x01, 0, 0, 0], FrameError::TooLong { bytes: 16_777_220, limit: 16_777_216 }),
-        (b"PRI * HTTP/2.0", FrameError::Foreign { protocol: "HTTP/2, with which gRPC clients begin" }),
+        (b"PRI * HTTP/2.0", FrameError::Foreign { protocol: "HTTP/2 (gRPC)" }),
         (&[0x16, 3, 1, 2, 0], FrameError::Foreign { protocol: "TLS" }),
         (&[0, 0, 0, 8, 2, 0, 0, 4], FrameError::HeaderType { header_type: 2 }),
         (&[0, 0, 0, 8, 0, 0, 0, 5], FrameError::HeaderTooLong { header_bytes: 5, left: 4 }),

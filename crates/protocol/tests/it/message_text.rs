@@ -192,7 +192,7 @@ fn bodies_of_all_three_compressors_are_read_within_a_bound() {
         let source = case["source"].as_str().unwrap().as_bytes();
         assert_eq!(decompress(&bytes, flag, source.len()).unwrap(), source, "{}", case["type"]);
         let error = decompress(&bytes, flag, source.len() - 1).unwrap_err();
-        assert!(error.to_string().contains("more than the limit"), "{error}");
+        assert!(error.to_string().contains("exceeds the limit"), "{error}");
         assert_eq!(decompress(&bytes, flag & !sys_flag::COMPRESSED, 0).unwrap(), bytes);
         assert!(decompress(&bytes[..bytes.len() / 2], flag, 1 << 20).is_err());
         if case["type"] == "ZLIB" {
@@ -217,11 +217,7 @@ fn a_message_with_a_well_known_property_is_not_plain() {
         let is_plain = ["UNIQ_KEY", "KEYS", "TAGS", "WAIT"].contains(&name);
         assert_eq!(key, is_plain.then(|| properties::get(&sent, properties::UNIQ_KEY).unwrap()), "{name}");
     }
-    assert_eq!(
-        properties::plain_key("UNIQ_KEY\u{1}k"),
-        Some("k"),
-        "some clients leave the last separator away"
-    );
+    assert_eq!(properties::plain_key("UNIQ_KEY\u{1}k"), Some("k"), "some clients omit the last separator");
     for sent in
         ["", "TAGS\u{1}a\u{2}", "UNIQ_KEY\u{1}\u{2}", "UNIQ_KEY\u{1}k\u{2}\u{2}", "UNIQ_KEY\u{1}k\u{2}TAGS"]
     {

@@ -28,7 +28,7 @@ async fn responses_are_matched_in_any_order() {
     for call in calls {
         within("an answered call", call).await.unwrap();
     }
-    assert_eq!(server.connections().len(), 1, "one connection an address");
+    assert_eq!(server.connections().len(), 1, "one connection per address");
     assert_eq!(recorder.opened.load(Ordering::SeqCst), 1);
 }
 
@@ -112,7 +112,7 @@ async fn connect_failure_is_not_sent_and_timeout_is_unknown() {
     let error = client.call(&addr, request(IGNORE, ""), short).await.unwrap_err();
     assert!(matches!(error, CallError::Unknown { reason: Unknown::Timeout(_), .. }), "{error}");
     assert_eq!(TestHandler::count(&recorder.requests), 1);
-    client.call(&addr, request(ECHO, ""), DEADLINE).await.expect("a time-out leaves the connection open");
+    client.call(&addr, request(ECHO, ""), DEADLINE).await.expect("a timeout leaves the connection open");
 
     server.shutdown().await;
     let error = client.call(&addr, request(ECHO, ""), DEADLINE).await.unwrap_err();

@@ -136,7 +136,7 @@ async fn servers_share_the_number_of_connections() {
     let mut third = RawClient::connect(&one).await;
     assert!(within("the third's end", third.read()).await.is_none());
     drop(second);
-    wait_until("the place to be free", || other.connections().is_empty()).await;
+    wait_until("a free connection slot", || other.connections().is_empty()).await;
     let mut fourth = RawClient::connect(&one).await;
     fourth.send(1, request(ECHO, "in")).await;
     assert_eq!(within("an answer", fourth.read()).await.unwrap().body, "in");

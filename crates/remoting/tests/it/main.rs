@@ -1,6 +1,6 @@
 //! Integration tests of servers and clients over loopback sockets.
 
-#![expect(clippy::unwrap_used, reason = "a story that cannot go on fails")]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod back_pressure;
 mod calls;

@@ -17,7 +17,7 @@ pub const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Awaits `future`, and panics with `what` if it misses the deadline.
 pub async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    timeout(DEADLINE, future).await.unwrap_or_else(|_| panic!("waited in vain for {what}"))
+    timeout(DEADLINE, future).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
 }
 
 /// Polls `condition` until it holds.
@@ -59,7 +59,7 @@ impl Handler for TestHandler {
         match request.code {
             ECHO => responder.send(Command::response_to(&request, 0).with_body(request.body.clone())),
             HOLD => self.held.lock().unwrap().push((request, responder)),
-            PANIC => panic!("a bug of the handler, made for this story"),
+            PANIC => panic!("deliberate handler panic"),
             LONG | LONG_AT_ONCE => {
                 let bytes: usize = std::str::from_utf8(&request.body).unwrap().parse().unwrap();
                 let chunk = Bytes::from(vec![request.opaque as u8; bytes / 4]);
@@ -97,7 +97,7 @@ impl TestHandler {
     /// Answers `count` held requests, newest first.
     pub fn release(&self, count: usize) {
         for _ in 0..count {
-            let (request, responder) = self.held.lock().unwrap().pop().expect("one is held");
+            let (request, responder) = self.held.lock().unwrap().pop().expect("no request is held");
             responder.send(Command::response_to(&request, 0).with_body(request.body.clone()));
         }
     }

@@ -125,7 +125,7 @@ async fn simultaneous_replies_share_writes() {
     }
     // tokio polls the write task after at most about 60 other tasks.
     let writes = net.0.load(Ordering::SeqCst);
-    assert!(writes <= 10, "{writes} writes for {requests} answers that were ready together");
+    assert!(writes <= 10, "{writes} writes for {requests} simultaneous replies");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -59,10 +59,13 @@ pub fn render_html(input: &ReportInput<'_>) -> Result<String, HistoryError> {
     let failovers = outage::failovers(input.node_events);
     summary(&mut page, results, &history);
     anomalies(&mut page, input);
-    page.push_str("<h2>What happened</h2>\n<div class=\"picture\">\n");
+    page.push_str("<h2>Timeline</h2>\n<div class=\"picture\">\n");
     page.push_str(&draw(&history, &results.nodes));
-    page.push_str("</div>\n<p class=\"legend\"><i class=\"leads\"></i>leads <i class=\"process\"></i>processes <i class=\"network\"></i>network \
-                   <i class=\"disk\"></i>disks <i class=\"around\"></i>surroundings. Point at a bar to read its times.</p>\n");
+    page.push_str(
+        "</div>\n<p class=\"legend\"><i class=\"leads\"></i>leader <i class=\"process\"></i>process faults \
+         <i class=\"network\"></i>network faults <i class=\"disk\"></i>disk faults <i \
+         class=\"around\"></i>other faults. Hover over a bar for its times.</p>\n",
+    );
     outages(&mut page, results, &failovers);
     checks(&mut page, results);
     faults(&mut page, results, &spans);
@@ -74,11 +77,11 @@ pub fn render_html(input: &ReportInput<'_>) -> Result<String, HistoryError> {
 
 fn summary(page: &mut String, results: &Results, history: &History) {
     let (class, label) = match results.validity {
-        Validity::Valid => ("valid", "Every promise that was checked was kept"),
+        Validity::Valid => ("valid", "All checks passed"),
         Validity::Unknown | Validity::Unjudged => {
-            ("unknown", "Nothing was found broken, but too little was seen")
+            ("unknown", "Inconclusive: no check failed, but coverage was insufficient")
         }
-        Validity::Invalid => ("invalid", "A promise was broken"),
+        Validity::Invalid => ("invalid", "A check failed"),
     };
     let stats = &results.stats;
     let installed: u64 = stats.faults.values().map(|fault| fault.installed).sum();
@@ -91,24 +94,24 @@ fn summary(page: &mut String, results: &Results, history: &History) {
         text(&results.subject)
     );
     if let Some(failure) = &results.harness_failure {
-        let _ = writeln!(page, "<p class=\"note\">The run could not be finished: {}</p>", text(failure));
+        let _ = writeln!(page, "<p class=\"note\">The run did not finish: {}</p>", text(failure));
     }
     let gaps = results.verdicts.iter().filter(|verdict| verdict.validity == Validity::Unknown);
     let gaps: Vec<String> =
         gaps.flat_map(|verdict| &verdict.notes).map(|note| format!("<li>{}</li>", rich(note))).collect();
     if !gaps.is_empty() {
-        let _ = writeln!(page, "<div class=\"note\">What was missing:<ul>{}</ul></div>", gaps.concat());
+        let _ = writeln!(page, "<div class=\"note\">Missing coverage:<ul>{}</ul></div>", gaps.concat());
     }
     let tiles = [
         (stats.acked.to_string(), "messages acknowledged"),
-        (found("C1").to_string(), "of them lost"),
-        (found("C4").to_string(), "stored twice by the broker"),
+        (found("C1").to_string(), "lost"),
+        (found("C4").to_string(), "duplicated by the broker"),
         (found("C6").to_string(), "out of order"),
         (installed.to_string(), "faults"),
         (format!("{:.0} ms", stats.unavailable_longest_ms), "longest time without an acknowledgement"),
-        (percent(stats.availability_percent), "of the time available"),
+        (percent(stats.availability_percent), "availability"),
         (percent(stats.acked_percent()), "of sends acknowledged"),
-        (format!("{:.0} s", history.end_ns as f64 / 1e9), "in all"),
+        (format!("{:.0} s", history.end_ns as f64 / 1e9), "total run time"),
     ];
     page.push_str("<ul class=\"tiles\">");
     for (figure, what) in tiles {
@@ -123,14 +126,10 @@ fn anomalies(page: &mut String, input: &ReportInput<'_>) {
     if failed.is_empty() {
         return;
     }
-    page.push_str("<h2>What is wrong</h2>\n");
+    page.push_str("<h2>Anomalies</h2>\n");
     for verdict in failed {
         let shown = verdict.witnesses.len() as u64;
-        let more = if verdict.anomalies > shown {
-            format!(", the first {shown} of them here")
-        } else {
-            String::new()
-        };
+        let more = if verdict.anomalies > shown { format!(", first {shown} shown") } else { String::new() };
         let _ = writeln!(
             page,
             "<h3 id=\"{0}\">{0} {1}: {2} found{more}</h3><p>{3}</p>",
@@ -151,7 +150,7 @@ fn witness(page: &mut String, witness: &Witness, input: &ReportInput<'_>) {
         witness.events.iter().filter_map(|index| input.events.get(*index as usize)).collect();
     if !events.is_empty() {
         page.push_str(
-            "<table class=\"events\"><tr><th>event</th><th>at</th><th>in history.jsonl</th></tr>\n",
+            "<table class=\"events\"><tr><th>event</th><th>time</th><th>line in history.jsonl</th></tr>\n",
         );
         for event in &events {
             let line = serde_json::to_string(event).unwrap_or_default();
@@ -182,8 +181,11 @@ fn node_context(page: &mut String, input: &ReportInput<'_>, times: &[u64]) {
         return;
     }
     let more = lines.len().saturating_sub(NODE_LINES_MAX);
-    let _ =
-        write!(page, "<details><summary>What the nodes said around it ({})</summary><table>", lines.len());
+    let _ = write!(
+        page,
+        "<details><summary>Node events and logs around this time ({})</summary><table>",
+        lines.len()
+    );
     for (at, node, line) in lines.into_iter().take(NODE_LINES_MAX) {
         let _ = write!(
             page,
@@ -201,18 +203,22 @@ fn node_context(page: &mut String, input: &ReportInput<'_>, times: &[u64]) {
 
 fn outages(page: &mut String, results: &Results, failovers: &[Failover]) {
     let stats = &results.stats;
-    page.push_str("<h2>Times without an acknowledgement</h2>\n");
+    page.push_str("<h2>Outages</h2>\n");
     if stats.unavailable.is_empty() {
         page.push_str(
-            "<p>No gap of a quarter of a second or longer, and no failover with failed sends.</p>\n",
+            "<p>There was no gap of 250 ms or more between acknowledgements, and no failover with failed \
+             sends.</p>\n",
         );
         return;
     }
     page.push_str(
-        "<p>Gaps of a quarter of a second or longer, and failovers with failed sends, as clients saw them. The parts are the new leader's own \
-         words: how long until the old one was missed, until a new one was elected, until it could serve, and from then on \
-         until it acknowledged a message.</p>\n\
-         <table><tr><th>at</th><th>lasted</th><th>under</th><th>new leader</th><th><i class=\"detect\"></i>detect</th><th><i class=\"elect\"></i>elect</th><th><i class=\"ready\"></i>ready</th><th><i class=\"first-ack\"></i>first ack</th><th class=\"wide\"></th></tr>\n",
+        "<p>Gaps of 250 ms or more between acknowledgements, and failovers with failed sends, as seen by \
+         clients. The breakdown comes from the new leader: the time to detect the failure, to win the \
+         election, to become ready, and to acknowledge the first \
+         send.</p>\n<table><tr><th>start</th><th>duration</th><th>faults</th><th>new leader</th><th><i \
+         class=\"detect\"></i>detect</th><th><i class=\"elect\"></i>elect</th><th><i \
+         class=\"ready\"></i>ready</th><th><i class=\"first-ack\"></i>first ack</th><th \
+         class=\"wide\"></th></tr>\n",
     );
     let longest = stats.unavailable_longest_ms.max(1.0);
     for (window, failover) in stats.unavailable.iter().zip(outage::ended_by(&stats.unavailable, failovers)) {
@@ -259,8 +265,8 @@ fn outage(page: &mut String, window: &Window, failover: Option<&Failover>, longe
         None => {
             let _ = write!(
                 page,
-                "<td colspan=\"5\" class=\"quiet\">no change of leader was told</td><td class=\"wide\"><span class=\"bar\">\
-                 <i class=\"rest\" style=\"width:{:.2}%\"></i></span></td></tr>",
+                "<td colspan=\"5\" class=\"quiet\">no failover reported</td><td class=\"wide\"><span \
+                 class=\"bar\"><i class=\"rest\" style=\"width:{:.2}%\"></i></span></td></tr>",
                 width(window.ms)
             );
         }
@@ -274,16 +280,16 @@ fn description(id: &str) -> &'static str {
 }
 
 fn checks(page: &mut String, results: &Results) {
-    page.push_str("<h2>What was promised, and what was found</h2>\n<table class=\"promises\">");
+    page.push_str("<h2>Checks</h2>\n<table class=\"promises\">");
     let mut verdicts: Vec<&Verdict> = results.verdicts.iter().collect();
     verdicts.sort_by_key(|verdict| (verdict.id.len(), verdict.id));
     for verdict in verdicts {
         let (class, label) = match verdict.validity {
-            Validity::Valid => ("valid", "kept".to_owned()),
+            Validity::Valid => ("valid", "passed".to_owned()),
             Validity::Unknown => ("unknown", "unknown".to_owned()),
-            Validity::Unjudged => ("unjudged", "not judged".to_owned()),
+            Validity::Unjudged => ("unjudged", "not checked".to_owned()),
             Validity::Invalid => {
-                ("invalid", format!("<a href=\"#{}\">broken, {} times</a>", verdict.id, verdict.anomalies))
+                ("invalid", format!("<a href=\"#{}\">failed ({})</a>", verdict.id, verdict.anomalies))
             }
         };
         let notes: Vec<String> = verdict
@@ -306,14 +312,13 @@ fn faults(page: &mut String, results: &Results, spans: &[FaultSpan<'_>]) {
     if results.stats.faults.is_empty() {
         return;
     }
-    page.push_str("<h2>What was done to the group</h2>\n<table><tr><th>fault</th><th>done</th><th>not done</th><th>to the next acknowledgement</th></tr>\n");
+    page.push_str(
+        "<h2>Faults</h2>\n<table><tr><th>fault</th><th>injected</th><th>skipped or unknown</th><th>time to \
+         next ack</th></tr>\n",
+    );
     for (kind, fault) in &results.stats.faults {
         let Quantiles { count, p50, max, .. } = fault.next_ack_ms;
-        let next = if count == 0 {
-            "none".to_owned()
-        } else {
-            format!("half within {p50:.0} ms, all within {max:.0} ms")
-        };
+        let next = if count == 0 { "none".to_owned() } else { format!("p50 {p50:.0} ms, max {max:.0} ms") };
         let not_installed = fault.skipped + fault.indeterminate;
         let _ = writeln!(
             page,
@@ -321,7 +326,7 @@ fn faults(page: &mut String, results: &Results, spans: &[FaultSpan<'_>]) {
             fault.installed
         );
     }
-    page.push_str("</table>\n<details><summary>Each of them</summary><ol class=\"faults\">\n");
+    page.push_str("</table>\n<details><summary>All faults</summary><ol class=\"faults\">\n");
     for span in spans {
         let _ = writeln!(
             page,
@@ -335,7 +340,7 @@ fn faults(page: &mut String, results: &Results, spans: &[FaultSpan<'_>]) {
 
 fn statistics(page: &mut String, results: &Results) {
     let stats = &results.stats;
-    page.push_str("<h2>Figures</h2>\n<table><tr><th>operation</th><th>begun</th><th>done</th><th>certainly not done</th><th>unknown</th></tr>\n");
+    page.push_str("<h2>Statistics</h2>\n<table><tr><th>operation</th><th>invoked</th><th>succeeded</th><th>failed</th><th>unknown</th></tr>\n");
     for (name, ops) in &stats.ops {
         let _ = writeln!(
             page,
@@ -343,9 +348,12 @@ fn statistics(page: &mut String, results: &Results) {
             ops.invoked, ops.ok, ops.fail, ops.info
         );
     }
-    page.push_str("</table>\n<table><tr><th>latency of sends</th><th>half within</th><th>99 of 100</th><th>999 of 1000</th><th>all</th><th>sends</th></tr>\n");
+    page.push_str(
+        "</table>\n<table><tr><th>ack \
+         latency</th><th>p50</th><th>p99</th><th>p99.9</th><th>max</th><th>sends</th></tr>\n",
+    );
     for (name, latency) in
-        [("away from faults", &stats.latency_quiet_ms), ("under faults", &stats.latency_faulty_ms)]
+        [("without faults", &stats.latency_quiet_ms), ("under faults", &stats.latency_faulty_ms)]
     {
         let Quantiles { count, p50, p99, p999, max } = latency;
         let _ = writeln!(
@@ -355,7 +363,7 @@ fn statistics(page: &mut String, results: &Results) {
     }
     page.push_str("</table>\n");
     if !stats.causes.is_empty() {
-        page.push_str("<details><summary>Why sends were not acknowledged</summary><table>");
+        page.push_str("<details><summary>Errors of unacknowledged sends</summary><table>");
         for (cause, count) in &stats.causes {
             let _ = writeln!(page, "<tr><td>{count}</td><td>{}</td></tr>", text(cause));
         }
@@ -367,14 +375,15 @@ fn reproduction(page: &mut String, input: &ReportInput<'_>) {
     let results = input.results;
     let kinds: BTreeSet<&str> = results.stats.faults.keys().copied().collect();
     let what =
-        if kinds.is_empty() { "the same load".to_owned() } else { "the same load and faults".to_owned() };
+        if kinds.is_empty() { "same workload".to_owned() } else { "same workload and faults".to_owned() };
     let _ = writeln!(
         page,
-        "<h2>See for yourself</h2>\n<p>Beside this page lie the history of every operation, one JSON line each, and what was done \
-         when.</p>\n<pre>{}</pre>\n<details><summary>The scenario</summary><pre>{}</pre></details>",
+        "<h2>Reproducing this run</h2>\n<p>The directory of this report also contains the history, with \
+         one JSON line per event, and the fault \
+         schedule.</p>\n<pre>{}</pre>\n<details><summary>Scenario</summary><pre>{}</pre></details>",
         text(&format!(
-            "trireme chaos check history.jsonl                 # judge the same history again\n\
-             trireme chaos {}   # {what}, drawn from the same seed",
+            "trireme chaos check history.jsonl                 # check this history again\ntrireme chaos \
+             {}   # {what}, from the same seed",
             results.again
         )),
         text(input.scenario)

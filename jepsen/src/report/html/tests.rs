@@ -11,7 +11,7 @@ fn page(script: &Script, notes: &[NodeEvent]) -> String {
     let verdicts = check_all(&history);
     let results = Results {
         scenario: "x<script>".to_owned(),
-        subject: "a group made of paper".to_owned(),
+        subject: "a scripted group".to_owned(),
         nodes: vec!["n0".to_owned(), "n1".to_owned(), "n2".to_owned()],
         again: "run x --seed 7".to_owned(),
         seed: 7,
@@ -38,13 +38,13 @@ fn a_lost_message_is_shown_with_its_events_and_node_context() {
     let event = serde_json::json!({"kind": "boot", "text": "started <again>"});
     let note = NodeEvent { time_ns: 1, node: "n1".into(), event };
     let page = page(&script, &[note]);
-    assert!(page.contains("A promise was broken"));
-    assert!(page.contains("b was acknowledged at t/0 offset 1, and n2 does not have it"));
+    assert!(page.contains("A check failed"));
+    assert!(page.contains("b was acknowledged at t/0 offset 1, but is missing on n2"));
     assert!(page.contains("&quot;v&quot;:&quot;b&quot;"), "the event of the send");
     assert!(page.contains("started &lt;again&gt;"));
     assert!(page.contains("run x --seed 7"));
-    assert!(!page.contains("<script"), "nothing is run, whatever a scenario is called");
-    assert!(!page.contains("http"), "the page needs nothing from elsewhere");
+    assert!(!page.contains("<script"), "the scenario name must be escaped");
+    assert!(!page.contains("http"), "the page must be self-contained");
 }
 
 #[test]
@@ -53,7 +53,8 @@ fn reordered_messages_are_shown_with_their_offsets_and_times() {
     script.over(7).invoke(1, "a").invoke(2, "b").ack(1, "a", 1).ack(2, "b", 0).drain_all(&["b", "a"]);
     let page = page(&script, &[]);
     assert!(page.contains(
-        "connection 7 sent a at 0.002000 s and b at 0.003000 s to t/0, but a lies at offset 1, behind b at offset 0"
+        "connection 7 sent a at 0.002000 s and b at 0.003000 s to t/0, but a is at offset 1, after b at \
+         offset 0"
     ));
     assert!(page.contains("&quot;conn&quot;:7"), "the events of the sends");
 }
@@ -63,5 +64,5 @@ fn a_valid_run_shows_no_anomalies() {
     let mut script = Script::new();
     script.acked(1, "a", 0).drain_all(&["a"]);
     let page = page(&script, &[]);
-    assert!(page.contains("Every promise that was checked was kept") && !page.contains("What is wrong"));
+    assert!(page.contains("checks passed") && !page.contains("Anomalies"));
 }

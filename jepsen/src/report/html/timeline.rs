@@ -81,7 +81,7 @@ pub fn draw(history: &History, names: &[String]) -> String {
     let height = charts_end + GAP + lanes as f64 * LANE + 34.0;
     let mut canvas = Canvas { svg: String::new(), end_ns: history.end_ns };
     canvas.push(&format!(
-        "<svg viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\" aria-label=\"the run over time\">"
+        "<svg viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\" aria-label=\"timeline of the run\">"
     ));
     phases(&mut canvas, history, charts_end);
     bands(&mut canvas, &spans, charts_end);
@@ -141,7 +141,7 @@ fn throughput(canvas: &mut Canvas, series: &Series, top: f64) {
     }
     let end = canvas.x(canvas.end_ns);
     canvas.push(&format!("<path class=\"acks\" d=\"{path}L{end:.1} {bottom:.1}Z\"/>"));
-    canvas.label("title", LEFT + 4.0, top + 14.0, "acknowledged messages a second");
+    canvas.label("title", LEFT + 4.0, top + 14.0, "acks per second");
 }
 
 fn latency(canvas: &mut Canvas, series: &Series, top: f64) {
@@ -176,12 +176,7 @@ fn latency(canvas: &mut Canvas, series: &Series, top: f64) {
         }
         canvas.push(&format!("<path class=\"line {class}\" d=\"{path}\"/>"));
     }
-    canvas.label(
-        "title",
-        LEFT + 4.0,
-        top + 14.0,
-        "latency of what was acknowledged: half, 99 of 100, slowest",
-    );
+    canvas.label("title", LEFT + 4.0, top + 14.0, "ack latency: p50, p99, max");
 }
 
 fn lane(canvas: &mut Canvas, name: &str, top: f64, spans: &[FaultSpan<'_>], tenures: &[Tenure<'_>]) {
@@ -190,9 +185,9 @@ fn lane(canvas: &mut Canvas, name: &str, top: f64, spans: &[FaultSpan<'_>], tenu
     for tenure in tenures.iter().filter(|tenure| tenure.node == name) {
         let (x, to) = (canvas.x(tenure.from), canvas.x(tenure.to));
         let term = tenure.term.map_or_else(String::new, |term| format!(", term {term}"));
-        let title = format!("{name} led{term}, {:.1} s to {:.1} s", secs(tenure.from), secs(tenure.to));
+        let title = format!("leader {name}{term}, {:.1} s to {:.1} s", secs(tenure.from), secs(tenure.to));
         canvas.rect("leads", [x, top + 3.0, to - x, LANE - 6.0], &title);
-        canvas.label_within("on", [x, top + 15.5, to - x], &format!("leads{term}"));
+        canvas.label_within("on", [x, top + 15.5, to - x], &format!("leader{term}"));
     }
     for span in spans.iter().filter(|span| span.fault.nodes.iter().any(|node| **node == *name)) {
         bar(canvas, span, top);

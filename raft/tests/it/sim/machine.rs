@@ -98,7 +98,8 @@ impl Machine {
     /// Whether its node may have given up, as far as the disk is concerned.
     pub fn is_excused(&self, reason: &str) -> bool {
         // The segments are small: one may be filled before it is known that the next one cannot be made.
-        let is_surprise = self.is_full && !self.knows_no_room && reason.contains("cannot make the segment");
+        let is_surprise =
+            self.is_full && !self.knows_no_room && reason.contains("failed to create the segment");
         // What only this log had decayed, and its next start is one with an empty disk.
         let is_anew = reason.contains("the leader fills it");
         self.has_fault || self.disk.is_powered_off() || is_surprise || is_anew

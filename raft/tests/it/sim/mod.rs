@@ -324,7 +324,7 @@ fn holes_that_are_taken_for_torn_tails_are_found() {
 #[test]
 fn leaders_that_cannot_count_queue_offsets_are_found() {
     let story = Story { mutant: Some("uncounted-leads"), ..Plot::AndDecay.into() };
-    find_planted_in(story, 0..100, "queue offsets cannot be counted");
+    find_planted_in(story, 0..100, "cannot assign queue offsets");
 }
 
 #[test]

@@ -94,7 +94,7 @@ impl LogMetadata {
                     } else {
                         next -= 1;
                     }
-                    assert!(offset >= end, "the log ends at {end}, and goes on until {offset}");
+                    assert!(offset >= end, "the scan stopped at {offset}, before the log end {end}");
                     reason = cause;
                     break;
                 }
@@ -151,7 +151,7 @@ impl LogMetadata {
                     let at = offset - segment.base();
                     tracing::warn!(
                         path = %segment.path().display(), at, %point, %reason,
-                        "the header of this entry was damaged: it is put right, and its checksum agrees"
+                        "repaired a corrupt entry header; the checksum now matches"
                     );
                     continue;
                 }
@@ -161,7 +161,7 @@ impl LogMetadata {
             tracing::error!(
                 path = %segment.path().display(), at = offset - segment.base(), first_index = hole.first.log_index,
                 last_index = last.log_index, %reason,
-                "the log is damaged: these entries are fetched from another node, and nothing behind them is cut"
+                "the log is damaged; keeping the later entries and fetching these from another node"
             );
             index.push_hole(hole.first, hole.count, *offset, hole.end);
             *predecessor = Predecessor { last: Some(last), is_purged: false };
@@ -215,7 +215,7 @@ impl LogMetadata {
         let mut bytes = vec![0; file.len()? as usize];
         file.read_exact_at(&mut bytes, 0)?;
         let Some(index) = decode_sidecar(&bytes, segment.base()) else {
-            tracing::warn!(path = %path.display(), "damaged sidecar, reading the segment instead");
+            tracing::warn!(path = %path.display(), "corrupt segment index; scanning the segment instead");
             return Ok(None);
         };
         let (Some(first), Some(last)) = (index.first(), index.last()) else { return Ok(None) };

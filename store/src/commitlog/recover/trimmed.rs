@@ -88,7 +88,7 @@ impl ScannedLog {
         }
         let truncated_bytes = until - end;
         if tail != Tail::Hole {
-            tracing::warn!(path = %path.display(), at, ?last, truncated_bytes, %reason, "cut a torn tail");
+            tracing::warn!(path = %path.display(), at, ?last, truncated_bytes, %reason, "truncated a torn tail");
         }
         Ok(truncated_bytes)
     }
@@ -101,7 +101,7 @@ impl ScannedLog {
                 metadata.disk.remove_file(&path).map_err(io_at(&path))?;
             }
         }
-        tracing::debug!(behind = ?self.later_segments, "segments behind the end are gone");
+        tracing::debug!(behind = ?self.later_segments, "removed the segments past the end of the log");
         metadata.disk.sync_dir(&metadata.dir).map_err(io_at(&metadata.dir))
     }
 }
@@ -198,7 +198,7 @@ fn sync_and_seal(metadata: &LogMetadata, segments: &mut [IndexedSegment]) -> Res
                 file.write_all_at(&[io::IoSlice::new(&bytes)], 0)
             });
             if let Err(error) = written {
-                tracing::warn!(path = %path.display(), %error, "no sidecar: the next start reads the segment");
+                tracing::warn!(path = %path.display(), %error, "failed to write a segment index; the next startup will scan the segment");
             }
         }
     }
@@ -214,7 +214,7 @@ fn sync_and_seal(metadata: &LogMetadata, segments: &mut [IndexedSegment]) -> Res
 
 /// Returns the end offset of an entry.
 fn end_of(state: &LogState, log_index: u64) -> io::Result<u64> {
-    let at = state.segment_of(log_index).expect("a point of the log lies in a segment");
+    let at = state.segment_of(log_index).expect("every retained entry is in a segment");
     let part = &state.segments[at];
     if let (_, Some(end)) = part.index.known_bounds(log_index) {
         return Ok(end);

@@ -228,7 +228,7 @@ fn a_change_is_replicated_once_every_live_peer_has_acknowledged_it() {
     let is_replicated = |nodes: &Nodes| nodes.all[0].is_replicated(&[1, 2], nodes.all[0].version());
     nodes.sync(1, 0);
     nodes.all[0].poll_failed(2, nodes.now_ms);
-    assert!(!is_replicated(&nodes), "the next poll is the acknowledgement");
+    assert!(!is_replicated(&nodes), "only the next poll acknowledges a page");
     nodes.sync(1, 0);
     assert!(is_replicated(&nodes));
     nodes.page(2, 0);

@@ -9,24 +9,24 @@ use crate::context::{Context, Target};
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
-/// Flags of `createAcl` and `updateAcl`.
+/// Options of `createAcl` and `updateAcl`.
 #[derive(Debug, clap::Args)]
 struct RuleArgs {
     #[command(flatten)]
     target: Target,
-    /// The user, as User:name
+    /// User, as User:name
     #[arg(short = 's', long = "subject", value_name = "SUBJECT")]
     subject: String,
-    /// What it is about, separated by commas: Topic:orders, Topic:or*, Group:*, Cluster:*, *
+    /// Resources, separated by commas: Topic:orders, Topic:or*, Group:*, Cluster:* or *
     #[arg(short = 'r', long = "resources", value_name = "RESOURCES", value_delimiter = ',')]
     resources: Vec<String>,
-    /// What may be done with it, separated by commas: Pub, Sub, Create, Update, Delete, Get, List, All
+    /// Actions, separated by commas: Pub, Sub, Create, Update, Delete, Get, List or All
     #[arg(short = 'a', long = "actions", value_name = "ACTIONS", value_delimiter = ',')]
     actions: Vec<String>,
-    /// From where only, separated by commas: addresses and networks as 10.0.0.0/8
+    /// Restrict the rule to these addresses or networks (10.0.0.0/8), separated by commas
     #[arg(short = 'i', long = "sourceIp", value_name = "ADDRS", value_delimiter = ',')]
     sources: Vec<String>,
-    /// Allow or Deny
+    /// Whether to allow or deny the actions
     #[arg(short = 'd', long = "decision", value_name = "Allow|Deny")]
     decision: String,
 }
@@ -49,7 +49,7 @@ impl RuleArgs {
         let nodes = context.nodes(&self.target).await?;
         context.at_each(&nodes, async |addr| Ok(admin.set_acl_at(addr, &acl).await?)).await?;
         let resources = self.resources.join(", ");
-        Ok(confirmation(classic, &format!("what {} may do with {resources} is set", self.subject), &nodes))
+        Ok(confirmation(classic, &format!("set the rules of {} for {resources}", self.subject), &nodes))
     }
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct CreateAcl {
 
 impl Verb for CreateAcl {
     const NAME: &'static str = "createAcl";
-    const ABOUT: &'static str = "Allow or forbid a user to do something with topics, groups or the cluster";
+    const ABOUT: &'static str = "Allow or deny a user's actions on resources";
     const EXAMPLES: &'static [&'static str] = &[
         "-c RaftCluster -s User:reports -r Topic:orders,Group:reports -a Sub -d Allow",
         "-c RaftCluster -s User:reports -r Topic:* -a Pub -i 10.0.0.0/8 -d Deny",
@@ -82,7 +82,7 @@ pub(crate) struct UpdateAcl {
 
 impl Verb for UpdateAcl {
     const NAME: &'static str = "updateAcl";
-    const ABOUT: &'static str = "The same as createAcl: what is set about the resource already is replaced";
+    const ABOUT: &'static str = "Replace a user's rule for a resource (same as createAcl)";
     const EXAMPLES: &'static [&'static str] =
         &["-c RaftCluster -s User:reports -r Topic:orders -a Pub,Sub -d Allow"];
 
@@ -91,22 +91,22 @@ impl Verb for UpdateAcl {
     }
 }
 
-/// Flags of `deleteAcl`.
+/// Options of `deleteAcl`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DeleteAcl {
     #[command(flatten)]
     target: Target,
-    /// The user, as User:name
+    /// User, as User:name
     #[arg(short = 's', long = "subject", value_name = "SUBJECT")]
     subject: String,
-    /// The resource, as it was set; without it all of them
+    /// Resource, exactly as in the rule; all resources by default
     #[arg(short = 'r', long = "resources", value_name = "RESOURCE")]
     resource: Option<String>,
 }
 
 impl Verb for DeleteAcl {
     const NAME: &'static str = "deleteAcl";
-    const ABOUT: &'static str = "Remove what is set for a user";
+    const ABOUT: &'static str = "Delete a user's rules";
     const EXAMPLES: &'static [&'static str] =
         &["-c RaftCluster -s User:reports -r Topic:orders", "-c RaftCluster -s User:reports"];
 
@@ -124,12 +124,8 @@ impl Verb for DeleteAcl {
                 Ok(()) => is_removed = true,
             }
         }
-        let scope = resource.unwrap_or("everything");
-        Ok(confirmation(
-            "delete acl",
-            &format!("what was set for {} about {scope} is removed", self.subject),
-            &nodes,
-        ))
+        let scope = resource.unwrap_or("all resources");
+        Ok(confirmation("delete acl", &format!("deleted the rules of {} for {scope}", self.subject), &nodes))
     }
 }
 
@@ -140,7 +136,7 @@ fn table(acls: Vec<AclInfo>) -> Report {
         ("policyType", "Type"),
         ("resource", "Resource"),
         ("actions", "Actions"),
-        ("sourceIps", "From"),
+        ("sourceIps", "Source"),
         ("decision", "Decision"),
     ]);
     for acl in acls {
@@ -160,19 +156,19 @@ fn table(acls: Vec<AclInfo>) -> Report {
     Report::Table(table)
 }
 
-/// Flags of `getAcl`.
+/// Options of `getAcl`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetAcl {
     #[command(flatten)]
     target: Target,
-    /// The user, as User:name
+    /// User, as User:name
     #[arg(short = 's', long = "subject", value_name = "SUBJECT")]
     subject: String,
 }
 
 impl Verb for GetAcl {
     const NAME: &'static str = "getAcl";
-    const ABOUT: &'static str = "Show what a user may do";
+    const ABOUT: &'static str = "Show a user's rules";
     const EXAMPLES: &'static [&'static str] = &["-c RaftCluster -s User:reports"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -182,26 +178,26 @@ impl Verb for GetAcl {
                 return Ok(table(vec![acl]));
             }
         }
-        if context.is_classic() { Ok(Report::Silence) } else { bail!("nothing is set for {}", self.subject) }
+        if context.is_classic() { Ok(Report::Silence) } else { bail!("{} has no rules", self.subject) }
     }
 }
 
-/// Flags of `listAcl`.
+/// Options of `listAcl`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListAcl {
     #[command(flatten)]
     target: Target,
-    /// Only subjects that contain this
+    /// Show only subjects that contain TEXT
     #[arg(short = 's', long = "subject", value_name = "TEXT", default_value = "")]
     subject: String,
-    /// Only resources that contain this
+    /// Show only resources that contain TEXT
     #[arg(short = 'r', long = "resource", value_name = "TEXT", default_value = "")]
     resource: String,
 }
 
 impl Verb for ListAcl {
     const NAME: &'static str = "listAcl";
-    const ABOUT: &'static str = "Show what users may do";
+    const ABOUT: &'static str = "List the rules of all users";
     const EXAMPLES: &'static [&'static str] = &["-c RaftCluster", "-c RaftCluster -r orders"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -214,24 +210,23 @@ impl Verb for ListAcl {
     }
 }
 
-/// Flags of `copyAcl`.
+/// Options of `copyAcl`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CopyAcl {
-    /// The broker that has it, host:port
+    /// Source broker, as host:port
     #[arg(short = 'f', long = "fromBroker", value_name = "ADDR")]
     from: String,
-    /// The broker that gets it, host:port
+    /// Destination broker, as host:port; the users must already exist there
     #[arg(short = 't', long = "toBroker", value_name = "ADDR")]
     to: String,
-    /// Only for these, as User:name, separated by commas
+    /// Copy only these subjects (User:name), separated by commas
     #[arg(short = 's', long = "subjects", value_name = "SUBJECTS", value_delimiter = ',')]
     subjects: Vec<String>,
 }
 
 impl Verb for CopyAcl {
     const NAME: &'static str = "copyAcl";
-    const ABOUT: &'static str =
-        "Copy what users may do from one broker group to another, which has the users";
+    const ABOUT: &'static str = "Copy rules from one broker group to another";
     const EXAMPLES: &'static [&'static str] = &["-f 10.0.0.1:10911 -t 127.0.0.1:30911"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -248,7 +243,7 @@ impl Verb for CopyAcl {
             lines.push(format!("copy acl of {subject} from {from} to {to} success."));
         }
         Ok(Report::done(
-            format!("{} users may do at {to} what they may at {from}", lines.len()),
+            format!("copied the rules of {} users to {to} from {from}", lines.len()),
             lines.join("\n"),
         ))
     }

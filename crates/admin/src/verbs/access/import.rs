@@ -14,27 +14,27 @@ use crate::report::Report;
 use crate::verb::Verb;
 use crate::yaml::Yaml;
 
-/// Flags of `importAcl`.
+/// Options of `importAcl`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImportAcl {
     #[command(flatten)]
     target: Target,
-    /// The file of RocketMQ 4: `conf/plain_acl.yml`
+    /// RocketMQ 4's ACL file, usually `conf/plain_acl.yml`
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Print what would be done, and do nothing
+    /// Print what would be imported, without changing anything
     #[arg(long)]
     plan: bool,
 }
 
 impl Verb for ImportAcl {
     const NAME: &'static str = "importAcl";
-    const ABOUT: &'static str = "Take over users and permissions from RocketMQ 4's plain_acl.yml";
+    const ABOUT: &'static str = "Import users from RocketMQ 4's plain_acl.yml";
     const EXAMPLES: &'static [&'static str] =
         &["-c RaftCluster plain_acl.yml --plan", "-c RaftCluster plain_acl.yml"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        let error_context = || format!("{} cannot be taken over", self.file.display());
+        let error_context = || format!("cannot import {}", self.file.display());
         let yaml = Yaml::read(&file::read(context.disk(), &self.file)?).with_context(error_context)?;
         let PlainAcl { accounts, mut skipped } = plain_acl::read(&yaml).with_context(error_context)?;
         let admin = context.admin().await?;
@@ -52,13 +52,13 @@ impl Verb for ImportAcl {
                     .with_context(|| format!("cannot import user {}", account.name))?;
             }
         }
-        let outcome = if self.plan { "would be taken over" } else { "are taken over" };
+        let outcome = if self.plan { "would be imported" } else { "imported" };
         let mut text = format!("{} users {outcome}", accounts.len());
         for account in &accounts {
             text = format!("{text}\n  {}", account.summary());
         }
         if !skipped.is_empty() {
-            text = format!("{text}\nNot taken over:\n  {}", skipped.join("\n  "));
+            text = format!("{text}\nNot imported:\n  {}", skipped.join("\n  "));
         }
         Ok(Report::Done(text))
     }
@@ -117,7 +117,7 @@ impl Destination {
         accounts.retain(|account| {
             let name = &account.name;
             if self.existing.contains(name) {
-                skipped.push(format!("user {name}: there is one already, which stays as it is"));
+                skipped.push(format!("user {name}: already exists, and was left unchanged"));
                 return false;
             }
             if !account.is_super || self.is_super {

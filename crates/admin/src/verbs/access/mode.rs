@@ -11,37 +11,37 @@ use crate::report::Report;
 use crate::verb::Verb;
 use crate::verbs::leader::NodeSelector;
 
-/// All nodes go by a new mode within this time.
+/// How long to wait for every node to apply a new mode.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What brokers do with requests of those who may not have them done.
+/// How brokers treat unauthorized requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Mode {
-    /// Do them, and ask nobody anything
+    /// Allow all requests, without checking them
     Off,
-    /// Do them, and note who would be refused
+    /// Allow all requests, and record those that would be denied
     Observe,
-    /// Refuse them
+    /// Deny unauthorized requests
     Enforce,
 }
 
-/// Flags of `access`.
+/// Options of `access`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AccessMode {
-    /// The mode from now on; without one the mode is shown
+    /// The new mode; omit it to show the current one
     #[arg(value_name = "MODE")]
     mode: Option<Mode>,
     #[command(flatten)]
     nodes: NodeSelector,
-    /// Enforce it though clients would be refused
+    /// Enforce even if clients would be denied
     #[arg(long)]
     force: bool,
 }
 
 impl Verb for AccessMode {
     const NAME: &'static str = "access";
-    const ABOUT: &'static str = "Show whether clients need permission, or change that for whole groups";
+    const ABOUT: &'static str = "Show or set the access control mode";
     const EXAMPLES: &'static [&'static str] = &["", "observe", "enforce", "off"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -50,17 +50,18 @@ impl Verb for AccessMode {
         if mode == Mode::Enforce {
             ensure!(
                 status.super_users > 0,
-                "there is no super user, and everybody would be shut out: createUser -t Super makes one"
+                "there is no super user, so everyone would be locked out; create one with createUser -t Super"
             );
             ensure!(
                 self.force || status.denials.is_empty(),
-                "{}: accessReport tells who and why, and --force refuses them",
+                "{}; run accessReport for details, or use --force to enforce anyway",
                 status.summary()
             );
             // A node in mode `off` records nothing, so an empty report proves nothing.
             ensure!(
                 self.force || status.modes.iter().all(|mode| mode != "off"),
-                "nobody knows yet who would be refused: access observe, and look at accessReport after a while; or --force"
+                "it is not yet known which clients would be denied; run access observe and check \
+                 accessReport later, or use --force"
             );
         }
         let name = format!("{mode:?}").to_lowercase();
@@ -81,7 +82,7 @@ impl Verb for AccessMode {
                 return Ok(Report::Done(status.summary()));
             }
             if context.monotonic() >= deadline {
-                bail!("set, but not all nodes go by it yet: {}", status.summary());
+                bail!("the mode was set, but not all nodes have applied it yet: {}", status.summary());
             }
             sleep(POLL_INTERVAL).await;
         }

@@ -55,7 +55,7 @@ impl Account {
     /// Its name, type and rules on one line.
     pub(super) fn summary(&self) -> String {
         if self.is_super {
-            return format!("{} (Super): may do everything", self.name);
+            return format!("{} (Super): all permissions", self.name);
         }
         let rules: Vec<_> = self.policies.iter().flat_map(|policy| &policy.entries).map(rule_text).collect();
         format!("{} (Normal): {}", self.name, rules.join(", "))
@@ -83,7 +83,7 @@ pub(super) fn read(yaml: &Yaml) -> anyhow::Result<PlainAcl> {
     }
     let (mut accounts, mut skipped, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
     for address in yaml.items("globalWhiteRemoteAddresses") {
-        skipped.push(format!("address {address}: clients there needed no user, and need one now"));
+        skipped.push(format!("address {address}: clients at this address now need credentials"));
     }
     for item in items {
         let name = item.text("accessKey");
@@ -92,7 +92,7 @@ pub(super) fn read(yaml: &Yaml) -> anyhow::Result<PlainAcl> {
         } else if seen.insert(name) {
             accounts.extend(account(item, name, &mut skipped));
         } else {
-            skipped.push(format!("a second account named {name}: only the first one counts"));
+            skipped.push(format!("a second account named {name}: only the first one is used"));
         }
     }
     Ok(PlainAcl { accounts, skipped })
@@ -115,7 +115,8 @@ fn account(yaml: &Yaml, name: &str, skipped: &mut Vec<String>) -> Option<Account
         |text: &String| allows_unnamed || entries.iter().any(|entry| text.contains(&entry.name));
     if reader.unreadable.iter().any(may_restrict) {
         skipped.push(format!(
-            "user {name}: what cannot be translated may restrict its rights; correct the file and import it again"
+            "user {name}: the parts that cannot be translated may restrict its permissions; fix the file \
+             and import it again"
         ));
         return None;
     }
@@ -181,14 +182,14 @@ impl AccountReader<'_> {
         }
         let address = yaml.text("whiteRemoteAddress");
         if !address.is_empty() {
-            self.note(&format!("address {address}"), "clients there signed nothing, and have to now");
+            self.note(&format!("address {address}"), "clients at this address must now sign their requests");
         }
     }
 
     fn is_admin(&mut self) -> bool {
         let value = self.yaml.text("admin").to_ascii_lowercase();
         if !["true", "false", ""].contains(&value.as_str()) {
-            self.note(&format!("admin: {value}"), "it is neither true nor false, and counts as false");
+            self.note(&format!("admin: {value}"), "it is neither true nor false, and is treated as false");
         }
         value == "true"
     }
@@ -376,7 +377,7 @@ accounts:
                 &format!(
                     "RocketMQ (Normal): Deny All Topic:topicA, Allow Pub|Sub|Get Topic:topicB, {TRACE}, Deny All Topic:*"
                 ),
-                "rocketmq2 (Super): may do everything",
+                "rocketmq2 (Super): all permissions",
             ]
         );
         assert_eq!(file.accounts[1].password, "0012");

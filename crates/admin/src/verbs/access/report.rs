@@ -17,25 +17,25 @@ use crate::verbs::leader::{NodeSelector, post, query_all};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Flags of `accessReport`.
+/// Options of `accessReport`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AccessReport {
     #[command(flatten)]
     nodes: NodeSelector,
-    /// Only what was asked within this time, such as 30m, 12h or 7d
+    /// Show only requests from this recent period, such as 30m, 12h or 7d
     #[arg(long = "since", value_name = "TIME", value_parser = parse_duration_ms)]
     since_ms: Option<u64>,
-    /// Print the commands that allow it
+    /// Print the commands that would allow these requests
     #[arg(long, conflicts_with = "clear")]
     fix: bool,
-    /// Have the nodes forget what they noted
+    /// Clear the recorded denials on every node
     #[arg(long)]
     clear: bool,
 }
 
 impl Verb for AccessReport {
     const NAME: &'static str = "accessReport";
-    const ABOUT: &'static str = "Show which clients are refused, or would be, and why";
+    const ABOUT: &'static str = "List requests that are denied, or would be";
     const EXAMPLES: &'static [&'static str] = &["", "--since 7d", "--fix", "--clear"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -47,7 +47,7 @@ impl Verb for AccessReport {
                     bail!("{addr}: {}", ErrorBody::from_response(&response).error);
                 }
             }
-            return Ok(Report::Done(format!("{} nodes take notes anew", nodes.len())));
+            return Ok(Report::Done(format!("cleared the recorded denials on {} nodes", nodes.len())));
         }
         let since = self.since_ms.map_or(0, |since_ms| (context.now_ms() as u64).saturating_sub(since_ms));
         let status = AccessStatus::query(context, nodes, since).await?;
@@ -58,10 +58,10 @@ impl Verb for AccessReport {
             ("user", "User"),
             ("addr", "Address"),
             ("clientId", "Client"),
-            ("asks", "Asks"),
+            ("asks", "Request"),
             ("count", "Count"),
-            ("last", "Last"),
-            ("reason", "Why"),
+            ("last", "Last seen"),
+            ("reason", "Reason"),
         ]);
         for denial in &status.denials {
             let user = if denial.user.is_empty() { "(none)" } else { &denial.user };
@@ -144,7 +144,7 @@ impl AccessStatus {
         };
         let mut merged: BTreeMap<_, Denial> = BTreeMap::new();
         for (addr, _, response) in responses.await {
-            let access = response.map_err(|error| error.context(format!("{addr} does not tell")))?;
+            let access = response.map_err(|error| error.context(format!("failed to query {addr}")))?;
             status.modes.insert(access.mode);
             status.super_users = status.super_users.min(access.super_users);
             status.users = status.users.max(access.users);
@@ -178,9 +178,9 @@ impl AccessStatus {
         let certificates =
             match self.certificate_expires_at_ms.map(|expires_at_ms| expires_at_ms.checked_sub(now_ms)) {
                 None => "no node has a TLS certificate from a file".to_owned(),
-                Some(None) => "a TLS certificate has ended".to_owned(),
+                Some(None) => "a TLS certificate has expired".to_owned(),
                 Some(Some(remaining_ms)) => {
-                    format!("the first TLS certificate ends in {} days", remaining_ms / 86_400_000)
+                    format!("the first TLS certificate expires in {} days", remaining_ms / 86_400_000)
                 }
             };
         format!(
@@ -195,7 +195,7 @@ impl AccessStatus {
         let modes = self.modes.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         let (denied, clients) = (self.denied(), self.clients.len());
         let tense = if modes == "enforce" { "are" } else { "would be" };
-        format!("mode {modes}; {clients} clients are connected, {denied} {tense} refused")
+        format!("mode {modes}; {clients} clients are connected, {denied} {tense} denied")
     }
 }
 
@@ -215,7 +215,7 @@ async fn fixes(context: &Context, nodes: &NodeSelector, status: &AccessStatus) -
         {
             lines.push(comment(&format!("{client_id} at {addr}: {reason} It needs a user and its password")));
         } else if is_pattern(denial) {
-            lines.push(comment(&format!("{user} asks for {resource}, which is not a valid name")));
+            lines.push(comment(&format!("{user} requests {resource}, which is not a valid name")));
         } else {
             by_user.entry(user).or_default().push(denial);
         }
@@ -252,7 +252,7 @@ async fn commands(
         if let Some(rule) = existing.restriction(&denial.resource, &denial.actions) {
             let (request, addr, rule) = (request(denial), &denial.addr, rule_text(rule));
             comments.push(comment(&format!(
-                "{subject} at {addr} asks for {request}; its rule \"{rule}\" stays in force"
+                "{subject} at {addr} requests {request}; its rule \"{rule}\" still applies"
             )));
         } else {
             requested.entry(denial.resource.clone()).or_default().extend(denial.actions.first().cloned());
@@ -260,7 +260,7 @@ async fn commands(
     }
     let (rules, restricted) = merge(requested, &existing.custom);
     for resource in restricted.keys() {
-        comments.push(comment(&format!("{subject} has a rule about {resource} that forbids something")));
+        comments.push(comment(&format!("{subject} has a restrictive rule for {resource}")));
     }
     let command = |(resource, actions): (&String, &BTreeSet<String>)| {
         let actions = actions.iter().map(String::as_str).collect::<Vec<_>>().join(",");

@@ -13,28 +13,28 @@ use crate::report::Report;
 use crate::verb::Verb;
 use crate::verbs::scan;
 
-/// Kinds of users.
+/// A predefined set of permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Role {
-    /// Sends to topics
+    /// Send to the given topics
     Producer,
-    /// Receives from topics for consumer groups
+    /// Consume the given topics in the given groups
     Consumer,
-    /// Looks at everything, as dashboards and exporters do
+    /// Read everything, as dashboards and exporters do
     Viewer,
-    /// Sets and changes everything but super users
+    /// Manage everything except super users
     Operator,
 }
 
-/// Flags of `grantRole`.
+/// Options of `grantRole`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GrantRole {
     #[command(flatten)]
     target: Target,
-    /// The user, as User:name
+    /// User, as User:name
     #[arg(short = 's', long = "subject", value_name = "SUBJECT")]
     subject: String,
-    /// What kind of user it is
+    /// Role to grant
     #[arg(short = 'r', long = "role", value_name = "ROLE")]
     role: Role,
     /// Topics, separated by commas; a name may end with *
@@ -47,7 +47,7 @@ pub(crate) struct GrantRole {
 
 impl Verb for GrantRole {
     const NAME: &'static str = "grantRole";
-    const ABOUT: &'static str = "Allow a user all that a producer, consumer, viewer or operator needs";
+    const ABOUT: &'static str = "Grant a user a predefined role";
     const EXAMPLES: &'static [&'static str] = &[
         "-c RaftCluster -s User:shop -r producer -t orders",
         "-c RaftCluster -s User:reports -r consumer -t orders -g reports",
@@ -70,15 +70,15 @@ impl Verb for GrantRole {
             let (rules, restricted) = merge(rules, &existing.custom);
             if let Some(resource) = restricted.keys().next() {
                 bail!(
-                    "{} has a rule about {resource} that forbids something or is for some addresses only: change it with \
-                     updateAcl first",
+                    "{} has a rule for {resource} that denies actions or restricts addresses; change it \
+                     with updateAcl first",
                     self.subject
                 );
             }
             admin.set_acl_at(addr, &acl(&self.subject, &rules)).await?;
         }
         let role = format!("{:?}", self.role).to_lowercase();
-        Ok(confirmation("grant role", &format!("{} may do what a {role} does", self.subject), &nodes))
+        Ok(confirmation("grant role", &format!("granted {} the {role} role", self.subject), &nodes))
     }
 }
 
@@ -90,9 +90,12 @@ async fn cluster_of(admin: &Admin, addr: &str) -> anyhow::Result<String> {
 
 fn rules(role: Role, topics: &[String], groups: &[String]) -> anyhow::Result<Rules> {
     let is_client = matches!(role, Role::Producer | Role::Consumer);
-    ensure!(!is_client || !topics.is_empty(), "a producer or a consumer needs topics: -t");
-    ensure!(role != Role::Consumer || !groups.is_empty(), "a consumer needs consumer groups: -g");
-    ensure!(is_client || topics.is_empty() && groups.is_empty(), "this role is for all topics and groups");
+    ensure!(!is_client || !topics.is_empty(), "the producer and consumer roles require -t");
+    ensure!(role != Role::Consumer || !groups.is_empty(), "the consumer role requires -g");
+    ensure!(
+        is_client || topics.is_empty() && groups.is_empty(),
+        "this role covers all topics and groups, so it takes neither -t nor -g"
+    );
     let mut rules = Rules::new();
     let mut allow = |resource: String, actions: &[&str]| {
         let actions: BTreeSet<_> = actions.iter().map(|action| (*action).to_owned()).collect();

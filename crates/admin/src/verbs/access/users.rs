@@ -11,18 +11,18 @@ use crate::context::{Context, Target};
 use crate::report::{Report, Table};
 use crate::verb::Verb;
 
-/// Flags of `createUser`.
+/// Options of `createUser`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CreateUser {
     #[command(flatten)]
     target: Target,
-    /// The user's name, a client's accessKey
+    /// User name, which clients use as their accessKey
     #[arg(short = 'u', long = "username", value_name = "NAME")]
     name: String,
-    /// The user's password, a client's secretKey
+    /// Password, which clients use as their secretKey
     #[arg(short = 'p', long = "password", value_name = "PASSWORD")]
     password: String,
-    /// Super may do everything, Normal what is allowed by createAcl
+    /// A Super user has all permissions; a Normal user needs rules from createAcl
     #[arg(short = 't', long = "userType", value_name = "Super|Normal", default_value = "Normal")]
     user_type: String,
 }
@@ -43,22 +43,22 @@ impl Verb for CreateUser {
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
         context.at_each(&nodes, async |addr| Ok(admin.create_user_at(addr, &user).await?)).await?;
-        Ok(confirmation("create user", &format!("user {} is made", self.name), &nodes))
+        Ok(confirmation("create user", &format!("created user {}", self.name), &nodes))
     }
 }
 
-/// In our words, and in RocketMQ's.
+/// A confirmation, with its `mqadmin` equivalent.
 pub(super) fn confirmation(classic: &str, message: &str, nodes: &[String]) -> Report {
     let classic: Vec<_> = nodes.iter().map(|addr| format!("{classic} to {addr} success.")).collect();
-    Report::done(format!("{message} at {}", nodes.join(", ")), classic.join("\n"))
+    Report::done(format!("{message} on {}", nodes.join(", ")), classic.join("\n"))
 }
 
-/// Flags of `updateUser`.
+/// Options of `updateUser`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateUser {
     #[command(flatten)]
     target: Target,
-    /// The user's name
+    /// User name
     #[arg(short = 'u', long = "username", value_name = "NAME")]
     name: String,
     #[command(flatten)]
@@ -68,13 +68,13 @@ pub(crate) struct UpdateUser {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
 struct UserChanges {
-    /// Another password
+    /// New password
     #[arg(short = 'p', long = "password", value_name = "PASSWORD")]
     password: Option<String>,
-    /// Super or Normal
+    /// New type: Super or Normal
     #[arg(short = 't', long = "userType", value_name = "TYPE")]
     user_type: Option<String>,
-    /// enable or disable
+    /// New status: enable or disable
     #[arg(short = 's', long = "userStatus", value_name = "STATUS")]
     status: Option<String>,
 }
@@ -95,30 +95,30 @@ impl Verb for UpdateUser {
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
         context.at_each(&nodes, async |addr| Ok(admin.update_user_at(addr, &user).await?)).await?;
-        Ok(confirmation("update user", &format!("user {} is changed", self.name), &nodes))
+        Ok(confirmation("update user", &format!("updated user {}", self.name), &nodes))
     }
 }
 
-/// Flags of `deleteUser`.
+/// Options of `deleteUser`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DeleteUser {
     #[command(flatten)]
     target: Target,
-    /// The user's name
+    /// User name
     #[arg(short = 'u', long = "username", value_name = "NAME")]
     name: String,
 }
 
 impl Verb for DeleteUser {
     const NAME: &'static str = "deleteUser";
-    const ABOUT: &'static str = "Remove a user, with what is allowed to it";
+    const ABOUT: &'static str = "Delete a user and its rules";
     const EXAMPLES: &'static [&'static str] = &["-c RaftCluster -u reports"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
         context.at_each(&nodes, async |addr| Ok(admin.delete_user_at(addr, &self.name).await?)).await?;
-        Ok(confirmation("delete user", &format!("user {} is removed", self.name), &nodes))
+        Ok(confirmation("delete user", &format!("deleted user {}", self.name), &nodes))
     }
 }
 
@@ -141,12 +141,12 @@ fn table(users: Vec<UserInfo>) -> Report {
     Report::Table(table)
 }
 
-/// Flags of `getUser`.
+/// Options of `getUser`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetUser {
     #[command(flatten)]
     target: Target,
-    /// The user's name
+    /// User name
     #[arg(short = 'u', long = "username", value_name = "NAME")]
     name: String,
 }
@@ -163,23 +163,23 @@ impl Verb for GetUser {
                 return Ok(table(vec![user]));
             }
         }
-        if context.is_classic() { Ok(Report::Silence) } else { bail!("there is no user {:?}", self.name) }
+        if context.is_classic() { Ok(Report::Silence) } else { bail!("user {:?} does not exist", self.name) }
     }
 }
 
-/// Flags of `listUser`.
+/// Options of `listUser`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListUser {
     #[command(flatten)]
     target: Target,
-    /// Only names that contain this
+    /// Show only names that contain TEXT
     #[arg(short = 'f', long = "filter", value_name = "TEXT", default_value = "")]
     filter: String,
 }
 
 impl Verb for ListUser {
     const NAME: &'static str = "listUser";
-    const ABOUT: &'static str = "Show all users";
+    const ABOUT: &'static str = "List users";
     const EXAMPLES: &'static [&'static str] = &["-c RaftCluster", "-b 127.0.0.1:30911 -f rep"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
@@ -194,16 +194,16 @@ impl Verb for ListUser {
     }
 }
 
-/// Flags of `copyUser`.
+/// Options of `copyUser`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CopyUser {
-    /// The broker that has them, host:port
+    /// Source broker, as host:port
     #[arg(short = 'f', long = "fromBroker", value_name = "ADDR")]
     from: String,
-    /// The broker that gets them, host:port
+    /// Destination broker, as host:port
     #[arg(short = 't', long = "toBroker", value_name = "ADDR")]
     to: String,
-    /// Only these, separated by commas
+    /// Copy only these users, separated by commas
     #[arg(short = 'u', long = "username", value_name = "NAMES", value_delimiter = ',')]
     names: Vec<String>,
 }
@@ -224,7 +224,9 @@ impl Verb for CopyUser {
         for user in users {
             let name = user.username.clone().unwrap_or_default();
             if user.password.is_none() {
-                bail!("{from} does not show the password of {name}: use a super user, see docs/security.md");
+                bail!(
+                    "{from} did not return the password of {name}; run as a super user (see docs/security.md)"
+                );
             }
             if admin.user_at(to, &name).await?.is_some() {
                 admin.update_user_at(to, &user).await?;
@@ -233,6 +235,6 @@ impl Verb for CopyUser {
             }
             lines.push(format!("copy user of {name} from {from} to {to} success."));
         }
-        Ok(Report::done(format!("{} users are copied from {from} to {to}", lines.len()), lines.join("\n")))
+        Ok(Report::done(format!("copied {} users from {from} to {to}", lines.len()), lines.join("\n")))
     }
 }

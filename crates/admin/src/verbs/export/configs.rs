@@ -31,21 +31,20 @@ const EXPORTED_PROPERTIES: [&str; 16] = [
     "autoCreateSubscriptionGroup",
 ];
 
-/// Its flags.
+/// Options of `exportConfigs`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExportConfigs {
-    /// The cluster
+    /// Cluster name
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: String,
-    /// The directory to write configs.json to; made if missing
+    /// Directory for configs.json; created if missing
     #[arg(short = 'f', long = "filePath", value_name = "DIR", default_value = DIR_DEFAULT)]
     dir: PathBuf,
 }
 
 impl Verb for ExportConfigs {
     const NAME: &'static str = "exportConfigs";
-    const ABOUT: &'static str =
-        "Write the main properties of a cluster's leaders, and its size, to a JSON file";
+    const ABOUT: &'static str = "Export the main broker properties as JSON";
     const EXAMPLES: &'static [&'static str] = &["-c RaftCluster", "-c RaftCluster -f /tmp/export"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {

@@ -12,28 +12,28 @@ use crate::context::{Context, EitherTarget, Target};
 use crate::report::Report;
 use crate::verb::Verb;
 
-/// Its flags.
+/// Options of `exportMetadata`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExportMetadata {
     #[command(flatten)]
     target: EitherTarget,
-    /// The directory to write to; made if missing
+    /// Output directory; created if missing
     #[arg(short = 'f', long = "filePath", value_name = "DIR", default_value = DIR_DEFAULT)]
     dir: PathBuf,
-    /// Only topics, to topic.json
+    /// Export only topics, to topic.json
     #[arg(short = 't', long = "topic")]
     topics: bool,
-    /// Only consumer groups, to subscriptionGroup.json
+    /// Export only consumer groups, to subscriptionGroup.json
     #[arg(short = 'g', long = "subscriptionGroup")]
     groups: bool,
-    /// Also the topics of retries and dead letters
+    /// Include retry and dead-letter topics
     #[arg(short = 's', long = "specialTopic")]
     special: bool,
 }
 
 impl Verb for ExportMetadata {
     const NAME: &'static str = "exportMetadata";
-    const ABOUT: &'static str = "Write topics and consumer groups to a JSON file";
+    const ABOUT: &'static str = "Export topics and consumer groups as JSON";
     const EXAMPLES: &'static [&'static str] =
         &["-c RaftCluster", "-c RaftCluster -t -f /tmp/export", "-b 127.0.0.1:30911 -g"];
 

@@ -15,21 +15,20 @@ use crate::context::Context;
 use crate::report::Report;
 use crate::verb::Verb;
 
-/// Its flags.
+/// Options of `exportMetrics`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExportMetrics {
-    /// The cluster
+    /// Cluster name
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: String,
-    /// The directory to write metrics.json to; made if missing
+    /// Directory for metrics.json; created if missing
     #[arg(short = 'f', long = "filePath", value_name = "DIR", default_value = DIR_DEFAULT)]
     dir: PathBuf,
 }
 
 impl Verb for ExportMetrics {
     const NAME: &'static str = "exportMetrics";
-    const ABOUT: &'static str =
-        "Write what goes through a cluster's leaders, and which clients it has, to a JSON file";
+    const ABOUT: &'static str = "Export traffic and client statistics as JSON";
     const EXAMPLES: &'static [&'static str] = &["-c RaftCluster", "-c RaftCluster -f /tmp/export"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {

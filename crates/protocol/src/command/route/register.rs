@@ -140,7 +140,7 @@ impl RegisterBrokerBody {
             topics.put_i32(i32::try_from(text.len()).expect("one topic is far below 2 GiB"));
             topics.put_slice(text.as_bytes());
         }
-        let count = i32::try_from(wrapper.topic_config_table.len()).expect("a broker has far less topics");
+        let count = i32::try_from(wrapper.topic_config_table.len()).expect("a broker has far fewer topics");
         out.put_i32(count);
         out.put_slice(&topics);
         let filters = to_bytes(&self.filter_server_list);
