@@ -6,10 +6,10 @@ use protocol::command::admin::{
     CreateTopic, CreateTopics, GetTopicConfig, GroupList, TopicConfigWrapper, TopicRequest, TopicStatsTable,
 };
 use protocol::route::{TopicConfig, TopicList};
-use protocol::{Command, RequestCode, names};
+use protocol::{Command, RequestCode, ResponseCode, names};
 
 use super::{Admin, parse_body};
-use crate::error::ClientError;
+use crate::error::{ClientError, Outcome};
 use crate::message::validate_topic;
 
 impl Admin {
@@ -115,8 +115,21 @@ impl Admin {
     pub async fn topic_config_at(&self, addr: &str, topic: &str) -> Result<TopicConfig, ClientError> {
         let code = RequestCode::GET_TOPIC_CONFIG;
         let header = GetTopicConfig { topic: topic.to_owned(), is_logical: true };
-        let response = self.call_with(addr, code, &header).await?;
-        parse_body(addr, code, &response, TopicConfig::read)
+        match self.call_with(addr, code, &header).await {
+            Ok(response) => parse_body(addr, code, &response, TopicConfig::read),
+            // RocketMQ 4 can only list all topics.
+            Err(ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, request, .. }) => {
+                let mut configs = self.topic_configs_at(addr).await?.topic_config_table;
+                configs.remove(topic).ok_or_else(|| ClientError::Refused {
+                    addr: addr.to_owned(),
+                    request,
+                    code: ResponseCode::TOPIC_NOT_EXIST,
+                    remark: format!("topic {topic} does not exist"),
+                    outcome: Outcome::Failed,
+                })
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Lists all topics on one node.

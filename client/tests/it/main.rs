@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "tests may panic")]
 
+mod admin;
 mod fake;
 mod flow;
 mod producer;
