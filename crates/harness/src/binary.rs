@@ -1,60 +1,70 @@
-//! Where the program under test is, and how it comes to be there.
+//! Locates the binaries under test.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
-/// The binary of this workspace, built once a test run in the profile that the tests were built in.
-///
-/// `TRIREME_BIN` names another one, which is then taken as it is.
+/// The `trireme` binary of this workspace, or the one that `TRIREME_BIN` names.
 ///
 /// # Errors
-/// If it does not build; the compiler has said why on stderr.
+/// Fails if the binary does not build.
 pub fn built() -> Result<PathBuf> {
     static BUILT: OnceLock<Result<PathBuf>> = OnceLock::new();
-    match BUILT.get_or_init(build) {
+    let build_binary = || match std::env::var_os("TRIREME_BIN") {
+        Some(binary) => Ok(binary.into()),
+        // Cargo builds a package's binary along with its integration tests.
+        None => Ok(build(&["--test", "cli"])?.join("trireme")),
+    };
+    match BUILT.get_or_init(build_binary) {
         Ok(binary) => Ok(binary.clone()),
         Err(error) => bail!("{error:#}"),
     }
 }
 
-/// The binary of the last release, which `TRIREME_RELEASED` names. Tests that call this are marked `#[ignore]`.
+/// The binary of the last release, which `TRIREME_RELEASED` names. Tests that call this are `#[ignore]`d.
 ///
 /// # Errors
-/// If the variable is not set.
+/// Fails if the variable is not set.
 pub fn released() -> Result<PathBuf> {
     let path = std::env::var_os("TRIREME_RELEASED").filter(|path| !path.is_empty());
     path.map(PathBuf::from)
         .context("TRIREME_RELEASED is not set; run `export TRIREME_RELEASED=$(.ci/released)` first")
 }
 
-fn build() -> Result<PathBuf> {
-    if let Some(binary) = std::env::var_os("TRIREME_BIN") {
-        return Ok(binary.into());
+/// Brings the given cargo targets up to date in the running test's profile, and returns its output directory.
+///
+/// It selects the whole workspace, so that features resolve exactly as in `cargo test --workspace`. Under
+/// that command everything is already fresh. Under `cargo test -p`, this builds what is missing and says so.
+///
+/// # Errors
+/// Fails if the build fails, or if the caller was not started by `cargo test` or `cargo run --example`.
+pub fn build(targets: &[&str]) -> Result<PathBuf> {
+    let executable = std::env::current_exe()?;
+    let unexpected = || format!("{} is not in <target>/<profile>/deps", executable.display());
+    let profile_dir = executable.ancestors().nth(2).with_context(unexpected)?;
+    let target_dir = profile_dir.parent().with_context(unexpected)?;
+    let profile = profile_dir.file_name().with_context(unexpected)?;
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["build", "--workspace"]).args(targets).arg("--target-dir").arg(target_dir);
+    cargo.arg("--profile").arg(if profile == "debug" { "test".as_ref() } else { profile });
+    // Cargo exports these to tests. Some build scripts watch them, so passing them on would cause a rebuild.
+    for (name, _) in std::env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            cargo.env_remove(name);
+        }
     }
-    let test = std::env::current_exe()?;
-    let layout = || format!("{} does not lie in <target>/<profile>/deps", test.display());
-    let profile_dir = test.parent().and_then(Path::parent).with_context(layout)?;
-    let target_dir = profile_dir.parent().with_context(layout)?;
-    let profile = match profile_dir.file_name().and_then(|name| name.to_str()) {
-        Some("debug") => "dev",
-        Some(profile) => profile,
-        None => bail!(layout()),
-    };
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .ancestors()
-        .nth(2)
-        .context("the crate lies in the workspace")?;
-    let status = Command::new(env!("CARGO"))
-        .args(["build", "--quiet", "--package", "trireme", "--profile", profile, "--target-dir"])
-        .arg(target_dir)
-        .current_dir(workspace)
-        .status()
-        .context("run cargo")?;
-    if !status.success() {
-        bail!("cargo build --package trireme: {status}");
-    }
-    Ok(profile_dir.join(format!("trireme{}", std::env::consts::EXE_SUFFIX)))
+    // Bypasses the test runner's output capture, which `eprintln!` would not.
+    writeln!(
+        std::io::stderr(),
+        "checking that `cargo build --workspace {}` is up to date",
+        targets.join(" ")
+    )?;
+    let status = cargo.current_dir(workspace).status().context("failed to run cargo")?;
+    ensure!(status.success(), "cargo build failed with {status}");
+    Ok(profile_dir.to_owned())
 }

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, mpsc};
@@ -133,18 +133,6 @@ fn stop(child: &Child) {
     let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM); // it has ended by itself then
 }
 
-/// Builds the examples, which are there already if the whole workspace is tested; returns their directory.
-fn build() -> PathBuf {
-    let target = Path::new(TRIREME).parent().unwrap();
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap());
-    cargo.args(["build", "--locked", "--quiet", "-p", "client", "--examples"]);
-    if target.ends_with("release") {
-        cargo.arg("--release");
-    }
-    assert!(cargo.current_dir(env!("CARGO_MANIFEST_DIR")).status().unwrap().success(), "cargo build");
-    target.join("examples")
-}
-
 /// Runs an example and returns its output. Panics if it fails.
 fn run(program: &Path, args: &[&str]) -> String {
     let mut child =
@@ -166,7 +154,7 @@ fn run(program: &Path, args: &[&str]) -> String {
 
 #[test]
 fn every_example_runs_as_written_and_ends_by_itself() {
-    let examples = build();
+    let examples = harness::binary::build(&["--examples"]).unwrap().join("examples");
     let group = Group::start();
     // Run in parallel: apart from the first two, each has its own topic and group.
     std::thread::scope(|scope| {
