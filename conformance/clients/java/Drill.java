@@ -1,4 +1,6 @@
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Paths;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
@@ -18,11 +20,13 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
-/** One workload of the failover drill, with default settings. conformance/README.md describes the workloads. */
+/** One workload of the failover and migration drills, with default settings. conformance/README.md describes the workloads. */
 final class Drill implements TransactionListener {
     private static final int KEYS = 8;
     private static final int ROLLED_BACK = 3;
     private static final int UNDECIDED = 7;
+    private static final int RETRIED = 5;
+    private static final int TEN_SECONDS_DELAY_LEVEL = 3;
 
     private final String namesrv;
     private final String workload;
@@ -51,6 +55,10 @@ final class Drill implements TransactionListener {
             });
         } else {
             consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+                MessageExt first = messages.get(0);
+                if (workload.equals("retry") && numberOf(first) % 10 == RETRIED && first.getReconsumeTimes() == 0) {
+                    return ConsumeConcurrentlyStatus.RECONSUME_LATER;
+                }
                 report(messages);
                 return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
             });
@@ -67,7 +75,7 @@ final class Drill implements TransactionListener {
         }
     }
 
-    /** Sends until the process ends. `retries` is null for the library's default. */
+    /** Sends until the process ends, except while the file WORKLOAD.pause exists. `retries` is null for the library's default. */
     void startProducer(int intervalMs, String retries) throws MQClientException {
         DefaultMQProducer producer = workload.equals("transaction") ? newTransactionProducer() : new DefaultMQProducer(topic + "-p");
         producer.setNamesrvAddr(namesrv);
@@ -78,7 +86,7 @@ final class Drill implements TransactionListener {
         new Thread(() -> {
             try {
                 for (int number = 0; ; TimeUnit.MILLISECONDS.sleep(intervalMs)) {
-                    if (trySend(producer, number)) {
+                    if (!Files.exists(Paths.get(workload + ".pause")) && trySend(producer, number)) {
                         number++;
                     }
                 }
@@ -113,6 +121,9 @@ final class Drill implements TransactionListener {
                 return producer.send(message, new SelectMessageQueueByHash(), number % KEYS);
             case "transaction":
                 return producer.sendMessageInTransaction(message, null);
+            case "delayed":
+                message.setDelayTimeLevel(TEN_SECONDS_DELAY_LEVEL);
+                return producer.send(message);
             default:
                 return producer.send(message);
         }

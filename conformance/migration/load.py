@@ -1,0 +1,76 @@
+"""The load: one stock Java client that produces without retries and consumes, with one topic and group per workload."""
+
+import math
+import pathlib
+
+from failover.history import KEYS, History
+from suite.clients import Client
+from suite.program import Program
+
+ORDERED = "orderly"
+WORKLOADS = ("plain", "transaction", "delayed", "retry", ORDERED)
+PREFIX = "migration"
+# About 100 sends per second in total.
+INTERVAL_MS = 45
+
+
+def topic_of(workload: str) -> str:
+    """The workload's topic. Its consumer group has the same name."""
+    return f"{PREFIX}-{workload}"
+
+
+class Load:
+    """The client process and the history of each workload."""
+
+    def __init__(self, client: Client, namesrv: str, home: pathlib.Path) -> None:
+        self.home = home
+        self.histories = {workload: History(workload) for workload in WORKLOADS}
+        self.events_read = 0
+        options = {"namesrv": namesrv, "topic": PREFIX, "group": PREFIX, "workloads": ",".join(WORKLOADS),
+                   "interval-ms": INTERVAL_MS, "retries": 0}
+        environment = {**client.environment(home), "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}
+        self.program = Program("drill", client.name, client.command("drill", options, home), environment, home, home / "output.log")
+
+    def update(self) -> None:
+        """Moves new output into the histories; raises RuntimeError if the process has exited."""
+        if self.program.ended:
+            raise RuntimeError(f"the client exited with status {self.program.process.returncode}; see {self.program.log}")
+        events = self.program.events[self.events_read:]
+        self.events_read += len(events)
+        for event in events:
+            if event.number >= 0:
+                self.histories[event.words[0]].record(event.at, event.kind, event.number, 0, event.words[1:])
+
+    def set_paused(self, workload: str, is_paused: bool) -> None:
+        """Pauses or resumes the workload's producer."""
+        marker = self.home / f"{workload}.pause"
+        if is_paused:
+            marker.touch()
+        else:
+            marker.unlink()
+
+    def has_delivered(self, broker: str, since: float, workloads: tuple[str, ...] = WORKLOADS) -> bool:
+        """Whether that broker has delivered a message of each workload that was sent after `since`."""
+        self.update()
+        return all(any(delivery.position.broker == broker and history.tried[delivery.number] > since for delivery in history.deliveries)
+                   for history in map(self.histories.__getitem__, workloads))
+
+    def is_complete(self) -> bool:
+        """Whether every acknowledged message has been delivered."""
+        self.update()
+        return not any(history.undelivered(0, math.inf) for history in self.histories.values())
+
+
+def violations(history: History) -> list[str]:
+    """What the migration must not cause. Redeliveries are allowed, since delivery is at least once."""
+    found = [f"a send failed: {text}" for _, text in history.failures[:3]] + [text for _, text in history.errors[:3]]
+    if lost := history.undelivered(0, math.inf):
+        found.append(f"{len(lost)} acknowledged messages were not delivered, the first is {lost[0]}")
+    found += [f"message {number} was rolled back but delivered" for number in history.first_delivery if history.is_rolled_back(number)]
+    if history.workload == ORDERED:
+        latest: dict[int, int] = {}
+        for number in history.first_delivery:
+            if latest.get(number % KEYS, -1) > number:
+                found.append(f"message {number} was delivered after message {latest[number % KEYS]} of the same key")
+            latest[number % KEYS] = number
+    return found
