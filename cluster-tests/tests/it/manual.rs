@@ -1,157 +1,152 @@
-//! The commands of the manual, as they stand there, against a group of three.
+//! Runs the manual: installs a group as `deploy.md` says, from the shipped samples and units, and then runs
+//! the `sh` blocks of the other pages against it.
 //!
-//! What runs on another machine there (`ssh n1 …`) runs here; `systemctl` starts and stops the nodes of the
-//! test.
+//! `manual/machine.sh` stands in for the machines, `ssh` and systemd. A block whose first line is `# On n0,
+//! ...` runs on each machine that the line names.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{anyhow, ensure};
+use anyhow::{Context, ensure};
 use client::{Consume, Credentials, PushConsumer, ReceivedMessage};
-use harness::{Cluster, ClusterOptions, files};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use harness::files;
+use platform::PortBlock;
+use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::fixture::TestGroup;
-
-/// Pages whose commands speak to a group as the start page describes it.
-const PAGES: [&str; 13] = [
-    "README",
+/// The pages that follow `deploy.md`, in the order in which they run.
+const PAGES: [&str; 12] = [
     "security",
-    "emergencies",
-    "deploy",
+    "troubleshooting",
     "upgrade",
     "replace",
     "monitoring",
     "http",
     "configuration",
+    "guarantees",
     "messages",
     "failover",
     "filters",
     "performance",
 ];
 
-/// Longer than a node drains.
-const BLOCK_WITHIN: Duration = Duration::from_secs(120);
+/// Longer than the manual's slowest block, in which a node drains.
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// What the commands need from a machine, for bash.
-const MACHINE: &str = r#"
-trireme() { "$TRIREME" "$@"; }
-curl() { command curl --fail "$@"; }
-ssh() {
-  local node=$1; shift
-  mkdir -p "$GROUP_DIR/kept-$node"
-  case $1 in
-    systemctl) echo "systemctl $2 $node" >&2; read -r answer; [ "$answer" = done ];;
-    journalctl) cat "$GROUP_DIR/$node".*.log | tail -n "${!#}";;
-    *) local words=("${@//\/var\/lib\/trireme\/store/$GROUP_DIR/store-$node}")
-       "${words[@]//\/var\/lib\/trireme/$GROUP_DIR/kept-$node}";;
-  esac
-}
-"#;
+const MACHINE_SCRIPT: &str = include_str!("manual/machine.sh");
 
-/// Blocks of commands.
-fn blocks(page: &str) -> impl Iterator<Item = &str> {
-    page.split("\n```sh\n").skip(1).map(|rest| rest.split("\n```").next().unwrap())
+/// The machines of the manual. They use the samples' ports, on loopback addresses of their own.
+struct Machines {
+    trireme: PathBuf,
+    dir: TempDir,
+    /// The first three octets of their addresses.
+    network: String,
+    /// Keeps other test processes from choosing the same network.
+    _claim: PortBlock,
 }
 
-/// Commands with the addresses of this group.
-fn here(cluster: &Cluster, commands: &str) -> String {
-    let mut text = commands.replace("ns1:9879", &cluster.namesrv_http_addr());
-    text = text.replace("127.0.0.1:10911", &cluster.broker_addr(0));
-    text = text.replace("ns1:9876", &cluster.namesrv_addr()).replace("broker-a ", "RaftNode00 ");
-    text = text.replace("DefaultCluster", "RaftCluster");
-    for node in 0..cluster.size() {
-        text = text.replace(&format!("n{node}:10911"), &cluster.broker_addr(node));
-        text = text.replace(&format!("n{node}:10913"), &cluster.http_addr(node));
+impl Machines {
+    fn new(trireme: PathBuf) -> Self {
+        let claim = PortBlock::claim().unwrap();
+        let network = format!("127.77.{}", claim.number());
+        Self { trireme, dir: tempfile::tempdir().unwrap(), network, _claim: claim }
     }
-    text
-}
 
-async fn systemctl(cluster: &Cluster, verb: &str, node: usize) {
-    if verb != "start" {
-        cluster.stop(node).await.unwrap();
+    /// Replaces the manual's host names and addresses with loopback addresses.
+    fn localize(&self, commands: &str) -> String {
+        let mut commands = commands.replace("10.0.0.", &format!("{}.", self.network));
+        for (host, octet) in [("n0", 1), ("n1", 2), ("n2", 3), ("ns1", 11), ("ns2", 12)] {
+            commands = commands.replace(&format!("{host}:"), &format!("{}.{octet}:", self.network));
+        }
+        commands
     }
-    // Starting one that runs does nothing.
-    if verb != "stop" && cluster.pid(node).is_none() {
-        cluster.start_node(node).await.unwrap();
-    }
-}
 
-/// Runs the commands one after the other; the first that fails ends them.
-async fn run(cluster: &Cluster, trireme: &Path, commands: &str) -> anyhow::Result<()> {
-    let mut shell = Command::new("bash")
-        .args(["-ec", &format!("{MACHINE}\n{}", here(cluster, commands))])
-        .current_dir(cluster.dir())
-        .env("TRIREME", trireme)
-        .env("HOME", cluster.dir())
-        .env_remove("ROCKETMQ_HOME")
-        .env_remove("XDG_CONFIG_HOME")
-        .env("GROUP_DIR", cluster.dir())
-        .env("NAMESRV_ADDR", cluster.namesrv_addr())
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap();
-    let mut stdin = shell.stdin.take().unwrap();
-    let mut lines = BufReader::new(shell.stderr.take().unwrap()).lines();
-    let mut said = String::new();
-    while let Some(line) = lines.next_line().await.unwrap() {
-        match line.split(' ').collect::<Vec<_>>()[..] {
-            ["systemctl", verb, node] => {
-                systemctl(cluster, verb, node[1..].parse().unwrap()).await;
-                stdin.write_all(b"done\n").await.unwrap();
+    /// A shell that runs `script` and stops at the first failure.
+    fn shell(&self, script: &str) -> std::process::Command {
+        let mut shell = std::process::Command::new("bash");
+        shell
+            .args(["-ec", &format!("{MACHINE_SCRIPT}\n{script}")])
+            .current_dir(self.dir.path())
+            .env("TRIREME", &self.trireme)
+            .env("MACHINES", self.dir.path())
+            .env("NETWORK", &self.network)
+            .env("NAMESRV_ADDR", self.localize("ns1:9876"))
+            .env("HOME", self.dir.path())
+            .env_remove("ROCKETMQ_HOME")
+            .env_remove("XDG_CONFIG_HOME")
+            .stdin(Stdio::null());
+        shell
+    }
+
+    async fn run(&self, block: &str) -> anyhow::Result<()> {
+        let script = match block.strip_prefix("# On ").and_then(|rest| rest.split_once(", as root")) {
+            Some((names, _)) => {
+                let names = names.replace(" and ", " ").replace(',', "");
+                format!(r#"for machine in {names}; do on "$machine" "$BLOCK"; done"#)
             }
-            _ => said = format!("{said}{line}\n"),
+            None => r#"eval "$BLOCK""#.to_owned(),
+        };
+        let mut shell = Command::from(self.shell(&script));
+        let output = shell.env("BLOCK", self.localize(block)).kill_on_drop(true).output();
+        let output = timeout(BLOCK_TIMEOUT, output).await.context("timed out")??;
+        ensure!(output.status.success(), "{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+        Ok(())
+    }
+}
+
+impl Drop for Machines {
+    fn drop(&mut self) {
+        if let Err(error) = self.shell("kill_all").status() {
+            eprintln!("failed to stop the servers: {error}");
+        }
+        if std::thread::panicking() {
+            self.dir.disable_cleanup(true);
+            eprintln!("logs: {}/*/run", self.dir.path().display());
         }
     }
-    let status = shell.wait().await?;
-    ensure!(status.success(), "{status}: {said}");
-    Ok(())
+}
+
+/// The `sh` blocks of a page.
+fn blocks(page: &str) -> Vec<String> {
+    let text =
+        files::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../docs/{page}.md"))).unwrap();
+    text.split("\n```sh\n").skip(1).map(|rest| rest.split("\n```").next().unwrap().to_owned()).collect()
 }
 
 #[tokio::test]
 async fn every_command_of_the_manual_works() {
-    let options = ClusterOptions::new("manual").with("secondName", true);
-    let story = TestGroup::start_with(options).await;
-    let cluster = &story.cluster;
-    let trireme = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
-    // What the pages speak of. The nodes of a new group are fenced for a moment.
-    let given = "trireme admin health --wait 60
-                 trireme admin updateTopic -c RaftCluster -t TopicTest -r 4 -w 4
-                 trireme admin sendMessage -t TopicTest -p Hello -k order-7 -b broker-a -i 0";
-    run(cluster, &trireme, given).await.unwrap();
-    let consumer = PushConsumer::builder("my_consumers", cluster.namesrv_addr().as_str())
+    let machines = Machines::new(tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap());
+    for block in blocks("deploy") {
+        machines.run(&block).await.unwrap_or_else(|error| panic!("deploy.md:\n{block}\n-> {error}"));
+    }
+    machines.run("ssh app1 systemctl stop trireme-proxy").await.unwrap();
+    // The consumer group of the examples, with the user that security.md creates for it.
+    let consumer = PushConsumer::builder("my_consumers", machines.localize("ns1:9876").as_str())
         .subscribe("TopicTest", "*")
-        // As the page on security has it.
         .credentials(Credentials::new("reports", "reports-password"))
         .start(|_: Arc<ReceivedMessage>| async { Consume::Success })
         .await
         .unwrap();
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for page in PAGES {
-        let text = files::read(&docs.join(format!("{page}.md"))).unwrap();
-        for commands in blocks(&text) {
-            let done = timeout(BLOCK_WITHIN, run(cluster, &trireme, commands)).await;
-            if let Err(why) = done.unwrap_or_else(|_| Err(anyhow!("it does not end"))) {
-                wrong.push(format!("{page}.md:\n{commands}\n-> {why}"));
+        for block in blocks(page) {
+            if let Err(error) = machines.run(&block).await {
+                failures.push(format!("{page}.md:\n{block}\n-> {error}"));
             }
-            // One that failed may have left a node down.
-            for node in 0..cluster.size() {
-                systemctl(cluster, "start", node).await;
-            }
-            story.wait_for_convergence().await;
+            // A block that failed may have left a node stopped.
+            let recover = "for node in n0 n1 n2; do ssh $node systemctl start trireme-broker; done
+                           trireme admin health --wait 60";
+            machines
+                .run(recover)
+                .await
+                .unwrap_or_else(|error| panic!("after {block}: {error}\n{failures:?}"));
         }
     }
     consumer.shutdown().await;
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    story.verify().await;
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 /// The table of properties has each one with its default.
