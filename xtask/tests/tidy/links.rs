@@ -1,10 +1,10 @@
-//! Links between pages lead somewhere.
+//! Relative links in Markdown pages.
 
 use std::path::{Component, Path, PathBuf};
 
-use super::{assert_none, root, texts};
+use crate::tree::{assert_none, root, texts};
 
-/// The name by which a heading can be linked to, as GitHub makes it.
+/// The anchor that GitHub generates for a heading.
 fn anchor(heading: &str) -> String {
     let kept = heading.trim().to_lowercase().replace(' ', "-");
     kept.chars().filter(|c| c.is_alphanumeric() || ['-', '_'].contains(c)).collect()
@@ -15,20 +15,20 @@ fn has_anchor(page: &str, wanted: &str) -> bool {
     headings.map(|heading| anchor(heading.trim_start_matches('#'))).any(|anchor| anchor == wanted)
 }
 
-/// `docs/../README.md` without the way back.
-fn plain(path: &Path) -> PathBuf {
-    path.components().fold(PathBuf::new(), |mut plain, part| {
+/// Resolves the `..` components of a path.
+fn normalize(path: &Path) -> PathBuf {
+    path.components().fold(PathBuf::new(), |mut result, part| {
         if part == Component::ParentDir {
-            plain.pop();
+            result.pop();
         } else {
-            plain.push(part);
+            result.push(part);
         }
-        plain
+        result
     })
 }
 
 #[test]
-fn links_between_pages_lead_somewhere() {
+fn relative_links_resolve() {
     let pages = texts(&[".md"]);
     let mut findings = Vec::new();
     for (name, text) in &pages {
@@ -40,23 +40,23 @@ fn links_between_pages_lead_somewhere() {
             let target = if file.is_empty() {
                 PathBuf::from(name)
             } else {
-                plain(&Path::new(name).parent().unwrap().join(file))
+                normalize(&Path::new(name).parent().unwrap().join(file))
             };
             let page = pages.iter().find(|(other, _)| Path::new(other) == target);
-            let is_there = match page {
+            let exists = match page {
                 Some((_, page)) => wanted.is_empty() || has_anchor(page, wanted),
                 None => wanted.is_empty() && root().join(&target).exists(),
             };
-            if !is_there {
+            if !exists {
                 findings.push(format!("{name}: {link}"));
             }
         }
     }
-    assert_none("a link between pages leads to a file, and to a heading in it", &findings);
+    assert_none("a link must name an existing file and heading", &findings);
 }
 
 #[test]
-fn headings_are_linked_to_as_on_github() {
+fn anchors_match_github() {
     assert_eq!(anchor(" What does not, yet"), "what-does-not-yet");
     assert_eq!(anchor("RocketMQ's own mqadmin"), "rocketmqs-own-mqadmin");
 }

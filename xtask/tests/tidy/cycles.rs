@@ -1,23 +1,17 @@
-//! No circles between the files of a crate, nor between its folders: if one uses what another defines, the other does not use it,
-//! not even by way of a third. And the floors of the broker: a folder uses only what is on its own floor or below.
+//! Import cycles between the files and between the top-level modules of a crate, and the broker's layers.
 //!
-//! What counts as a use is a path: `use crate::…`, `super::…`, `child::item`, wherever it leads through re-exports.
-//! A re-export alone is none, and neither is `mod`. Paths that stand in tests do not count.
+//! A file uses another if one of its paths resolves, through any re-exports, to an item defined there. A
+//! re-export or a `mod` declaration alone is not a use, and test code does not count.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;
 
-use crate::source::{self, Import, Source};
-use crate::{LAYERS, assert_none, texts};
+use crate::layers::LAYERS;
+use crate::source::{Import, Source};
+use crate::tree::{assert_none, texts};
 
-/// Crates whose circles are still to be opened.
-const MAY_HAVE_CIRCLES: &[&str] = &[];
-
-/// Crates with circles between folders that are still to be opened.
-const MAY_HAVE_FOLDER_CIRCLES: &[&str] = &[];
-
-/// The folders of `broker/src`, from the bottom. ARCHITECTURE.md says what each floor is.
-const BROKER_FLOORS: &[&[&str]] = &[
+/// The top-level modules of the broker, from the bottom up. ARCHITECTURE.md describes the layers.
+const BROKER_LAYERS: &[&[&str]] = &[
     &["state", "config", "stats"],
     &["node"],
     &["request", "access"],
@@ -25,6 +19,7 @@ const BROKER_FLOORS: &[&[&str]] = &[
         "admin",
         "assignment",
         "clients",
+        "compat",
         "consumer",
         "delay",
         "events",
@@ -36,26 +31,27 @@ const BROKER_FLOORS: &[&[&str]] = &[
         "pop",
         "pull",
         "reply",
+        "retry",
         "send",
         "session",
         "timer",
         "topics",
         "transaction",
     ],
-    &["door"],
-    &["lib", "open", "route", "run"],
+    &["frontend"],
+    &["lib", "open", "handlers", "run"],
 ];
 
-/// More re-exports behind each other than any path goes through: two files that re-export all of each other.
+/// Limit on chained re-exports, which ends the search when two files glob-import each other.
 const HOPS_MAX: usize = 16;
 
-/// The files of one crate by their modules, `[]` the root.
+/// The files of one crate, keyed by module path. The root is `[]`.
 struct Crate {
     files: BTreeMap<Vec<String>, (String, Source)>,
 }
 
 impl Crate {
-    /// Of the Rust files of a crate, paths from its `src` on.
+    /// Parses a crate's files, whose paths are relative to its `src` directory.
     fn new(texts: &[(&str, &str)]) -> Self {
         let mut files = BTreeMap::new();
         for (name, text) in texts {
@@ -64,7 +60,7 @@ impl Crate {
             if module.last().is_some_and(|last| ["mod", "lib", "main"].contains(&&**last)) {
                 module.pop();
             }
-            files.insert(module, ((*name).to_owned(), source::read(text)));
+            files.insert(module, ((*name).to_owned(), Source::parse(text)));
         }
         let tests: Vec<Vec<String>> = files
             .iter()
@@ -76,8 +72,8 @@ impl Crate {
         Self { files }
     }
 
-    /// A path as written in a module, from the root of the crate; `None` if it leads out of the crate.
-    fn absolute(
+    /// Resolves a path relative to the crate root. Returns `None` if it refers to another crate.
+    fn resolve(
         &self,
         file: &[String],
         inside: &[String],
@@ -85,7 +81,6 @@ impl Crate {
         hops: usize,
     ) -> Option<Vec<String>> {
         let here: Vec<String> = file.iter().chain(inside).cloned().collect();
-        // A path from the root of all crates (`::raft::Node`) leads out of this one.
         let first = &**path.first()?;
         if first == "crate" {
             return Some(path[1..].to_vec());
@@ -107,13 +102,12 @@ impl Crate {
         }
         let named = |import: &&Import| import.name == first && import.inside == inside && import.path != path;
         let import = source.imports.iter().find(named)?;
-        let target = self.absolute(file, &import.inside, &import.path, hops - 1)?;
+        let target = self.resolve(file, &import.inside, &import.path, hops - 1)?;
         Some([&target[..], &path[1..]].concat())
     }
 
-    /// The module of the file that defines what the path from the root leads to; `None` if that is a module itself, or
-    /// of another crate.
-    fn definer(&self, path: &[String], hops: usize) -> Option<&Vec<String>> {
+    /// The file that defines the item at an resolve path. Returns `None` for a module or a foreign item.
+    fn defining_file(&self, path: &[String], hops: usize) -> Option<&Vec<String>> {
         let known = (0..=path.len()).rev().find_map(|length| self.files.get_key_value(&path[..length]))?;
         let (module, (_, source)) = known;
         let rest = &path[module.len()..];
@@ -126,35 +120,35 @@ impl Crate {
         }
         let imports = || source.imports.iter().filter(|import| import.inside.is_empty());
         if let Some(import) = imports().find(|import| import.name == *name) {
-            let target = self.absolute(module, &[], &import.path, hops - 1)?;
-            return self.definer(&[&target[..], &rest[1..]].concat(), hops - 1);
+            let target = self.resolve(module, &[], &import.path, hops - 1)?;
+            return self.defining_file(&[&target[..], &rest[1..]].concat(), hops - 1);
         }
         let mut all = imports().filter(|import| import.name == "*");
         let through = all.find_map(|import| {
-            let target = self.absolute(module, &[], &import.path, hops - 1)?;
+            let target = self.resolve(module, &[], &import.path, hops - 1)?;
             let path = [&target[..], rest].concat();
-            let found = self.definer(&path, hops - 1)?;
+            let found = self.defining_file(&path, hops - 1)?;
             self.files[found].1.definitions.contains(name).then_some(found)
         });
-        let of_macro = || self.files.iter().find(|(_, (_, source))| source.macros.contains(name));
-        through.or_else(|| of_macro().map(|(module, _)| module)).or(Some(module))
+        let macro_file = || self.files.iter().find(|(_, (_, source))| source.macros.contains(name));
+        through.or_else(|| macro_file().map(|(module, _)| module)).or(Some(module))
     }
 
-    /// Which files each file uses, and by which path.
+    /// The files that each file uses, each with one path as evidence.
     fn uses(&self) -> BTreeMap<&Vec<String>, BTreeMap<&Vec<String>, String>> {
         let mut uses: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         for (file, (_, source)) in &self.files {
             let imported = source
                 .imports
                 .iter()
-                .filter(|import| !import.is_public || source.words.contains_key(&import.name));
+                .filter(|import| !import.is_public || source.identifiers.contains(&import.name));
             let imported = imported.map(|import| (&import.path, &import.inside, import.name == "*"));
             let mentioned = source.mentions.iter().map(|mention| (&mention.path, &mention.inside, false));
-            for (path, inside, is_all) in imported.chain(mentioned) {
-                let Some(target) = self.absolute(file, inside, path, HOPS_MAX) else { continue };
+            for (path, inside, is_glob) in imported.chain(mentioned) {
+                let Some(target) = self.resolve(file, inside, path, HOPS_MAX) else { continue };
                 let used =
-                    if is_all { self.files.get_key_value(&target).map(|(module, _)| module) } else { None };
-                let used = used.or_else(|| self.definer(&target, HOPS_MAX));
+                    if is_glob { self.files.get_key_value(&target).map(|(module, _)| module) } else { None };
+                let used = used.or_else(|| self.defining_file(&target, HOPS_MAX));
                 if let Some(used) = used.filter(|used| *used != file) {
                     uses.entry(file).or_default().entry(used).or_insert_with(|| path.join("::"));
                 }
@@ -163,31 +157,31 @@ impl Crate {
         uses
     }
 
-    /// Which folders each folder uses, and a file and a path by which it does. A file beside the root is a folder of its own.
-    fn folder_uses(&self) -> BTreeMap<&str, BTreeMap<&str, String>> {
-        let folder = |file: &'_ Vec<String>| -> &str {
-            let module = self.files.get_key_value(file).expect("it is one of them").0;
+    /// The top-level modules that each top-level module uses, each with a file and a path as evidence.
+    fn directory_uses(&self) -> BTreeMap<&str, BTreeMap<&str, String>> {
+        let directory = |file: &'_ Vec<String>| -> &str {
+            let module = self.files.get_key_value(file).expect("the file belongs to the crate").0;
             module.first().map_or("lib", String::as_str)
         };
         let mut uses: BTreeMap<&str, BTreeMap<&str, String>> = BTreeMap::new();
         for (file, used) in self.uses() {
-            for (other, path) in used.into_iter().filter(|(other, _)| folder(other) != folder(file)) {
+            for (other, path) in used.into_iter().filter(|(other, _)| directory(other) != directory(file)) {
                 let by = || format!("{} by {path}", self.files[file].0);
-                uses.entry(folder(file)).or_default().entry(folder(other)).or_insert_with(by);
+                uses.entry(directory(file)).or_default().entry(directory(other)).or_insert_with(by);
             }
         }
         uses
     }
 
-    /// Every arrow between two folders that is part of a circle. Files beside the root are looked at as files.
-    fn folder_circles(&self) -> Vec<String> {
-        let mut uses = self.folder_uses();
-        let is_folder = |name: &str| self.files.keys().any(|file| file.len() > 1 && file[0] == name);
+    /// Every edge between two directories that is part of a cycle.
+    fn directory_cycles(&self) -> Vec<String> {
+        let mut uses = self.directory_uses();
+        let is_directory = |name: &str| self.files.keys().any(|file| file.len() > 1 && file[0] == name);
         uses.retain(|from, used| {
-            used.retain(|to, _| is_folder(to));
-            is_folder(from)
+            used.retain(|to, _| is_directory(to));
+            is_directory(from)
         });
-        let leads = |from: &str, to: &str| {
+        let reaches = |from: &str, to: &str| {
             let (mut seen, mut next) = (BTreeSet::from([from]), vec![from]);
             while let Some(at) = next.pop() {
                 for used in uses.get(at).into_iter().flat_map(BTreeMap::keys).copied() {
@@ -201,50 +195,50 @@ impl Crate {
             }
             false
         };
-        let arrows = uses.iter().flat_map(|(from, used)| used.iter().map(move |(to, by)| (*from, *to, by)));
-        let circles = arrows.filter(|(from, to, _)| leads(to, from));
-        circles.map(|(from, to, by)| format!("{from} -> {to} ({by})")).collect()
+        let edges = uses.iter().flat_map(|(from, used)| used.iter().map(move |(to, by)| (*from, *to, by)));
+        let cycles = edges.filter(|(from, to, _)| reaches(to, from));
+        cycles.map(|(from, to, by)| format!("{from} -> {to} ({by})")).collect()
     }
 
-    /// The shortest circle through each file that is in one, each circle once.
-    fn circles(&self) -> Vec<String> {
+    /// The shortest cycle through each file, without duplicates.
+    fn cycles(&self) -> Vec<String> {
         let uses = self.uses();
         let mut seen = BTreeSet::new();
-        let mut told = Vec::new();
+        let mut reports = Vec::new();
         for start in self.files.keys() {
-            let Some(circle) = shortest_circle(start, &uses) else { continue };
-            let members: BTreeSet<_> = circle.iter().copied().collect();
+            let Some(cycle) = shortest_cycle(start, &uses) else { continue };
+            let members: BTreeSet<_> = cycle.iter().copied().collect();
             if seen.insert(members) {
-                let mut text = self.files[circle[0]].0.clone();
-                for (at, file) in circle.iter().enumerate() {
-                    let next = circle[(at + 1) % circle.len()];
+                let mut text = self.files[cycle[0]].0.clone();
+                for (at, file) in cycle.iter().enumerate() {
+                    let next = cycle[(at + 1) % cycle.len()];
                     let _ = write!(text, " -> {} (by {})", self.files[next].0, uses[file][next]);
                 }
-                told.push(text);
+                reports.push(text);
             }
         }
-        told
+        reports
     }
 }
 
-/// The files of the shortest way from `start` back to it.
-fn shortest_circle<'a>(
+/// Breadth-first search for the shortest path from `start` back to itself.
+fn shortest_cycle<'a>(
     start: &'a Vec<String>,
     uses: &BTreeMap<&'a Vec<String>, BTreeMap<&'a Vec<String>, String>>,
 ) -> Option<Vec<&'a Vec<String>>> {
-    let mut came_from: BTreeMap<&Vec<String>, &Vec<String>> = BTreeMap::new();
+    let mut predecessors: BTreeMap<&Vec<String>, &Vec<String>> = BTreeMap::new();
     let mut queue = VecDeque::from([start]);
     while let Some(file) = queue.pop_front() {
         for next in uses.get(file).into_iter().flat_map(BTreeMap::keys).copied() {
             if next == start {
-                let mut circle = vec![file];
-                while *circle.last().unwrap() != start {
-                    circle.push(came_from[circle.last().unwrap()]);
+                let mut cycle = vec![file];
+                while *cycle.last().unwrap() != start {
+                    cycle.push(predecessors[cycle.last().unwrap()]);
                 }
-                circle.reverse();
-                return Some(circle);
+                cycle.reverse();
+                return Some(cycle);
             }
-            came_from.entry(next).or_insert_with(|| {
+            predecessors.entry(next).or_insert_with(|| {
                 queue.push_back(next);
                 file
             });
@@ -253,11 +247,14 @@ fn shortest_circle<'a>(
     None
 }
 
-/// What `find` says of each crate but those in `but`.
-fn findings(but: &[&str], find: impl Fn(&Crate) -> Vec<String>) -> Vec<String> {
+/// Runs `find` on each of the crates in `dirs`.
+fn findings<'a>(
+    dirs: impl IntoIterator<Item = &'a str>,
+    find: impl Fn(&Crate) -> Vec<String>,
+) -> Vec<String> {
     let texts = texts(&[".rs"]);
     let mut findings = Vec::new();
-    for (name, _) in LAYERS.iter().filter(|(name, _)| !but.contains(name)) {
+    for name in dirs {
         let files = texts.iter().filter_map(|(file, text)| {
             let path = file.strip_prefix(name)?.strip_prefix("/src/")?;
             Some((path, text.as_str()))
@@ -269,47 +266,46 @@ fn findings(but: &[&str], find: impl Fn(&Crate) -> Vec<String>) -> Vec<String> {
 }
 
 #[test]
-fn no_files_of_a_crate_need_each_other_in_a_circle() {
-    let findings = findings(MAY_HAVE_CIRCLES, Crate::circles);
-    assert_none("files that use each other in a circle; move the definition that both need", &findings);
+fn files_have_no_import_cycles() {
+    let findings = findings(LAYERS.iter().map(|(dir, _)| *dir), Crate::cycles);
+    assert_none("import cycle between files; move the shared definition", &findings);
 }
 
 #[test]
-fn no_folders_of_a_crate_need_each_other_in_a_circle() {
-    let findings = findings(MAY_HAVE_FOLDER_CIRCLES, Crate::folder_circles);
-    assert_none("folders that use each other in a circle; move what both need", &findings);
+fn directories_have_no_import_cycles() {
+    let findings = findings(LAYERS.iter().map(|(dir, _)| *dir), Crate::directory_cycles);
+    assert_none("import cycle between directories; move the shared definition", &findings);
 }
 
 #[test]
-fn folders_of_the_broker_use_only_their_own_floor_and_those_below() {
-    let others: Vec<&str> = LAYERS.iter().map(|(name, _)| *name).filter(|name| *name != "broker").collect();
-    let floor = |folder: &str| BROKER_FLOORS.iter().position(|floor| floor.contains(&folder));
-    let findings = findings(&others, |broker| {
+fn broker_modules_use_only_their_own_and_lower_layers() {
+    let layer = |directory: &str| BROKER_LAYERS.iter().position(|layer| layer.contains(&directory));
+    let findings = findings(["broker"], |broker| {
         let mut found = Vec::new();
-        for (folder, used) in broker.folder_uses() {
-            let Some(own) = floor(folder) else {
-                found.push(format!("{folder} has no floor"));
+        for (directory, used) in broker.directory_uses() {
+            let Some(own) = layer(directory) else {
+                found.push(format!("{directory} has no layer"));
                 continue;
             };
-            let above = used.iter().filter(|(used, _)| floor(used).is_none_or(|floor| floor > own));
-            found.extend(above.map(|(used, by)| format!("{folder} uses {used}, which is above ({by})")));
+            let above = used.iter().filter(|(used, _)| layer(used).is_none_or(|layer| layer > own));
+            found.extend(above.map(|(used, by)| format!("{directory} uses {used}, which is above ({by})")));
         }
         found
     });
-    assert_none("the floors of `broker/src`, see ARCHITECTURE.md", &findings);
+    assert_none("the broker follows the layers in ARCHITECTURE.md", &findings);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn circles(texts: &[(&str, &str)]) -> Vec<String> {
-        Crate::new(texts).circles()
+    fn cycles(texts: &[(&str, &str)]) -> Vec<String> {
+        Crate::new(texts).cycles()
     }
 
     #[test]
-    fn a_circle_of_three_is_named_with_the_paths_that_make_it() {
-        let found = circles(&[
+    fn a_cycle_is_reported_with_its_paths() {
+        let found = cycles(&[
             ("lib.rs", "mod a; mod b; mod c; pub use a::A;"),
             ("a.rs", "use crate::b::B; pub struct A(B);"),
             ("b.rs", "pub struct B(super::c::C);"),
@@ -319,18 +315,18 @@ mod tests {
     }
 
     #[test]
-    fn a_parent_that_only_declares_and_re_exports_is_in_no_circle() {
+    fn a_parent_that_only_declares_and_re_exports_forms_no_cycle() {
         let parent = "mod child; pub use child::{One, Two}; pub struct Kept;";
         let child = "use super::Kept; pub struct One(Kept); pub struct Two;";
-        assert_eq!(circles(&[("lib.rs", parent), ("child.rs", child)]), [] as [&str; 0]);
+        assert_eq!(cycles(&[("lib.rs", parent), ("child.rs", child)]), [] as [&str; 0]);
         let parent = format!("{parent} fn uses(_: One) {{}}");
-        assert_eq!(circles(&[("lib.rs", &parent), ("child.rs", child)]).len(), 1);
+        assert_eq!(cycles(&[("lib.rs", &parent), ("child.rs", child)]).len(), 1);
         let parent = "mod child; pub struct Kept; fn uses() { child::start() }";
-        assert_eq!(circles(&[("lib.rs", parent), ("child.rs", child)]).len(), 1);
+        assert_eq!(cycles(&[("lib.rs", parent), ("child.rs", child)]).len(), 1);
     }
 
     #[test]
-    fn a_circle_between_folders_is_told_by_each_of_its_arrows() {
+    fn a_directory_cycle_is_reported_edge_by_edge() {
         let texts = [
             ("lib.rs", "mod a; mod b; mod c;"),
             ("a/mod.rs", "mod one; mod two;"),
@@ -341,8 +337,8 @@ mod tests {
             ("b/four.rs", "use crate::a::two::W; pub struct F(W);"),
             ("c.rs", "use crate::a::two::W; pub struct C(W);"),
         ];
-        assert_eq!(circles(&texts), [] as [&str; 0]);
-        let found = Crate::new(&texts).folder_circles();
+        assert_eq!(cycles(&texts), [] as [&str; 0]);
+        let found = Crate::new(&texts).directory_cycles();
         assert_eq!(
             found,
             ["a -> b (a/one.rs by crate::b::three::T)", "b -> a (b/four.rs by crate::a::two::W)"]
@@ -350,8 +346,8 @@ mod tests {
     }
 
     #[test]
-    fn tests_comments_and_modules_by_name_alone_make_no_circle() {
-        let found = circles(&[
+    fn tests_comments_and_module_imports_form_no_cycle() {
+        let found = cycles(&[
             ("lib.rs", "mod a; mod b;"),
             ("a/mod.rs", "mod tests; #[cfg(test)] mod testing; use crate::b; fn f() { b::g() }"),
             ("a/testing.rs", "use crate::b::g;"),

@@ -1,0 +1,71 @@
+//! Development commands: `cargo xtask <command>`.
+//!
+//! Every command prints the programs it runs, so that a failing step can be repeated by hand.
+
+mod dist;
+mod shell;
+
+use std::process::ExitCode;
+
+use anyhow::{Result, bail};
+
+use crate::shell::{cargo, command, run};
+
+const USAGE: &str = "\
+Usage: cargo xtask <COMMAND> [ARGS]
+
+Commands:
+  check        Formatting, clippy, tidy and cargo-deny; run it before every commit
+  test         All tests; ARGS go to `cargo test`, such as a test name
+  tidy         The repository's conventions: layers, cycles, wording, links
+  sim          Simulation seeds, such as `sim --seeds 1000..3000 raft`
+  conformance  Stock RocketMQ clients against a real group, such as `conformance go`
+  dist         A release archive in target/dist";
+
+fn main() -> ExitCode {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let Some((name, args)) = args.split_first() else {
+        eprintln!("{USAGE}");
+        return ExitCode::from(2);
+    };
+    let result = match (name.as_str(), args) {
+        ("check", []) => check(),
+        ("test", _) => run(cargo("test --workspace --locked").args(args)),
+        ("tidy", _) => tidy(args),
+        ("sim", _) => run(command("cluster-tests/simfuzz").args(args)),
+        ("conformance", _) => run(command("conformance/run").args(args)),
+        ("dist", []) => dist::build_archive(),
+        ("help" | "--help" | "-h", _) => {
+            println!("{USAGE}");
+            Ok(())
+        }
+        _ => {
+            eprintln!("{USAGE}");
+            return ExitCode::from(2);
+        }
+    };
+    if let Err(error) = result {
+        eprintln!("xtask: {error:#}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+fn check() -> Result<()> {
+    run(&mut cargo("fmt --all --check"))?;
+    run(&mut cargo("clippy --workspace --all-targets --locked -- -D warnings"))?;
+    tidy(&[])?;
+    deny()
+}
+
+fn tidy(args: &[String]) -> Result<()> {
+    run(cargo("test --quiet --package xtask --test tidy --locked").args(args))
+}
+
+/// Runs the checks of `cargo deny` that need no advisory database.
+fn deny() -> Result<()> {
+    if !cargo("deny --version").output().is_ok_and(|output| output.status.success()) {
+        bail!("cargo-deny is not installed; run `cargo install --locked cargo-deny`");
+    }
+    run(&mut cargo("deny --locked check --hide-inclusion-graph bans licenses sources"))
+}
