@@ -3,9 +3,10 @@
 pub(crate) mod foreign;
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
-use std::sync::{Arc, Mutex, RwLock};
 
+use parking_lot::{Mutex, RwLock};
 use platform::watch;
 use platform::{DiskLock, Platform, Spawner};
 use protocol::message::MessageView;

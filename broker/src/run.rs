@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use platform::Platform;
 use platform::watch;
-use raft::{BoxFuture, node_name};
+use raft::node_name;
 use remoting::{Handler, Server, ServerConfig};
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};

@@ -1,9 +1,10 @@
 //! State shared by every kind of client: connections, routes, identity and background tasks.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use platform::Platform;
 use protocol::Command;
 use protocol::message::id::UniqueKeys;
@@ -49,7 +50,7 @@ impl Tasks {
     }
 
     fn take(&self) -> Vec<JoinHandle<()>> {
-        std::mem::take(&mut *self.0.lock().expect("no panic while it is held"))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 

@@ -1,7 +1,8 @@
 //! Routing of requests that brokers send to a client.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use protocol::{Command, ResponseCode};
 use remoting::{Connection, Handler, Responder};
 use tokio::sync::Notify;
@@ -30,11 +31,11 @@ impl InboundRouter {
 
     /// Registers a receiver.
     pub(crate) fn register(&self, receiver: Weak<dyn RequestReceiver>) {
-        self.receivers.lock().unwrap_or_else(PoisonError::into_inner).push(receiver);
+        self.receivers.lock().push(receiver);
     }
 
     fn receiver_for(&self, code: i32) -> Option<Arc<dyn RequestReceiver>> {
-        let receivers = self.receivers.lock().unwrap_or_else(PoisonError::into_inner);
+        let receivers = self.receivers.lock();
         receivers.iter().filter_map(Weak::upgrade).find(|receiver| receiver.accepts(code))
     }
 }

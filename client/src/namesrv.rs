@@ -1,9 +1,10 @@
 //! Name server selection and failover.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use protocol::command::route::{GetRouteInfo, TopicRouteData};
 use protocol::{Command, RequestCode, ResponseCode};
 use tokio::time::Instant;
@@ -64,13 +65,13 @@ impl NameServers {
     fn attempt_order(&self) -> Vec<usize> {
         let (first, count, now) = (self.current.load(Ordering::Relaxed), self.addrs.len(), Instant::now());
         let mut order: Vec<usize> = (0..count).map(|step| (first + step) % count).collect();
-        let avoided = self.avoided.lock().expect("no panic while it is held");
+        let avoided = self.avoided.lock();
         order.sort_by_key(|index| avoided[*index].is_some_and(|until| until > now)); // a stable sort
         order
     }
 
     fn avoid(&self, index: usize, until: Option<Instant>) {
-        self.avoided.lock().expect("no panic while it is held")[index] = until;
+        self.avoided.lock()[index] = until;
     }
 
     /// Switches to the next name server because the current one returned a stale route. Returns false if
@@ -81,7 +82,7 @@ impl NameServers {
     pub(crate) fn rotate(&self) -> bool {
         let (current, count) = (self.current.load(Ordering::Relaxed), self.addrs.len());
         let next = {
-            let avoided = self.avoided.lock().expect("no panic while it is held");
+            let avoided = self.avoided.lock();
             (1..count).map(|step| (current + step) % count).find(|index| avoided[*index].is_none())
         };
         if let Some(next) = next {

@@ -1,9 +1,10 @@
 //! The cache of topic routes, which is refreshed periodically and after failures.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use protocol::names;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -82,9 +83,9 @@ impl RouteCache {
 
     /// Returns the cached route.
     pub(crate) fn cached(&self, topic: &str) -> Option<Arc<TopicRoute>> {
-        let topics = self.topics.lock().expect("no panic while it is held");
+        let topics = self.topics.lock();
         let topic = topics.get(topic)?;
-        topic.state.lock().expect("no panic while it is held").route.clone()
+        topic.state.lock().route.clone()
     }
 
     /// Returns a route from a request that started after this call.
@@ -94,10 +95,10 @@ impl RouteCache {
         missing: MissingTopic,
     ) -> Result<Arc<TopicRoute>, ClientError> {
         let topic = self.entry(name);
-        let started_before = topic.state.lock().expect("no panic while it is held").refreshes_started;
+        let started_before = topic.state.lock().refreshes_started;
         let _refreshing = topic.refresh_lock.lock().await;
         {
-            let mut state = topic.state.lock().expect("no panic while it is held");
+            let mut state = topic.state.lock();
             if state.refresh_number > started_before
                 && let Some(route) = &state.route
             {
@@ -106,7 +107,7 @@ impl RouteCache {
             state.refreshes_started += 1;
         }
         let route = Arc::new(self.fetch(name, missing).await?);
-        let mut state = topic.state.lock().expect("no panic while it is held");
+        let mut state = topic.state.lock();
         let has_new_nodes = state.route.as_ref().is_none_or(|old| adds_nodes(old, &route));
         state.refresh_number = state.refreshes_started;
         state.refreshed_at = Some(Instant::now());
@@ -128,7 +129,7 @@ impl RouteCache {
     ) -> Result<Arc<TopicRoute>, ClientError> {
         let fresh = {
             let topic = self.entry(name);
-            let state = topic.state.lock().expect("no panic while it is held");
+            let state = topic.state.lock();
             state.route.clone().filter(|_| state.refreshed_at.is_some_and(|time| time.elapsed() < age))
         };
         match fresh {
@@ -139,7 +140,7 @@ impl RouteCache {
 
     /// Marks a route as stale, so that the background task refreshes it next.
     pub(crate) fn mark_stale(&self, topic: &str) {
-        let mut stale = self.stale.lock().expect("no panic while it is held");
+        let mut stale = self.stale.lock();
         if !stale.contains(topic) {
             stale.insert(topic.to_owned());
             self.stale_added.notify_one();
@@ -149,7 +150,7 @@ impl RouteCache {
     /// Waits until routes are marked as stale, then returns and clears their topics.
     pub(crate) async fn take_stale(&self) -> BTreeSet<String> {
         self.stale_added.notified().await;
-        std::mem::take(&mut *self.stale.lock().expect("no panic while it is held"))
+        std::mem::take(&mut *self.stale.lock())
     }
 
     /// Refreshes a route after the node `failed` has failed. If the name server still reports no other
@@ -186,15 +187,15 @@ impl RouteCache {
 
     /// The topics in the cache.
     pub(crate) fn topics(&self) -> Vec<String> {
-        self.topics.lock().expect("no panic while it is held").keys().cloned().collect()
+        self.topics.lock().keys().cloned().collect()
     }
 
     /// The distinct nodes of all cached routes.
     pub(crate) fn nodes(&self) -> Vec<String> {
-        let topics = self.topics.lock().expect("no panic while it is held");
+        let topics = self.topics.lock();
         let mut nodes: Vec<String> = Vec::new();
         for topic in topics.values() {
-            if let Some(route) = &topic.state.lock().expect("no panic while it is held").route {
+            if let Some(route) = &topic.state.lock().route {
                 nodes.extend(route.all_nodes().map(str::to_owned));
             }
         }
@@ -204,7 +205,7 @@ impl RouteCache {
     }
 
     fn entry(&self, name: &str) -> Arc<CacheEntry> {
-        let mut topics = self.topics.lock().expect("no panic while it is held");
+        let mut topics = self.topics.lock();
         if let Some(topic) = topics.get(name) {
             return topic.clone();
         }

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::fmt::Display;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use platform::{Clock, Platform};
 use protocol::signature::Credentials;
 use protocol::{Command, ResponseCode};
@@ -110,7 +111,7 @@ impl Transport {
 
     fn record_response(&self, addr: &str) {
         let now = self.clock.monotonic();
-        let mut last_response = self.last_response.lock().expect("no panic while it is held");
+        let mut last_response = self.last_response.lock();
         match last_response.get_mut(addr) {
             Some(time) => *time = now,
             None => drop(last_response.insert(addr.to_owned(), now)),
@@ -120,7 +121,7 @@ impl Transport {
     /// The time since the last response from `addr`, or `Duration::MAX` if there has been none.
     pub(crate) fn silent_for(&self, addr: &str) -> Duration {
         let now = self.clock.monotonic();
-        let last_response = self.last_response.lock().expect("no panic while it is held");
+        let last_response = self.last_response.lock();
         last_response.get(addr).map_or(Duration::MAX, |time| now.saturating_sub(*time))
     }
 
@@ -133,7 +134,7 @@ impl Transport {
         if !timed_out || self.clock.monotonic() < sent_at + SILENCE_MIN {
             return;
         }
-        let last = self.last_response.lock().expect("no panic while it is held").get(addr).copied();
+        let last = self.last_response.lock().get(addr).copied();
         if last.is_none_or(|last| last < sent_at) {
             self.remoting.close_addr(addr);
         }
@@ -143,7 +144,7 @@ impl Transport {
 impl Drop for Transport {
     /// Closes the connections of a client that was dropped without a shutdown.
     fn drop(&mut self) {
-        for addr in self.last_response.get_mut().expect("no panic while it is held").keys() {
+        for addr in self.last_response.get_mut().keys() {
             self.remoting.close_addr(addr);
         }
     }

@@ -17,13 +17,14 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use client::{ClientConfig, Message, Producer};
 use harness::{Cluster, ClusterOptions, PeerNetwork, WAIT_TIMEOUT};
+use parking_lot::Mutex;
 use platform::TokioNet;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -46,18 +47,18 @@ struct Acks {
 
 impl Acks {
     fn record(&self, started: u64, ended: u64) {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner).push((started, ended));
+        self.newest.lock().push((started, ended));
         self.count.fetch_add(1, Ordering::Relaxed);
     }
 
     /// The earliest acknowledgement of a send that started after `at`.
     fn first_after(&self, at: u64) -> Option<u64> {
-        let newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let newest = self.newest.lock();
         newest.iter().filter(|(started, _)| *started >= at).map(|(_, ended)| *ended).min()
     }
 
     fn clear(&self) {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.newest.lock().clear();
     }
 }
 

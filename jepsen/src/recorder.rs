@@ -3,10 +3,11 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use harness::files::Appender;
+use parking_lot::Mutex;
 use platform::{Clock, OsClock};
 
 use crate::history::{Event, Fields, Function, Kind, Process, to_jsonl};
@@ -59,7 +60,7 @@ impl Recorder {
     /// # Panics
     /// If another thread panicked while recording.
     pub fn record(&self, process: Process, kind: Kind, function: Function, fields: Fields) -> Duration {
-        let mut log = self.inner.log.lock().expect("nothing panics while recording");
+        let mut log = self.inner.log.lock();
         // Read the clock under the lock, so that times and indexes are in the same order.
         let at = self.inner.clock.monotonic();
         let index = log.events.len() as u64;
@@ -86,7 +87,7 @@ impl Recorder {
     /// # Panics
     /// As [`Recorder::record`].
     pub fn new_process(&self) -> u64 {
-        let mut log = self.inner.log.lock().expect("nothing panics while recording");
+        let mut log = self.inner.log.lock();
         log.next_process += 1;
         log.next_process - 1
     }
@@ -113,7 +114,7 @@ impl Recorder {
     /// # Panics
     /// As [`Recorder::record`].
     pub fn acked(&self) -> (u64, Duration) {
-        let log = self.inner.log.lock().expect("nothing panics while recording");
+        let log = self.inner.log.lock();
         (log.acked, log.last_acked)
     }
 
@@ -125,7 +126,7 @@ impl Recorder {
     /// # Panics
     /// As [`Recorder::record`].
     pub fn finish(&self) -> io::Result<Vec<Event>> {
-        let mut log = self.inner.log.lock().expect("nothing panics while recording");
+        let mut log = self.inner.log.lock();
         log.write();
         match log.failure.take() {
             Some(failure) => Err(failure),

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, RwLock};
 use platform::{Disk, OpenMode};
 use serde_json::{Value, json};
 
@@ -97,18 +98,18 @@ impl KvConfig {
     /// Applies a closure that returns whether it changed anything. The file is written before readers see the
     /// change, so any value that has been read survives a crash.
     fn mutate(&self, mutate: impl FnOnce(&mut Namespaces) -> bool) -> Result<(), KvError> {
-        let _guard = self.write_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.write_lock.lock();
         let mut namespaces = Namespaces::clone(&self.snapshot());
         if mutate(&mut namespaces) {
             let text = json!({ "configTable": namespaces }).to_string();
             write(&*self.disk, &self.path, text.as_bytes())?;
-            *self.namespaces.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(namespaces);
+            *self.namespaces.write() = Arc::new(namespaces);
         }
         Ok(())
     }
 
     fn snapshot(&self) -> Arc<Namespaces> {
-        self.namespaces.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.namespaces.read().clone()
     }
 }
 

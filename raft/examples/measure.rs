@@ -11,10 +11,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use platform::{Clock, OsClock, Platform};
 use raft::{
-    Apply, ApplyError, BoxFuture, Halt, Node, NodeConfig, NodeId, PeerHandler, Proposal, ProposeError,
-    ReadSeal, Reply, WriteSections,
+    Apply, ApplyError, Halt, Node, NodeConfig, NodeId, PeerHandler, Proposal, ProposeError, ReadSeal, Reply,
+    WriteSections,
 };
 use store::{Checkpoint, FlushMode, LogReader, SealState, StoredEntry};
 

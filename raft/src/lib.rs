@@ -57,7 +57,7 @@ pub use error::{
 pub use membership::identity::GroupId;
 pub use membership::member::Member;
 pub use node::{Node, ReadIndex};
-pub use peer_handler::{BoxFuture, PeerHandler};
+pub use peer_handler::PeerHandler;
 pub use proposal::{Priority, Proposal, Receipt};
 pub use state::apply::{Apply, ApplyError, Halt, ReadSeal, Reply, WriteSections};
 pub use view::{PeerHealth, PeerView, Role, View};

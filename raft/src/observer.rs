@@ -1,7 +1,7 @@
 //! The observer task, which turns openraft's metrics and this crate's own state into [`View`]s.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -267,7 +267,7 @@ impl Observer {
             unreachable: peer.unreachable(now, UNREACHABLE_AFTER),
             matched_index: matched(peer.id),
             last_contact_ms: self.network.contact_age_ms(&peer),
-            health: peer.health.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            health: peer.health.lock().clone(),
             has_group: peer.has_group.load(Ordering::Relaxed),
             is_mismatched: self.network.has_alarm(Alarm::Peer(peer.id)),
             metadata: peer.metadata().unwrap_or_default(),

@@ -1,14 +1,9 @@
 //! The application's handler for calls from other nodes.
 
-use std::future::Future;
-use std::pin::Pin;
-
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 
 use crate::NodeId;
-
-/// A boxed future.
-pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Handles calls from the application on other nodes.
 pub trait PeerHandler: Send + Sync + 'static {

@@ -10,13 +10,14 @@
 //! openraft limits only the number of messages, so the other limits are enforced here: bytes queued or in
 //! flight, entries in flight, and bytes and proposals per entry.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::raft::ClientWriteResult;
+use parking_lot::{Mutex, MutexGuard};
 use platform::mutants::is_active;
 use platform::watch;
 use store::LogReader;
@@ -337,7 +338,7 @@ struct Submissions {
 
 impl Submissions {
     fn lock(&self) -> MutexGuard<'_, InFlight<Batch>> {
-        self.in_flight.lock().unwrap_or_else(PoisonError::into_inner)
+        self.in_flight.lock()
     }
 }
 

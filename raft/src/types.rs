@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use openraft::entry::{RaftEntry, RaftPayload};
 use openraft::raft::responder::Responder;
 use openraft::vote::RaftLeaderId;
 use openraft::{OptionalSend, RaftTypeConfig};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, Record, format_v1};
 use store::{DraftEntry, EffectList, EntryKind, LogPoint, PendingEntry, StoredEntry};
@@ -87,7 +88,7 @@ impl PartsSlot {
 
     /// Takes the parts, unless they were already taken.
     pub(crate) fn take(&self) -> Option<EntryParts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }
 

@@ -1,6 +1,8 @@
 //! Warnings about this node that appear in its view but not in openraft's metrics.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// The current warnings, shared between the tasks that set them and the observer.
 #[derive(Clone, Default)]
@@ -17,18 +19,18 @@ pub(crate) struct WarningSet {
 
 impl Warnings {
     pub(crate) fn get(&self) -> WarningSet {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     /// Returns whether the warning changed.
     pub(crate) fn set_configuration(&self, differs: Option<String>) -> bool {
-        let mut warnings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warnings = self.0.lock();
         let has_changed = warnings.configuration != differs;
         warnings.configuration = differs;
         has_changed
     }
 
     pub(crate) fn set_checkpoint(&self, error: Option<String>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).checkpoint = error;
+        self.0.lock().checkpoint = error;
     }
 }

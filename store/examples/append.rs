@@ -4,9 +4,10 @@
 //! Raft, it keeps up to 64 unflushed entries in flight.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 
 use bytes::BytesMut;
+use parking_lot::{Condvar, Mutex};
 use platform::Platform;
 use protocol::message::{UnitFields, encode_unit};
 use store::{Checkpoints, CommitLog, DraftEntry, EffectList, EntryKind, FlushMode, LogOptions, PendingEntry};
@@ -53,9 +54,8 @@ fn measure(dir: &std::path::Path, flush: FlushMode, batch: u64) -> Result<u64, B
         };
         {
             let (count, changed) = &*in_flight;
-            let count = count.lock().map_err(|_| "poisoned")?;
-            let mut count =
-                changed.wait_while(count, |count| *count >= IN_FLIGHT_MAX).map_err(|_| "poisoned")?;
+            let mut count = count.lock();
+            changed.wait_while(&mut count, |count| *count >= IN_FLIGHT_MAX);
             *count += 1;
         }
         let done = Arc::clone(&in_flight);
@@ -63,7 +63,7 @@ fn measure(dir: &std::path::Path, flush: FlushMode, batch: u64) -> Result<u64, B
             vec![PendingEntry::Draft(draft)],
             Box::new(move |result| {
                 result.expect("flush failed");
-                *done.0.lock().expect("lock poisoned") -= 1;
+                *done.0.lock() -= 1;
                 done.1.notify_one();
             }),
         )?;

@@ -120,7 +120,7 @@ fn catch_up_queues(
         let (next, queue) = (QueueOffset(*next), queues.get(topic, *queue_id));
         match lost {
             Some(lost) if queue.is_some() || starts_at_zero => {
-                fill_with_lost(queues, topic, *queue_id, next, lost)
+                fill_with_lost(queues, topic, *queue_id, next, lost);
             }
             _ if queue.is_none_or(|queue| queue.max() != next) => {
                 queues.reset_queue(topic, *queue_id, next)?;

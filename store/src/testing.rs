@@ -1,10 +1,11 @@
 //! Shared helpers for this crate's tests.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::sync::{Arc, Mutex};
 
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use platform::{Clock, Disk, ManualClock, Platform};
 use protocol::message::{UnitFields, encode_unit};
 use serde::{Deserialize, Serialize};
@@ -111,11 +112,11 @@ pub(crate) struct CallbackLog(Arc<Mutex<Vec<(u64, bool)>>>);
 impl CallbackLog {
     pub(crate) fn done(&self, id: u64) -> FlushCallback {
         let results = self.0.clone();
-        Box::new(move |result| results.lock().unwrap().push((id, result.is_ok())))
+        Box::new(move |result| results.lock().push((id, result.is_ok())))
     }
 
     pub(crate) fn all(&self) -> Vec<(u64, bool)> {
-        self.0.lock().unwrap().clone()
+        self.0.lock().clone()
     }
 }
 

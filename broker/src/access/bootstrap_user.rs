@@ -44,7 +44,7 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
                     continue; // `initAuthenticationUser` has not been checked yet
                 }
                 Err(error) => {
-                    warn!(user = username, %error, "failed to create the configured super user; retrying in the next term")
+                    warn!(user = username, %error, "failed to create the configured super user; retrying in the next term");
                 }
             }
         }

@@ -84,10 +84,10 @@ pub fn requested(
             |kind, name: Option<&str>| ResourceAccess { actions, kind, name: name.map(str::to_owned) };
         match resource {
             Resource::Topic => {
-                requested.extend(resources.topics.iter().map(|name| ResourceAccess::topic(name, actions)))
+                requested.extend(resources.topics.iter().map(|name| ResourceAccess::topic(name, actions)));
             }
             Resource::Group => {
-                requested.extend(resources.groups.iter().map(|name| ResourceAccess::group(name, actions)))
+                requested.extend(resources.groups.iter().map(|name| ResourceAccess::group(name, actions)));
             }
             Resource::Topics => requested.push(access(ResourceKind::Topic, None)),
             Resource::Groups => requested.push(access(ResourceKind::Group, None)),

@@ -16,10 +16,11 @@ pub mod freshness;
 mod to_timer;
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use platform::mutants::is_active;
 use platform::watch;
 use protocol::message::{self, MessageView, UnitError, UnitFields, properties};
@@ -81,11 +82,7 @@ pub async fn deliver(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let tracking = async {
         let mut leader_seen_at = None;
         loop {
-            track_arrivals(
-                &node,
-                &mut leader_seen_at,
-                &mut arrivals.lock().unwrap_or_else(PoisonError::into_inner),
-            );
+            track_arrivals(&node, &mut leader_seen_at, &mut arrivals.lock());
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
@@ -93,7 +90,7 @@ pub async fn deliver(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         let mut levels: Vec<DelayLevel> = Vec::new();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            let level_count = arrivals.lock().unwrap_or_else(PoisonError::into_inner).len();
+            let level_count = arrivals.lock().len();
             levels.extend((levels.len()..level_count).map(|n| DelayLevel::new(n as i32 + 1)));
             for level in &mut levels {
                 level.deliver(&node, &arrivals).await;
@@ -308,7 +305,7 @@ fn next_batch(
             break;
         }
         let remaining = {
-            let arrivals = arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+            let arrivals = arrivals.lock();
             arrivals[(level - 1) as usize].remaining(offset as u64, view.store_timestamp_ms, node.monotonic())
         };
         if remaining != Some(Duration::ZERO) && !is_active("delivery-early") {

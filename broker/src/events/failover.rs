@@ -1,6 +1,6 @@
 //! Failover timing: the new leader measures how long each phase of a takeover took, and reports it.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{NodeId, Role, View};
@@ -105,7 +105,7 @@ pub(crate) async fn report(node: Arc<Node>, term: u64, takeover: Takeover) {
         tokio::time::timeout(PHASE_TIMEOUT, first_put).await.ok()
     };
     let (registered, acked) = tokio::join!(registered, acked);
-    *node.events.last_failover.lock().unwrap_or_else(PoisonError::into_inner) = Some(FailoverTimings {
+    *node.events.last_failover.lock() = Some(FailoverTimings {
         detect: takeover.detect,
         elect: takeover.elect,
         ready: takeover.ready,

@@ -2,8 +2,8 @@
 //! alarms.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use platform::watch;
@@ -317,7 +317,7 @@ pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
         );
         alarms.push(format!("the disk that holds {} is full ({free}); rejecting sends", root.display()));
     }
-    let kept_for = node.group.retention_pins.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let kept_for = node.group.retention_pins.lock().clone();
     alarms.extend(kept_for.iter().map(|description| format!("old segments are kept for {description}")));
     let backlog = node.group.backlog();
     if let Some(error) = backlog.error {

@@ -6,10 +6,11 @@
 //! rejects everything else.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use protocol::command::pull::{PullRequest, PullResponse};
 use protocol::{Command, RequestCode, ResponseCode as code};
 use raft::{View, node_name};
@@ -98,7 +99,7 @@ impl Handler for Admission {
 
 impl Inner {
     fn lock(&self) -> MutexGuard<'_, VecDeque<HeldBatch>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock()
     }
 
     /// How long to hold `request`. Requests that clients do not retry promptly are held for almost the whole

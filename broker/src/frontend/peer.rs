@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use platform::Spawner;
-use raft::{BoxFuture, NodeId, PeerHandler};
+use raft::{NodeId, PeerHandler};
 use store::codec::{self, Record};
 use tokio::sync::oneshot;
 use tracing::warn;

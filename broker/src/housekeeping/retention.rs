@@ -8,7 +8,6 @@
 //! that is cut off deletes nothing.
 
 use std::io;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -213,7 +212,7 @@ fn unpinned_bound(node: &Node, wanted: CommitlogOffset) -> io::Result<(Commitlog
 /// Records the pins for the alarms, and logs when pinning starts or ends.
 fn report_pins(node: &Node, pins: Vec<RetentionPin>) {
     let current: Vec<String> = pins.into_iter().map(|pin| pin.description).collect();
-    let mut before = node.group.retention_pins.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut before = node.group.retention_pins.lock();
     match (before.is_empty(), current.is_empty()) {
         (true, false) => warn!("old segments are kept for {}", current.join("; ")),
         (false, true) => info!("pending messages no longer pin any old segment"),

@@ -121,7 +121,7 @@ fn step_down(runtime: &tokio::runtime::Runtime, raft: &raft::Node, group: &str, 
     match runtime.block_on(raft.transfer_leader(to, TRANSFER_TIMEOUT)) {
         Ok(()) => info!(group, node = me, to = node_name(to), "transferred leadership"),
         Err(error) => {
-            warn!(group, node = me, to = node_name(to), %error, "failed to transfer leadership; retrying")
+            warn!(group, node = me, to = node_name(to), %error, "failed to transfer leadership; retrying");
         }
     }
 }

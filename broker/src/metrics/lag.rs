@@ -5,7 +5,6 @@
 //! left out.
 
 use std::collections::HashMap;
-use std::sync::PoisonError;
 
 use crate::lookup::store_time_at;
 use crate::metrics::lag_cache::{LagCache, LagKey, LagKind};
@@ -64,7 +63,7 @@ pub(super) fn compute_all(node: &Node) -> Vec<Lag> {
     let offsets = node.group.tables().offset_table();
     let term = node.group.views.borrow().term;
     let now_ms = node.now_ms() as i64;
-    let mut ages = node.own::<LagCache>().0.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut ages = node.own::<LagCache>().0.lock();
     let mut lookup = TimeLookup { cached: &ages, current: HashMap::new(), reads_left: READS_MAX };
     let mut lags = Vec::new();
     for (key, queues) in &offsets {

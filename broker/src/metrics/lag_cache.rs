@@ -1,7 +1,8 @@
 //! The cache of store times behind the consumer lag metrics.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 /// Which backlog a cached time belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

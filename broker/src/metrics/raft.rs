@@ -1,7 +1,6 @@
 //! Raft metrics: role, log progress, peers and the last failover.
 
 use std::fmt;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use raft::{Role, View};
@@ -54,7 +53,7 @@ pub(super) fn collect(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::
     let help = "Time for an append to the log to become durable.";
     let times = [(NO_LABELS, node.group.log.append_times())];
     out.histograms("rocketmq_raft_append_latency_milliseconds", help, 1_000, times)?;
-    let split = *node.events.last_failover.lock().unwrap_or_else(PoisonError::into_inner);
+    let split = *node.events.last_failover.lock();
     if let Some(split) = split {
         let phases = [
             ("detect", Some(split.detect)),

@@ -5,9 +5,9 @@
 //! reset on restart.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use store::QueueInfo;
 use tracing::warn;
@@ -45,7 +45,7 @@ pub struct DeletedUnread(Mutex<BTreeMap<Subscription, Loss>>);
 
 impl DeletedUnread {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Subscription, Loss>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Messages lost per subscription since the process started.

@@ -1,9 +1,10 @@
 //! This node's replica of the broker group: the Raft node, the log, and the state derived from it.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use platform::Clock;
 use platform::mutants::is_active;
 use platform::watch;
@@ -68,7 +69,7 @@ pub struct Group {
 impl Group {
     /// Read access to the replicated tables. Never hold the guard across an await.
     pub fn tables(&self) -> RwLockReadGuard<'_, Tables> {
-        self.tables.read().expect("lock is not poisoned")
+        self.tables.read()
     }
 
     /// This node's id within the group.
@@ -247,7 +248,7 @@ impl Group {
     }
 
     fn reserve_bytes(&self, wanted: u64) -> Result<(), SubmitError> {
-        let mut budget = self.budget.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut budget = self.budget.lock();
         // Measure a copy, so that applying entries does not have to wait.
         let measure = || {
             let tables = self.tables().clone();

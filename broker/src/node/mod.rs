@@ -25,10 +25,11 @@ pub use clients::Clients;
 pub use own::Own;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use platform::Platform;
 use protocol::message::id::UniqueKeys;
 use raft::NodeId;
@@ -103,7 +104,7 @@ impl Node {
 
     /// Locks the client registry. Never hold the guard across an await.
     pub fn clients(&self) -> MutexGuard<'_, Clients> {
-        self.clients.lock().expect("lock is not poisoned")
+        self.clients.lock()
     }
 
     /// The current configuration, including changes made at runtime.
@@ -162,6 +163,6 @@ impl Node {
     }
 
     pub(crate) fn lock_connections(&self) -> MutexGuard<'_, BTreeMap<ConnectionId, Arc<Connection>>> {
-        self.connections.lock().expect("lock is not poisoned")
+        self.connections.lock()
     }
 }

@@ -9,9 +9,10 @@
 //! newer ones at another leader.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use platform::mutants::is_active;
 use tokio::sync::{Notify, oneshot};
 use tracing::debug;
@@ -207,7 +208,7 @@ impl OffsetBuffer {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("lock is not poisoned")
+        self.state.lock()
     }
 }
 
@@ -258,13 +259,13 @@ mod tests {
         assert!(buffer.wait_for_pending(4, "CG", "T", 0).is_none(), "another term's");
         let pending = buffer.wait_for_pending(3, "CG", "T", 0).unwrap();
         let (release, released) = oneshot::channel();
-        let released = std::sync::Mutex::new(Some(released));
+        let released = parking_lot::Mutex::new(Some(released));
         let (proposed, mut is_proposed) = tokio::sync::mpsc::unbounded_channel();
         let task = platform::spawn(buffer.clone().run(
             || 9,
             move |_, _| {
                 proposed.send(()).unwrap();
-                let released = released.lock().unwrap().take();
+                let released = released.lock().take();
                 async {
                     released.unwrap().await.unwrap();
                     Ok(Outcome::Done { changed: true })

@@ -2,9 +2,9 @@
 //! clock has stalled.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft::NodeId;
 
 /// Smaller differences are treated as drift or clock corrections.
@@ -28,7 +28,7 @@ pub struct PeerStatus(Mutex<State>);
 
 impl PeerStatus {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Whether `node` may be queried now.

@@ -1,9 +1,9 @@
 //! Triggers name server registrations and tracks their results. `housekeeping/registration.rs` performs them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use platform::watch;
 use tracing::debug;
 
@@ -52,12 +52,12 @@ impl Registrar {
 
     /// The authentication challenge of the name server on `connection`.
     pub fn challenge_of(&self, connection: u64) -> Option<String> {
-        self.challenges.lock().unwrap_or_else(PoisonError::into_inner).get(&connection).cloned()
+        self.challenges.lock().get(&connection).cloned()
     }
 
     /// Stores a name server's authentication challenge.
     pub fn set_challenge(&self, connection: u64, challenge: &str) {
-        let mut challenges = self.challenges.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut challenges = self.challenges.lock();
         if challenges.len() > CHALLENGES_MAX {
             challenges.clear(); // mostly from closed connections; the others will be requested again
         }
@@ -67,7 +67,7 @@ impl Registrar {
     /// Records the result of a registration. `now` is the monotonic time and the wall-clock time in
     /// milliseconds.
     pub fn record_result(&self, addr: &str, failure: Option<String>, now: (Duration, u64)) {
-        let mut all = self.unregistered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.unregistered.lock();
         match failure {
             None => drop(all.remove(addr)),
             Some(reason) => {
@@ -81,7 +81,7 @@ impl Registrar {
     /// Returns an alarm for each name server at which registration has failed for longer than a restart would
     /// take.
     pub fn alarms(&self, now: Duration) -> Vec<String> {
-        let all = self.unregistered.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.unregistered.lock();
         let overdue = all.iter().filter(|(_, missing)| now.saturating_sub(missing.since) >= ALARM_DELAY);
         let describe = |(addr, missing): (&String, &Unregistered)| {
             let since = local_time::formatted(missing.since_ms);
@@ -95,7 +95,7 @@ impl Registrar {
 
     /// Records whether the name server at `addr` supports `groupAddress`.
     pub fn record_address_support(&self, addr: &str, is_supported: bool) {
-        let mut ignoring = self.ignoring_address.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ignoring = self.ignoring_address.lock();
         if is_supported {
             ignoring.remove(addr);
         } else {
@@ -105,7 +105,7 @@ impl Registrar {
 
     /// The name servers that put the nodes into topic routes even if the group has a `groupAddress`.
     pub fn ignoring_address(&self) -> Vec<String> {
-        self.ignoring_address.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        self.ignoring_address.lock().iter().cloned().collect()
     }
 
     /// Triggers a registration with all name servers, and returns its number.

@@ -6,8 +6,8 @@
 //! and the next one follows. `housekeeping/disk.rs` keeps this state up to date.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use store::CommitlogOffset;
 
 /// The result of the latest disk check.
@@ -40,11 +40,11 @@ pub struct Reserve {
 
 impl Reserve {
     fn check(&self) -> DiskCheck {
-        *self.check.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.check.lock()
     }
 
     pub fn set_check(&self, check: DiskCheck) {
-        *self.check.lock().unwrap_or_else(PoisonError::into_inner) = check;
+        *self.check.lock() = check;
     }
 
     /// Whether the log, whose end `appended` returns, has grown into the reserve since the last check.

@@ -5,9 +5,9 @@
 //! leader under that id. The new route has no such id, and clients that look for it fall back to any node.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft::{NodeId, PeerHealth, PeerView, View};
 
 /// Every client has refreshed its route within this time.
@@ -49,7 +49,7 @@ struct State {
 
 impl Routes {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Updates the state from this node's Raft view.

@@ -4,9 +4,9 @@
 //! reading any one of them would mean checksumming them all.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use store::{CommitlogOffset, LogReader};
 
 /// Size limit for each of the two generations.
@@ -30,7 +30,7 @@ struct Generations {
 
 impl VerifiedCache {
     fn lock(&self) -> MutexGuard<'_, Generations> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Reads verified, committed bytes. Returns `None` if the caller has to read and verify them itself.

@@ -1,9 +1,9 @@
 //! The commitlog's write rate. While it is high, background work yields to sends.
 
 use std::num::NonZero;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use store::CommitlogOffset;
 
 /// The rate is averaged over roughly this window.
@@ -30,7 +30,7 @@ impl Default for WriteRate {
 
 impl WriteRate {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Records that the log ends at `end` at monotonic time `now`.

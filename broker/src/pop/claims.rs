@@ -2,7 +2,9 @@
 //! same messages, and only the first to commit would get them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::pop::waiters::{ANY_QUEUE, PopWaiters};
 use crate::state::PoppedQueue;
@@ -52,7 +54,7 @@ impl QueueClaims {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<PoppedQueue, bool>> {
-        self.claimed.lock().expect("lock poisoned")
+        self.claimed.lock()
     }
 }
 

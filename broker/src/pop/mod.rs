@@ -167,7 +167,7 @@ fn is_by_priority(node: &Node, params: &PopParams) -> bool {
     };
     !params.is_order
         && factor.is_some_and(|factor| {
-            let mut rng = node.rng.lock().expect("lock poisoned");
+            let mut rng = node.rng.lock();
             rng.random_range(0..100) < factor
         })
 }
@@ -191,7 +191,7 @@ fn queues_to_scan(
     if is_by_priority {
         queues.reverse();
     } else if queues.len() > 1 {
-        let first = node.rng.lock().expect("lock poisoned").random_range(0..queues.len());
+        let first = node.rng.lock().random_range(0..queues.len());
         queues.rotate_left(first);
     }
     let retry = queue_of(&retry_topic_of(&queue_of(topic, 0)), 0);
@@ -267,7 +267,7 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
     let is_by_priority = is_by_priority(node, params);
     let (queues, retry) = queues_to_scan(node, params, is_by_priority);
     let is_retry_first = !is_by_priority && retry.is_some() && {
-        let mut rng = node.rng.lock().expect("lock poisoned");
+        let mut rng = node.rng.lock();
         rng.random_range(0..100) < RETRY_FIRST_PERCENT
     };
     let retry = Vec::from_iter(retry);

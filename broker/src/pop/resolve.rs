@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use protocol::command::pop::AckRequest;
-use raft::BoxFuture;
 use remoting::Reply;
 
 use crate::node::Node;

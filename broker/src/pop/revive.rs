@@ -8,10 +8,11 @@
 //! is void and is never delivered.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use parking_lot::{Mutex, MutexGuard};
 use platform::watch;
 use protocol::message::{self, UnitError, UnitFields, properties};
 use raft::Proposal;
@@ -69,7 +70,7 @@ impl CatchUpTracker {
 type SharedExpiryQueue = Arc<Mutex<ExpiryQueue>>;
 
 fn lock(expiries: &SharedExpiryQueue) -> MutexGuard<'_, ExpiryQueue> {
-    expiries.lock().unwrap_or_else(PoisonError::into_inner)
+    expiries.lock()
 }
 
 /// Runs until shutdown. Tracks leases, and redelivers the expired ones while this node is the leader.

@@ -4,9 +4,10 @@
 //! To avoid a lost wakeup, a pop must check its queues again after it has registered here.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use protocol::names;
 use tokio::sync::oneshot;
 
@@ -174,7 +175,7 @@ impl PopWaiters {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("lock poisoned")
+        self.inner.lock()
     }
 }
 

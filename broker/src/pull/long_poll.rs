@@ -8,9 +8,10 @@
 //! parking.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// Decides whether a new message should wake a held pull.
 pub trait TagMatcher {
@@ -136,8 +137,8 @@ impl<P: TagMatcher> LongPolls<P> {
         due
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, ByQueue<P>> {
-        self.held.lock().expect("lock poisoned")
+    fn lock(&self) -> parking_lot::MutexGuard<'_, ByQueue<P>> {
+        self.held.lock()
     }
 }
 

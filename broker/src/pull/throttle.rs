@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::num::NonZero;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// A consumer's read rate limit, as a multiple of the log's growth rate.
 const CATCH_UP_FACTOR: f64 = 1.25;
@@ -29,7 +30,7 @@ pub struct Throttle {
 
 impl Throttle {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(SocketAddr, String), Duration>> {
-        self.due.lock().unwrap_or_else(PoisonError::into_inner)
+        self.due.lock()
     }
 
     /// Returns how long to delay a response of `bytes` while the log grows by `rate` bytes per second, or

@@ -181,7 +181,7 @@ pub fn repair_or_report(group: &Group, queue: &ConsumeQueue, position: i64, erro
         }
         Ok(_) => {}
         Err(reason) => {
-            tracing::debug!(position, %reason, "failed to validate the consume queue against the commitlog")
+            tracing::debug!(position, %reason, "failed to validate the consume queue against the commitlog");
         }
     }
     if let Ok(Some(unit)) = queue.unit(queue_offset) {

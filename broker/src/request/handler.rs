@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use protocol::Command;
-use raft::BoxFuture;
 use remoting::Reply;
 
 use crate::node::Node;

@@ -157,7 +157,7 @@ impl RetryMessage {
                 Some(existing) => existing.read_queue_nums.min(group.retry_queue_nums),
                 None => group.retry_queue_nums,
             };
-            let mut rng = node.rng.lock().expect("lock is not poisoned");
+            let mut rng = node.rng.lock();
             let queue_id = rng.random_range(0..queues.max(1));
             (topic, queue_id)
         };

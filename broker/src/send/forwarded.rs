@@ -8,13 +8,15 @@
 //! a single message.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use platform::mutants::is_active;
 use platform::watch;
-use raft::{BoxFuture, NodeId, ProposeError, node_name};
+use raft::{NodeId, ProposeError, node_name};
 use store::codec;
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
@@ -47,7 +49,7 @@ impl ForwardedSends {
     pub fn accept(&self, node: &Arc<Node>, from: NodeId, frame: Bytes) -> BoxFuture<'static, Bytes> {
         let (reply, response) = oneshot::channel();
         {
-            let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tasks = self.0.lock();
             let task = tasks.entry(from).or_insert_with(|| {
                 let (frames, receiver) = mpsc::unbounded_channel(); // bounded by the connection's limit on calls in flight
                 platform::spawn(serve_peer(Arc::downgrade(node), from, receiver));

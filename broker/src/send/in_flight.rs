@@ -3,8 +3,9 @@
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use platform::watch;
 use raft::Receipt;
 use store::CommitlogOffset;
@@ -95,7 +96,7 @@ pub struct Claim {
 
 impl InFlightKeys {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records that the message at `offset` is not the original for the key that points to it. The next send

@@ -10,8 +10,8 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use protocol::ResponseCode as code;
 use tokio::sync::oneshot;
 
@@ -66,7 +66,7 @@ impl Lane {
 
 impl Lanes {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Registers consecutive sends of `client`, and holds them if they, or earlier ones, need a probe.

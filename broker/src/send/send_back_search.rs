@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use protocol::command::send::SendBackRequest;
 use protocol::message::{self, MessageView, properties};
 use protocol::names;
-use raft::BoxFuture;
 use remoting::Reply;
 
 use crate::lookup;

@@ -15,10 +15,11 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use protocol::command::send::SendRequest;
 use protocol::message::{self, MessageView, batch, properties};
 use protocol::names;
-use raft::{BoxFuture, Receipt};
+use raft::Receipt;
 use remoting::Reply;
 use store::{LogReader, ReadError, StoredEntry};
 

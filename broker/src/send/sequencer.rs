@@ -7,10 +7,11 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::send::PendingSend;
@@ -123,7 +124,7 @@ impl Sequencer {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, SequencerState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Whether sends for the leader of `term` can be admitted now. `is_dequeued` is true for sends that come

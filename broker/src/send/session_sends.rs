@@ -6,9 +6,10 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft::ProposeError;
 use remoting::Connection;
 
@@ -49,7 +50,7 @@ impl SessionSends {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<VecDeque<SessionBundle>>> {
-        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
+        self.backlog.lock()
     }
 
     /// Proposes a bundle, immediately unless it or an earlier one has to wait. Only the connection's read
@@ -152,7 +153,7 @@ impl SessionSends {
                 SendPlan::Store(staged) => proposed_sends.push((send, *staged)),
                 SendPlan::Reject(rejection) => send.reject(node, rejection),
                 SendPlan::Duplicate(duplicate) => {
-                    drop(platform::spawn(resolve_duplicate(Arc::clone(node), send, duplicate)))
+                    drop(platform::spawn(resolve_duplicate(Arc::clone(node), send, duplicate)));
                 }
             }
         }

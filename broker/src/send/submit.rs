@@ -204,7 +204,7 @@ fn respond_to_unstaged(
             }
             SendPlan::Reject(rejection) => send.reject(node, rejection),
             SendPlan::Duplicate(duplicate) => {
-                drop(platform::spawn(resolve_duplicate(Arc::clone(node), send, duplicate)))
+                drop(platform::spawn(resolve_duplicate(Arc::clone(node), send, duplicate)));
             }
         }
     }

@@ -277,7 +277,7 @@ fn check_properties(client_properties: &str) -> Result<(), Rejection> {
 }
 
 fn random_queue(node: &Node, layout: &TopicLayout) -> i32 {
-    let mut rng = node.rng.lock().expect("lock is not poisoned");
+    let mut rng = node.rng.lock();
     rng.random_range(0..layout.write_queue_nums.max(1))
 }
 

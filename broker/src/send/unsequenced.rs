@@ -6,8 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use protocol::command::send::SendRequest;
-use raft::{BoxFuture, ProposeError};
+use raft::ProposeError;
 use store::codec::EFFECTS_SINCE;
 
 use crate::node::Node;

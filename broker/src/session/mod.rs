@@ -8,9 +8,10 @@ pub mod resolve;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{self, AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use protocol::Command;
 use protocol::ResponseCode as code;
 use protocol::command::session::{OpenRequest, OpenResponse, WATCH_HOLD_MS, WatchRequest, WatchResponse};
@@ -62,7 +63,7 @@ pub struct Session {
 
 impl Sessions {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Session>>> {
-        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_id.lock()
     }
 
     /// Whether sessions of `term` may continue. While the lease has lapsed, leader-only requests wait for it
@@ -87,12 +88,12 @@ impl Session {
     /// Returns a token to hold while a request may still propose something, or `None` if the session is
     /// fenced.
     pub fn enter(&self) -> Option<Arc<()>> {
-        self.token.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.token.lock().clone()
     }
 
     /// Stops admitting requests, and waits until those in flight can no longer propose anything.
     async fn fence(&self, sessions: &Sessions) {
-        self.token.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.token.lock().take();
         while self.in_flight.strong_count() > 0 {
             sleep(POLL_INTERVAL).await;
         }

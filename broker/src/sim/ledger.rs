@@ -4,9 +4,10 @@
 //! early or not once, one that was recalled and came.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// A queue of the topic, and a place in it.
@@ -67,7 +68,7 @@ pub struct Stored {
 
 impl Ledger {
     fn books(&self) -> MutexGuard<'_, Books> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     /// A promise was broken.

@@ -3,9 +3,10 @@
 //! the others ever was.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use platform::sim::Trace;
 use platform::{Platform, watch};
 use protocol::command::send::{CheckTransactionState, EndTransaction};
@@ -42,7 +43,7 @@ pub struct Decisions(Arc<Mutex<BTreeMap<String, Known>>>);
 
 impl Decisions {
     fn books(&self) -> MutexGuard<'_, BTreeMap<String, Known>> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     fn decide(&self, value: &str, commits: bool, now_ms: u64) -> bool {

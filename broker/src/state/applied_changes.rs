@@ -4,9 +4,10 @@
 //! was applied, even after a failover. Unlike sends, changes are not ordered relative to each other.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use store::codec::{NUMBERED_SINCE, Record};
 
@@ -55,7 +56,7 @@ impl AppliedChanges {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Assigns the next id to a change and starts tracking it.

@@ -5,8 +5,8 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use raft::{Receipt, Reply};
 use serde::{Deserialize, Serialize};
 use store::codec::{NUMBERED_SINCE, Record};
@@ -103,7 +103,7 @@ impl AppliedSends {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Records an applied range, if it belongs to this process.

@@ -6,9 +6,10 @@
 //! checkpointer writes them out. If those writes fail, the node rejects sends once the buffers pass a limit
 //! (`Group::is_disk_full`).
 
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use platform::mutants::is_active;
 use platform::watch;
 use protocol::message::{self, MessageView, UnitError};
@@ -102,8 +103,7 @@ impl BrokerApply {
     fn apply_entry(&self, entry: &StoredEntry) -> Result<Reply, Halt> {
         let (legacy, effects) = (legacy_deliveries(entry)?, decode_effects(entry)?);
         self.validate(&legacy, &effects)?;
-        let windows =
-            self.tables.read().expect("nothing panics while it holds this lock").dedup_keys().windows();
+        let windows = self.tables.read().dedup_keys().windows();
         let mut sent_keys = Vec::new();
         let offsets = unit_queue_offsets(entry, &effects)?;
         let local_sends = self.local_sends(&effects);
@@ -141,7 +141,7 @@ impl BrokerApply {
             })?;
         }
         if !sent_keys.is_empty() && !is_active("window-forgotten") {
-            let mut tables = self.tables.write().expect("nothing panics while it holds this lock");
+            let mut tables = self.tables.write();
             tables.insert_dedup_keys(&sent_keys);
         }
         let point = entry.header.point();
@@ -192,7 +192,7 @@ impl BrokerApply {
             Effect::HalfEnded(ended) => Some(ended),
             _ => None,
         });
-        let tables = self.tables.read().expect("nothing panics while it holds this lock");
+        let tables = self.tables.read();
         let fits = tables.check_deliveries(legacy.iter().chain(delivered));
         fits.map_err(|misfit| Halt::Entry(misfit.to_string()))?;
         tables.check_ended(ended).map_err(|not_open| Halt::Entry(not_open.to_string()))?;
@@ -208,7 +208,7 @@ impl BrokerApply {
 
     fn open_half_message(&self, unit: &MessageView<'_>, queue_offset: QueueOffset, offset: CommitlogOffset) {
         let (source, immunity_s) = parse_half_source(unit);
-        let mut tables = self.tables.write().expect("nothing panics while it holds this lock");
+        let mut tables = self.tables.write();
         tables.open_half(queue_offset.0 as i64, source, (offset.0, unit.store_timestamp_ms), immunity_s);
     }
 
@@ -216,7 +216,7 @@ impl BrokerApply {
         if delivered.is_empty() {
             return;
         }
-        let mut tables = self.tables.write().expect("nothing panics while it holds this lock");
+        let mut tables = self.tables.write();
         for delivered in delivered {
             tables.apply_delivery(delivered);
         }
@@ -235,40 +235,33 @@ impl BrokerApply {
                 Bytes::new()
             }
             Effect::TimersCompleted(taken) => {
-                self.tables.write().expect("nothing panics while it holds this lock").complete_timers(taken);
+                self.tables.write().complete_timers(taken);
                 Bytes::new()
             }
             Effect::HalfEnded(ended) => {
-                self.tables.write().expect("nothing panics while it holds this lock").end_half(ended);
+                self.tables.write().end_half(ended);
                 Bytes::new()
             }
             Effect::HalvesChecked(asked) => {
-                self.tables
-                    .write()
-                    .expect("nothing panics while it holds this lock")
-                    .record_half_checks(asked);
+                self.tables.write().record_half_checks(asked);
                 Bytes::new()
             }
             Effect::Relocate(effect) => {
-                self.tables
-                    .write()
-                    .expect("nothing panics while it holds this lock")
-                    .relocate(effect, offsets);
+                self.tables.write().relocate(effect, offsets);
                 Bytes::new()
             }
             Effect::SendRange(_) | Effect::NumberedChange(_) => Bytes::new(),
             Effect::SetFilters(effect) => {
-                self.tables.write().expect("nothing panics while it holds this lock").set_filters(effect);
+                self.tables.write().set_filters(effect);
                 Bytes::new()
             }
             Effect::SetUser(effect) => {
-                let changed =
-                    self.tables.write().expect("nothing panics while it holds this lock").set_user(effect);
+                let changed = self.tables.write().set_user(effect);
                 self.signals.access_changed.send_modify(|count| *count += 1);
                 encode_outcome(&Outcome::Done { changed }, log_index)
             }
             Effect::AdvanceLogStart(effect) => {
-                let mut tables = self.tables.write().expect("nothing panics while it holds this lock");
+                let mut tables = self.tables.write();
                 encode_outcome(&Outcome::Done { changed: tables.advance_log_start(*effect) }, log_index)
             }
             Effect::Change(change) => encode_outcome(&self.apply_change(change), log_index),
@@ -277,7 +270,7 @@ impl BrokerApply {
     }
 
     fn apply_pop_effect(&self, effect: &Effect, offsets: &[i64], log_index: u64) -> Bytes {
-        let mut tables = self.tables.write().expect("nothing panics while it holds this lock");
+        let mut tables = self.tables.write();
         let topics = tables.topic_version();
         let Some(outcome) = tables.apply_pop_effect(effect, offsets) else { return Bytes::new() };
         let has_new_topic = tables.topic_version() != topics;
@@ -296,7 +289,7 @@ impl BrokerApply {
     }
 
     fn apply_change(&self, apply_change: &Change) -> Outcome {
-        let mut tables = self.tables.write().expect("nothing panics while it holds this lock");
+        let mut tables = self.tables.write();
         let retries = tables.retry_topics_deleted_by(apply_change);
         let outcome = tables.apply(apply_change);
         drop(tables);
@@ -329,7 +322,7 @@ impl BrokerApply {
         let ends: Vec<_> = ends.map(|(queue_id, end)| (queue_id as i32, end as i64)).collect();
         let timers_end = self.timers_end();
         {
-            let mut tables = self.tables.write().expect("nothing panics while it holds this lock");
+            let mut tables = self.tables.write();
             tables.record_queue_starts(topic, ends);
             tables.cancel_timers(topic, timers_end);
         }
@@ -339,14 +332,14 @@ impl BrokerApply {
     fn cancel_delayed(&self, topic: &str) {
         let ends = self.queues.ends_of(names::SCHEDULE_TOPIC).into_iter();
         let ends = ends.map(|(queue_id, end)| ((queue_id as i32).saturating_add(1), end as i64));
-        let mut tables = self.tables.write().expect("nothing panics while it holds this lock");
+        let mut tables = self.tables.write();
         tables.cancel_delayed(topic, ends);
     }
 
     /// Reloads the replicated properties. They may include the broker permission, which name servers receive
     /// with the topics.
     fn refresh_properties(&self) {
-        let tables = self.tables.read().expect("nothing panics while it holds this lock");
+        let tables = self.tables.read();
         self.signals.live.refresh(tables.properties());
         self.signals.topics_changed.send_modify(|count| *count += 1);
         self.signals.access_changed.send_modify(|count| *count += 1);
@@ -354,7 +347,7 @@ impl BrokerApply {
 
     fn set_tables(&self, tables: Tables) {
         let _ = self.signals.leased.send(tables.leased().collect());
-        *self.tables.write().expect("nothing panics while it holds this lock") = tables;
+        *self.tables.write() = tables;
         self.refresh_properties();
     }
 
@@ -459,8 +452,7 @@ impl Apply for BrokerApply {
     fn can_apply_damaged(&self, entry: &StoredEntry) -> bool {
         // Only plain messages may be applied from a damaged entry: effects, deduplication keys and half
         // messages must be exact.
-        let windows =
-            self.tables.read().expect("nothing panics while it holds this lock").dedup_keys().windows();
+        let windows = self.tables.read().dedup_keys().windows();
         windows.is_none()
             && !has_half_messages(entry)
             && decode_effects(entry)
@@ -470,7 +462,7 @@ impl Apply for BrokerApply {
     }
 
     fn checkpoint(&mut self) -> (ReadSeal, WriteSections) {
-        let tables = self.tables.read().expect("nothing panics while it holds this lock").clone();
+        let tables = self.tables.read().clone();
         let queues = Arc::clone(&self.queues);
         let write = move |sections: &mut SectionWriter| {
             // This runs off the Raft thread. If it fails, the next start rebuilds the queues from the log.

@@ -5,9 +5,10 @@
 //! clock starts from the last lock in the log, advances with the monotonic clock on whichever node leads, and
 //! slews toward the wall clock.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use platform::Clock;
 
 /// The clock slews by at most a tenth of the elapsed time, so a lock lasts at least nine tenths of its lease.
@@ -29,12 +30,12 @@ impl LockClock {
     /// Records the timestamp of an applied lock.
     pub fn observe(&self, now_ms: u64) {
         let now = Some((now_ms, self.clock.monotonic()));
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *self.last.lock() = now;
     }
 
     /// Returns the current lock time, which is close to Unix time in milliseconds.
     pub fn now_ms(&self) -> u64 {
-        let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = *self.last.lock();
         let wall_ms = self.clock.wall_ms();
         last.map_or(wall_ms, |(last_ms, applied_at)| {
             let elapsed_ms = self.clock.monotonic().saturating_sub(applied_at).as_millis() as u64;

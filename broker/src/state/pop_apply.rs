@@ -80,7 +80,7 @@ impl Tables {
                     match self.pops.get_mut(&change.queue) {
                         // An ordered message is redelivered in place, and keeps its attempt count there.
                         Some(popped) if popped.is_ordered(handle.offset) => {
-                            popped.refund_attempt(handle.offset)
+                            popped.refund_attempt(handle.offset);
                         }
                         _ => self.returned_leases.insert(&change.queue, handle),
                     }

@@ -5,9 +5,9 @@
 //! place of the run id.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use raft::{Receipt, Reply};
 
 use super::applied_changes::ChangeId;
@@ -77,7 +77,7 @@ impl Record {
 
 impl SessionJournal {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn record_sends(

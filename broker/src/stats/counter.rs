@@ -1,8 +1,9 @@
 //! A counter with rates over the last minute, hour and day. The caller supplies the time.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
 
 /// The interval at which [`super::Stats::sample`] must be called.
 pub const SAMPLE_SECS: u64 = 10;
@@ -59,7 +60,7 @@ impl Counter {
     /// Records the current total as a sample.
     pub(super) fn sample(&self, now_secs: u64, coarse: bool) {
         let point = (now_secs, self.total());
-        let mut samples = self.samples.lock().expect("nothing panics while it holds this lock");
+        let mut samples = self.samples.lock();
         if samples.fine.is_empty() {
             // The counter did not exist at the previous sample, so it was 0 then.
             let before = (now_secs.saturating_sub(SAMPLE_SECS), 0);
@@ -74,7 +75,7 @@ impl Counter {
 
     /// Returns the rate over roughly the last `secs` seconds, up to the newest sample.
     pub fn rate_over(&self, secs: u64) -> Rate {
-        let samples = self.samples.lock().expect("nothing panics while it holds this lock");
+        let samples = self.samples.lock();
         let Some(&(until, total)) = samples.fine.back() else { return Rate::default() };
         let series = if secs < SAMPLE_SECS * FINE_SAMPLES as u64 { &samples.fine } else { &samples.coarse };
         let from = until.saturating_sub(secs);

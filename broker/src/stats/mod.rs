@@ -10,11 +10,12 @@ pub mod rpc_times;
 mod topic_ingress;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use jiff::civil::Date;
+use parking_lot::{Mutex, RwLock};
 
 pub use counter::{Counter, Rate, SAMPLE_SECS};
 use counter::{FINE_PER_COARSE, FINE_PER_MINUTE};
@@ -92,7 +93,7 @@ impl Stats {
 
     /// Returns the totals at the last two midnights.
     pub fn days(&self) -> DailyTotals {
-        *self.days.lock().expect("nothing panics while it holds this lock")
+        *self.days.lock()
     }
 
     /// Returns the counter for `key`, creating it on first use.
@@ -100,25 +101,24 @@ impl Stats {
         if let Some(counter) = self.find(name, key) {
             return counter;
         }
-        let mut counters = self.counters.write().expect("nothing panics while it holds this lock");
+        let mut counters = self.counters.write();
         Arc::clone(counters.entry(name).or_default().entry(key.to_owned()).or_default())
     }
 
     /// Returns the ingress counters of `topic`, creating them on first use.
     pub fn topic_ingress(&self, topic: &str) -> Arc<TopicIngress> {
-        let existing =
-            self.ingress.read().expect("nothing panics while it holds this lock").get(topic).cloned();
+        let existing = self.ingress.read().get(topic).cloned();
         existing.unwrap_or_else(|| {
             let messages = self.counter(name::TOPIC_PUT_NUMS, topic);
             let created = Arc::new(TopicIngress::new(messages, self.counter(name::TOPIC_PUT_SIZE, topic)));
-            let mut topics = self.ingress.write().expect("nothing panics while it holds this lock");
+            let mut topics = self.ingress.write();
             Arc::clone(topics.entry(topic.to_owned()).or_insert(created))
         })
     }
 
     /// Returns the ingress counters of all topics, sorted by name.
     pub fn all_topic_ingress(&self) -> Vec<(String, Arc<TopicIngress>)> {
-        let topics = self.ingress.read().expect("nothing panics while it holds this lock");
+        let topics = self.ingress.read();
         let mut topics: Vec<_> =
             topics.iter().map(|(name, topic)| (name.clone(), Arc::clone(topic))).collect();
         topics.sort_by(|one, other| one.0.cmp(&other.0));
@@ -127,13 +127,13 @@ impl Stats {
 
     /// Returns the counter for `key`, if it exists.
     pub fn find(&self, name: &str, key: &str) -> Option<Arc<Counter>> {
-        let counters = self.counters.read().expect("nothing panics while it holds this lock");
+        let counters = self.counters.read();
         counters.get(name)?.get(key).map(Arc::clone)
     }
 
     /// Returns a statistic's totals, sorted by key.
     pub fn by_key(&self, name: &str) -> Vec<(String, u64)> {
-        let counters = self.counters.read().expect("nothing panics while it holds this lock");
+        let counters = self.counters.read();
         let keys = counters.get(name).into_iter().flatten();
         let mut keys: Vec<_> = keys.map(|(key, counter)| (key.clone(), counter.total())).collect();
         keys.sort();
@@ -142,21 +142,21 @@ impl Stats {
 
     /// Returns the sum of a statistic over all its keys.
     pub fn total(&self, name: &str) -> u64 {
-        let counters = self.counters.read().expect("nothing panics while it holds this lock");
+        let counters = self.counters.read();
         counters.get(name).into_iter().flat_map(HashMap::values).map(|counter| counter.total()).sum()
     }
 
     /// Returns a statistic's rate over the last `secs` seconds, summed over all its keys.
     pub fn per_second(&self, name: &str, secs: u64) -> f64 {
-        let counters = self.counters.read().expect("nothing panics while it holds this lock");
+        let counters = self.counters.read();
         let rates = counters.get(name).into_iter().flat_map(HashMap::values);
         rates.map(|counter| counter.rate_over(secs).per_second).sum()
     }
 
     /// Removes the counters of a deleted topic.
     pub fn remove_topic(&self, topic: &str) {
-        self.ingress.write().expect("nothing panics while it holds this lock").remove(topic);
-        let mut counters = self.counters.write().expect("nothing panics while it holds this lock");
+        self.ingress.write().remove(topic);
+        let mut counters = self.counters.write();
         for keys in counters.values_mut() {
             keys.retain(|key, _| {
                 key != topic && key.split_once('@').is_none_or(|(key_topic, _)| key_topic != topic)
@@ -168,7 +168,7 @@ impl Stats {
     pub fn sample(&self, now_secs: u64, today: Date) {
         let totals =
             Totals { put: self.total(name::BROKER_PUT_NUMS), got: self.total(name::BROKER_GET_NUMS) };
-        self.days.lock().expect("nothing panics while it holds this lock").update(today, totals);
+        self.days.lock().update(today, totals);
         let samples = self.samples.fetch_add(1, Ordering::Relaxed);
         if samples.is_multiple_of(FINE_PER_MINUTE) {
             self.put_times.rotate();
@@ -177,7 +177,7 @@ impl Stats {
         for counter in [&self.read_hits, &self.read_misses] {
             counter.sample(now_secs, coarse);
         }
-        let counters = self.counters.read().expect("nothing panics while it holds this lock");
+        let counters = self.counters.read();
         for counter in counters.values().flat_map(HashMap::values) {
             counter.sample(now_secs, coarse);
         }

@@ -2,9 +2,10 @@
 //! maximum since startup.
 
 use std::fmt::Write;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// Exclusive upper bounds of the buckets. One more bucket holds everything slower.
 const BUCKET_ENDS_MS: [u64; 28] = [
@@ -52,7 +53,7 @@ impl PutTimes {
     /// Completes the current minute. Call it once a minute.
     pub fn rotate(&self) {
         let counted = std::array::from_fn(|bucket| self.current[bucket].swap(0, Ordering::Relaxed));
-        *self.minute.lock().expect("nothing panics while it holds this lock") = counted;
+        *self.minute.lock() = counted;
     }
 
     /// Returns the highest latency since startup.
@@ -93,7 +94,7 @@ impl PutTimes {
     }
 
     fn minute(&self) -> [u64; BUCKETS] {
-        *self.minute.lock().expect("nothing panics while it holds this lock")
+        *self.minute.lock()
     }
 }
 

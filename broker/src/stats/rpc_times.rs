@@ -1,9 +1,10 @@
 //! Latency of client requests, by request code and response code.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use platform::{Clock, Histogram, HistogramSnapshot};
 use protocol::code;
 
@@ -57,16 +58,16 @@ impl RpcTimes {
 
     fn record(&self, kind: RpcKind, duration: Duration) {
         let duration_us = duration.as_micros() as u64;
-        if let Some(times) = self.times.read().unwrap_or_else(PoisonError::into_inner).get(&kind) {
+        if let Some(times) = self.times.read().get(&kind) {
             return times.record(duration_us);
         }
-        let mut times = self.times.write().unwrap_or_else(PoisonError::into_inner);
+        let mut times = self.times.write();
         times.entry(kind).or_insert_with(|| Histogram::new(&BUCKETS_US)).record(duration_us);
     }
 
     /// Returns every series, in microseconds.
     pub fn rows(&self) -> Vec<(RpcKind, HistogramSnapshot)> {
-        let times = self.times.read().unwrap_or_else(PoisonError::into_inner);
+        let times = self.times.read();
         times.iter().map(|(kind, times)| (*kind, times.snapshot())).collect()
     }
 }

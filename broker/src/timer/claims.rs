@@ -2,7 +2,8 @@
 //! claims it first and holds the claim until the proposal's outcome is known.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// The records with a proposal in flight.
 #[derive(Debug, Default)]
@@ -17,7 +18,7 @@ struct ClaimSet {
 
 impl TimerClaims {
     fn lock(&self) -> MutexGuard<'_, ClaimSet> {
-        self.0.lock().expect("lock poisoned")
+        self.0.lock()
     }
 
     /// Claims and returns the `offsets` that are neither claimed nor already taken.

@@ -6,8 +6,9 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// Samples expire after one to two windows, because clocks drift.
 const WINDOW: Duration = Duration::from_secs(300);
@@ -35,7 +36,7 @@ impl ClientClocks {
     pub fn time_at(&self, client: SocketAddr, born_ms: i64, now: Duration) -> i64 {
         let now_ms = now.as_millis() as i64;
         let difference_ms = now_ms.saturating_sub(born_ms);
-        let mut clocks = self.0.lock().expect("lock poisoned");
+        let mut clocks = self.0.lock();
         if clocks.len() >= CLIENTS_MAX && !clocks.contains_key(&client) {
             clocks.clear();
         }
@@ -81,6 +82,6 @@ mod tests {
         for port in 0..=u16::MAX {
             clocks.time_at(client(port), i64::MIN, Duration::MAX);
         }
-        assert!(clocks.0.lock().unwrap().len() <= CLIENTS_MAX);
+        assert!(clocks.0.lock().len() <= CLIENTS_MAX);
     }
 }

@@ -1,7 +1,6 @@
 //! A node's in-memory state for timer messages.
 
-use std::sync::{Mutex, MutexGuard};
-
+use parking_lot::{Mutex, MutexGuard};
 use platform::Histogram;
 
 use super::claims::TimerClaims;
@@ -35,6 +34,6 @@ impl Default for TimerState {
 impl TimerState {
     /// Locks the clock offsets of the pending records.
     pub(super) fn clocks(&self) -> MutexGuard<'_, ClockOffsets> {
-        self.clocks.lock().expect("lock poisoned")
+        self.clocks.lock()
     }
 }

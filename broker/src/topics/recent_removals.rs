@@ -4,8 +4,9 @@
 //! receives each removal twice, and the repeat must not fail because the attribute is already gone.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// Both copies of a change arrive within this time.
 const REPEAT_WINDOW: Duration = Duration::from_secs(5);
@@ -25,7 +26,7 @@ impl RecentRemovals {
         now: Duration,
     ) -> String {
         let Some(before) = before else { return text.to_owned() };
-        let mut removed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut removed = self.0.lock();
         removed.retain(|(_, _, removed_at)| now.saturating_sub(*removed_at) < REPEAT_WINDOW);
         let mut is_first = |part: &&str| {
             let Some(key) = part.split('=').next().and_then(|signed| signed.strip_prefix('-')) else {

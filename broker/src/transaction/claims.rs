@@ -1,8 +1,8 @@
 //! Claims on half messages, which ensure that at most one commit or rollback is in flight for each.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 /// The half messages that this node is ending in its current term, until the tables show the result.
@@ -44,7 +44,7 @@ pub struct HalfClaim<'c> {
 
 impl HalfClaims {
     fn table(&self) -> MutexGuard<'_, ClaimTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Claims `half` in `term`. Claims from earlier terms are dropped, because their proposals are either

@@ -3,8 +3,9 @@
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 
+use parking_lot::{Condvar, Mutex};
 use platform::{Disk, DiskFile, DiskLock, FileIdentity, OpenMode, OsDisk, Platform, Space};
 use protocol::{Command, RequestCode as code};
 
@@ -21,12 +22,12 @@ struct Gate {
 
 impl Gate {
     fn set(&self, is_closed: bool) {
-        *self.is_closed.lock().unwrap() = is_closed;
+        *self.is_closed.lock() = is_closed;
         self.opened.notify_all();
     }
 
     fn pass(&self) {
-        drop(self.opened.wait_while(self.is_closed.lock().unwrap(), |is_closed| *is_closed).unwrap());
+        self.opened.wait_while(&mut self.is_closed.lock(), |is_closed| *is_closed);
     }
 }
 

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::BrokerConfig;
 use broker::config::Machine;
+use parking_lot::Mutex;
 use platform::{Net, Platform, PortBlock, TokioNet, watch};
 use protocol::command::route::{RegisterBroker, RegisterBrokerBody};
 use protocol::message::{self, MessageView};
@@ -376,7 +377,7 @@ impl Handler for Registrations {
             let header = RegisterBroker::read(&request).unwrap();
             let body = RegisterBrokerBody::decode(&request.body, &header).unwrap();
             let table = body.topic_config_serialize_wrapper.topic_config_table;
-            *self.0.lock().unwrap() = table.into_iter().map(|(topic, config)| (topic, config.perm)).collect();
+            *self.0.lock() = table.into_iter().map(|(topic, config)| (topic, config.perm)).collect();
         }
         responder.send(Command::response_to(&request, 0));
     }
@@ -401,7 +402,7 @@ impl NameServer {
     }
 
     pub fn perm(&self, topic: &str) -> Option<i32> {
-        self.topics.lock().unwrap().get(topic).copied()
+        self.topics.lock().get(topic).copied()
     }
 }
 

@@ -1,8 +1,9 @@
 //! The state of a queue while it is assigned to this consumer.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
@@ -48,7 +49,7 @@ impl AssignedQueue {
     }
 
     pub(super) fn process(&self) -> MutexGuard<'_, ProcessQueue> {
-        self.process.lock().expect("no panic while it is held")
+        self.process.lock()
     }
 
     /// Adds pulled messages and returns the offset up to which the queue is consumed.
@@ -125,12 +126,12 @@ impl AssignedQueue {
     }
 
     pub(super) fn add_task(&self, task: JoinHandle<()>) {
-        self.tasks.lock().expect("no panic while it is held").push(task);
+        self.tasks.lock().push(task);
     }
 
     /// Waits for the queue's tasks, and aborts any that are still running after `timeout`.
     pub(super) async fn join_tasks(&self, timeout: Duration) {
-        let tasks = std::mem::take(&mut *self.tasks.lock().expect("no panic while it is held"));
+        let tasks = std::mem::take(&mut *self.tasks.lock());
         let aborts: Vec<_> = tasks.iter().map(JoinHandle::abort_handle).collect();
         let all = async {
             for task in tasks {

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use platform::{Disk, DiskLock, OpenMode};
 
 use crate::error::ClientError;
@@ -39,7 +40,7 @@ impl LocalOffsets {
 
     /// Unlocks the file. Later calls to `store` fail.
     pub(crate) fn release(&self) {
-        self.lock.lock().expect("no panic while it is held").take();
+        self.lock.lock().take();
     }
 
     /// Loads the offsets, which are empty if the file does not exist yet.
@@ -55,7 +56,7 @@ impl LocalOffsets {
         &self,
         offsets: impl IntoIterator<Item = (MessageQueue, i64)>,
     ) -> Result<(), ClientError> {
-        let lock = self.lock.lock().expect("no panic while it is held");
+        let lock = self.lock.lock();
         if lock.is_none() {
             return Err(ClientError::Stopped);
         }

@@ -1,10 +1,11 @@
 //! The state of one consumer group member.
 
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::FutureExt;
+use parking_lot::{Mutex, MutexGuard};
 use protocol::command::heartbeat::{ConsumeType, ConsumerData};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -64,7 +65,7 @@ impl Member {
     }
 
     pub(super) fn offsets(&self) -> MutexGuard<'_, OffsetTable> {
-        self.offsets.lock().expect("no panic while it is held")
+        self.offsets.lock()
     }
 
     /// The current subscriptions.

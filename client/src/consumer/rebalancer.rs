@@ -1,9 +1,10 @@
 //! Rebalancing: acquiring and releasing the queues of a group member.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use protocol::command::heartbeat::{ConsumerList, GetConsumerList};
 use protocol::{Command, RequestCode, names};
 use tokio::sync::Notify;
@@ -47,7 +48,7 @@ impl Rebalancer {
     }
 
     fn queues(&self) -> MutexGuard<'_, Queues> {
-        self.queues.lock().expect("no panic while it is held")
+        self.queues.lock()
     }
 
     /// The currently assigned queues.
@@ -260,7 +261,7 @@ impl Rebalancer {
     fn release(self: &Arc<Self>, queue: &MessageQueue) {
         if let Some(assigned) = self.start_release(queue) {
             let rebalancer = self.clone();
-            let mut releases = self.releases.lock().expect("no panic while it is held");
+            let mut releases = self.releases.lock();
             while releases.try_join_next().is_some() {}
             releases.spawn(async move {
                 if !rebalancer.member.settings.locks_queues() {
@@ -313,7 +314,7 @@ impl Rebalancer {
 
     /// Releases all queues, waiting for running handlers.
     pub(super) async fn release_all(self: &Arc<Self>, timeout: Duration) {
-        let mut releases = std::mem::take(&mut *self.releases.lock().expect("no panic while it is held"));
+        let mut releases = std::mem::take(&mut *self.releases.lock());
         for queue in self.assigned().iter().map(|assigned| assigned.queue.clone()) {
             if let Some(assigned) = self.start_release(&queue) {
                 let rebalancer = self.clone();

@@ -1,9 +1,10 @@
 //! Building replies, and matching incoming replies to their requests.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use protocol::command::send::PushReply;
 use protocol::message::{self, properties};
 use protocol::{Command, FieldError, RequestCode, ResponseCode, names};
@@ -62,14 +63,14 @@ pub(super) struct PendingReply<'a> {
 impl<'a> PendingReply<'a> {
     pub(super) fn new(replies: &'a PendingReplies, correlation_id: String) -> Self {
         let (sender, reply) = oneshot::channel();
-        replies.0.lock().expect("no panic while it is held").insert(correlation_id.clone(), sender);
+        replies.0.lock().insert(correlation_id.clone(), sender);
         Self { replies, correlation_id, reply }
     }
 }
 
 impl Drop for PendingReply<'_> {
     fn drop(&mut self) {
-        self.replies.0.lock().expect("no panic while it is held").remove(&self.correlation_id);
+        self.replies.0.lock().remove(&self.correlation_id);
     }
 }
 
@@ -82,7 +83,7 @@ impl RequestReceiver for PendingReplies {
     fn handle(self: Arc<Self>, request: Command, responder: Responder) {
         let response = match parse_reply(&request) {
             Ok((correlation_id, reply)) => {
-                let pending = self.0.lock().expect("no panic while it is held").remove(&correlation_id);
+                let pending = self.0.lock().remove(&correlation_id);
                 if pending.is_none_or(|pending| pending.send(reply).is_err()) {
                     tracing::debug!(correlation_id, "discarding a late or duplicate reply");
                 }
@@ -155,8 +156,8 @@ mod tests {
     fn a_dropped_request_is_unregistered() {
         let replies = PendingReplies::default();
         let pending = PendingReply::new(&replies, "c1".to_owned());
-        assert_eq!(replies.0.lock().unwrap().len(), 1);
+        assert_eq!(replies.0.lock().len(), 1);
         drop(pending);
-        assert!(replies.0.lock().unwrap().is_empty());
+        assert!(replies.0.lock().is_empty());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::ClientConfig;
@@ -10,6 +10,7 @@ use client::protocol::command::send::SendRequest;
 use client::protocol::message::{UnitFields, encode_unit, id, seal_unit};
 use client::protocol::route::{BrokerData, QueueData, TopicRouteData};
 use client::protocol::{Command, RequestCode, ResponseCode};
+use parking_lot::{Mutex, MutexGuard};
 use platform::Platform;
 use remoting::{Connection, Handler, Responder, Server, ServerConfig};
 
@@ -53,7 +54,7 @@ pub struct World {
 pub type Shared = Arc<Mutex<World>>;
 
 pub fn lock(world: &Shared) -> MutexGuard<'_, World> {
-    world.lock().unwrap()
+    world.lock()
 }
 
 struct Namesrv(Shared);
@@ -94,7 +95,7 @@ struct BlackHole(Mutex<Vec<Responder>>);
 
 impl Handler for BlackHole {
     fn on_request(&self, _connection: &Arc<Connection>, _request: Command, responder: Responder) {
-        self.0.lock().unwrap().push(responder);
+        self.0.lock().push(responder);
     }
 }
 
@@ -120,7 +121,7 @@ impl Handler for Node {
     }
 
     fn on_request(&self, connection: &Arc<Connection>, request: Command, responder: Responder) {
-        let addr = self.addr.lock().unwrap().clone();
+        let addr = self.addr.lock().clone();
         let mut world = lock(&self.world);
         world.seen.push((addr.clone(), request.code));
         if world.frozen.contains(&addr) {
@@ -187,6 +188,10 @@ impl Handler for Node {
             }
             RequestCode::UNLOCK_BATCH_MQ | RequestCode::CONSUMER_SEND_MSG_BACK => {
                 Command::response_to(&request, 0)
+            }
+            RequestCode::GET_ALL_TOPIC_CONFIG => {
+                let topics = r#"{"topicConfigTable":{"T":{"topicName":"T","readQueueNums":3,"perm":6}}}"#;
+                Command::response_to(&request, 0).with_body(topics.as_bytes().to_vec())
             }
             _ => Command::response_to(&request, ResponseCode::REQUEST_CODE_NOT_SUPPORTED),
         };
@@ -293,7 +298,7 @@ impl Cluster {
             let server =
                 Server::start(&*platform.net, any, node.clone(), ServerConfig::default()).await.unwrap();
             let addr = server.local_addr().to_string();
-            node.addr.lock().unwrap().clone_from(&addr);
+            node.addr.lock().clone_from(&addr);
             lock(&world).addrs.insert(number as i64, addr.clone());
             cluster.nodes.push(addr);
             cluster.servers.push(Some(server));

@@ -1,12 +1,13 @@
 //! Tests of backpressure and progress: asynchronous sends, unresponsive leaders and stuck handlers.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::protocol::RequestCode;
 use client::{
     ClientError, Compression, Consume, ConsumeFrom, Message, Producer, PushConsumer, ReceivedMessage,
 };
+use parking_lot::Mutex;
 
 use crate::fake::{Cluster, OnSend, lock, wait_for};
 
@@ -51,8 +52,8 @@ async fn compressed_bodies_are_decompressed() {
     }
     let seen = Arc::new(Mutex::new(Vec::new()));
     let consumer = collect_bodies(&cluster, "*", &seen).await;
-    wait_for("all three", || (seen.lock().unwrap().len() == 3).then_some(())).await;
-    assert!(seen.lock().unwrap().iter().all(|got| *got == body));
+    wait_for("all three", || (seen.lock().len() == 3).then_some(())).await;
+    assert!(seen.lock().iter().all(|got| *got == body));
     consumer.shutdown().await;
     cluster.stop().await;
 }
@@ -63,7 +64,7 @@ async fn collect_bodies(cluster: &Cluster, expression: &str, seen: &Arc<Mutex<Ve
         .subscribe("T", expression)
         .consume_from(ConsumeFrom::First)
         .start(move |message: Arc<ReceivedMessage>| {
-            seen.lock().unwrap().push(String::from_utf8_lossy(&message.body).into_owned());
+            seen.lock().push(String::from_utf8_lossy(&message.body).into_owned());
             async { Consume::Success }
         })
         .await
@@ -77,13 +78,13 @@ async fn a_pull_held_by_a_silent_leader_moves_to_the_new_leader() {
     producer.send(message(0)).await.unwrap();
     let seen = Arc::new(Mutex::new(Vec::new()));
     let consumer = collect_bodies(&cluster, "*", &seen).await;
-    wait_for("the first message", || (seen.lock().unwrap().len() == 1).then_some(())).await;
+    wait_for("the first message", || (seen.lock().len() == 1).then_some(())).await;
     // The leader's connections stay open, but it stops responding.
     cluster.freeze(0);
     cluster.elect(1);
     producer.send(message(1)).await.unwrap();
     // The pull's own timeout would take 25 s.
-    wait_for("the second message", || (seen.lock().unwrap().len() == 2).then_some(())).await;
+    wait_for("the second message", || (seen.lock().len() == 2).then_some(())).await;
     consumer.shutdown().await;
     producer.shutdown().await;
     cluster.stop().await;
@@ -134,7 +135,7 @@ async fn a_subscription_change_applies_to_the_next_message() {
     consumer.subscribe("T", "TagA").unwrap();
     assert!(consumer.subscribe("T", "||").is_err(), "no tag at all");
     producer.send(message(1)).await.unwrap();
-    wait_for("the next message", || (*seen.lock().unwrap() == ["1"]).then_some(())).await;
+    wait_for("the next message", || (*seen.lock() == ["1"]).then_some(())).await;
     consumer.unsubscribe("T");
     wait_for("the end of the topic", || {
         consumer.queues().iter().all(|(queue, _)| queue.topic != "T").then_some(())

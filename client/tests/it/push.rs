@@ -1,13 +1,14 @@
 //! Consumer tests: rebalancing, offsets, retries and leader changes.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::protocol::RequestCode;
 use client::{
     Consume, ConsumeFrom, Message, Producer, PullConsumer, PushConsumer, PushConsumerBuilder, ReceivedMessage,
 };
+use parking_lot::Mutex;
 
 use crate::fake::{Cluster, lock, wait_for};
 
@@ -25,7 +26,7 @@ async fn start(cluster: &Cluster, bodies: &Bodies) -> PushConsumer {
     let handler = move |message: Arc<ReceivedMessage>| {
         let bodies = bodies.clone();
         async move {
-            bodies.lock().unwrap().push(String::from_utf8_lossy(&message.body).into_owned());
+            bodies.lock().push(String::from_utf8_lossy(&message.body).into_owned());
             Consume::Success
         }
     };
@@ -47,7 +48,7 @@ fn all_of(count: usize) -> BTreeSet<String> {
 async fn wait_for_all(bodies: &Bodies, count: usize) {
     let wanted = all_of(count);
     wait_for("all messages", || {
-        let got: BTreeSet<String> = bodies.lock().unwrap().iter().cloned().collect();
+        let got: BTreeSet<String> = bodies.lock().iter().cloned().collect();
         (got == wanted).then_some(())
     })
     .await;
@@ -64,7 +65,7 @@ async fn matching_messages_are_delivered_once_and_offsets_are_stored() {
     send(&producer, 20, 20).await; // now the pulls are being held
     wait_for_all(&bodies, 40).await;
     consumer.shutdown().await;
-    assert_eq!(bodies.lock().unwrap().len(), 40, "nothing comes twice");
+    assert_eq!(bodies.lock().len(), 40, "nothing comes twice");
     {
         let world = lock(&cluster.world);
         for (queue, units) in &world.stored {
@@ -96,7 +97,7 @@ async fn no_message_is_forgotten_while_all_handlers_are_busy() {
             let recorded = recorded.clone();
             async move {
                 tokio::task::yield_now().await;
-                recorded.lock().unwrap().push(String::from_utf8_lossy(&message.body).into_owned());
+                recorded.lock().push(String::from_utf8_lossy(&message.body).into_owned());
                 Consume::Success
             }
         })
@@ -147,8 +148,7 @@ async fn members_divide_the_queues_and_take_over_from_one_that_leaves() {
     wait_for("two queues each", || (of_topic(&first) == 2 && of_topic(&second) == 2).then_some(())).await;
     let producer = Producer::builder("pg", cluster.config()).start().await.unwrap();
     send(&producer, 0, 16).await;
-    wait_for("all messages", || (one.lock().unwrap().len() + two.lock().unwrap().len() == 16).then_some(()))
-        .await;
+    wait_for("all messages", || (one.lock().len() + two.lock().len() == 16).then_some(())).await;
     second.shutdown().await;
     // The fake broker does not announce departures, so trigger the rebalance here.
     lock(&cluster.world).consumers.values().for_each(|consumer| {
@@ -213,7 +213,7 @@ async fn in_order_a_message_waits_for_its_predecessor() {
     let consumer = builder(&cluster)
         .order_pause(Duration::from_millis(10))
         .start_in_order(move |message: Arc<ReceivedMessage>| {
-            recorded.lock().unwrap().push((message.queue_offset, message.reconsume_times));
+            recorded.lock().push((message.queue_offset, message.reconsume_times));
             async move {
                 if message.queue_offset == 2 && message.reconsume_times < 2 {
                     Consume::Later
@@ -224,9 +224,9 @@ async fn in_order_a_message_waits_for_its_predecessor() {
         })
         .await
         .unwrap();
-    wait_for("all messages", || (seen.lock().unwrap().len() == 7).then_some(())).await;
+    wait_for("all messages", || (seen.lock().len() == 7).then_some(())).await;
     consumer.shutdown().await;
-    assert_eq!(*seen.lock().unwrap(), [(0, 0), (2, 0), (2, 1), (2, 2), (4, 0), (6, 0), (8, 0)]);
+    assert_eq!(*seen.lock(), [(0, 0), (2, 0), (2, 1), (2, 2), (4, 0), (6, 0), (8, 0)]);
     let unlocks = |(_, code): &&(String, i32)| *code == RequestCode::UNLOCK_BATCH_MQ;
     assert!(lock(&cluster.world).seen.iter().filter(unlocks).count() >= 1);
     producer.shutdown().await;
@@ -246,7 +246,7 @@ async fn a_broadcasting_consumer_stores_its_offsets_in_a_file() {
             .model(client::MessageModel::Broadcasting)
             .offsets_dir(dir.path())
             .start(move |message: Arc<ReceivedMessage>| {
-                recorded.lock().unwrap().push(String::from_utf8_lossy(&message.body).into_owned());
+                recorded.lock().push(String::from_utf8_lossy(&message.body).into_owned());
                 async { Consume::Success }
             })
             .await
@@ -261,7 +261,7 @@ async fn a_broadcasting_consumer_stores_its_offsets_in_a_file() {
         })
         .await;
         consumer.shutdown().await;
-        assert_eq!(bodies.lock().unwrap().len(), expected, "round {round}");
+        assert_eq!(bodies.lock().len(), expected, "round {round}");
     }
     producer.shutdown().await;
     cluster.stop().await;

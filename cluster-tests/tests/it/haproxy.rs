@@ -1,32 +1,30 @@
 //! A group behind a real `haproxy`, configured with the shipped sample.
 
-use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use client::{Admin, ClientConfig, Message, Producer};
+use futures_util::future::BoxFuture;
 use harness::{Cluster, ClusterOptions, WAIT_TIMEOUT, eventually, files};
+use parking_lot::Mutex;
 use platform::{Connection, Listener, Net, Platform, PortBlock, TokioNet};
 use tokio::process::{Child, Command};
 
 use crate::fixture::{GROUP, TOPIC, TestGroup};
-
-type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
 /// Records the local address of every outgoing connection.
 #[derive(Default)]
 struct RecordingNet(Mutex<Vec<SocketAddr>>);
 
 impl Net for RecordingNet {
-    fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, Box<dyn Listener>> {
+    fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         TokioNet.listen(addr)
     }
 
-    fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, Connection> {
+    fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
         Box::pin(async move {
-            TokioNet.connect(addr).await.inspect(|connection| self.0.lock().unwrap().push(connection.local))
+            TokioNet.connect(addr).await.inspect(|connection| self.0.lock().push(connection.local))
         })
     }
 }
@@ -79,7 +77,7 @@ async fn clients_keep_their_address_and_survive_a_killed_and_a_paused_leader() {
             admin.message_by_offset_id(&sent.offset_msg_id).await.ok()
         });
         let born_host = stored.await.born_host;
-        assert!(net.0.lock().unwrap().contains(&born_host), "{born_host} is not the producer's");
+        assert!(net.0.lock().contains(&born_host), "{born_host} is not the producer's");
     };
     send().await;
     assert_eq!(admin.leaders_of_topic(TOPIC).await.unwrap()[0].1, address);

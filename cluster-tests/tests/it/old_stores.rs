@@ -11,6 +11,7 @@ use std::process::{Command as Process, Stdio};
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use harness::raw_client::{Queue, RawClient};
 use harness::{Cluster, ClusterOptions, ClusterView, PeerNetwork};
 use platform::{Disk, OsDisk};
@@ -194,7 +195,7 @@ fn messages_of(list: &Value, waits_in: Option<&str>) -> Messages {
             Some(topic) => (topic, one["level"].as_u64().map_or(0, |level| level - 1), n as i64),
             None => own,
         };
-        let body = base64(one["body"].as_str().unwrap());
+        let body = BASE64_STANDARD.decode(one["body"].as_str().unwrap()).unwrap();
         let message = [text(&one["unique"]), text(&one["key"]), text(&one["tag"]), Some(body)];
         ((topic.to_owned(), queue_id as u32, offset), message)
     };
@@ -232,18 +233,4 @@ async fn read(client: &RawClient, addr: &str, topic: &str, queue_id: u32) -> Mes
         next = page.ext.required_i64("nextBeginOffset").unwrap() as u64;
     }
     messages
-}
-
-fn base64(text: &str) -> Vec<u8> {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let (mut bytes, mut bits, mut count) = (Vec::new(), 0_u32, 0);
-    for digit in text.trim_end_matches('=').bytes() {
-        bits = (bits << 6) | DIGITS.iter().position(|one| *one == digit).unwrap() as u32;
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count) as u8);
-        }
-    }
-    bytes
 }

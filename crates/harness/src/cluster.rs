@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex as StdMutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use parking_lot::{Mutex as StdMutex, MutexGuard};
 use platform::{Disk, OsDisk, OsRng, RngSource};
 use rand::Rng;
 use rustix::process::Signal;
@@ -142,7 +142,7 @@ impl Member {
     }
 
     fn state(&self) -> MutexGuard<'_, MemberState> {
-        self.state.lock().expect("nothing panics under this lock")
+        self.state.lock()
     }
 
     /// Starts the process, with a new log file in `dir`.

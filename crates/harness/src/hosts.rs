@@ -8,9 +8,9 @@
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, MutexGuard};
 
 use anyhow::{Context, Result};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::rig::run_tool;
 
@@ -139,7 +139,7 @@ impl Hosts {
     }
 
     fn cuts(&self) -> MutexGuard<'_, BTreeSet<(usize, usize)>> {
-        self.cut.lock().expect("nothing panics under this lock")
+        self.cut.lock()
     }
 
     /// Deletes the namespaces' names. A namespace lives on until its last process exits.

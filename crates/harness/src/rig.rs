@@ -7,9 +7,9 @@
 use std::ffi::OsStr;
 use std::io::{IoSlice, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use parking_lot::Mutex;
 use platform::{Disk, OpenMode, OsDisk};
 use tokio::process::Command;
 
@@ -69,8 +69,8 @@ impl Rig {
         rig
     }
 
-    fn mounts(&self) -> std::sync::MutexGuard<'_, Vec<Mount>> {
-        self.mounts.lock().expect("nothing panics under this lock")
+    fn mounts(&self) -> parking_lot::MutexGuard<'_, Vec<Mount>> {
+        self.mounts.lock()
     }
 
     async fn mount_store(&self, store: &Path, disk: StoreDisk) -> Result<()> {

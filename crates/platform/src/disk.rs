@@ -7,8 +7,9 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use rustix::fs::{Advice, FallocateFlags, FlockOperation};
 use rustix::io::{Errno, ReadWriteFlags};
 
@@ -294,7 +295,7 @@ impl Disk for OsDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        let failed = || FAILED_DIRS.lock().unwrap_or_else(PoisonError::into_inner);
+        let failed = || FAILED_DIRS.lock();
         if failed().contains(dir) {
             let message =
                 format!("an earlier sync of {} failed; its entries may not be durable", dir.display());

@@ -6,8 +6,10 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// Capacity of the queue, in bytes.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
@@ -91,10 +93,10 @@ impl Sink {
 
     /// Waits until everything is written, for at most `timeout`. Call it before the process exits.
     pub fn flush(&self, timeout: Duration) {
-        let state = self.shared.lock();
+        let mut state = self.shared.lock();
         let is_busy = |state: &mut State| state.is_writing || !state.lines.is_empty();
         // A timeout needs no handling.
-        let _ = self.shared.emptied.wait_timeout_while(state, timeout, is_busy);
+        self.shared.emptied.wait_while_for(&mut state, is_busy, timeout);
     }
 }
 
@@ -119,7 +121,7 @@ impl State {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn write_all(&self, mut out: Box<dyn Write + Send>) {
@@ -151,7 +153,7 @@ impl Shared {
                 state.is_writing = true;
                 return (line, std::mem::take(&mut state.unreported));
             }
-            state = self.filled.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.filled.wait(&mut state);
         }
     }
 }

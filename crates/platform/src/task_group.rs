@@ -3,11 +3,12 @@
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
-use std::pin::Pin;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::runtime::Handle;
@@ -58,12 +59,12 @@ impl TaskGroup {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        let has_ended = self.0.alive.lock().unwrap_or_else(PoisonError::into_inner).is_none();
+        let has_ended = self.0.alive.lock().is_none();
         let task = runtime.spawn(boxed(self.tracked(boxed(future))));
         if has_ended {
             task.abort();
         }
-        let mut tasks = self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = self.0.tasks.lock();
         if tasks.len() == tasks.capacity() {
             tasks.retain(|task| !task.is_finished()); // prune before growing, so that the size tracks the live tasks
         }
@@ -73,8 +74,8 @@ impl TaskGroup {
 
     /// Aborts all tasks, and waits until they and everything they own have been dropped.
     pub async fn shutdown(&self) {
-        drop(self.0.alive.lock().unwrap_or_else(PoisonError::into_inner).take());
-        let tasks = std::mem::take(&mut *self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        drop(self.0.alive.lock().take());
+        let tasks = std::mem::take(&mut *self.0.tasks.lock());
         for task in tasks {
             task.abort();
         }
@@ -83,24 +84,24 @@ impl TaskGroup {
 
     /// Stops polling the group's tasks until [`TaskGroup::resume`], as if its machine were frozen.
     pub fn pause(&self) {
-        self.0.paused.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default();
+        self.0.paused.lock().get_or_insert_default();
     }
 
     /// Resumes the group's tasks.
     pub fn resume(&self) {
-        let paused = self.0.paused.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let paused = self.0.paused.lock().take();
         paused.into_iter().flatten().for_each(Waker::wake);
     }
 
     /// If the group is paused, saves the task's waker and returns `true`.
     fn park_if_paused(&self, task: &Context<'_>) -> bool {
-        let mut paused = self.0.paused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paused = self.0.paused.lock();
         paused.as_mut().map(|paused| paused.push(task.waker().clone())).is_some()
     }
 
     /// Wraps `future` so that it obeys pauses, and so that shutdown waits for it to be dropped.
     fn tracked<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
-        let alive = self.0.alive.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let alive = self.0.alive.lock().clone();
         let group = self.clone();
         GROUP.scope(self.clone(), async move {
             let _alive = alive;
@@ -131,7 +132,7 @@ where
 
 /// Makes `future` a member of the caller's group, if any, for an owner that spawns and aborts it by other
 /// means. Its child tasks join the group, and shutdown waits for it to be dropped.
-pub fn in_current_group<'a, F>(future: F) -> Boxed<'a, F::Output>
+pub fn in_current_group<'a, F>(future: F) -> BoxFuture<'a, F::Output>
 where
     F: Future + Send + 'a,
     F::Output: Send + 'a,
@@ -143,10 +144,8 @@ where
     }
 }
 
-type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
 /// tokio's task code is then compiled once for each output type, not for each future.
-fn boxed<'a, F: Future + Send + 'a>(future: F) -> Boxed<'a, F::Output> {
+fn boxed<'a, F: Future + Send + 'a>(future: F) -> BoxFuture<'a, F::Output> {
     Box::pin(future)
 }
 
@@ -186,7 +185,7 @@ pub fn random_seed() -> u64 {
         static RNG: Cell<Option<Box<StdRng>>> = const { Cell::new(None) };
     }
     if let Some(group) = TaskGroup::current() {
-        return group.0.rng.lock().unwrap_or_else(PoisonError::into_inner).random();
+        return group.0.rng.lock().random();
     }
     RNG.with(|cell| {
         let mut rng = cell.take().unwrap_or_else(|| Box::new(OsRng.rng("seeds")));

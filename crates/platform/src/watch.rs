@@ -159,7 +159,8 @@ impl<T> Receiver<T> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -172,7 +173,7 @@ mod tests {
                 let (mut receiver, woken) = (sender.subscribe(), Arc::clone(&woken));
                 tokio::spawn(async move {
                     while receiver.changed().await.is_ok() {
-                        woken.lock().unwrap().push((number, *receiver.borrow_and_update()));
+                        woken.lock().push((number, *receiver.borrow_and_update()));
                     }
                 })
             })
@@ -180,7 +181,7 @@ mod tests {
         tokio::task::yield_now().await;
         sender.send_modify(|value| *value = 7);
         tokio::task::yield_now().await;
-        assert_eq!(*woken.lock().unwrap(), (0..20).map(|number| (number, 7)).collect::<Vec<_>>());
+        assert_eq!(*woken.lock(), (0..20).map(|number| (number, 7)).collect::<Vec<_>>());
         assert!(!sender.send_if_modified(|_| false));
         let mut late = sender.subscribe();
         sender.send_modify(|value| *value = 8);
@@ -190,6 +191,6 @@ mod tests {
         for waiter in waiters {
             waiter.await.unwrap();
         }
-        assert_eq!(woken.lock().unwrap().len(), 40);
+        assert_eq!(woken.lock().len(), 40);
     }
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use platform::{Net, watch};
 use protocol::route::{BrokerData, ClusterInfo};
 use protocol::{Command, RequestCode, ResponseCode, names};
@@ -82,7 +83,7 @@ impl Directory {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ServedGroup>> {
-        self.served.lock().unwrap_or_else(PoisonError::into_inner)
+        self.served.lock()
     }
 
     pub fn frontends(&self) -> Vec<Arc<Frontend>> {

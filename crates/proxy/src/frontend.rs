@@ -1,8 +1,9 @@
 //! The port of one broker group: gives each client connection a relay.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::{Mutex, MutexGuard};
 use protocol::Command;
 use remoting::{Connection, Handler, Responder};
 
@@ -48,7 +49,7 @@ impl Frontend {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 impl Handler for Frontend {

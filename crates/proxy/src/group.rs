@@ -4,10 +4,11 @@
 //! causes no extra delay.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use platform::watch;
 use protocol::command::session::{WATCH_HOLD_MS, WATCH_LEADER, WatchRequest, WatchResponse};
 use protocol::route::BrokerData;
@@ -107,7 +108,7 @@ impl Group {
     }
 
     fn lock(&self) -> MutexGuard<'_, Nodes> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.nodes.lock()
     }
 
     /// Updates the list of nodes from the name servers, and starts polling the new ones.

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use remoting::{Connection, LogLimit};
 use tracing::warn;
 
@@ -42,7 +43,7 @@ impl ResponseMemory {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<MemoryShare>>> {
-        self.shares.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shares.lock()
     }
 
     pub fn bytes(&self) -> usize {

@@ -1,9 +1,10 @@
 //! The remoting client: one connection per address, opened on first use and reopened when lost.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use platform::Platform;
 use platform::watch;
 use protocol::{Command, code};
@@ -172,7 +173,7 @@ impl Inner {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<BTreeMap<String, Slot>>> {
-        self.slots.lock().expect("nothing panics under this lock")
+        self.slots.lock()
     }
 }
 

@@ -1,8 +1,8 @@
 //! Rate limiting for log lines that a peer can trigger at will.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ impl LogLimit {
     }
 
     fn admit_at(&self, now: Instant) -> Option<u64> {
-        let mut state = self.state.lock().expect("nothing panics under this lock");
+        let mut state = self.state.lock();
         if state.0.is_some_and(|last| now.duration_since(last) < INTERVAL) {
             state.1 += 1;
             return None;

@@ -1,8 +1,8 @@
 //! Outgoing calls that are waiting for a response, keyed by opaque.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use protocol::Command;
 use tokio::sync::oneshot;
 
@@ -73,6 +73,6 @@ impl PendingCalls {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<HashMap<i32, Waiter>>> {
-        self.waiters.lock().expect("nothing panics under this lock but our own assertion")
+        self.waiters.lock()
     }
 }

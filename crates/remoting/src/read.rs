@@ -332,7 +332,7 @@ fn log(end: &ReadEnd, log_limit: &LogLimit) {
         ReadEnd::Eof => tracing::debug!("peer closed"),
         ReadEnd::Stopped => {}
         ReadEnd::Idle(after) => {
-            tracing::info!(idle_ms = after.as_millis() as u64, "closing an idle connection")
+            tracing::info!(idle_ms = after.as_millis() as u64, "closing an idle connection");
         }
         ReadEnd::FrameTimeout(timeout) => {
             if let Some(suppressed) = log_limit.admit() {

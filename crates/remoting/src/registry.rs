@@ -1,8 +1,9 @@
 //! The connections of one server or client, tracked until both of their tasks have ended.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tracing::Instrument;
 
@@ -73,7 +74,7 @@ impl Registry {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Connection>>> {
-        self.connections.lock().expect("nothing panics under this lock")
+        self.connections.lock()
     }
 }
 

@@ -150,14 +150,14 @@ mod tests {
 
     /// Accepts at most `at_most` bytes per call.
     struct ShortWriter {
-        taken: Arc<std::sync::Mutex<Vec<u8>>>,
+        taken: Arc<parking_lot::Mutex<Vec<u8>>>,
         at_most: usize,
     }
 
     impl AsyncWrite for ShortWriter {
         fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
             let bytes = buf.len().min(self.at_most);
-            self.taken.lock().unwrap().extend_from_slice(&buf[..bytes]);
+            self.taken.lock().extend_from_slice(&buf[..bytes]);
             Poll::Ready(Ok(bytes))
         }
 
@@ -167,7 +167,7 @@ mod tests {
             bufs: &[IoSlice<'_>],
         ) -> Poll<io::Result<usize>> {
             let all: Vec<u8> = bufs.iter().flat_map(|buf| buf.iter().copied()).take(self.at_most).collect();
-            self.taken.lock().unwrap().extend_from_slice(&all);
+            self.taken.lock().extend_from_slice(&all);
             Poll::Ready(Ok(all.len()))
         }
 
@@ -194,12 +194,12 @@ mod tests {
                 .iter()
                 .flat_map(|frame| [&frame.head[..], &frame.body, &frame.chunks[1]].concat())
                 .collect();
-            let taken = Arc::new(std::sync::Mutex::new(Vec::new()));
+            let taken = Arc::new(parking_lot::Mutex::new(Vec::new()));
             let mut writer: Writer = Box::new(ShortWriter { taken: taken.clone(), at_most });
             let any = "127.0.0.1:1".parse().unwrap();
             let connection = Connection::new(any, any, crate::ServerConfig::default().limits());
             write_batch(&mut writer, &frames, &connection).await.unwrap();
-            assert_eq!(*taken.lock().unwrap(), expected, "{at_most} bytes per write");
+            assert_eq!(*taken.lock(), expected, "{at_most} bytes per write");
         }
     }
 }

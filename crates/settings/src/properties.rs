@@ -1,7 +1,9 @@
 //! Raw properties, each with its source location. Later ones override earlier ones.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::syntax::{self, SyntaxError};
 use crate::{Place, nearest};

@@ -2,7 +2,6 @@
 
 use std::collections::btree_map::Entry;
 use std::path::Path;
-use std::sync::PoisonError;
 
 use platform::{Disk, OpenMode, OsDisk};
 
@@ -47,7 +46,7 @@ impl Reader {
     }
 
     fn read_secret_file(&self, file: &Path) -> std::io::Result<String> {
-        let mut secrets = self.properties.secrets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut secrets = self.properties.secrets.lock();
         match secrets.entry(file.display().to_string()) {
             Entry::Occupied(known) => Ok(known.get().clone()),
             Entry::Vacant(new) => Ok(new.insert(first_line(file)?).clone()),

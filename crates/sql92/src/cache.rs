@@ -1,7 +1,9 @@
 //! A bounded cache of parsed expressions.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::{Expression, SqlError};
 
@@ -33,13 +35,13 @@ impl Cache {
     /// # Errors
     /// Fails if the expression is invalid.
     pub fn get(&self, text: &str) -> Result<Arc<Expression>, SqlError> {
-        if let Some(parsed) = self.generations.lock().unwrap_or_else(PoisonError::into_inner).get(text) {
+        if let Some(parsed) = self.generations.lock().get(text) {
             return parsed;
         }
         // Parse outside the lock. Two threads may parse the same text, with the same result.
         let parsed = Expression::parse(text).map(Arc::new);
         if !matches!(parsed, Err(SqlError::TooLong { .. })) {
-            self.generations.lock().unwrap_or_else(PoisonError::into_inner).put(text.into(), parsed.clone());
+            self.generations.lock().put(text.into(), parsed.clone());
         }
         parsed
     }
@@ -82,7 +84,7 @@ mod tests {
                 assert!(Arc::ptr_eq(&first, &cache.get("a = 5").unwrap()), "after {number} others");
             }
         }
-        let generations = cache.generations.lock().unwrap();
+        let generations = cache.generations.lock();
         assert!(generations.new_bytes <= GENERATION_BYTES_MAX);
         assert!(
             (generations.new.len() + generations.old.len()) * ENTRY_OVERHEAD_BYTES

@@ -1,12 +1,12 @@
 //! The client side of TLS.
 
-use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use platform::{Clock, Connection, Disk, Listener, Net, Platform};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
@@ -21,8 +21,6 @@ use tracing::{error, info};
 use crate::settings::ClientSettings;
 use crate::stream::{into_connection, join_halves};
 use crate::{TlsError, advice, certificate, provider};
-
-type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// [`Client::alarm`] reads the files at most this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -110,7 +108,7 @@ impl Client {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Loads the files if they have changed. The old certificates stay if the new ones cannot be used.

@@ -1,16 +1,13 @@
 //! A listener that runs a handshake on each new connection before it hands the connection out.
 
-use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use platform::{Connection, Listener, Net};
 use tokio::sync::{Mutex, Semaphore, mpsc};
-
-pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A connection that sends nothing for this long is closed, as RocketMQ closes idle ones.
 pub(crate) const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(120);

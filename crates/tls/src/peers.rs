@@ -9,8 +9,9 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use platform::{Connection, Disk};
 use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
@@ -111,7 +112,7 @@ impl Peers {
     /// stay active.
     fn endpoints(&self) -> (TlsAcceptor, TlsConnector) {
         let files = self.settings.read(&*self.disk);
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.loaded.lock();
         let newer = match files {
             Ok(files) if files == loaded.files => None,
             Ok(files) => Some(Loaded::new(&self.settings, files)),

@@ -7,9 +7,11 @@ mod trusted;
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use platform::{Connection, Net};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
@@ -18,7 +20,7 @@ use tracing::warn;
 pub use header::v2_header;
 pub use trusted::TrustedProxies;
 
-use crate::handshake::{self, BoxFuture, FIRST_BYTE_TIMEOUT, Handshaker};
+use crate::handshake::{self, FIRST_BYTE_TIMEOUT, Handshaker};
 use crate::stream::with_prefix;
 use header::HeaderError;
 
@@ -92,7 +94,7 @@ impl Acceptor {
     }
 
     fn log(&self, from: SocketAddr, rejection: &Rejection) {
-        let mut logged_at = self.logged_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged_at = self.logged_at.lock();
         if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             *logged_at = Some(Instant::now());
             warn!(target: "audit", %from, "closed a connection: {rejection}");

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use platform::{Clock, Connection, Disk, Net, Platform};
 use rustls::ServerConfig;
 use rustls::server::{NoClientAuth, WebPkiClientVerifier};
@@ -15,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 use tracing::{debug, error, info, warn};
 
 use crate::certificate::{self, Certified};
-use crate::handshake::{self, BoxFuture, FIRST_BYTE_TIMEOUT, Handshaker};
+use crate::handshake::{self, FIRST_BYTE_TIMEOUT, Handshaker};
 use crate::settings::{ClientAuth, Mode, ServerSettings};
 use crate::stream::{FIRST_BYTE, into_connection, join_halves, peek_first_byte};
 use crate::{TlsError, advice, provider};
@@ -67,7 +69,7 @@ impl Server {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Loads and activates the files. Returns whether they changed.

@@ -4,7 +4,7 @@
 //! A command counts only once its effect is observed: a killed node's connection must close, and a paused
 //! node must stop responding.
 
-use std::sync::{Arc, Mutex as StdMutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin::Tools;
@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use harness::raw_client::RawClient;
 use harness::views::{Role, Status};
 use harness::{ClusterView, NodeView, ProcessState, StatusError, node_name};
+use parking_lot::Mutex as StdMutex;
 use platform::{Net, OsDisk, TokioNet};
 use tokio::io::AsyncReadExt;
 use tokio::sync::Mutex;
@@ -109,11 +110,11 @@ impl AttachedGroup {
     }
 
     fn state(&self, node: usize) -> ProcessState {
-        *self.members[node].state.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.members[node].state.lock()
     }
 
     fn set_state(&self, node: usize, state: ProcessState) {
-        *self.members[node].state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        *self.members[node].state.lock() = state;
     }
 
     /// Runs a command for a node. The node's state becomes `during` first, because a command may take effect
@@ -320,7 +321,7 @@ impl AttachedGroup {
     /// there its name.
     async fn rediscover(&self) {
         {
-            let mut last_rediscovery = self.last_rediscovery.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last_rediscovery = self.last_rediscovery.lock();
             if last_rediscovery.is_some_and(|at| at.elapsed() < REDISCOVERY_INTERVAL) {
                 return;
             }

@@ -1,6 +1,8 @@
 //! The names and addresses of the nodes. A node's address may change when it restarts.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
 
 /// The addresses of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +49,7 @@ impl Nodes {
 
     /// The current addresses of `node`.
     pub fn addrs(&self, node: usize) -> NodeAddrs {
-        self.addresses[node].read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.addresses[node].read().clone()
     }
 
     /// The current client address of `node`.
@@ -62,6 +64,6 @@ impl Nodes {
 
     /// Records the new addresses of a restarted node.
     pub fn set_addrs(&self, node: usize, to: NodeAddrs) {
-        *self.addresses[node].write().unwrap_or_else(PoisonError::into_inner) = to;
+        *self.addresses[node].write() = to;
     }
 }

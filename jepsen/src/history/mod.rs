@@ -470,7 +470,7 @@ impl History {
                 let is_leader = fields.role.as_deref() == Some("leader");
                 match fields.term {
                     Some(term) => {
-                        self.samples.push(StatusSample { at: time_of(event), node, term, is_leader })
+                        self.samples.push(StatusSample { at: time_of(event), node, term, is_leader });
                     }
                     None if is_leader => self.termless_leaders.push((time_of(event), node)),
                     None => {}

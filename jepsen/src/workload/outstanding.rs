@@ -1,9 +1,10 @@
 //! The messages that the workloads still expect to be delivered.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::checker::transactions::CHECK_BACK_TIMEOUT_NS;
@@ -19,11 +20,11 @@ pub struct Outstanding(Arc<Mutex<HashSet<String>>>);
 
 impl Outstanding {
     pub(super) fn insert(&self, value: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(value.to_owned());
+        self.0.lock().insert(value.to_owned());
     }
 
     pub(super) fn remove_all<'a>(&self, values: impl Iterator<Item = &'a str>) {
-        let mut outstanding = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outstanding = self.0.lock();
         if !outstanding.is_empty() {
             for value in values {
                 outstanding.remove(value);
@@ -40,6 +41,6 @@ impl Outstanding {
     }
 
     fn is_empty(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+        self.0.lock().is_empty()
     }
 }

@@ -4,7 +4,7 @@
 //! All senders reuse one message object, so many messages share a unique key: RocketMQ's clients assign the
 //! key once per object.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, future::BoxFuture};
@@ -12,6 +12,7 @@ use harness::body;
 use harness::outcome::Outcome;
 use harness::raw_client::{Pipeline, Queue};
 use harness::{ClusterView, ProcessState};
+use parking_lot::Mutex;
 use platform::RngSource;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -46,7 +47,7 @@ impl SharedMessage {
 
     /// The key for the next send. It changes after [`SENDS_PER_KEY`] sends.
     fn key(&self) -> Arc<str> {
-        let mut keys = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.0.lock();
         if keys.remaining == 0 {
             let number: u128 = keys.rng.random();
             (keys.key, keys.remaining) = (format!("{number:032X}").into(), SENDS_PER_KEY);

@@ -5,12 +5,13 @@
 //! therefore gets the same outcome.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use harness::body;
 use harness::outcome::Outcome;
 use harness::raw_client::{HalfMessage, Queue, RawClient};
+use parking_lot::Mutex;
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use tokio::task::JoinSet;
@@ -34,11 +35,11 @@ struct Decisions(Arc<Mutex<HashMap<String, bool>>>);
 
 impl Decisions {
     fn decide(&self, attempt: &str, commits: bool) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(attempt.to_owned(), commits);
+        self.0.lock().insert(attempt.to_owned(), commits);
     }
 
     fn get(&self, attempt: &str) -> Option<bool> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(attempt).copied()
+        self.0.lock().get(attempt).copied()
     }
 }
 

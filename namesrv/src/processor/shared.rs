@@ -1,9 +1,10 @@
 //! State shared by the name server's tasks.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use platform::{Clock, Platform};
 use remoting::{Connection, LogLimit};
 
@@ -47,15 +48,14 @@ impl Shared {
         self.clock.monotonic()
     }
 
-    /// Locks the table for reading. It asserts before it mutates, so a poisoned lock still guards a
-    /// consistent table.
+    /// Locks the table for reading.
     pub fn table(&self) -> RwLockReadGuard<'_, RouteTable> {
-        self.table.read().unwrap_or_else(PoisonError::into_inner)
+        self.table.read()
     }
 
     /// Locks the table for writing.
     pub fn table_mut(&self) -> RwLockWriteGuard<'_, RouteTable> {
-        self.table.write().unwrap_or_else(PoisonError::into_inner)
+        self.table.write()
     }
 
     /// Closes a connection, if it is still open.
@@ -67,7 +67,7 @@ impl Shared {
     }
 
     pub fn open_connections(&self) -> MutexGuard<'_, HashMap<u64, Arc<Connection>>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connections.lock()
     }
 }
 

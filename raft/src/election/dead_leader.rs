@@ -17,12 +17,14 @@
 //! equal. A voter whose log is longer than the candidate's campaigns immediately.
 //! `tests/it/dead_leader_model.rs` model-checks these rules.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
+use parking_lot::{Mutex, MutexGuard};
 use platform::Clock;
 use platform::watch;
 use rand::Rng;
@@ -37,7 +39,6 @@ use crate::election::slow_vote_election;
 use crate::membership::fence::Fence;
 use crate::membership::identity::Incarnation;
 use crate::network::{LeaderMonitor, Network};
-use crate::peer_handler::BoxFuture;
 use crate::state::state_machine::RaftHandle;
 use crate::types::{LeaderId, Vote, log_id};
 use crate::view::View;
@@ -230,7 +231,7 @@ impl DeadLeaderDetector {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// The leader that this node currently follows, if it is a voter.
@@ -333,8 +334,7 @@ impl DeadLeaderDetector {
     /// Runs a pre-vote, and starts an election if a majority agrees that the leader is dead.
     async fn campaign(&self, leadership: Leadership, skip_jitter: bool) {
         if !skip_jitter {
-            let jitter_ms =
-                self.rng.lock().unwrap_or_else(PoisonError::into_inner).random_range(0..=JITTER_MS_MAX);
+            let jitter_ms = self.rng.lock().random_range(0..=JITTER_MS_MAX);
             sleep(Duration::from_millis(jitter_ms)).await;
         }
         let own_id = *self.raft.node_id();

@@ -1,7 +1,6 @@
 //! Leader probes and disconnect tracking, which supply the evidence for [`crate::election::dead_leader`].
 
 use std::io;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -35,14 +34,14 @@ pub(crate) enum ProbeResult {
 impl Network {
     /// Records that a connection to or from a peer has closed.
     pub(crate) fn record_disconnect(&self, id: NodeId) {
-        self.disconnected.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
+        self.disconnected.lock().insert(id);
         self.peer_disconnected.notify_one();
     }
 
     /// Waits for the next peer whose connection has closed.
     pub(crate) async fn next_disconnect(&self) -> NodeId {
         loop {
-            let next = self.disconnected.lock().unwrap_or_else(PoisonError::into_inner).pop_first();
+            let next = self.disconnected.lock().pop_first();
             if let Some(id) = next {
                 return id;
             }
@@ -54,7 +53,7 @@ impl Network {
     pub(crate) async fn next_leader(&self) -> NodeId {
         loop {
             self.new_leader.notified().await;
-            if let Some(contact) = *self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner) {
+            if let Some(contact) = *self.leader_contact.lock() {
                 return contact.node;
             }
         }
@@ -92,7 +91,7 @@ impl Network {
     /// The monotonic time at which `node` was last heard from as the leader of `term`. `None` if another
     /// leader has been heard from since.
     pub(crate) fn last_heard_from_leader(&self, node: NodeId, term: u64) -> Option<Duration> {
-        let contact = *self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
+        let contact = *self.leader_contact.lock();
         contact.filter(|contact| contact.node == node && contact.term == term).map(|contact| contact.heard_at)
     }
 

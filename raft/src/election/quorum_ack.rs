@@ -9,7 +9,6 @@
 //! response counts only for its own request.
 
 use std::collections::BTreeSet;
-use std::sync::PoisonError;
 
 use platform::mutants::is_active;
 
@@ -20,12 +19,12 @@ use crate::timestamp::Timestamp;
 impl Peer {
     /// Records that the peer acknowledged a request as this node's follower.
     pub(crate) fn record_ack(&self, ack: FollowerAck) {
-        let mut latest = self.last_ack.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.last_ack.lock();
         *latest = (*latest).max(Some(ack));
     }
 
     fn last_ack_in_term(&self, term: u64) -> Option<Timestamp> {
-        let latest = *self.last_ack.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = *self.last_ack.lock();
         latest.filter(|(ack_term, _)| *ack_term == term).map(|(_, sent_at)| sent_at)
     }
 }

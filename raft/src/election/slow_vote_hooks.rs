@@ -1,10 +1,10 @@
 //! Hooks through which the network layer tracks vote requests and triggers a slow-vote election.
 
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::StreamAppendError;
+use parking_lot::MutexGuard;
 
 use crate::NodeId;
 use crate::network::{Network, VoteTracker};
@@ -15,7 +15,7 @@ const RESERVATION_FACTOR: u32 = 4;
 
 impl Network {
     fn vote_tracker(&self) -> MutexGuard<'_, VoteTracker> {
-        self.vote_tracker.lock().unwrap_or_else(PoisonError::into_inner)
+        self.vote_tracker.lock()
     }
 
     /// Records that openraft has sent a vote request for `term`.

@@ -2,7 +2,7 @@
 //! leader's commit index for [`crate::caught_up`].
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use platform::watch;
@@ -67,7 +67,7 @@ pub(crate) async fn poll(
             network.invalidate_view();
         }
     }
-    peer.health.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&health);
+    peer.health.lock().clone_from(&health);
     health
 }
 

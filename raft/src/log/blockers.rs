@@ -2,7 +2,9 @@
 //!
 //! A blocked node keeps its log and still votes, but does not serve clients.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// The current blockers, shared between the blocked tasks and those that report on them.
 #[derive(Clone, Default)]
@@ -24,7 +26,7 @@ struct Inner {
 
 impl Blockers {
     fn with<T>(&self, work: impl FnOnce(&mut Inner) -> T) -> T {
-        work(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        work(&mut self.0.lock())
     }
 
     pub(crate) fn set_running(&self) {

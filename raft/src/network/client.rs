@@ -1,8 +1,8 @@
 //! openraft's network traits, implemented on the peer lanes. There is one client per target and purpose.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{Instant as _, OptionalSend};
+use parking_lot::Mutex;
 use platform::mutants::is_active;
 use store::codec;
 
@@ -200,12 +201,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         }
         Box::pin(async move {
             let peer = self.peer();
-            let stream: BoxStream<'s, _> = Box::pin(replication::replicate(
-                &self.network,
-                peer,
-                self.replication_link.get_mut().unwrap_or_else(PoisonError::into_inner),
-                input,
-            ));
+            let stream: BoxStream<'s, _> =
+                Box::pin(replication::replicate(&self.network, peer, self.replication_link.get_mut(), input));
             Ok(stream)
         })
     }

@@ -1,6 +1,5 @@
 //! The handshake between two nodes, which exchanges identities and detects rolled-back disks.
 
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -141,9 +140,8 @@ impl Network {
     /// Updates the peer's state from its handshake.
     pub(super) async fn record_handshake(&self, peer: &Peer, hello: &Hello) {
         self.record_contact(peer);
-        *peer.metadata.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(Bytes::copy_from_slice(&hello.metadata));
-        *peer.member.lock().unwrap_or_else(PoisonError::into_inner) = Some(hello.member.clone());
+        *peer.metadata.lock() = Some(Bytes::copy_from_slice(&hello.metadata));
+        *peer.member.lock() = Some(hello.member.clone());
         if peer.feature_level.swap(hello.feature_level, Ordering::Relaxed) != hello.feature_level {
             self.peer_level_changed.notify_one();
         }
@@ -170,7 +168,7 @@ impl Network {
             .await
             .unwrap_or(Err(PeerError::ConnectTimeout(CONNECT_TIMEOUT)))
             .map_err(|source| PeerError::At { addr, source: Box::new(source) });
-        let mut unreachable = peer.unreachable.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unreachable = peer.unreachable.lock();
         let since = unreachable.as_ref().map_or_else(|| self.platform.clock.monotonic(), |(since, _)| *since);
         *unreachable = link.as_ref().err().map(|error| (since, error.to_string()));
         drop(unreachable);
@@ -233,7 +231,7 @@ impl Network {
         }
         self.check_for_rollback(peer, &theirs, &ours, &ours.record_of_peer)?;
         self.record_handshake(peer, &theirs).await;
-        *peer.verified_addr.lock().unwrap_or_else(PoisonError::into_inner) = Some(addr.clone());
+        *peer.verified_addr.lock() = Some(addr.clone());
         Ok(Link { reader, writer, addr, incarnation: theirs.incarnation })
     }
 }

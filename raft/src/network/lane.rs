@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use platform::watch;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, interval};
@@ -30,7 +31,7 @@ impl Network {
         if id == self.node {
             return;
         }
-        let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.write();
         if let Some(peer) = peers.get(&id) {
             peer.addr.send_if_modified(|current| std::mem::replace(current, addr.clone()) != addr);
             return;
@@ -146,7 +147,7 @@ async fn serve_connection(
     calls: &mut mpsc::Receiver<LaneCall>,
 ) -> (String, bool) {
     let pending = Mutex::new(PendingCalls::default());
-    let lock = || pending.lock().unwrap_or_else(PoisonError::into_inner);
+    let lock = || pending.lock();
     let Link { mut reader, mut writer, addr, .. } = link;
 
     let write = async {

@@ -1,10 +1,10 @@
 //! Per-peer state: its address, the contents of its last handshake, and the lanes to it.
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use platform::watch;
 use tokio::sync::mpsc;
 
@@ -98,7 +98,7 @@ impl Peer {
 
     /// The addresses from its last handshake.
     pub(crate) fn member(&self) -> Option<Member> {
-        self.member.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.member.lock().clone()
     }
 
     /// The feature level from its last handshake, or 0 before the first.
@@ -109,14 +109,14 @@ impl Peer {
     /// The latest connection error, including the address, if every attempt has failed for at least
     /// `duration`.
     pub(crate) fn unreachable(&self, now: Duration, duration: Duration) -> Option<String> {
-        let unreachable = self.unreachable.lock().unwrap_or_else(PoisonError::into_inner);
+        let unreachable = self.unreachable.lock();
         let (since, reason) = unreachable.as_ref()?;
         (now.saturating_sub(*since) >= duration).then(|| reason.clone())
     }
 
     /// The application metadata from its last handshake.
     pub(crate) fn metadata(&self) -> Option<Bytes> {
-        self.metadata.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.metadata.lock().clone()
     }
 
     /// Calls the application on the peer.
@@ -133,7 +133,7 @@ impl Peer {
 impl Peer {
     /// Whether the last successful outbound handshake was at `addr`.
     pub(crate) fn is_verified_at(&self, addr: &str) -> bool {
-        self.verified_addr.lock().unwrap_or_else(PoisonError::into_inner).as_deref() == Some(addr)
+        self.verified_addr.lock().as_deref() == Some(addr)
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Buf;
@@ -13,6 +13,7 @@ use futures_util::{Stream, StreamExt, stream};
 use openraft::entry::RaftEntry;
 use openraft::errors::RPCError;
 use openraft::raft::StreamAppendError;
+use parking_lot::{Mutex, MutexGuard};
 use platform::mutants::is_active;
 use store::codec;
 use tokio::io::AsyncWrite;
@@ -167,7 +168,7 @@ async fn pipeline(
 
 impl Pipeline<'_> {
     fn pending(&self) -> MutexGuard<'_, PendingAppends> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 
     /// Writes requests until the input ends. `last_id` is the id of the last frame sent on the connection.

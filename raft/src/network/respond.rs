@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use openraft::RaftState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::entry::RaftEntry;
@@ -15,7 +16,6 @@ use super::frame::FrameError;
 use super::messages::{Request, Response, WireLogId, WireVote, vote_request};
 use super::state::{AckRejection, Alarm, Network};
 use crate::membership::identity::DirectoryState;
-use crate::peer_handler::BoxFuture;
 use crate::state::state_machine::RaftHandle;
 use crate::types::{AppendRequest, AppendResult, TypeConfig, log_point};
 use crate::view::View;

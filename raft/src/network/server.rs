@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use platform::{Connection, Listener};
 use store::codec;
@@ -23,7 +24,7 @@ use super::respond::{AppendRejection, LeaderMonitor, Responder, check_term};
 use super::snapshot::{self, SnapshotReceiver};
 use super::state::{Alarm, Network};
 use super::tls::AcceptError;
-use crate::peer_handler::{BoxFuture, PeerHandler};
+use crate::peer_handler::PeerHandler;
 use crate::state::state_machine::RaftHandle;
 use crate::types::{AppendRequest, AppendResult};
 use crate::{NodeId, node_name};

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use platform::mutants::is_active;
 use platform::watch;
 use platform::{Platform, Spawner};
@@ -194,7 +195,7 @@ impl Network {
 
     /// How current this node's applied state is.
     pub(crate) fn catch_up(&self) -> MutexGuard<'_, CatchUpTracker> {
-        self.catch_up.lock().unwrap_or_else(PoisonError::into_inner)
+        self.catch_up.lock()
     }
 
     /// The highest feature level that all `members` support, or 0 until each has completed a handshake.
@@ -212,11 +213,11 @@ impl Network {
     }
 
     pub(crate) fn fence(&self) -> Fence {
-        *self.fence.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.fence.lock()
     }
 
     pub(crate) fn set_fence(&self, fence: Fence) {
-        *self.fence.lock().unwrap_or_else(PoisonError::into_inner) = fence;
+        *self.fence.lock() = fence;
     }
 
     /// Records that a peer sent an append or a heartbeat with this vote.
@@ -224,7 +225,7 @@ impl Network {
         if vote.committed {
             let (term, node) = (vote.leader_id.term, vote.leader_id.voted_for);
             let contact = LeaderContact { term, node, heard_at: self.platform.clock.monotonic() };
-            let mut leader_contact = self.leader_contact.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut leader_contact = self.leader_contact.lock();
             let newest = contact.merge(*leader_contact);
             let previous = leader_contact.replace(newest);
             if previous.is_none_or(|previous| (previous.term, previous.node) != (newest.term, newest.node)) {
@@ -235,10 +236,7 @@ impl Network {
 
     /// The latest term in which another node was heard from as the leader.
     pub(crate) fn last_leader_term(&self) -> Option<u64> {
-        self.leader_contact
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .map(|leader_contact| leader_contact.term)
+        self.leader_contact.lock().map(|leader_contact| leader_contact.term)
     }
 
     /// Whether `node` was heard from as the leader of `term` within the last `duration`.
@@ -290,7 +288,7 @@ impl Network {
 
     /// Logs an alarm, and shows it in every view until it is cleared.
     pub(crate) fn raise_alarm(&self, alarm: Alarm, text: String) {
-        let mut alarms = self.alarms.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut alarms = self.alarms.lock();
         if alarms.get(&alarm) != Some(&text) {
             if alarm != Alarm::Missing {
                 // A member that starts a little later needs no action, so the fence task logs that as a
@@ -302,16 +300,16 @@ impl Network {
     }
 
     pub(crate) fn clear_alarm(&self, alarm: Alarm) {
-        self.alarms.lock().unwrap_or_else(PoisonError::into_inner).remove(&alarm);
+        self.alarms.lock().remove(&alarm);
     }
 
     pub(crate) fn has_alarm(&self, alarm: Alarm) -> bool {
-        self.alarms.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&alarm)
+        self.alarms.lock().contains_key(&alarm)
     }
 
     /// The messages of all active alarms.
     pub(crate) fn alarms(&self) -> Vec<String> {
-        self.alarms.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.alarms.lock().values().cloned().collect()
     }
 
     /// Checks whether this node may acknowledge requests from the leader of `term`.
@@ -351,12 +349,11 @@ impl Network {
 
     /// The reason why leadership must not be transferred to this node now, if any.
     pub(crate) fn cannot_lead(&self) -> Option<String> {
-        self.unfit_reason()
-            .or_else(|| self.prefers_to_follow.lock().unwrap_or_else(PoisonError::into_inner).clone())
+        self.unfit_reason().or_else(|| self.prefers_to_follow.lock().clone())
     }
 
     pub(crate) fn set_prefers_to_follow(&self, reason: Option<String>) {
-        *self.prefers_to_follow.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+        *self.prefers_to_follow.lock() = reason;
     }
 
     /// Why the group cannot count on this node, as a leader or for a quorum.
@@ -373,12 +370,12 @@ impl Network {
                     .into(),
             );
         }
-        self.unfit.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.unfit.lock().clone()
     }
 
     /// Sets or clears the application's reason why this node cannot be the leader.
     pub(crate) fn set_unfit(&self, reason: Option<String>) {
-        *self.unfit.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+        *self.unfit.lock() = reason;
     }
 
     /// Attaches the openraft instance. Must be called only once.
@@ -387,11 +384,11 @@ impl Network {
     }
 
     pub(crate) fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {
-        self.peers.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+        self.peers.read().get(&id).cloned()
     }
 
     pub(crate) fn peers(&self) -> Vec<Arc<Peer>> {
-        self.peers.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.peers.read().values().cloned().collect()
     }
 
     /// Milliseconds since the last valid frame from `peer`.
@@ -409,7 +406,7 @@ impl Network {
     pub(super) fn warn_throttled(&self, message: String) {
         const WARNINGS_MAX: usize = 64;
         let now = self.platform.clock.monotonic();
-        let mut recent_warnings = self.recent_warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent_warnings = self.recent_warnings.lock();
         recent_warnings.retain(|_, heard_at| now.saturating_sub(*heard_at) < WARNING_INTERVAL);
         if recent_warnings.len() < WARNINGS_MAX && !recent_warnings.contains_key(&message) {
             warn!(group = %self.group, node = node_name(self.node), "{message}");

@@ -7,12 +7,13 @@
 //! segment is applied.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt};
 use openraft::entry::RaftEntry;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{OptionalSend, Raft};
+use parking_lot::Mutex;
 use platform::mutants::is_active;
 use platform::watch;
 use store::codec;
@@ -82,11 +83,11 @@ pub(crate) struct SnapshotBoundary(Arc<Mutex<Option<LogPoint>>>);
 
 impl SnapshotBoundary {
     pub(crate) fn set(&self, boundary: LogPoint) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(boundary);
+        *self.0.lock() = Some(boundary);
     }
 
     fn take(&self) -> Option<LogPoint> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }
 
@@ -134,7 +135,7 @@ impl StateMachine {
     }
 
     fn apply(&mut self) -> &mut dyn Apply {
-        let apply = self.apply.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let apply = self.apply.get_mut();
         &mut **apply.as_mut().expect("it is taken only during a restore, which holds `&mut self`")
     }
 
@@ -146,7 +147,7 @@ impl StateMachine {
     /// Retries a pending restore. It runs on another thread because it may read much of the log.
     pub(crate) async fn retry_restore(&mut self) -> io::Result<()> {
         let Some(checkpoint) = self.pending.take() else { return Ok(()) };
-        let apply = self.apply.get_mut().unwrap_or_else(PoisonError::into_inner).take();
+        let apply = self.apply.get_mut().take();
         let mut apply = apply.expect("it is taken only during a restore, which holds `&mut self`");
         let files = Arc::clone(&self.files);
         let restoring = self.files.tasks().spawn_blocking(move || {
@@ -154,7 +155,7 @@ impl StateMachine {
             Ok((apply, checkpoint, restored))
         });
         let (apply, checkpoint, restored) = restoring.await?;
-        *self.apply.get_mut().unwrap_or_else(PoisonError::into_inner) = Some(apply);
+        *self.apply.get_mut() = Some(apply);
         if restored.map_err(io::Error::other)? {
             self.pending = Some(checkpoint);
         } else {

@@ -4,9 +4,10 @@
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
 
+use parking_lot::{Condvar, Mutex};
 use platform::{Disk, DiskFile, DiskLock, OpenMode, OsDisk, Space};
 
 /// A disk for one node. Clones share their faults.
@@ -43,7 +44,7 @@ impl TestDisk {
 
     /// Makes syncs hang, or releases them.
     pub fn hang(&self, hang: bool) {
-        *self.stall.is_stalled.lock().unwrap() = hang;
+        *self.stall.is_stalled.lock() = hang;
         self.stall.changed.notify_all();
     }
 
@@ -130,8 +131,8 @@ impl DiskFile for TestFile {
         if self.fails.load(Ordering::Relaxed) {
             return Err(io::Error::other("the disk is broken"));
         }
-        let is_stalled = self.stall.is_stalled.lock().unwrap();
-        drop(self.stall.changed.wait_while(is_stalled, |is_stalled| *is_stalled).unwrap());
+        let mut is_stalled = self.stall.is_stalled.lock();
+        self.stall.changed.wait_while(&mut is_stalled, |is_stalled| *is_stalled);
         self.file.sync_data()
     }
 

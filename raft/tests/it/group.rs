@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use platform::{Platform, PortBlock};
 use raft::{
-    Apply, ApplyError, BoxFuture, Halt, Node, NodeConfig, NodeId, PeerHandler, Proposal, ProposeError,
-    ReadSeal, Receipt, Reply, View, WriteSections,
+    Apply, ApplyError, Halt, Node, NodeConfig, NodeId, PeerHandler, Proposal, ProposeError, ReadSeal,
+    Receipt, Reply, View, WriteSections,
 };
 use store::codec::Record;
 use store::{Checkpoint, EntryKind, LogPoint, LogReader, SealState, StoredEntry};
@@ -56,7 +58,7 @@ pub struct Recorder(pub Arc<Mutex<State>>, pub bool);
 
 impl Recorder {
     pub fn state(&self) -> State {
-        self.0.lock().unwrap().clone()
+        self.0.lock().clone()
     }
 
     pub fn commands(&self) -> Vec<Vec<u8>> {
@@ -76,7 +78,7 @@ impl Record for Commands {
 
 impl Apply for Recorder {
     fn apply(&mut self, entry: &StoredEntry) -> Result<Reply, Halt> {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         assert!(
             state.last.log_index < entry.header.log_index,
             "{:?} applied after {:?}",
@@ -105,7 +107,7 @@ impl Apply for Recorder {
     }
 
     fn checkpoint(&mut self) -> (ReadSeal, WriteSections) {
-        let state = self.0.lock().unwrap();
+        let state = self.0.lock();
         let queue_ends =
             state.queue_ends.iter().map(|((topic, id), end)| (topic.clone(), *id, *end)).collect();
         let commands = Commands(state.commands.clone());
@@ -115,20 +117,20 @@ impl Apply for Recorder {
     }
 
     fn restore(&mut self, checkpoint: Option<&Checkpoint>, _log: &LogReader) -> Result<(), ApplyError> {
-        *self.0.lock().unwrap() = State::default();
+        *self.0.lock() = State::default();
         checkpoint.map_or(Ok(()), |checkpoint| self.load(checkpoint))
     }
 
     fn install(&mut self, checkpoint: &Checkpoint) -> Result<(), ApplyError> {
         let installs = self.state().installs + 1;
-        *self.0.lock().unwrap() = State { installs, ..State::default() };
+        *self.0.lock() = State { installs, ..State::default() };
         self.load(checkpoint)
     }
 }
 
 impl Recorder {
     fn load(&self, checkpoint: &Checkpoint) -> Result<(), ApplyError> {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         state.last = checkpoint.last;
         state.last_store_timestamp_ms = checkpoint.seal.last_store_timestamp_ms;
         let ends = &checkpoint.seal.queue_ends;

@@ -1,12 +1,14 @@
 //! Log replication to lagging and diverged followers, and application calls between nodes.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use platform::Platform;
-use raft::{BoxFuture, CallError, Node, NodeId, PeerHandler, Proposal};
+use raft::{CallError, Node, NodeId, PeerHandler, Proposal};
 
 use crate::group::{Echo, Group, Recorder, TIMEOUT, wait_for};
 
@@ -92,7 +94,7 @@ impl PeerHandler for Arrivals {
             self.waiting.fetch_add(1, Ordering::Relaxed);
             return Box::pin(std::future::pending());
         }
-        self.received.lock().unwrap().push(request.clone());
+        self.received.lock().push(request.clone());
         Box::pin(async move { request })
     }
 }
@@ -137,7 +139,7 @@ async fn ordered_calls_arrive_in_order_and_are_not_blocked_by_other_calls() {
         for (call, number) in calls.into_iter().zip(&numbers).rev() {
             assert_eq!(call.await.unwrap(), *number);
         }
-        assert_eq!(std::mem::take(&mut *arrivals.received.lock().unwrap()), numbers);
+        assert_eq!(std::mem::take(&mut *arrivals.received.lock()), numbers);
         callee.crash().await;
         for call in waiting {
             assert!(matches!(call.await.unwrap(), Err(CallError::NoResponse { .. })));

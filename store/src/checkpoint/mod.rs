@@ -5,9 +5,10 @@ mod sections;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use platform::{Disk, DiskFile, OpenMode};
 use serde::{Deserialize, Serialize};
 

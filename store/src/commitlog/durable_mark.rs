@@ -13,7 +13,9 @@
 //! mark back.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::segment::Segment;
 use crate::sync;

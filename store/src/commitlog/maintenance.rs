@@ -5,9 +5,10 @@
 //! filled can be reused at once, whereas the kernel has to find a fresh one first.
 
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use platform::{DiskFile, JobSender, Tasks, Work, Worker};
 
 use super::options::WorkerMode;
@@ -140,7 +141,7 @@ impl Maintenance {
         }
         let mut slot = sync::lock(&self.next.slot);
         while matches!(*slot, Slot::Preparing) {
-            slot = self.next.changed.wait(slot).unwrap_or_else(std::sync::PoisonError::into_inner);
+            self.next.changed.wait(&mut slot);
         }
         slot
     }

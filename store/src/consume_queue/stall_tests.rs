@@ -3,9 +3,10 @@
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex};
 use platform::{Disk, DiskFile, DiskLock, OpenMode, Space};
 
 use super::*;
@@ -24,17 +25,17 @@ struct Gate {
 
 impl Gate {
     fn set(&self, is_closed: bool) {
-        *self.is_closed.lock().unwrap() = is_closed;
+        *self.is_closed.lock() = is_closed;
         self.opened.notify_all();
     }
 
     fn pass(&self) {
-        let mut is_closed = self.is_closed.lock().unwrap();
+        let mut is_closed = self.is_closed.lock();
         if *is_closed {
-            let _ = self.waits.lock().unwrap().send(()); // the test may have stopped listening
+            let _ = self.waits.lock().send(()); // the test may have stopped listening
         }
         while *is_closed {
-            is_closed = self.opened.wait(is_closed).unwrap();
+            self.opened.wait(&mut is_closed);
         }
     }
 }

@@ -12,9 +12,10 @@ mod tests;
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use platform::Disk;
 use protocol::message::hash::index_key_hash;
 

@@ -10,9 +10,10 @@ pub(crate) mod peers;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use platform::{Clock, Disk, DiskFile, JobSender, OpenMode, Tasks, Work};
 use serde_json::{Map, Value, json};
 use tracing::warn;
@@ -139,7 +140,7 @@ impl Events {
     }
 
     fn lock(&self) -> MutexGuard<'_, EventBuffer> {
-        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.buffer.lock()
     }
 }
 

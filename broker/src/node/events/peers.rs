@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use platform::Net;
 use raft::{NodeId, PeerView, View, node_name};
 use web::views::Member;
@@ -56,7 +56,7 @@ impl PeerOutages {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Outage>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -85,7 +85,7 @@ impl Fixture {
     }
 
     fn progress(&self, level: i32) -> i64 {
-        self.apply.tables.read().unwrap().delay_progress(level)
+        self.apply.tables.read().delay_progress(level)
     }
 }
 
@@ -140,7 +140,7 @@ fn applies_effects_in_order_with_units() {
     fixture.apply(vec![unit("T", 0), unit("T", 0)], &[(0, 1, put("T")), (1, 0, delete)]).unwrap();
     let queue = fixture.apply.queues.get("T", 0).unwrap();
     assert_eq!((queue.min().0, queue.max().0), (1, 2));
-    assert_eq!(fixture.apply.tables.read().unwrap().queue_start("T", 0), 1);
+    assert_eq!(fixture.apply.tables.read().queue_start("T", 0), 1);
 }
 
 #[test]
@@ -153,6 +153,6 @@ fn invalid_effect_halts_before_its_entry_is_visible() {
         let halted = fixture.apply(vec![unit("T", 0)], &[(0, 0, put("U")), (0, 1, invalid)]);
         assert!(matches!(halted, Err(Halt::Entry(_))), "{halted:?}");
         assert_eq!((fixture.max("T"), fixture.progress(1)), (1, 1));
-        assert!(fixture.apply.tables.read().unwrap().topic("U").is_none());
+        assert!(fixture.apply.tables.read().topic("U").is_none());
     }
 }

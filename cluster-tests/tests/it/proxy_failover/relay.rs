@@ -2,8 +2,9 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use platform::{Connection, Net, TokioNet};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
@@ -46,7 +47,7 @@ impl Relay {
             listeners.spawn(async move {
                 let mut connections = JoinSet::new();
                 while let Ok(proxy) = listener.accept().await {
-                    connections.spawn(relay(proxy, addr.clone(), mode.lock().unwrap().subscribe()));
+                    connections.spawn(relay(proxy, addr.clone(), mode.lock().subscribe()));
                 }
             });
         }
@@ -56,7 +57,7 @@ impl Relay {
     /// Returns control over the connections that are open now; dropping it closes them. Later ones are
     /// forwarded normally.
     pub fn capture(&self) -> watch::Sender<Mode> {
-        let captured = std::mem::take(&mut *self.mode.lock().unwrap());
+        let captured = std::mem::take(&mut *self.mode.lock());
         assert!(captured.receiver_count() > 0, "the proxy bypasses the relay");
         captured
     }

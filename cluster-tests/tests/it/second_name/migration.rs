@@ -1,7 +1,7 @@
 //! The procedure of docs/upgrade.md for moving from the second name to a proxy, under load.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Consume, ConsumeFrom, PushConsumer, ReceivedMessage};
@@ -10,6 +10,7 @@ use harness::raw_client::{Queue, RawClient};
 use harness::{
     ClientProxyOptions, Cluster, ClusterOptions, GROUP_NAME, WAIT_TIMEOUT, eventually, files, node_name,
 };
+use parking_lot::Mutex;
 use protocol::perm;
 use serde_json::Value;
 use tokio::process::Command;
@@ -148,7 +149,7 @@ async fn a_group_moves_from_the_second_name_to_a_proxy_under_load() {
         let received = Arc::clone(&received);
         move |message: Arc<ReceivedMessage>| {
             let number: usize = std::str::from_utf8(&message.body).unwrap().parse().unwrap();
-            received.lock().unwrap().insert((message.queue.queue_id, message.queue_offset), number);
+            received.lock().insert((message.queue.queue_id, message.queue_offset), number);
             async { Consume::Success }
         }
     };
@@ -180,13 +181,10 @@ async fn a_group_moves_from_the_second_name_to_a_proxy_under_load() {
     drop(progress);
     let Progress { sent, failures, .. } = producer.await.unwrap();
     assert_eq!(failures, [""; 0]);
-    eventually("every message", WAIT_TIMEOUT, async || {
-        (received.lock().unwrap().len() >= sent).then_some(())
-    })
-    .await;
+    eventually("every message", WAIT_TIMEOUT, async || (received.lock().len() >= sent).then_some(())).await;
     consumer.shutdown().await;
     for queue in 0..queues {
-        let received = received.lock().unwrap();
+        let received = received.lock();
         let stored: Vec<_> =
             received.iter().filter(|((id, _), _)| *id as usize == queue).map(|(_, number)| *number).collect();
         let expected: Vec<_> = (0..sent).filter(|number| number % KEYS % queues == queue).collect();

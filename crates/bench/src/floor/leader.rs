@@ -126,7 +126,7 @@ impl Leader {
                             self.synced.try_iter().last().unwrap_or(self.durable_index[0]);
                     }
                     number @ FIRST_FOLLOWER..FIRST_CLIENT => {
-                        self.read_ack((number - FIRST_FOLLOWER) as usize)?
+                        self.read_ack((number - FIRST_FOLLOWER) as usize)?;
                     }
                     number => self.read_requests((number - FIRST_CLIENT) as usize)?,
                 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use parking_lot::MutexGuard;
 
 use super::Cluster;
 use crate::hang::Hang;
@@ -195,10 +195,10 @@ impl Cluster {
     }
 
     fn hangs(&self) -> MutexGuard<'_, BTreeMap<usize, Hang>> {
-        self.hangs.lock().expect("nothing panics under this lock")
+        self.hangs.lock()
     }
 
     fn slow(&self) -> MutexGuard<'_, BTreeMap<usize, SlowReads>> {
-        self.slow.lock().expect("nothing panics under this lock")
+        self.slow.lock()
     }
 }

@@ -76,9 +76,9 @@ impl Pipeline {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
 
     use futures_util::future::join_all;
+    use parking_lot::Mutex;
     use platform::TokioNet;
     use protocol::{Command, ResponseCode};
     use remoting::{Handler, Responder, Server, ServerConfig};
@@ -93,7 +93,7 @@ mod tests {
 
     impl Handler for ReversingServer {
         fn on_request(&self, _connection: &Arc<Connection>, request: Command, responder: Responder) {
-            let mut waiting = self.0.lock().unwrap();
+            let mut waiting = self.0.lock();
             waiting.push((request, responder));
             if waiting.len() == SENDS {
                 for (at, (request, responder)) in waiting.drain(..).enumerate().rev() {

@@ -1,7 +1,9 @@
 //! A running hash of a simulation's events, for checking that two runs of one seed are identical.
 
 use std::hash::Hasher;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// Hashes a sequence of events. Clones share the state.
 #[derive(Clone, Default)]
@@ -37,7 +39,7 @@ impl Hasher for Fnv {
 impl Trace {
     /// Records an event with a label and its data.
     pub fn record(&self, label: &str, bytes: &[u8]) {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         state.events += 1;
         state.hash.write(label.as_bytes());
         state.hash.write(bytes);
@@ -52,7 +54,7 @@ impl Trace {
 
     /// Returns the hash and the number of events.
     pub fn digest(&self) -> (u64, u64) {
-        let state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.0.lock();
         (state.hash.finish(), state.events)
     }
 }

@@ -1,5 +1,7 @@
 //! Recall of delayed messages: request 370 and its handle. Source: Java's `RecallMessageHandle`.
 
+use crate::base64::{from_base64, to_url_safe_base64};
+
 use thiserror::Error;
 
 use super::header;
@@ -43,7 +45,7 @@ impl RecallHandle {
     /// Encodes the handle for the client.
     pub fn encode(&self) -> String {
         let Self { topic, broker_name, timestamp_ms, unique_key } = self;
-        base64_encode(format!("{VERSION} {topic} {broker_name} {timestamp_ms} {unique_key}").as_bytes())
+        to_url_safe_base64(format!("{VERSION} {topic} {broker_name} {timestamp_ms} {unique_key}").as_bytes())
     }
 
     /// Decodes a handle.
@@ -51,7 +53,7 @@ impl RecallHandle {
     /// # Errors
     /// Fails if `text` is not a valid handle.
     pub fn decode(text: &str) -> Result<Self, HandleError> {
-        let bytes = base64_decode(text).ok_or(HandleError)?;
+        let bytes = from_base64(text).ok_or(HandleError)?;
         let text = String::from_utf8(bytes).map_err(|_| HandleError)?;
         let mut parts = text.splitn(5, ' ');
         let mut next = || parts.next().map(str::to_owned).ok_or(HandleError);
@@ -62,42 +64,6 @@ impl RecallHandle {
         let timestamp_ms = next()?.parse().map_err(|_| HandleError)?;
         Ok(Self { topic, broker_name, timestamp_ms, unique_key: next()? })
     }
-}
-
-/// Letters of the form for URLs.
-const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-const PADDING: char = '=';
-const BITS_A_LETTER: u32 = 6;
-
-fn base64_encode(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let mut padded = [0; 4];
-        padded[1..=chunk.len()].copy_from_slice(chunk);
-        let bits = u32::from_be_bytes(padded);
-        for letter in 0..4 {
-            let value = bits >> (BITS_A_LETTER * (3 - letter)) & 0x3f;
-            let is_there = letter as usize <= chunk.len();
-            text.push(if is_there { char::from(LETTERS[value as usize]) } else { PADDING });
-        }
-    }
-    text
-}
-
-/// With or without its padding; `None` for anything else.
-fn base64_decode(text: &str) -> Option<Vec<u8>> {
-    let letters = text.trim_end_matches(PADDING);
-    let (mut bytes, mut bits, mut count) = (Vec::with_capacity(letters.len() * 3 / 4), 0_u32, 0);
-    for letter in letters.bytes() {
-        let value = LETTERS.iter().position(|known| *known == letter)?;
-        bits = bits << BITS_A_LETTER | value as u32;
-        count += BITS_A_LETTER;
-        if count >= u8::BITS {
-            count -= u8::BITS;
-            bytes.push((bits >> count) as u8);
-        }
-    }
-    Some(bytes)
 }
 
 #[cfg(test)]
@@ -124,17 +90,6 @@ mod tests {
     fn invalid_handles_are_rejected() {
         for wrong in ["", "bm90IGEgaGFuZGxl", "!", "djEgYSBiIGMgZA==", "djI=", "\u{e4}"] {
             assert_eq!(RecallHandle::decode(wrong), Err(HandleError), "{wrong:?}");
-        }
-    }
-
-    #[test]
-    fn any_bytes_are_read_back_with_and_without_padding() {
-        for length in 0..9 {
-            let bytes: Vec<u8> = (0..length).map(|n| 255 - n * 31).collect();
-            let text = base64_encode(&bytes);
-            assert_eq!(text.len() % 4, 0);
-            assert_eq!(base64_decode(&text), Some(bytes.clone()));
-            assert_eq!(base64_decode(text.trim_end_matches('=')), Some(bytes));
         }
     }
 }

@@ -459,7 +459,7 @@ pub fn seal_unit(unit: &mut [u8], queue_offset: i64, physical_offset: i64, store
     let born_is_v6 = read_i32(unit, SYS_FLAG_AT) & sys_flag::BORN_HOST_V6 != 0;
     let store_timestamp_at = STORE_TIMESTAMP_AT + if born_is_v6 { V6_EXTRA_BYTES } else { 0 };
     let mut put = |position: usize, value: i64| {
-        unit[position..position + size_of::<i64>()].copy_from_slice(&value.to_be_bytes())
+        unit[position..position + size_of::<i64>()].copy_from_slice(&value.to_be_bytes());
     };
     put(QUEUE_OFFSET_AT, queue_offset);
     put(PHYSICAL_OFFSET_AT, physical_offset);

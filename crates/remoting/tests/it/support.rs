@@ -1,11 +1,12 @@
 //! Test helpers: a scripted handler, a raw socket client, and waits with a deadline.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use platform::{Platform, TokioNet};
 use protocol::{Command, frame};
 use remoting::{Client, ClientConfig, Connection, Handler, Responder, Server, ServerConfig};
@@ -58,7 +59,7 @@ impl Handler for TestHandler {
         self.requests.fetch_add(1, Ordering::SeqCst);
         match request.code {
             ECHO => responder.send(Command::response_to(&request, 0).with_body(request.body.clone())),
-            HOLD => self.held.lock().unwrap().push((request, responder)),
+            HOLD => self.held.lock().push((request, responder)),
             PANIC => panic!("deliberate handler panic"),
             LONG | LONG_AT_ONCE => {
                 let bytes: usize = std::str::from_utf8(&request.body).unwrap().parse().unwrap();
@@ -91,13 +92,13 @@ impl TestHandler {
     }
 
     pub fn held(&self) -> usize {
-        self.held.lock().unwrap().len()
+        self.held.lock().len()
     }
 
     /// Answers `count` held requests, newest first.
     pub fn release(&self, count: usize) {
         for _ in 0..count {
-            let (request, responder) = self.held.lock().unwrap().pop().expect("no request is held");
+            let (request, responder) = self.held.lock().pop().expect("no request is held");
             responder.send(Command::response_to(&request, 0).with_body(request.body.clone()));
         }
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
+use futures_util::future::BoxFuture;
 use platform::{Connection, Listener, Net, TokioNet};
 use protocol::Command;
 use remoting::{Responder, Server, ServerConfig};
@@ -22,8 +23,6 @@ struct CountingNet(Arc<AtomicUsize>);
 struct CountingListener(Box<dyn Listener>, Arc<AtomicUsize>);
 
 struct CountingWriter(Box<dyn AsyncWrite + Send + Unpin>, Arc<AtomicUsize>);
-
-type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 impl Net for CountingNet {
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
@@ -117,7 +116,7 @@ async fn simultaneous_replies_share_writes() {
     }
     wait_until("all requests", || handler.held() == requests as usize).await;
     let (start, started) = oneshot::channel();
-    let held = std::mem::take(&mut *handler.held.lock().unwrap());
+    let held = std::mem::take(&mut *handler.held.lock());
     respond_when(async move { started.await.unwrap() }, held);
     start.send(()).unwrap();
     for _ in 0..requests {

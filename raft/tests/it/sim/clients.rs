@@ -1,10 +1,11 @@
 //! Clients of a simulated group: each proposes one thing after the other, and tells the ledger what it heard.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use platform::sim::Trace;
 use raft::{Node, NodeId, Proposal, ProposeError};
 use rand::Rng;
@@ -55,7 +56,7 @@ impl Client {
     /// Proposes to `leader` or to whoever is there, and returns who may lead.
     async fn propose(&mut self, id: String, leader: Option<NodeId>) -> Option<NodeId> {
         let found = {
-            let nodes = self.nodes.lock().unwrap();
+            let nodes = self.nodes.lock();
             let any = self.rng.random_range(0..nodes.len().max(1));
             let known = leader.and_then(|leader| Some((leader, nodes.get(&leader)?.clone())));
             known.or_else(|| nodes.iter().nth(any).map(|(id, node)| (*id, node.clone())))

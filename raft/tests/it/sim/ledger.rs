@@ -2,8 +2,9 @@
 //! term, two entries at one place, an acknowledged proposal lost, a refused one applied, one applied twice.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use raft::{Apply, ApplyError, Halt, NodeId, ReadSeal, Receipt, Reply, View, WriteSections};
 use store::{Checkpoint, LogPoint, LogReader, StoredEntry};
 
@@ -27,7 +28,7 @@ struct Books {
 
 impl Ledger {
     fn books(&self) -> MutexGuard<'_, Books> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     /// A promise was broken.

@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use platform::mutants::inject;
 use platform::sim::{SimNet, Trace};
 use platform::{RngSource, SeededRng};
@@ -291,7 +292,7 @@ impl World {
         match machine.start(COUNT, &net, &ledger).await {
             Ok(()) => {
                 let node = machine.running.as_ref().unwrap().node.clone();
-                self.nodes.lock().unwrap().insert(id, node);
+                self.nodes.lock().insert(id, node);
             }
             Err(_) if machine.disk.is_powered_off() || machine.has_fault || machine.is_full => {
                 self.end(id, End::PowerLoss).await;
@@ -310,7 +311,7 @@ impl World {
 
     pub async fn end(&mut self, id: NodeId, how: End) {
         self.note(&format!("end {id} {how:?}"));
-        self.nodes.lock().unwrap().remove(&id);
+        self.nodes.lock().remove(&id);
         let (seed, net) = (self.rng.random(), self.net.clone());
         let machine = self.machine(id);
         let outcome = machine.end(how, &net, seed).await;
