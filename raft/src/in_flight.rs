@@ -69,12 +69,12 @@ impl<E> InFlight<E> {
     /// Releases all rejected entries, oldest first. Returns nothing while an entry that is newer than the
     /// oldest of them is pending.
     pub(crate) fn release(&mut self) -> Vec<Released<E>> {
-        let is_planted = is_active("refused-behind-later");
+        let is_mutant = is_active("refused-behind-later");
         let Some((oldest, _)) = self.rejected.first_key_value() else { return Vec::new() };
-        if self.pending.last().is_some_and(|newest| newest > oldest) && !is_planted {
+        if self.pending.last().is_some_and(|newest| newest > oldest) && !is_mutant {
             return Vec::new();
         }
-        let newest_stored = if is_planted { 0 } else { self.newest_stored };
+        let newest_stored = if is_mutant { 0 } else { self.newest_stored };
         let rejected = std::mem::take(&mut self.rejected);
         rejected
             .into_iter()
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn the_mutant_retries_a_rejected_entry_after_a_later_one() {
-        let _planted = platform::mutants::inject("refused-behind-later");
+        let _mutant = platform::mutants::inject("refused-behind-later");
         let mut in_flight = submitted(3);
         in_flight.reject(1, "first");
         in_flight.complete(2);

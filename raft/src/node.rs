@@ -390,7 +390,7 @@ impl Node {
     /// Waits until `to` would accept leadership. openraft gives up the lease before it contacts the target,
     /// so a target that then declined would force an election.
     async fn wait_until_eligible(&self, to: NodeId, deadline: Instant) -> Result<(), ChangeError> {
-        let mut refusal = None;
+        let mut rejection = None;
         loop {
             let remaining = deadline.saturating_duration_since(Instant::now());
             let Err(error) = self.shared.network.check_may_lead(to, remaining.min(MAY_LEAD_TIMEOUT)).await
@@ -398,11 +398,11 @@ impl Node {
                 return Ok(());
             };
             // Prefer the target's own reason to a timeout of the last attempt.
-            if refusal.is_none() || matches!(error, PeerError::UnexpectedResponse(_)) {
-                refusal = Some(error.to_string());
+            if rejection.is_none() || matches!(error, PeerError::UnexpectedResponse(_)) {
+                rejection = Some(error.to_string());
             }
             if Instant::now() + MAY_LEAD_RETRY_INTERVAL >= deadline {
-                let (node, reason) = (node_name(to), refusal.unwrap_or_default());
+                let (node, reason) = (node_name(to), rejection.unwrap_or_default());
                 return Err(ChangeError::Rejected(format!("{node} cannot accept leadership: {reason}")));
             }
             sleep(MAY_LEAD_RETRY_INTERVAL).await;

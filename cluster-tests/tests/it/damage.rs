@@ -136,7 +136,7 @@ async fn queues_are_rebuilt_once_the_damage_is_repaired() {
         tick.tick().await;
         let status = group.cluster.status(leader).await;
         let waits_for = status.as_ref().ok().and_then(|status| status.waits_for.as_deref());
-        if waits_for.is_some_and(|reason| reason.contains("queues and index cannot be built")) {
+        if waits_for.is_some_and(|reason| reason.contains("the key index cannot be rebuilt")) {
             break;
         }
         assert!(tokio::time::Instant::now() < deadline, "the damage was not reported: {status:?}");

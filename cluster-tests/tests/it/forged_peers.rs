@@ -89,14 +89,14 @@ async fn a_man_in_the_middle_cannot_authenticate_to_either_node() {
     assert_eq!(proof[KIND_AT], PROOF);
     assert_eq!(exchange(&mut n1, &proof).await, None, "n1 proves nothing in return");
     assert_eq!(exchange(&mut n0, &proof).await.unwrap()[KIND_AT], REFUSAL, "its own proof does not count");
-    attacker.wait_for_log("it calls itself n1 and does not know the peerSecret").await;
+    attacker.wait_for_log("it claims to be n1 but does not know the peerSecret").await;
 
     let mut forwarded = vec![0; HEAD_BYTES - size_of::<u32>()];
     forwarded[KIND_AT] = APP_CALL;
     forwarded.extend(crc32c::crc32c(&forwarded).to_be_bytes());
     let (mut n0, _) = attacker.tls.connect(attacker.connect().await).await.unwrap();
     assert_eq!(exchange(&mut n0, &forwarded).await.unwrap()[KIND_AT], REFUSAL);
-    attacker.wait_for_log("no proof of membership: AppCall frame").await;
+    attacker.wait_for_log("authentication failed: unexpected AppCall frame").await;
     attacker.group.cluster.finish().await.unwrap();
 }
 

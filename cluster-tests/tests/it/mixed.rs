@@ -95,7 +95,7 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
     cluster.wait_for("the old build to end", |_| cluster.crashed_nodes().into_iter().next()).await;
     let logs =
         (1..9).filter_map(|start| harness::files::read(&cluster.dir().join(format!("n2.{start}.log"))).ok());
-    let message = format!("feature level is {NEWEST}, this build has {OLDER}; it takes a newer build");
+    let message = format!("feature level is {NEWEST}, this build has {OLDER}; a newer build is required");
     assert!(logs.into_iter().any(|log| log.contains(&message)), "{message:?} is nowhere");
     group.cluster.set_feature_level_max(2, None);
     group.cluster.start_node(2).await.unwrap();

@@ -140,9 +140,9 @@ where
         match responses.next().await {
             None => return false,
             Some((id, Ok(true))) => drop(granted.insert(id)),
-            Some((id, refusal)) => {
+            Some((id, result)) => {
                 let (node, voter) = (node_name(own_id), node_name(id));
-                info!(node, voter, ?refusal, "vote not granted");
+                info!(node, voter, ?result, "vote not granted");
             }
         }
     }

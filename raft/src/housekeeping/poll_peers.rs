@@ -88,7 +88,7 @@ async fn fetch_health(
     }
     let unfit = match network.check_may_lead(peer.id, POLL_TIMEOUT).await {
         Ok(()) => None,
-        Err(PeerError::UnexpectedResponse(refusal)) => Some(refusal.to_string()),
+        Err(PeerError::UnexpectedResponse(rejection)) => Some(rejection.to_string()),
         Err(error) => return Err(error),
     };
     let last_index = report.last.map_or(0, |last| last.log_index);

@@ -85,7 +85,7 @@ struct Identity {
     incarnation: Incarnation,
     directory_state: DirectoryState,
     /// Inode and creation time of the identity file, if the file system reports them. They differ in a copy.
-    birth: Option<(u64, u128)>,
+    file_id: Option<(u64, u128)>,
 }
 
 impl Record for Identity {
@@ -109,7 +109,7 @@ impl Identity {
             group_id: None,
             incarnation,
             directory_state,
-            birth: file_id,
+            file_id,
         }
     }
 
@@ -123,7 +123,7 @@ impl Identity {
         (skip_one, nonce): (bool, u32),
     ) -> Self {
         self.incarnation.start(skip_one, nonce);
-        let is_copy = self.birth.is_some() && file_id.is_some() && self.birth != file_id;
+        let is_copy = self.file_id.is_some() && file_id.is_some() && self.file_id != file_id;
         if (is_copy || has_lost_vote) && config.members.len() > 1 {
             self.mark_rolled_back();
         }
@@ -374,7 +374,7 @@ impl Files {
     pub(crate) fn join_group(&self, group_id: GroupId, generation: u64) -> io::Result<()> {
         let file_id = self.file_id;
         self.update_identity(|identity| {
-            (identity.group_id, identity.birth) = (Some(group_id), file_id);
+            (identity.group_id, identity.file_id) = (Some(group_id), file_id);
             if identity.incarnation.generation == 0 {
                 identity.incarnation.generation = generation;
             }
@@ -504,7 +504,7 @@ mod tests {
                 group_id,
                 incarnation,
                 directory_state: DirectoryState::RolledBack,
-                birth: Some((7, 8)),
+                file_id: Some((7, 8)),
             }],
             &[],
         );

@@ -93,21 +93,21 @@ pub(crate) struct PeerClaim {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Rollback {
     #[error(
-        "its directory has generation {said}, but generation {remembered} was already seen: a replaced \
+        "its directory has generation {claimed}, but generation {recorded} was already seen: a replaced \
          disk is back in use"
     )]
-    Generation { said: u64, remembered: u64 },
+    Generation { claimed: u64, recorded: u64 },
     #[error("another directory with generation {generation} was already seen: one of the two is a copy")]
     Directory { generation: u64 },
-    #[error("it reports {said} starts, but {remembered} were already seen: its disk was rolled back")]
-    Starts { said: u64, remembered: u64 },
+    #[error("it reports {claimed} starts, but {recorded} were already seen: its disk was rolled back")]
+    Starts { claimed: u64, recorded: u64 },
     #[error("its start number {starts} was already used by another process: its disk was rolled back")]
     Nonce { starts: u64 },
     #[error(
-        "its log ends at {}, but it acknowledged {remembered}: its disk was rolled back",
-        said.map_or("nothing".to_string(), |said| said.to_string())
+        "its log ends at {}, but it acknowledged {recorded}: its disk was rolled back",
+        claimed.map_or("nothing".to_string(), |claimed| claimed.to_string())
     )]
-    Entries { said: Option<LogPoint>, remembered: LogPoint },
+    Entries { claimed: Option<LogPoint>, recorded: LogPoint },
 }
 
 impl PeerRecord {
@@ -122,26 +122,22 @@ impl PeerRecord {
             return Ok(());
         }
         if current.generation != known.generation {
-            let (claimed, remembered) = (current.generation, known.generation);
-            return if claimed > remembered {
-                Ok(())
-            } else {
-                Err(Rollback::Generation { said: claimed, remembered })
-            };
+            let (claimed, recorded) = (current.generation, known.generation);
+            return if claimed > recorded { Ok(()) } else { Err(Rollback::Generation { claimed, recorded }) };
         }
         if current.directory != known.directory {
             return Err(Rollback::Directory { generation: current.generation });
         }
-        let (claimed_starts, remembered) = (current.start_count(), known.start_count());
-        if claimed_starts < remembered {
-            return Err(Rollback::Starts { said: claimed_starts, remembered });
+        let (claimed_starts, recorded) = (current.start_count(), known.start_count());
+        if claimed_starts < recorded {
+            return Err(Rollback::Starts { claimed: claimed_starts, recorded });
         }
-        if claimed_starts == remembered && current.starts != known.starts {
-            return Err(Rollback::Nonce { starts: remembered });
+        if claimed_starts == recorded && current.starts != known.starts {
+            return Err(Rollback::Nonce { starts: recorded });
         }
         match self.last_acknowledged {
-            Some(remembered) if !claim.is_fenced && claim.last < Some(remembered) => {
-                Err(Rollback::Entries { said: claim.last, remembered })
+            Some(recorded) if !claim.is_fenced && claim.last < Some(recorded) => {
+                Err(Rollback::Entries { claimed: claim.last, recorded })
             }
             _ => Ok(()),
         }
@@ -216,12 +212,12 @@ mod tests {
             "uncommitted entries were truncated"
         );
         let short = claim(1, 5, Some(point(2, 8)));
-        let entries = Rollback::Entries { said: short.last, remembered: point(2, 9) };
+        let entries = Rollback::Entries { claimed: short.last, recorded: point(2, 9) };
         assert_eq!(record.check(&short), Err(entries));
         assert_eq!(record.check(&PeerClaim { is_fenced: true, ..short }), Ok(()), "declared");
         assert_eq!(
             record.check(&claim(1, 3, Some(point(9, 99)))),
-            Err(Rollback::Starts { said: 3, remembered: 4 })
+            Err(Rollback::Starts { claimed: 3, recorded: 4 })
         );
         assert!(entries.to_string().contains("ends at"), "{entries}");
     }
@@ -252,7 +248,7 @@ mod tests {
         let record = PeerRecord { incarnation: before.incarnation, last_acknowledged: None };
         assert_eq!(record.check(&upgraded), Ok(()));
         let record = PeerRecord { incarnation: upgraded.incarnation, last_acknowledged: None };
-        assert_eq!(record.check(&before), Err(Rollback::Starts { said: 4, remembered: 5 }));
+        assert_eq!(record.check(&before), Err(Rollback::Starts { claimed: 4, recorded: 5 }));
     }
 
     #[test]
@@ -275,7 +271,7 @@ mod tests {
         assert!(record.update(&joined) && record.last_acknowledged.is_none());
         assert_eq!(
             record.check(&claim(1, 5, Some(point(2, 9)))),
-            Err(Rollback::Generation { said: 1, remembered: 2 })
+            Err(Rollback::Generation { claimed: 1, recorded: 2 })
         );
         let copy = PeerClaim { incarnation: Incarnation { directory: 9, ..joined.incarnation }, ..joined };
         assert_eq!(record.check(&copy), Err(Rollback::Directory { generation: 2 }));

@@ -42,20 +42,20 @@ pub(crate) enum PeerError {
     #[error("{} responded instead", node_name(*.0))]
     WrongNode(NodeId),
     /// The peer's record shows that this node's disk was rolled back.
-    #[error("{} has seen a newer state of this node: {step_back}", node_name(*.peer))]
+    #[error("{} has seen a newer state of this node: {rollback}", node_name(*.peer))]
     RolledBack {
         /// The peer that has the record.
         peer: NodeId,
         /// The evidence.
-        step_back: Rollback,
+        rollback: Rollback,
     },
     /// The peer's disk was rolled back.
-    #[error("{}: {step_back}; it will be fenced and refilled", node_name(*.peer))]
+    #[error("{}: {rollback}; it will be fenced and refilled", node_name(*.peer))]
     PeerRolledBack {
         /// The peer.
         peer: NodeId,
         /// The evidence.
-        step_back: Rollback,
+        rollback: Rollback,
     },
     /// The peer's incarnation could not be saved.
     #[error("failed to save the record of {}: {source}", node_name(*.peer))]

@@ -96,10 +96,10 @@ impl Network {
         let current = PeerClaim { last: files.reader().last(), is_fenced, ..ours.claim() };
         if let Err(rollback) = theirs.record_of_peer.check(&current) {
             self.handle_own_rollback(peer.id, rollback);
-            return Err(PeerError::RolledBack { peer: peer.id, step_back: rollback });
+            return Err(PeerError::RolledBack { peer: peer.id, rollback });
         }
         if let Err(rollback) = known.check(&theirs.claim()) {
-            let error = PeerError::PeerRolledBack { peer: peer.id, step_back: rollback };
+            let error = PeerError::PeerRolledBack { peer: peer.id, rollback };
             self.raise_alarm(Alarm::Peer(peer.id), error.to_string());
             return Err(error);
         }

@@ -92,8 +92,8 @@ pub(crate) enum Mismatch {
     GroupId { theirs: GroupId, ours: GroupId },
     #[error("its build supports feature level {build}, but the group is at level {group}: {} needs a newer build", node_name(*.node))]
     Level { build: u16, group: u16, node: NodeId },
-    #[error("the caller expected {}, but this is {}: correct the caller's dLegerPeers", node_name(*.asked), node_name(*.ours))]
-    Node { asked: NodeId, ours: NodeId },
+    #[error("the caller expected {}, but this is {}: correct the caller's dLegerPeers", node_name(*.expected), node_name(*.ours))]
+    Node { expected: NodeId, ours: NodeId },
     #[error("the caller has the same id as this node, {}", node_name(*.0))]
     SameId(NodeId),
 }
@@ -118,7 +118,7 @@ impl Hello {
             return Err(Mismatch::GroupId { theirs, ours });
         }
         if self.to != ours.from {
-            return Err(Mismatch::Node { asked: self.to, ours: ours.from });
+            return Err(Mismatch::Node { expected: self.to, ours: ours.from });
         }
         if self.from == ours.from {
             return Err(Mismatch::SameId(ours.from));

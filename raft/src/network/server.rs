@@ -109,7 +109,7 @@ impl Server {
             Ok(Ok(node)) => return Some(Some(node)),
             // The caller has the wrong address, which is not an authentication failure.
             Ok(Err(AuthError::WrongNode(expected))) => {
-                let mismatch = Mismatch::Node { asked: expected, ours: network.node };
+                let mismatch = Mismatch::Node { expected, ours: network.node };
                 network.warn_throttled(format!("rejected {}: {mismatch}", from.ip()));
                 reject(writer, &mismatch).await;
                 return None;

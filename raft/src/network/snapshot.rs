@@ -110,8 +110,8 @@ pub(super) async fn send(
 pub(super) enum ChunkError {
     #[error("the first snapshot chunk is missing")]
     MissingFirst,
-    #[error("received a snapshot chunk at offset {at}, expected offset {due}")]
-    OutOfOrder { at: u64, due: u64 },
+    #[error("received a snapshot chunk at offset {offset}, expected offset {expected}")]
+    OutOfOrder { offset: u64, expected: u64 },
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
     #[error(transparent)]
@@ -155,7 +155,7 @@ impl SnapshotReceiver {
         }
         let receiving = slot.as_mut().ok_or(ChunkError::MissingFirst)?;
         if receiving.bytes() != header.offset {
-            return Err(ChunkError::OutOfOrder { at: header.offset, due: receiving.bytes() });
+            return Err(ChunkError::OutOfOrder { offset: header.offset, expected: receiving.bytes() });
         }
         receiving.append(&bytes)?;
         let received_bytes = receiving.bytes();

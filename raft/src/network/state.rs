@@ -117,10 +117,10 @@ pub(crate) enum AckRejection {
     )]
     AwaitingReports,
     #[error(
-        "this node has a new directory and has seen term {heard}, so it cannot acknowledge entries of term \
+        "this node has a new directory and has seen term {seen}, so it cannot acknowledge entries of term \
          {term}"
     )]
-    OldTerm { term: u64, heard: u64 },
+    OldTerm { term: u64, seen: u64 },
 }
 
 /// A frame received from a leader.
@@ -327,7 +327,7 @@ impl Network {
         }
         match self.fence() {
             Fence::Closed => Err(AckRejection::AwaitingReports),
-            Fence::Above { term: heard, .. } if term < heard => Err(AckRejection::OldTerm { term, heard }),
+            Fence::Above { term: seen, .. } if term < seen => Err(AckRejection::OldTerm { term, seen }),
             Fence::Open | Fence::Above { .. } => Ok(()),
         }
     }

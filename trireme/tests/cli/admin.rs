@@ -455,7 +455,7 @@ fn errors(admin: &Admin<'_>) {
 fn destructive_commands(admin: &Admin<'_>) {
     let http = admin.json(&["status"])[0]["http"].as_str().map(str::to_owned).unwrap();
     admin.assert_fails(&["bootstrap", "-a", &http], 1, "waits until it has reached every member");
-    admin.assert_fails(&["bootstrap", "-a", &http, "--force"], 1, "waits for no member");
+    admin.assert_fails(&["bootstrap", "-a", &http, "--force"], 1, "is not waiting for any member");
     let node = |nodes: &Value| nodes[0]["leader"].as_str().map(str::to_owned);
     let old = node(&admin.json(&["leader"])).unwrap();
     assert!(admin.text(&["transferLeader"]).contains("transferred leadership"));
