@@ -18,9 +18,9 @@ const STEPS: u64 = 25;
 #[derive(Default)]
 struct Received {
     steps: BTreeMap<u64, BTreeSet<u64>>,
-    out_of_turn: u64,
+    out_of_order: u64,
     /// Duplicates come from retried sends and from redelivery.
-    again: u64,
+    duplicates: u64,
 }
 
 #[tokio::main]
@@ -59,7 +59,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     consumer.shutdown().await;
     producer.shutdown().await;
     let received = received.lock().expect("no handler panics");
-    println!("all steps received: {} out of order, {} duplicates", received.out_of_turn, received.again);
+    println!(
+        "all steps received: {} out of order, {} duplicates",
+        received.out_of_order, received.duplicates
+    );
     Ok(())
 }
 
@@ -75,9 +78,9 @@ fn record(received: &Mutex<Received>, message: &ReceivedMessage) -> bool {
     let steps: &mut BTreeSet<u64> = received.steps.entry(order).or_default();
     let expected = steps.last().map_or(0, |last| last + 1);
     if !steps.insert(step) {
-        received.again += 1;
+        received.duplicates += 1;
     } else if step != expected {
-        received.out_of_turn += 1;
+        received.out_of_order += 1;
     }
     received.steps.len() as u64 == ORDERS && received.steps.values().all(|steps| steps.len() as u64 == STEPS)
 }

@@ -20,11 +20,11 @@ const TOPIC: &str = "Transactions";
 
 #[derive(Default)]
 struct Counts {
-    begun: AtomicU64,
+    started: AtomicU64,
     committed: AtomicU64,
     rolled_back: AtomicU64,
     failed: AtomicU64,
-    asked: AtomicU64,
+    checked: AtomicU64,
 }
 
 /// The outcome of the local transaction. A real application would look it up in durable storage.
@@ -46,7 +46,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let producer = Producer::builder("transaction_producers", namesrv)
         .send_timeout(Duration::from_secs(10))
         .start_transactional(move |message: ReceivedMessage| {
-            shared_counts.asked.fetch_add(1, Ordering::Relaxed);
+            shared_counts.checked.fetch_add(1, Ordering::Relaxed);
             async move { decision(message.keys().next().unwrap_or_default()) }
         })
         .await?;
@@ -66,11 +66,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
         "{:.0} commits/s; {} started, {} committed, {} rolled back, {} failed, {} checked back, in \
          {elapsed:.1} s",
         count(&counts.committed) as f64 / elapsed,
-        count(&counts.begun),
+        count(&counts.started),
         count(&counts.committed),
         count(&counts.rolled_back),
         count(&counts.failed),
-        count(&counts.asked),
+        count(&counts.checked),
     );
     producer.shutdown().await;
     Ok(())
@@ -93,7 +93,7 @@ async fn run(
             counts.failed.fetch_add(1, Ordering::Relaxed);
             continue;
         };
-        counts.begun.fetch_add(1, Ordering::Relaxed);
+        counts.started.fetch_add(1, Ordering::Relaxed);
         let (ended, counter) = match decision(&order) {
             Decision::Commit => (transaction.commit().await, &counts.committed),
             _ => (transaction.rollback().await, &counts.rolled_back),

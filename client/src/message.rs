@@ -10,6 +10,7 @@ use crate::error::MessageError;
 
 /// The default maximum body size in bytes, which matches the brokers' default `maxMessageSize`.
 pub const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
+
 /// A message to send.
 ///
 /// ```

@@ -42,7 +42,7 @@ impl NameServers {
     pub(crate) async fn request_any(&self, request: &Command) -> Result<Command, ClientError> {
         let mut last = None;
         for index in self.attempt_order() {
-            match self.transport.response(&self.addrs[index], request.clone(), self.timeout).await {
+            match self.transport.call_raw(&self.addrs[index], request.clone(), self.timeout).await {
                 Ok(response) => {
                     self.avoid(index, None);
                     self.current.store(index, Ordering::Relaxed);

@@ -49,7 +49,7 @@ impl TopicRoute {
     /// Derives the route of a topic that a send will create from the template topic's, with at most
     /// `queues_max` queues per broker group. Source: Java's
     /// `MQClientInstance.updateTopicRouteInfoFromNameServer`.
-    pub(crate) fn of_template(template: &TopicRouteData, queues_max: i32) -> Self {
+    pub(crate) fn from_template_route(template: &TopicRouteData, queues_max: i32) -> Self {
         let mut route = Self { from_template: true, ..Self::new(template) };
         for group in route.groups.values_mut() {
             let queues = group.read_queues.min(queues_max);
@@ -172,8 +172,8 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_template_gives_at_most_the_queues_asked_for() {
-        let route = TopicRoute::of_template(&data(&[("a", 7, 8, &[(0, "a:1")])]), 4);
+    fn a_template_route_is_capped_at_the_requested_queue_count() {
+        let route = TopicRoute::from_template_route(&data(&[("a", 7, 8, &[(0, "a:1")])]), 4);
         assert_eq!(route.write_queues("New").len(), 4);
         assert!(route.from_template);
     }
@@ -186,7 +186,7 @@ pub(crate) mod tests {
         let others: Vec<_> =
             (2..=3).filter_map(|attempt| route.write_target("a", Some("a:1"), attempt)).collect();
         assert_eq!(others, ["a:2", "a:3"]);
-        assert_eq!(route.write_target("nobody", None, 1), None);
+        assert_eq!(route.write_target("unknown", None, 1), None);
     }
 
     #[test]

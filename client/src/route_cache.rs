@@ -180,7 +180,7 @@ impl RouteCache {
         if let MissingTopic::UseTemplate { queues } = missing
             && let Some(data) = self.namesrv.route(names::AUTO_CREATE_TOPIC).await?
         {
-            return Ok(TopicRoute::of_template(&data, queues));
+            return Ok(TopicRoute::from_template_route(&data, queues));
         }
         Err(ClientError::NoRoute { topic: topic.to_owned() })
     }
@@ -217,5 +217,5 @@ impl RouteCache {
 }
 
 fn adds_nodes(old: &TopicRoute, new: &TopicRoute) -> bool {
-    new.all_nodes().any(|addr| old.all_nodes().all(|cached| cached != addr))
+    new.all_nodes().any(|addr| old.all_nodes().all(|known| known != addr))
 }

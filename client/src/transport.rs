@@ -55,7 +55,7 @@ impl Transport {
     }
 
     /// Sends a request and returns its response, whatever the code.
-    pub(crate) async fn response(
+    pub(crate) async fn call_raw(
         &self,
         addr: &str,
         request: Command,
@@ -83,7 +83,7 @@ impl Transport {
         timeout: Duration,
     ) -> Result<Command, ClientError> {
         let code = request.code;
-        let response = self.response(addr, request, timeout).await?;
+        let response = self.call_raw(addr, request, timeout).await?;
         if response.code == ResponseCode::SUCCESS {
             Ok(response)
         } else {

@@ -207,7 +207,7 @@ impl Admin {
         };
         let mut found = Vec::new();
         for (broker_name, addr) in self.leaders_of_topic(topic).await? {
-            let response = self.core.transport.response(
+            let response = self.core.transport.call_raw(
                 &addr,
                 Command::request(code).with_header(&header),
                 self.core.config.call_timeout,

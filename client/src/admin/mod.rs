@@ -93,7 +93,7 @@ impl Admin {
     /// # Errors
     /// Fails if no response arrives.
     pub async fn ask_at(&self, addr: &str, request: Command) -> Result<Command, ClientError> {
-        self.core.transport.response(addr, request, self.core.config.call_timeout).await
+        self.core.transport.call_raw(addr, request, self.core.config.call_timeout).await
     }
 
     /// Closes all connections.

@@ -133,10 +133,10 @@ impl Admin {
         let header = WritePerm { broker_name: broker_name.to_owned() };
         let code = RequestCode::WIPE_WRITE_PERM_OF_BROKER;
         let mut counts = Vec::new();
-        for (addr, answer) in self.call_every_namesrv(code, &header).await? {
-            let response = WipeWritePermResponse::read(&answer)
+        for (addr, response) in self.call_every_namesrv(code, &header).await? {
+            let result = WipeWritePermResponse::read(&response)
                 .map_err(|error| invalid_response(&addr, code, "header", error))?;
-            counts.push((addr, response.wipe_topic_count));
+            counts.push((addr, result.wipe_topic_count));
         }
         Ok(counts)
     }
@@ -150,10 +150,10 @@ impl Admin {
         let header = WritePerm { broker_name: broker_name.to_owned() };
         let code = RequestCode::ADD_WRITE_PERM_OF_BROKER;
         let mut counts = Vec::new();
-        for (addr, answer) in self.call_every_namesrv(code, &header).await? {
-            let response = AddWritePermResponse::read(&answer)
+        for (addr, response) in self.call_every_namesrv(code, &header).await? {
+            let result = AddWritePermResponse::read(&response)
                 .map_err(|error| invalid_response(&addr, code, "header", error))?;
-            counts.push((addr, response.add_topic_count));
+            counts.push((addr, result.add_topic_count));
         }
         Ok(counts)
     }

@@ -218,7 +218,7 @@ impl PopConsumer {
         let code = RequestCode::POP_MESSAGE;
         let request = Command::request(code).with_header(&header);
         let timeout = if hold.is_zero() { self.core.config.call_timeout } else { hold + RESPONSE_MARGIN };
-        let response = self.core.transport.response(node, request, timeout).await?;
+        let response = self.core.transport.call_raw(node, request, timeout).await?;
         match response.code {
             ResponseCode::SUCCESS => parse_response(&response, node, broker_name),
             ResponseCode::POLLING_TIMEOUT | ResponseCode::PULL_NOT_FOUND => Ok(Vec::new()),

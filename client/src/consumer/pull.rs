@@ -81,7 +81,7 @@ impl Pull<'_> {
         let request = Command::request(RequestCode::PULL_MESSAGE).with_header(&header);
         let timeout =
             if self.hold.is_zero() { core.config.call_timeout } else { self.hold + RESPONSE_MARGIN };
-        let response = core.transport.response(node, request, timeout).await?;
+        let response = core.transport.call_raw(node, request, timeout).await?;
         self.parse_response(node, &response)
     }
 

@@ -25,6 +25,7 @@ use crate::transport::invalid_response;
 
 /// How long releasing a queue waits for its running handlers.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Owns a member's assigned queues and keeps them in line with the group's allocation.
 pub(super) struct Rebalancer {
     pub(super) member: Arc<Member>,
@@ -245,8 +246,8 @@ impl Rebalancer {
         }));
         let (member, dispatched) = (self.member.clone(), assigned.clone());
         assigned.add_task(match &self.member.sink {
-            MessageSink::Polled(outlet) => {
-                tokio::spawn(dispatch::forward_to_poller(dispatched, outlet.clone()))
+            MessageSink::Polled(sender) => {
+                tokio::spawn(dispatch::forward_to_poller(dispatched, sender.clone()))
             }
             MessageSink::Handler(_) if self.member.settings.in_order => {
                 tokio::spawn(dispatch::run_in_order(member, dispatched))

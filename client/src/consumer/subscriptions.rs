@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn every_change_has_a_higher_version_whatever_the_clock_says() {
+    fn every_change_raises_the_version_even_if_the_clock_goes_back() {
         let first = Subscriptions::new(BTreeMap::from([("T".into(), filter("T", "*"))]), 100);
         let second = first.with("T".into(), filter("T", "TagA"), 100);
         let third = second.without("T", 50);

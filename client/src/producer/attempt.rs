@@ -224,7 +224,7 @@ impl Sender {
     ) -> Result<SendResult, ClientError> {
         let request = self.build_request(prepared, &target.queue);
         let code = request.code;
-        let call = self.core.transport.response(&target.node, request, timeout);
+        let call = self.core.transport.call_raw(&target.node, request, timeout);
         // A follower forwards the send and finds the new leader itself. Abandoning it would only store the
         // message twice.
         let is_leader = target.leader.as_ref() == Some(&target.node);

@@ -79,7 +79,7 @@ impl RequestReceiver for PendingReplies {
         code == RequestCode::PUSH_REPLY_MESSAGE_TO_CLIENT
     }
 
-    /// Like other clients, acknowledges a late or duplicate reply even though nobody is waiting for it.
+    /// Like other clients, acknowledges a late or duplicate reply although its request is no longer pending.
     fn handle(self: Arc<Self>, request: Command, responder: Responder) {
         let response = match parse_reply(&request) {
             Ok((correlation_id, reply)) => {

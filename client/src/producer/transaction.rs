@@ -203,7 +203,7 @@ impl RequestReceiver for TransactionChecker {
         tokio::spawn(async move {
             // Holding the responder until the check is done applies backpressure to the broker.
             let connection = responder.connection();
-            if let Some(end_request) = self.end_request(&request).await
+            if let Some(end_request) = self.run_check(&request).await
                 && let Err(error) = connection.oneway(end_request)
             {
                 tracing::debug!(
@@ -217,7 +217,7 @@ impl RequestReceiver for TransactionChecker {
 
 impl TransactionChecker {
     /// Runs the callback and builds the `END_TRANSACTION` request. Returns `None` if the check is malformed.
-    async fn end_request(&self, request: &Command) -> Option<Command> {
+    async fn run_check(&self, request: &Command) -> Option<Command> {
         let check_request = protocol::command::send::CheckTransactionState::read(request).ok()?;
         let broker_name = request.ext.get("bname").unwrap_or_default();
         let message = ReceivedMessage::decode_all(&request.body, broker_name).ok()?.pop()?;
@@ -258,7 +258,7 @@ mod tests {
             Box::pin(async { Decision::Rollback }) as DecisionFuture
         };
         let checker = TransactionChecker { group: "VecPGtx".into(), check: Box::new(check) };
-        let end = EndTransaction::read(&checker.end_request(&check_request).await.unwrap()).unwrap();
+        let end = EndTransaction::read(&checker.run_check(&check_request).await.unwrap()).unwrap();
         assert_eq!((end.tran_state_table_offset, end.commit_log_offset), (3, 133_907));
         assert_eq!((end.commit_or_rollback, end.from_transaction_check), (12, true));
         assert_eq!((end.producer_group.as_str(), end.topic.as_deref()), ("VecPGtx", Some("VecTx")));

@@ -284,17 +284,17 @@ async fn polled_messages_are_ordered_and_redelivered_unless_committed() {
     polled.shutdown().await;
     assert_eq!(lock(&cluster.world).offsets[&key], committed, "what was polled last is not committed");
 
-    let mut again = builder(&cluster).start_polled().await.unwrap();
+    let mut restarted = builder(&cluster).start_polled().await.unwrap();
     let mut offsets: Vec<i64> = first.iter().map(|message| message.queue_offset).collect();
     while offsets.len() < 50 {
-        let messages = again.poll(Duration::from_secs(5)).await.unwrap();
+        let messages = restarted.poll(Duration::from_secs(5)).await.unwrap();
         assert!(!messages.is_empty(), "{} of 50 messages", offsets.len());
         offsets.extend(messages.iter().map(|message| message.queue_offset));
     }
-    again.commit().await.unwrap();
+    restarted.commit().await.unwrap();
     assert_eq!(offsets, (0..50).map(|number| number * 2).collect::<Vec<i64>>());
     assert_eq!(lock(&cluster.world).offsets[&key], 100);
-    again.shutdown().await;
+    restarted.shutdown().await;
     producer.shutdown().await;
     cluster.stop().await;
 }

@@ -46,7 +46,7 @@ fn unit(text: &str) -> BytesMut {
         properties: text,
     };
     let mut unit = BytesMut::new();
-    encode_unit(&fields, &mut unit).expect("a sound unit");
+    encode_unit(&fields, &mut unit).expect("a valid unit");
     seal_unit(&mut unit, 7, 4_096, 1_700_000_000_001);
     unit
 }
@@ -80,7 +80,7 @@ fn message(c: &mut Criterion) {
         .with("g", 1_700_000_000_000_i64)
         .with("i", &*text)
         .with_body(vec![b'x'; 256]);
-    let sent = send.encode().expect("a sound frame");
+    let sent = send.encode().expect("a valid frame");
     group.bench_function("read a frame", |b| {
         b.iter(|| {
             frame::decode(&mut BytesMut::from(black_box(&sent[..]))).map(|read| read.map(|read| read.code))

@@ -35,7 +35,7 @@ fn evaluate(c: &mut Criterion) {
     let mut group = c.benchmark_group("sql92");
     group.throughput(Throughput::Elements(1));
     for (name, expression) in EXPRESSIONS {
-        let expression = Expression::parse(expression).expect("a sound expression");
+        let expression = Expression::parse(expression).expect("a valid expression");
         assert!(expression.matches(properties::parse(&text)), "{expression}");
         group.bench_function(BenchmarkId::new("matches", name), |b| {
             b.iter(|| expression.matches(properties::parse(black_box(&text))));

@@ -192,12 +192,12 @@ fn recorded_registrations_are_read_plain_and_compressed() {
                     let (bytes, crc) = body.encode(form);
                     let header =
                         route::RegisterBroker { compressed: form, body_crc32: Some(crc), ..header.clone() };
-                    let again = route::RegisterBrokerBody::decode(&bytes, &header).unwrap();
+                    let decoded = route::RegisterBrokerBody::decode(&bytes, &header).unwrap();
                     let (ours, theirs) =
-                        (&again.topic_config_serialize_wrapper, &body.topic_config_serialize_wrapper);
+                        (&decoded.topic_config_serialize_wrapper, &body.topic_config_serialize_wrapper);
                     assert_eq!(ours.data_version, theirs.data_version);
                     assert_eq!(ours.topic_config_table.len(), theirs.topic_config_table.len());
-                    assert!(form || again == body, "{}", recorded.name());
+                    assert!(form || decoded == body, "{}", recorded.name());
                 }
             }
             Err(error) => {

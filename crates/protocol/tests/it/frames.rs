@@ -94,7 +94,7 @@ fn java_broker_responses_are_reproduced_byte_for_byte() {
             same += 1;
         }
     }
-    assert!(same > 600, "only {same} answers");
+    assert!(same > 600, "only {same} responses");
 }
 
 #[test]

@@ -96,8 +96,11 @@ fn header_corpus(header_type: u8) -> Vec<Vec<u8>> {
 /// Anything that decodes must round-trip.
 fn check_command(command: &Command) {
     if let Ok(bytes) = command.encode() {
-        let again = frame::decode(&mut BytesMut::from(&bytes[..])).unwrap().unwrap();
-        assert_eq!((again.code, again.opaque, again.flag), (command.code, command.opaque, command.flag));
+        let decoded = frame::decode(&mut BytesMut::from(&bytes[..])).unwrap().unwrap();
+        assert_eq!(
+            (decoded.code, decoded.opaque, decoded.flag),
+            (command.code, command.opaque, command.flag)
+        );
     }
     drop(send::SendRequest::read(command));
     drop(heartbeat::HeartbeatData::read(&command.body));
@@ -159,8 +162,8 @@ fn fuzz_batches() {
         let Ok(items) = items else { return };
         let mut out = BytesMut::new();
         if items.iter().all(|item| batch::encode(item, &mut out).is_ok()) {
-            let again: Vec<_> = batch::decode(&out).map(Result::unwrap).collect();
-            assert_eq!(again, items);
+            let decoded: Vec<_> = batch::decode(&out).map(Result::unwrap).collect();
+            assert_eq!(decoded, items);
         }
     });
 }
@@ -174,7 +177,7 @@ fn fuzz_json_bodies() {
     fuzz("JSON bodies", &corpus, |bytes| {
         if let Ok(value) = json::parse(bytes) {
             let text = value.to_string();
-            assert_eq!(json::parse(text.as_bytes()).map(|again| again.to_string()), Ok(text));
+            assert_eq!(json::parse(text.as_bytes()).map(|decoded| decoded.to_string()), Ok(text));
         }
         drop(heartbeat::HeartbeatData::read(bytes));
         drop(route::TopicRouteData::read(bytes));
