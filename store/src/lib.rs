@@ -6,13 +6,21 @@
 
 mod backlog;
 mod checkpoint;
+pub mod codec;
 mod commitlog;
+mod consume_queue;
+mod dispatch;
+mod key_index;
+mod lock;
 mod log_index;
 mod offset;
+mod queue_repair;
+mod restore;
+mod search;
 mod segment;
 #[cfg(any(test, feature = "sim"))]
 pub mod sim;
-mod sync;
+pub mod slot;
 #[cfg(test)]
 mod testing;
 
@@ -27,21 +35,11 @@ pub use commitlog::{
     FlushMode, LAYOUT_VERSION, LogEnds, LogOptions, LogRange, LogRangeError, LogReader, OpenError,
     PendingEntry, ReadError, Recovery, RepairError, SealError, SegmentInfo, StoredEntry, WorkerMode,
 };
-pub use offset::{CommitlogOffset, LogPoint, QueueOffset};
-pub mod codec;
-mod consume_queue;
-mod dispatch;
-mod key_index;
-mod lock;
-mod queue_repair;
-mod restore;
-mod search;
-pub mod slot;
-
 pub use consume_queue::{ConsumeQueue, QueueEnds, QueueInfo, QueueOptions, QueueUnit, Queues, UNIT_BYTES};
 pub use dispatch::{DispatchError, dispatch_units, has_valid_positions, payload_offset};
 pub use key_index::{KeyIndex, LastUpdate};
 pub use lock::{DirLock, LockError};
+pub use offset::{CommitlogOffset, LogPoint, QueueOffset};
 pub use queue_repair::{check_queues, repair_around, unit_matches};
 pub use restore::restore;
 pub use search::{Boundary, SearchError, offset_by_time, store_timestamp};

@@ -323,7 +323,7 @@ impl Disk for OsDisk {
         match lock_like_java() {
             Ok(()) => rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingUnlock)?,
             Err(Errno::AGAIN | Errno::ACCESS) => return Ok(None),
-            Err(_) => {} // the file system has no such locks, so nobody holds one
+            Err(_) => {} // the file system does not support these locks
         }
         match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => {}

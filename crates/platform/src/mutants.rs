@@ -42,6 +42,6 @@ pub use active::{MutantGuard, inject, is_active};
 /// Whether the mutant is active, which is never the case in this build.
 #[cfg(not(all(feature = "mutants", debug_assertions)))]
 #[inline]
-pub const fn is_planted(_name: &str) -> bool {
+pub const fn is_active(_name: &str) -> bool {
     false
 }

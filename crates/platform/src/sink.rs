@@ -129,7 +129,7 @@ impl Shared {
             let (line, unreported) = self.next();
             let reported = match unreported {
                 0 => Ok(()),
-                lost => writeln!(out, "{lost} lines lost: nobody read the {}", self.name),
+                lost => writeln!(out, "{lost} lines lost: {} was not being read", self.name),
             };
             let written = reported.and_then(|()| out.write_all(&line)).and_then(|()| out.flush());
             let mut state = self.lock();
@@ -206,7 +206,7 @@ mod tests {
         sink.flush(LONG);
         let text: String = written.try_iter().collect();
         // The loss is reported in two parts if the writer took its first line after drops had started.
-        let reported = text.split(" lines lost: nobody read the test\n").map(|before| {
+        let reported = text.split(" lines lost: test was not being read\n").map(|before| {
             let digits = before.len() - before.trim_end_matches(|c: char| c.is_ascii_digit()).len();
             before[before.len() - digits..].parse().unwrap_or(0)
         });

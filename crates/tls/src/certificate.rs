@@ -29,7 +29,7 @@ pub(crate) fn expiry_alarm(name: &str, not_after_ms: Option<u64>, now_ms: u64) -
     })
 }
 
-/// Refuses a renewal that would replace a valid certificate with an expired one.
+/// Rejects a renewal that would replace a valid certificate with an expired one.
 pub(crate) fn check_renewal(
     identity: Option<&Identity>,
     [old_ms, new_ms]: [Option<u64>; 2],

@@ -1,6 +1,6 @@
 //! TLS between the nodes of a group, authenticated by their shared secret.
 //!
-//! By default each process generates a certificate that nobody verifies. Instead, both sides prove knowledge
+//! By default each process generates a certificate that is never verified. Instead, both sides prove knowledge
 //! of the secret together with a key that is unique to the TLS connection (channel binding; RFC 5705, RFC
 //! 9266). A man in the middle has two connections with different keys, and can authenticate on neither.
 //!

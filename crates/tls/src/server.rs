@@ -208,7 +208,7 @@ mod tests {
     use crate::settings::{ClientSettings, Identity};
     use crate::wrap_client;
 
-    async fn response(server: &Arc<Server>, net: &dyn Net, payload: &[u8]) -> io::Result<Vec<u8>> {
+    async fn echo(server: &Arc<Server>, net: &dyn Net, payload: &[u8]) -> io::Result<Vec<u8>> {
         let listener = server.wrap(Arc::new(TokioNet)).listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().to_string();
         // A silent connection must not block others while the listener waits for its first byte.
@@ -253,13 +253,13 @@ mod tests {
         {
             let server = server(mode);
             assert_eq!(
-                response(&server, &TokioNet, &payload).await.is_ok_and(|response| response == payload),
+                echo(&server, &TokioNet, &payload).await.is_ok_and(|response| response == payload),
                 plain,
                 "{mode:?}"
             );
             if mode != Mode::Disabled {
                 assert_eq!(
-                    response(&server, &*tls, &payload).await.is_ok_and(|response| response == payload),
+                    echo(&server, &*tls, &payload).await.is_ok_and(|response| response == payload),
                     encrypted,
                     "{mode:?}"
                 );
@@ -298,7 +298,7 @@ mod tests {
         Platform::os().disk.create_dir_all(&dir.path().join("pinned")).unwrap();
         write(&pinned, &first.cert.pem(), "");
         let by_first = trusting(&pinned);
-        assert!(response(&server, &*by_first, b"oars").await.is_ok());
+        assert!(echo(&server, &*by_first, b"oars").await.is_ok());
         let mut expired = rcgen::CertificateParams::new(["n0".to_owned()]).unwrap();
         expired.not_after = rcgen::date_time_ymd(2001, 1, 1);
         write(
@@ -310,11 +310,11 @@ mod tests {
         // A half-finished renewal: the key does not match.
         write(&identity, &second.cert.pem(), &first.signing_key.serialize_pem());
         assert!(server.load().is_err());
-        assert!(response(&server, &*by_first, b"oars").await.is_ok());
+        assert!(echo(&server, &*by_first, b"oars").await.is_ok());
         write(&identity, &second.cert.pem(), &second.signing_key.serialize_pem());
         assert!(server.load().unwrap() && !server.load().unwrap());
-        assert!(response(&server, &*trusting(&identity), b"oars").await.is_ok());
-        assert!(response(&server, &*by_first, b"oars").await.is_err(), "the new certificate is not trusted");
+        assert!(echo(&server, &*trusting(&identity), b"oars").await.is_ok());
+        assert!(echo(&server, &*by_first, b"oars").await.is_err(), "the new certificate is not trusted");
         assert!(server.not_after_ms().is_some() && server.alarm().is_none());
     }
 
@@ -342,11 +342,11 @@ mod tests {
         for renewed in [&of_client, &of_server] {
             renew(renewed);
             assert!(server.load().unwrap());
-            assert_eq!(response(&server, &*net, b"oars").await.unwrap(), b"oars");
+            assert_eq!(echo(&server, &*net, b"oars").await.unwrap(), b"oars");
             assert_eq!(client.alarm(), None);
         }
         write(&of_client, "", "");
-        assert!(response(&server, &*net, b"oars").await.is_ok(), "the old certificate stays");
+        assert!(echo(&server, &*net, b"oars").await.is_ok(), "the old certificate stays");
         assert!(client.alarm().unwrap().contains("cert.pem has no certificate"));
     }
 }

@@ -13,7 +13,6 @@ use platform::{Disk, DiskFile, OpenMode};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{CodecError, Record};
-use crate::sync;
 use crate::{CommitlogOffset, LogPoint};
 use sections::FileHeader;
 pub use sections::{SectionWriter, Sections};
@@ -281,7 +280,7 @@ impl Checkpoints {
     }
 
     fn catalog(&self) -> MutexGuard<'_, Vec<CheckpointInfo>> {
-        sync::lock(&self.catalog)
+        self.catalog.lock()
     }
 
     /// Durably renames a staged checkpoint to its final name.
@@ -299,7 +298,7 @@ impl Checkpoints {
     ) -> Result<Checkpoint, CheckpointError> {
         let StagedCheckpoint { checkpoint, mut file } = staged;
         let Checkpoint { last, next_offset, .. } = checkpoint;
-        let _file_ops = sync::lock(&self.file_ops);
+        let _file_ops = self.file_ops.lock();
         let existing = self.catalog().iter().find(|info| info.last == last).copied();
         let kind = match existing {
             Some(existing) if kind == CheckpointKind::Newest => existing.kind,
@@ -328,7 +327,7 @@ impl Checkpoints {
     /// # Errors
     /// If the disk fails.
     pub fn remove(&self, last: LogPoint) -> Result<(), CheckpointError> {
-        let _file_ops = sync::lock(&self.file_ops);
+        let _file_ops = self.file_ops.lock();
         self.remove_all(|info| info.last == last)
     }
 
@@ -338,7 +337,7 @@ impl Checkpoints {
     /// # Errors
     /// If the disk fails.
     pub fn prune(&self, purged: Option<LogPoint>) -> Result<(), CheckpointError> {
-        let _file_ops = sync::lock(&self.file_ops);
+        let _file_ops = self.file_ops.lock();
         let newest: Vec<_> = self.catalog().iter().rev().take(RETAINED_COUNT).map(|info| info.last).collect();
         let needed = |info: &CheckpointInfo| match (purged, info.kind) {
             (Some(purged), _) if info.last == purged => true,

@@ -216,10 +216,10 @@ impl Sections {
         let mut sections = Vec::new();
         let mut chunk = Vec::new();
         loop {
-            let begin = position;
+            let record_start = position;
             if is_kind::<FileFooter>(&*file, position, bytes)? {
                 let end = read_record::<FileFooter>(&*file, &mut position, bytes)?;
-                if end.bytes != begin || end.sections as usize != sections.len() || position != bytes {
+                if end.bytes != record_start || end.sections as usize != sections.len() || position != bytes {
                     return Err(io::Error::new(
                         io::ErrorKind::InvalidData,
                         "the footer does not match the file",

@@ -22,7 +22,7 @@ use super::recent;
 use super::shared::IndexedSegment;
 use crate::log_index::{SegmentIndex, encode_sidecar};
 use crate::segment::Segment;
-use crate::{CommitlogOffset, LogPoint, sync};
+use crate::{CommitlogOffset, LogPoint};
 
 const PAD: [u8; ALIGN_BYTES as usize] = [0; ALIGN_BYTES as usize];
 
@@ -136,7 +136,7 @@ impl CommitLog {
     }
 
     fn start_batch(&self) -> Batch {
-        let state = sync::read(&self.shared.state);
+        let state = self.shared.state.read();
         Batch {
             headers: Vec::new(),
             encoded: Vec::new(),
@@ -166,7 +166,7 @@ impl CommitLog {
         };
         let tail_limit = match batch.rolled.last() {
             Some(segment) => segment.limit(),
-            None => sync::read(&self.shared.state).tail().segment.limit(),
+            None => self.shared.state.read().tail().segment.limit(),
         };
         if offset >= tail_limit {
             let base = offset - offset % self.options.segment_bytes;
@@ -250,7 +250,7 @@ impl CommitLog {
             return Err(AppendError::Offset { log_index, found: header.offset, expected });
         }
         // While a hole hides the queue offsets, the leader's offsets are accepted unchecked.
-        if header.kind == EntryKind::Units && self.rebuild.is_none() {
+        if header.kind == EntryKind::Units && self.offset_rebuild.is_none() {
             let invalid = |source| AppendError::Entry { log_index, source };
             stored.effects().map_err(invalid)?;
             let units = stored.units().map_err(invalid)?;
@@ -264,7 +264,7 @@ impl CommitLog {
     /// An entry must directly follow `last`, unless `last` is purged: an empty log can resume at any later
     /// index.
     fn may_follow(&self, last: LogPoint, log_index: u64) -> bool {
-        let purged = sync::read(&self.shared.state).purged;
+        let purged = self.shared.state.read().purged;
         log_index == last.log_index + 1 || (purged == Some(last) && log_index > last.log_index)
     }
 
@@ -281,7 +281,7 @@ impl CommitLog {
     /// Writes the batch with one vectored write per segment, including the filler that closes a segment.
     fn write_batch(&self, batch: &Batch) -> io::Result<()> {
         let (mut segment, mut end) = {
-            let state = sync::read(&self.shared.state);
+            let state = self.shared.state.read();
             (Arc::clone(&state.tail().segment), state.appended)
         };
         let mut rolled = batch.rolled.iter();
@@ -325,8 +325,7 @@ impl CommitLog {
         let Batch { headers, encoded, rolled, end, last } = batch;
         for (header, image) in headers.iter().zip(encoded) {
             if header.kind == EntryKind::Units && recent::ENTRY_BYTES.contains(&header.entry_bytes) {
-                sync::lock(&self.shared.recent)
-                    .push(StoredEntry { header: *header, bytes: image.into_bytes() });
+                self.shared.recent.lock().push(StoredEntry { header: *header, bytes: image.into_bytes() });
             }
         }
         let mut rolled = rolled.into_iter();
@@ -334,7 +333,7 @@ impl CommitLog {
         let mut written = Vec::with_capacity(1 + rolled.len());
         let before;
         {
-            let mut state = sync::write(&self.shared.state);
+            let mut state = self.shared.state.write();
             before = state.appended;
             written.push(Arc::clone(&state.tail().segment));
             for header in &headers {

@@ -15,10 +15,10 @@ use super::read::LogReader;
 use super::records::{self, EndsRecord, PurgeRecord};
 use super::seal::Sealer;
 use super::shared::{IndexedSegment, LogState};
+use crate::LogPoint;
 use crate::checkpoint::Checkpoint;
 use crate::log_index::{SegmentIndex, sidecar_path};
 use crate::segment::Segment;
-use crate::{LogPoint, sync};
 
 /// The part of one segment that a truncation removes.
 struct SegmentCut {
@@ -40,7 +40,7 @@ impl CommitLog {
         // where the previous entry does.
         let end = self.end_before(first_dropped).unwrap_or(end);
         {
-            let state = sync::read(&self.shared.state);
+            let state = self.shared.state.read();
             assert!(
                 state.committed_end <= end,
                 "truncate to {end}, but committed to {}",
@@ -61,7 +61,7 @@ impl CommitLog {
     ///    after new ones of the same size. The whole header is zeroed, because a torn new header of the same
     ///    size could complete a partly zeroed old one.
     fn truncate_at(&mut self, first_dropped: u64, end: u64) -> io::Result<()> {
-        let committed = sync::read(&self.shared.state).committed;
+        let committed = self.shared.state.read().committed;
         records::write(&mut self.ends_slot, &EndsRecord { committed, flushed: end }, true)?;
         let (cuts, removed) = self.truncate_state(first_dropped, end)?;
         self.shared.flushed.store(end, Ordering::Release);
@@ -93,7 +93,7 @@ impl CommitLog {
 
     /// Hides the entries from `first_dropped` on from readers.
     fn truncate_state(&mut self, first_dropped: u64, end: u64) -> io::Result<(Vec<SegmentCut>, Vec<u64>)> {
-        let mut state = sync::write(&self.shared.state);
+        let mut state = self.shared.state.write();
         let tail_index = state.segments.iter().rposition(|part| part.segment.base() <= end).unwrap_or(0);
         let last_kept = first_dropped.checked_sub(1);
         let mut cuts = Vec::new();
@@ -110,7 +110,7 @@ impl CommitLog {
             cuts.push(SegmentCut { segment: Arc::clone(&part.segment), header_offsets });
         }
         let removed = state.segments.drain(tail_index + 1..).map(|part| part.segment.base()).collect();
-        sync::lock(&self.shared.last_stored_ms).retain(|base, _| base + self.shared.segment_bytes <= end);
+        self.shared.last_stored_ms.lock().retain(|base, _| base + self.shared.segment_bytes <= end);
         state.appended = end;
         state.last = state.point_before(first_dropped);
         Ok((cuts, removed))
@@ -118,7 +118,7 @@ impl CommitLog {
 
     /// The index of the first entry after `last_kept`, if any.
     fn first_index_after(&self, last_kept: Option<u64>) -> Option<u64> {
-        let state = sync::read(&self.shared.state);
+        let state = self.shared.state.read();
         let (first, last) = (state.first_index()?, state.last?);
         let first_dropped = last_kept.map_or(first, |kept| first.max(kept + 1));
         (first_dropped <= last.log_index).then_some(first_dropped)
@@ -130,49 +130,49 @@ impl CommitLog {
         Some(position.offset.0 + u64::from(position.entry_bytes))
     }
 
-    pub(super) fn purge(&mut self, upto: LogPoint) -> io::Result<()> {
+    pub(super) fn purge(&mut self, up_to: LogPoint) -> io::Result<()> {
         let reader = self.reader();
-        if reader.purged().is_some_and(|purged| purged.log_index >= upto.log_index) {
+        if reader.purged().is_some_and(|purged| purged.log_index >= up_to.log_index) {
             return Ok(());
         }
-        let next = reader.start_offset_of(upto.log_index + 1).map_err(io::Error::other)?;
+        let next = reader.start_offset_of(up_to.log_index + 1).map_err(io::Error::other)?;
         let min = next.unwrap_or_else(|| self.appended());
-        let record = PurgeRecord { purged: Some(upto), min, is_resetting: false };
+        let record = PurgeRecord { purged: Some(up_to), min, is_resetting: false };
         // The maintenance worker syncs the record before it deletes anything.
         records::write_purge(&mut self.purge_slot, &record, false)?;
         let mut removed = Vec::new();
         {
-            let mut state = sync::write(&self.shared.state);
-            state.purged = Some(upto);
+            let mut state = self.shared.state.write();
+            state.purged = Some(up_to);
             state.min = min;
             state.committed_end = state.committed_end.max(min);
-            if state.committed.is_none_or(|committed| committed.log_index < upto.log_index) {
-                state.committed = Some(upto);
+            if state.committed.is_none_or(|committed| committed.log_index < up_to.log_index) {
+                state.committed = Some(up_to);
             }
-            if state.last.is_none_or(|last| last.log_index < upto.log_index) {
-                state.last = Some(upto);
+            if state.last.is_none_or(|last| last.log_index < up_to.log_index) {
+                state.last = Some(up_to);
             }
             while state.segments.len() > 1
-                && state.segments[0].index.last().is_none_or(|last| last.log_index <= upto.log_index)
+                && state.segments[0].index.last().is_none_or(|last| last.log_index <= up_to.log_index)
             {
                 removed.extend(state.segments.pop_front().map(|part| part.segment.base()));
             }
             // An empty log can resume at any index.
             if let Some(tail) = state.segments.back_mut()
-                && tail.index.last().is_some_and(|last| last.log_index <= upto.log_index)
+                && tail.index.last().is_some_and(|last| last.log_index <= up_to.log_index)
             {
                 tail.index = SegmentIndex::new(min);
             }
         }
-        self.sealer.commit(upto.log_index);
-        tracing::info!(%upto, min, segments = removed.len(), "purged the log");
-        self.maintenance.on_purged(PurgeTask { upto, record: self.purge_slot.file(), bases: removed });
+        self.sealer.commit(up_to.log_index);
+        tracing::info!(%up_to, min, segments = removed.len(), "purged the log");
+        self.maintenance.on_purged(PurgeTask { up_to, record: self.purge_slot.file(), bases: removed });
         Ok(())
     }
 
     pub(super) fn commit(&mut self, log_index: u64) -> io::Result<()> {
         let reader = self.reader();
-        let Some(last) = sync::read(&self.shared.state).last_retained() else { return Ok(()) };
+        let Some(last) = self.shared.state.read().last_retained() else { return Ok(()) };
         let log_index = log_index.min(last.log_index);
         if reader.committed().is_some_and(|committed| log_index <= committed.log_index) {
             return Ok(());
@@ -181,7 +181,7 @@ impl CommitLog {
             Ok(Some(position)) => (position.point, position.offset.0 + u64::from(position.entry_bytes)),
             Ok(None) => return Ok(()),
             // A header on the way is corrupt. The commit point may lag until it is repaired or passed.
-            Err(_) => match sync::read(&self.shared.state).known_end_below(log_index) {
+            Err(_) => match self.shared.state.read().known_end_below(log_index) {
                 Some(known) => known,
                 None => return Ok(()),
             },
@@ -192,7 +192,7 @@ impl CommitLog {
         let record = EndsRecord { committed: Some(point), flushed: self.shared.flushed() };
         records::write(&mut self.ends_slot, &record, false)?;
         self.sealer.commit(point.log_index);
-        let mut state = sync::write(&self.shared.state);
+        let mut state = self.shared.state.write();
         state.committed = Some(point);
         state.committed_end = end;
         Ok(())
@@ -229,7 +229,7 @@ impl CommitLog {
         let mut record = PurgeRecord { purged, min, is_resetting: true };
         records::write_purge(&mut self.purge_slot, &record, true)?;
         let state = {
-            let _files = sync::lock(&self.shared.files);
+            let _files = self.shared.files.lock();
             remove_all_files(&*self.shared.disk, &self.shared.dir)?;
             let base = min - min % self.shared.segment_bytes;
             let segment =
@@ -239,19 +239,19 @@ impl CommitLog {
         records::write(&mut self.ends_slot, &EndsRecord { committed: purged, flushed: min }, true)?;
         record.is_resetting = false;
         records::write_purge(&mut self.purge_slot, &record, true)?;
-        *sync::write(&self.shared.state) = state;
-        *sync::lock(&self.shared.durably_purged) = purged;
-        sync::lock(&self.shared.last_stored_ms).clear();
-        sync::lock(&self.shared.damage).clear();
+        *self.shared.state.write() = state;
+        *self.shared.durably_purged.lock() = purged;
+        self.shared.last_stored_ms.lock().clear();
+        self.shared.damage.lock().clear();
         self.shared.flushed.store(min, Ordering::Release);
         self.sealer = Sealer::new(&checkpoint.seal);
-        self.rebuild = None;
+        self.offset_rebuild = None;
         Ok(())
     }
 
     /// The offset just past the last entry.
     pub(super) fn appended(&self) -> u64 {
-        sync::read(&self.shared.state).appended
+        self.shared.state.read().appended
     }
 
     /// Stops the log on an error, since memory and disk may now disagree.

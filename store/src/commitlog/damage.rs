@@ -17,8 +17,8 @@ use super::layout::{ENTRY_HEADER_BYTES, EntryError, EntryHeader};
 use super::log_range::{DamageInfo, LogRange, LogRangeError};
 use super::read::LogReader;
 use super::shared::{LogState, Shared};
+use crate::CommitlogOffset;
 use crate::segment::Segment;
-use crate::{CommitlogOffset, sync};
 
 /// A damaged range of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,11 +36,11 @@ impl Shared {
     /// the reader may have raced with a truncation or used a wrong offset.
     pub(super) fn report_damage(&self, offset: u64, reason: &str) {
         let Some((segment, range)) = self.range_at(offset) else { return };
-        if sync::lock(&self.damage).contains_key(&range) || self.read_range(&segment, &range).is_ok() {
+        if self.damage.lock().contains_key(&range) || self.read_range(&segment, &range).is_ok() {
             return;
         }
         let info = DamageInfo { reason: reason.to_owned(), is_lost: false };
-        if self.has_range(&range) && sync::lock(&self.damage).insert(range, info).is_none() {
+        if self.has_range(&range) && self.damage.lock().insert(range, info).is_none() {
             tracing::error!(
                 from = %range.start, to = %range.end, first_index = range.first_index, reason,
                 "the log is damaged; fetching the missing entries from another node"
@@ -56,11 +56,11 @@ impl Shared {
 
     /// Returns the range that contains `offset`.
     pub(super) fn range_at(&self, offset: u64) -> Option<(Arc<Segment>, LogRange)> {
-        sync::read(&self.state).range_at(offset)
+        self.state.read().range_at(offset)
     }
 
     pub(super) fn term_of(&self, log_index: u64) -> Option<u64> {
-        let state = sync::read(&self.state);
+        let state = self.state.read();
         let part = state.segments.get(state.segment_of(log_index)?)?;
         Some(part.index.term_of(log_index))
     }
@@ -136,10 +136,10 @@ impl LogReader {
     /// Lists the known damage, oldest first.
     pub fn damage(&self) -> Vec<Damage> {
         let info: Vec<_> =
-            sync::lock(&self.shared.damage).iter().map(|(range, info)| (*range, info.clone())).collect();
+            self.shared.damage.lock().iter().map(|(range, info)| (*range, info.clone())).collect();
         let (present, gone): (Vec<_>, Vec<_>) =
             info.into_iter().partition(|(range, _)| self.shared.has_range(range));
-        let mut damage = sync::lock(&self.shared.damage);
+        let mut damage = self.shared.damage.lock();
         for (range, _) in gone {
             damage.remove(&range); // purged, truncated, or its bounds changed
         }
@@ -149,7 +149,7 @@ impl LogReader {
 
     /// Returns the first log index at or after `log_index` that is in a damaged range.
     pub fn first_damaged(&self, log_index: u64) -> Option<u64> {
-        let damaged: Vec<_> = sync::lock(&self.shared.damage).keys().copied().collect();
+        let damaged: Vec<_> = self.shared.damage.lock().keys().copied().collect();
         let mut later = damaged.iter().filter(|range| log_index < range.next_index);
         let first = later.find(|range| self.shared.has_range(range))?;
         Some(first.first_index.max(log_index))
@@ -157,7 +157,7 @@ impl LogReader {
 
     /// If the entry is damaged on every node, returns the start of its range.
     pub(crate) fn lost_at(&self, log_index: u64) -> Option<CommitlogOffset> {
-        let damage = sync::lock(&self.shared.damage);
+        let damage = self.shared.damage.lock();
         let found = damage
             .iter()
             .find(|(range, info)| info.is_lost && (range.first_index..range.next_index).contains(&log_index));
@@ -177,7 +177,7 @@ impl LogReader {
 
     /// Records whether the entries missing from a damaged range are missing on every member of the group.
     pub fn set_lost(&self, range: &LogRange, is_lost: bool) {
-        if let Some(info) = sync::lock(&self.shared.damage).get_mut(range)
+        if let Some(info) = self.shared.damage.lock().get_mut(range)
             && info.is_lost != is_lost
         {
             info.is_lost = is_lost;
@@ -272,7 +272,7 @@ impl LogReader {
 
     /// The base of the active segment. Everything below it is sealed.
     pub fn sealed_end(&self) -> CommitlogOffset {
-        CommitlogOffset(sync::read(&self.shared.state).tail().segment.base())
+        CommitlogOffset(self.shared.state.read().tail().segment.base())
     }
 
     /// Reads a range and verifies every entry.

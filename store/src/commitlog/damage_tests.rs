@@ -12,7 +12,6 @@ use super::*;
 use crate::CommitlogOffset;
 use crate::checkpoint::{CheckpointKind, Checkpoints, SealState};
 use crate::sim::SimDisk;
-use crate::sync;
 use crate::testing::{self, command, ignore, open, platform, unit, units};
 
 /// An older purge record would refer to deleted segments, and the log would fail to open.
@@ -95,7 +94,7 @@ fn segment_age_comes_from_its_last_message() {
     assert_eq!(log.reader().first_stored_ms(10).unwrap(), Some(testing::START_MS + 1_000));
 
     let (at, _) = stored(&log, 3);
-    sync::lock(&log.shared.last_stored_ms).clear();
+    log.shared.last_stored_ms.lock().clear();
     overwrite(&disk, 0, at + ENTRY_HEADER_BYTES as u64 + 60, b"rot");
     let unknown = log.reader().last_stored_ms(&segments[0]);
     assert!(matches!(unknown, Err(ReadError::Damaged { log_index: 3, .. })), "{unknown:?}");
@@ -203,7 +202,7 @@ fn durable_mark_follows_truncation_and_advances_when_idle() {
     let (done, result) = testing::done();
     log.append(draft(command(1, 1, b"alone")), done).unwrap();
     result.recv().unwrap().unwrap();
-    let segment = Arc::clone(&sync::read(&log.shared.state).tail().segment);
+    let segment = Arc::clone(&log.shared.state.read().tail().segment);
     let end = log.reader().ends().appended.0;
     let deadline = platform.clock.monotonic() + std::time::Duration::from_secs(20);
     while durable_mark::DurableMark::read(&segment).unwrap().is_none_or(|mark| mark.flushed < end) {

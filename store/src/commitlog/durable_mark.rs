@@ -18,7 +18,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::segment::Segment;
-use crate::sync;
 
 const MAGIC_AT: usize = 0;
 const CRC_AT: usize = MAGIC_AT + size_of::<u32>(); // crc32c of the remaining fields
@@ -57,7 +56,7 @@ impl DurableMarkWriter {
     /// `flushed` is called after the sequence number is assigned. A truncation lowers the value first and
     /// then writes its own mark, so the newest mark is always right.
     pub(super) fn write(&self, segment: &Segment, flushed: impl FnOnce() -> u64) -> io::Result<()> {
-        let mut newest = sync::lock(&self.0);
+        let mut newest = self.0.lock();
         *newest += 1;
         let (sequence, flushed) = (*newest, flushed());
         segment.write_trailer(sequence % 2 * SECTOR_BYTES, &DurableMark { sequence, flushed }.to_bytes())

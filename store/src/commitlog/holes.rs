@@ -65,8 +65,8 @@ pub(super) struct HoleAnalyzer<'a> {
 impl HoleAnalyzer<'_> {
     /// Determines how to resume. Returns `None` if the number or the term of the missing entries is unknown.
     pub(super) fn analyze(&self) -> io::Result<Option<Resume>> {
-        if let Some(entry) = self.single_entry_with_valid_header()? {
-            return self.analyze_single_entry(entry.0, entry.1, entry.2);
+        if let Some((log_index, end, term_max)) = self.single_entry_with_valid_header()? {
+            return self.analyze_single_entry(log_index, end, term_max);
         }
         let last_term = self.predecessor.last.map_or(0, |last| last.term);
         let first_index = self.predecessor.last.map(|last| last.log_index + 1);

@@ -29,7 +29,7 @@ pub struct CommitLog {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) sealer: Sealer,
     /// Set while a hole prevents rebuilding the queue offsets. `sealer` must not be used until then.
-    pub(super) rebuild: Option<OffsetRebuild>,
+    pub(super) offset_rebuild: Option<OffsetRebuild>,
     // Dropped before `maintenance`, which may still evict pages of segments that the flusher is syncing.
     pub(super) flusher: Flusher,
     pub(super) maintenance: Maintenance,
@@ -73,14 +73,14 @@ impl CommitLog {
         self.stop_on_error(result)
     }
 
-    /// Purges all entries up to and including `upto`. Fully purged segments are deleted once the purge is
-    /// durable. If `upto` is past the end, the log becomes empty and can resume at any later index.
+    /// Purges all entries up to and including `up_to`. Fully purged segments are deleted once the purge is
+    /// durable. If `up_to` is past the end, the log becomes empty and can resume at any later index.
     ///
     /// # Errors
     /// If the disk fails, which stops the log.
-    pub fn purge_to(&mut self, upto: LogPoint) -> io::Result<()> {
+    pub fn purge_to(&mut self, up_to: LogPoint) -> io::Result<()> {
         self.shared.check()?;
-        let result = self.purge(upto);
+        let result = self.purge(up_to);
         self.stop_on_error(result)
     }
 
@@ -192,7 +192,7 @@ impl CommitLog {
     /// # Errors
     /// The index of the first entry that is still damaged.
     pub fn rebuild_offsets(&mut self) -> Result<(), u64> {
-        let Some(rebuild) = self.rebuild.take() else { return Ok(()) };
+        let Some(rebuild) = self.offset_rebuild.take() else { return Ok(()) };
         match rebuild.run(&self.make_reader()) {
             Ok(sealer) => {
                 self.sealer = sealer;
@@ -200,7 +200,7 @@ impl CommitLog {
             }
             Err(error) => {
                 let log_index = rebuild.failed_index(&error);
-                self.rebuild = Some(rebuild);
+                self.offset_rebuild = Some(rebuild);
                 Err(log_index)
             }
         }

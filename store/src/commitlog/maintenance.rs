@@ -15,7 +15,6 @@ use super::options::WorkerMode;
 use super::shared::Shared;
 use crate::LogPoint;
 use crate::segment::{DirSyncError, REGION_BYTES, Segment};
-use crate::sync;
 
 /// Pages further than this behind the tail are dropped from the cache. Consumers and followers mostly read
 /// closer to the tail.
@@ -36,7 +35,7 @@ enum Task {
 
 /// The background half of a purge: sync the purge record, then delete the segments.
 pub(super) struct PurgeTask {
-    pub(super) upto: LogPoint,
+    pub(super) up_to: LogPoint,
     /// The purge slot file, written but not yet synced.
     pub(super) record: Arc<dyn DiskFile>,
     /// Bases of the segments that have no entries left.
@@ -83,7 +82,7 @@ impl Maintenance {
     /// worker.
     pub(super) fn prepare(&self, base: u64) {
         let Some(tasks) = &self.tasks else { return };
-        let mut slot = sync::lock(&self.next.slot);
+        let mut slot = self.next.slot.lock();
         match &*slot {
             Slot::Preparing | Slot::Failed => return,
             Slot::Ready(segment) if segment.base() == base => return,
@@ -121,7 +120,7 @@ impl Maintenance {
 
     /// Returns a segment that was taken but never written to.
     pub(super) fn put_back(&self, segment: Arc<Segment>) {
-        *sync::lock(&self.next.slot) = Slot::Ready(segment);
+        *self.next.slot.lock() = Slot::Ready(segment);
     }
 
     /// Discards the preallocated segment, because the log restarts at a different offset.
@@ -131,7 +130,7 @@ impl Maintenance {
 
     /// Locks the slot once no preallocation is in progress.
     fn wait_for_slot(&self) -> MutexGuard<'_, Slot> {
-        let slot = sync::lock(&self.next.slot);
+        let slot = self.next.slot.lock();
         if !matches!(*slot, Slot::Preparing) {
             return slot;
         }
@@ -139,7 +138,7 @@ impl Maintenance {
         if let Some(tasks) = &self.tasks {
             tasks.expedite();
         }
-        let mut slot = sync::lock(&self.next.slot);
+        let mut slot = self.next.slot.lock();
         while matches!(*slot, Slot::Preparing) {
             self.next.changed.wait(&mut slot);
         }
@@ -203,7 +202,7 @@ impl Work<Task> for MaintenanceWorker {
     }
 
     fn on_idle(&mut self) {
-        let base = self.failed_base.take().filter(|_| matches!(*sync::lock(&self.next.slot), Slot::Failed));
+        let base = self.failed_base.take().filter(|_| matches!(*self.next.slot.lock(), Slot::Failed));
         self.failed_base = base.and_then(|base| prepare(&self.shared, &self.next, base).err());
     }
 }
@@ -212,7 +211,7 @@ fn finish_purge(shared: &Shared, purged: &PurgeTask) {
     if let Err(error) = purged.record.sync_data() {
         return shared.fail(&format!("failed to sync the purge record: {error}"));
     }
-    *sync::lock(&shared.durably_purged) = Some(purged.upto);
+    *shared.durably_purged.lock() = Some(purged.up_to);
     if !purged.bases.is_empty() {
         shared.remove_segments(&purged.bases);
     }
@@ -230,13 +229,13 @@ fn prepare(shared: &Shared, next: &NextSegment, base: u64) -> Result<(), u64> {
         tracing::info!(base, "preallocated the next segment; space is available again");
     }
     let has_failed = created.is_err();
-    *sync::lock(&next.slot) = created.map_or(Slot::Failed, Slot::Ready);
+    *next.slot.lock() = created.map_or(Slot::Failed, Slot::Ready);
     next.changed.notify_all();
     if has_failed { Err(base) } else { Ok(()) }
 }
 
 fn create_segment(shared: &Shared, base: u64) -> io::Result<Arc<Segment>> {
-    let _files = sync::lock(&shared.files);
+    let _files = shared.files.lock();
     let created = Segment::create(&*shared.disk, &shared.dir, base, shared.segment_bytes);
     if let Err(error) = &created
         && let Some(inner) = error.get_ref()
@@ -258,7 +257,7 @@ fn write_behind(shared: &Shared, segment: &Segment, region: u64) {
     }
     let Some(old) = region.checked_sub(CACHED_TAIL_BYTES) else { return };
     let old_segment = {
-        let state = sync::read(&shared.state);
+        let state = shared.state.read();
         let part = state.segments.iter().rev().find(|part| part.segment.base() <= old);
         part.map(|part| Arc::clone(&part.segment))
     };

@@ -16,7 +16,7 @@ use super::positions::{Digest, EncodedEntries, EntryPosition, LogEnds, SegmentIn
 use super::shared::{IndexedSegment, Shared};
 use crate::log_index::{EntryStart, read_header};
 use crate::segment::Segment;
-use crate::{CommitlogOffset, LogPoint, sync};
+use crate::{CommitlogOffset, LogPoint};
 
 /// Bytes read at a time for a digest.
 const DIGEST_BYTES: u64 = 8 << 20;
@@ -92,7 +92,7 @@ impl HeaderCursor {
 impl LogReader {
     /// The current bounds of the log.
     pub fn ends(&self) -> LogEnds {
-        let state = sync::read(&self.shared.state);
+        let state = self.shared.state.read();
         LogEnds {
             min: CommitlogOffset(state.min),
             flushed: CommitlogOffset(self.shared.flushed().min(state.appended)),
@@ -118,27 +118,27 @@ impl LogReader {
 
     /// The last purged entry.
     pub fn purged(&self) -> Option<LogPoint> {
-        sync::read(&self.shared.state).purged
+        self.shared.state.read().purged
     }
 
     /// The last purged entry whose purge survives a crash.
     pub fn durably_purged(&self) -> Option<LogPoint> {
-        *sync::lock(&self.shared.durably_purged)
+        *self.shared.durably_purged.lock()
     }
 
     /// The last entry, or the last purged entry if the log is empty.
     pub fn last(&self) -> Option<LogPoint> {
-        sync::read(&self.shared.state).last
+        self.shared.state.read().last
     }
 
     /// The index of the first readable entry, if any.
     pub fn first_index(&self) -> Option<u64> {
-        sync::read(&self.shared.state).first_index()
+        self.shared.state.read().first_index()
     }
 
     /// The last entry known to be committed.
     pub fn committed(&self) -> Option<LogPoint> {
-        sync::read(&self.shared.state).committed
+        self.shared.state.read().committed
     }
 
     /// Why the log has stopped, if it has.
@@ -157,13 +157,13 @@ impl LogReader {
         if !self.shared.is_out_of_space.load(Ordering::Acquire) {
             return None;
         }
-        let state = sync::read(&self.shared.state);
+        let state = self.shared.state.read();
         Some(state.tail().segment.limit() - state.appended)
     }
 
     /// All segments that hold entries, oldest first.
     pub fn segments(&self) -> Vec<SegmentInfo> {
-        let state = sync::read(&self.shared.state);
+        let state = self.shared.state.read();
         let sealed = state.segments.len() - 1;
         let info = |(at, part): (usize, &IndexedSegment)| {
             Some(SegmentInfo {
@@ -179,7 +179,7 @@ impl LogReader {
 
     /// The first retained entry of each term, oldest first.
     pub fn term_starts(&self) -> Vec<LogPoint> {
-        let state = sync::read(&self.shared.state);
+        let state = self.shared.state.read();
         let Some(first_index) = state.first_index() else { return Vec::new() };
         let mut starts: Vec<LogPoint> = Vec::new();
         for start in state.segments.iter().flat_map(|part| part.index.terms()) {
@@ -197,7 +197,7 @@ impl LogReader {
 
     /// Returns the term and index of an entry. Also works for the last purged entry.
     pub fn point(&self, log_index: u64) -> Option<LogPoint> {
-        sync::read(&self.shared.state).point(log_index)
+        self.shared.state.read().point(log_index)
     }
 
     /// Returns the position of an entry, or `None` if there is no such entry.
@@ -206,7 +206,7 @@ impl LogReader {
     /// If a segment cannot be read.
     pub fn position(&self, log_index: u64) -> Result<Option<EntryPosition>, ReadError> {
         {
-            let state = sync::read(&self.shared.state);
+            let state = self.shared.state.read();
             if let Some(at) = state.segment_of(log_index).filter(|_| state.contains(log_index))
                 && let (Some(start), Some(end)) = state.segments[at].index.known_bounds(log_index)
             {
@@ -228,11 +228,11 @@ impl LogReader {
     /// it.
     pub(super) fn start_offset_of(&self, log_index: u64) -> Result<Option<u64>, ReadError> {
         {
-            let state = sync::read(&self.shared.state);
+            let state = self.shared.state.read();
             if let Some(at) = state.segment_of(log_index).filter(|_| state.contains(log_index))
-                && let (Some(begin), _) = state.segments[at].index.known_bounds(log_index)
+                && let (Some(start), _) = state.segments[at].index.known_bounds(log_index)
             {
-                return Ok(Some(begin));
+                return Ok(Some(start));
             }
         }
         Ok(self.position(log_index)?.map(|position| position.offset.0))
@@ -270,7 +270,7 @@ impl LogReader {
     /// Returns the consecutive entries at the start of `range` that are still cached, up to `bytes_max`
     /// bytes. The result may be empty. Their checksums need no verification.
     pub fn recent_entries(&self, range: Range<u64>, bytes_max: u64) -> Vec<StoredEntry> {
-        let (state, recent) = (sync::read(&self.shared.state), sync::lock(&self.shared.recent));
+        let (state, recent) = (self.shared.state.read(), self.shared.recent.lock());
         let mut bytes = 0;
         let found = recent.iter_from(range.start).zip(range).take_while(|(entry, log_index)| {
             bytes += u64::from(entry.header.entry_bytes);
@@ -305,7 +305,7 @@ impl LogReader {
     pub fn slice(&self, offset: CommitlogOffset, bytes: u32) -> Result<Bytes, ReadError> {
         let end = offset.plus(u64::from(bytes));
         let (segment, appended) = {
-            let state = sync::read(&self.shared.state);
+            let state = self.shared.state.read();
             if offset.0 < state.min {
                 return Err(ReadError::Purged { offset, min: CommitlogOffset(state.min) });
             }
@@ -331,7 +331,7 @@ impl LogReader {
     /// If it is purged, or the segment cannot be read.
     pub fn entry_at_offset(&self, offset: CommitlogOffset) -> Result<Option<StoredEntry>, ReadError> {
         let mut cursor = {
-            let state = sync::read(&self.shared.state);
+            let state = self.shared.state.read();
             if offset.0 < state.min {
                 return Err(ReadError::Purged { offset, min: CommitlogOffset(state.min) });
             }
@@ -368,7 +368,7 @@ impl LogReader {
     pub fn index_from(&self, offset: CommitlogOffset) -> Result<Option<u64>, ReadError> {
         let Some(first) = self.first_index() else { return Ok(None) };
         let mut cursor = {
-            let state = sync::read(&self.shared.state);
+            let state = self.shared.state.read();
             let Some(part) = state.segments.iter().find(|part| offset.0 < part.index.end()) else {
                 return Ok(None);
             };
@@ -452,7 +452,7 @@ impl LogReader {
     /// Returns a cursor positioned at the entry `log_index`, if it exists.
     pub(super) fn cursor_at(&self, log_index: u64) -> Result<Option<HeaderCursor>, ReadError> {
         let mut cursor = {
-            let state = sync::read(&self.shared.state);
+            let state = self.shared.state.read();
             if !state.contains(log_index) {
                 return Ok(None);
             }

@@ -131,7 +131,7 @@ fn open(
         options,
         clock,
         sealer,
-        rebuild: offset_rebuild,
+        offset_rebuild,
         flusher,
         maintenance,
         ends_slot,
@@ -148,7 +148,7 @@ fn open(
         log.align_with(&ahead).map_err(io_at(&log.options.dir))?;
         checkpoint = Some(ahead);
     }
-    let tail = Arc::clone(&crate::sync::read(&log.shared.state).tail().segment);
+    let tail = Arc::clone(&log.shared.state.read().tail().segment);
     log.prepare_next(&tail, reader.ends().appended.0);
     let recovery = Recovery {
         last: reader.last(),

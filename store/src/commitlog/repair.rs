@@ -17,7 +17,6 @@ use super::log_range::LogRange;
 use super::read::LogReader;
 use super::shared::Shared;
 use crate::segment::Segment;
-use crate::sync;
 
 /// Size limit of one repair response. The requester asks again for the rest.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
@@ -26,16 +25,16 @@ const RESPONSE_BYTES_MAX: usize = 8 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     /// The range has been purged or truncated.
-    #[error("the log no longer contains the range {}..{}", stretch.start, stretch.end)]
+    #[error("the log no longer contains the range {}..{}", range.start, range.end)]
     Gone {
         /// The range.
-        stretch: LogRange,
+        range: LogRange,
     },
     /// The write failed, or the data did not read back correctly.
-    #[error("failed to write the range {}..{}: {source}", stretch.start, stretch.end)]
+    #[error("failed to write the range {}..{}: {source}", range.start, range.end)]
     Io {
         /// The range.
-        stretch: LogRange,
+        range: LogRange,
         /// The underlying error.
         source: io::Error,
     },
@@ -44,13 +43,13 @@ pub enum RepairError {
 impl Shared {
     /// Returns the locally intact entries of a range, in order. After a bad entry, it probes every aligned
     /// offset for the next one.
-    pub(super) fn intact_entries(&self, segment: &Segment, stretch: &LogRange) -> Vec<(EntryHeader, Bytes)> {
-        let mut bytes = vec![0; (stretch.end.0 - stretch.start.0) as usize];
+    pub(super) fn intact_entries(&self, segment: &Segment, range: &LogRange) -> Vec<(EntryHeader, Bytes)> {
+        let mut bytes = vec![0; (range.end.0 - range.start.0) as usize];
         let step = ALIGN_BYTES as usize;
-        if segment.read(stretch.start.0, &mut bytes).is_err() {
+        if segment.read(range.start.0, &mut bytes).is_err() {
             // Part of the range is unreadable. Read it sector by sector, with zeros for the bad ones.
             for (at, sector) in bytes.chunks_mut(SECTOR_BYTES).enumerate() {
-                let offset = stretch.start.0 + (at * SECTOR_BYTES) as u64;
+                let offset = range.start.0 + (at * SECTOR_BYTES) as u64;
                 if segment.read(offset, sector).is_err() {
                     sector.fill(0);
                 }
@@ -58,9 +57,9 @@ impl Shared {
         }
         let bytes = Bytes::from(bytes);
         let mut found = Vec::new();
-        let (mut at, mut next_index) = (0, stretch.first_index);
+        let (mut at, mut next_index) = (0, range.first_index);
         while at + ENTRY_HEADER_BYTES <= bytes.len() {
-            let entry = self.intact_at(stretch, &bytes, at).filter(|header| header.log_index >= next_index);
+            let entry = self.intact_at(range, &bytes, at).filter(|header| header.log_index >= next_index);
             let Some(header) = entry else {
                 at += step;
                 continue;
@@ -73,19 +72,18 @@ impl Shared {
     }
 
     /// Returns the header of the entry at position `at` of the range, if there is an intact one.
-    fn intact_at(&self, stretch: &LogRange, bytes: &Bytes, at: usize) -> Option<EntryHeader> {
+    fn intact_at(&self, range: &LogRange, bytes: &Bytes, at: usize) -> Option<EntryHeader> {
         let header = EntryHeader::parse(bytes.get(at..)?.first_chunk()?).ok()?;
         let entry = bytes.get(at..at + header.entry_bytes as usize)?;
-        let is_expected =
-            header.offset == stretch.start.plus(at as u64) && self.is_in_range(stretch, &header);
+        let is_expected = header.offset == range.start.plus(at as u64) && self.is_in_range(range, &header);
         (is_expected && verify_crc(entry).is_ok()).then_some(header)
     }
 
     /// Whether the entry belongs to the range, with the term that this log has for its index.
-    fn is_in_range(&self, stretch: &LogRange, header: &EntryHeader) -> bool {
-        (stretch.first_index..stretch.next_index).contains(&header.log_index)
-            && stretch.start <= header.offset
-            && header.end() <= stretch.end
+    fn is_in_range(&self, range: &LogRange, header: &EntryHeader) -> bool {
+        (range.first_index..range.next_index).contains(&header.log_index)
+            && range.start <= header.offset
+            && header.end() <= range.end
             && self.term_of(header.log_index) == Some(header.term)
     }
 }
@@ -100,10 +98,10 @@ impl LogReader {
         let (mut entries_found, mut bytes) = (Vec::new(), 0);
         let mut next = first_index;
         while next < next_index && bytes <= RESPONSE_BYTES_MAX {
-            let Some((segment, stretch)) = self.range_of(next) else { break };
-            let entries = self.shared.intact_entries(&segment, &stretch);
-            if (entries.len() as u64) < stretch.next_index - stretch.first_index {
-                self.shared.report_damage(stretch.start.0, "the range has missing entries");
+            let Some((segment, range)) = self.range_of(next) else { break };
+            let entries = self.shared.intact_entries(&segment, &range);
+            if (entries.len() as u64) < range.next_index - range.first_index {
+                self.shared.report_damage(range.start.0, "the range has missing entries");
             }
             for (header, entry) in entries {
                 if (next..next_index).contains(&header.log_index) {
@@ -111,7 +109,7 @@ impl LogReader {
                     entries_found.push(entry);
                 }
             }
-            next = stretch.next_index;
+            next = range.next_index;
         }
         entries_found
     }
@@ -119,7 +117,7 @@ impl LogReader {
     /// Returns the range that contains an entry.
     fn range_of(&self, log_index: u64) -> Option<(Arc<Segment>, LogRange)> {
         let start = {
-            let state = sync::read(&self.shared.state);
+            let state = self.shared.state.read();
             let at = state.segment_of(log_index).filter(|_| state.contains(log_index))?;
             state.segments[at].index.start_of(log_index).offset
         };
@@ -127,18 +125,18 @@ impl LogReader {
     }
 
     /// Returns the half-open log index ranges within a range that are not intact on this node.
-    pub fn missing_entries(&self, stretch: &LogRange) -> Vec<(u64, u64)> {
-        let Some((segment, _)) = self.shared.range_at(stretch.start.0) else { return Vec::new() };
+    pub fn missing_entries(&self, range: &LogRange) -> Vec<(u64, u64)> {
+        let Some((segment, _)) = self.shared.range_at(range.start.0) else { return Vec::new() };
         let mut missing = Vec::new();
-        let mut next = stretch.first_index;
-        for (header, _) in self.shared.intact_entries(&segment, stretch) {
+        let mut next = range.first_index;
+        for (header, _) in self.shared.intact_entries(&segment, range) {
             if next < header.log_index {
                 missing.push((next, header.log_index));
             }
             next = header.log_index + 1;
         }
-        if next < stretch.next_index {
-            missing.push((next, stretch.next_index));
+        if next < range.next_index {
+            missing.push((next, range.next_index));
         }
         missing
     }
@@ -151,21 +149,21 @@ impl LogReader {
     ///
     /// # Errors
     /// See [`RepairError`]. The range stays listed as damaged. A failed sync stops the log.
-    pub fn repair(&self, stretch: &LogRange, entries: &[Bytes]) -> Result<Vec<(u64, u64)>, RepairError> {
-        let stretch = *stretch;
-        let missing = self.missing_entries(&stretch);
-        let replacements = self.replacements(&stretch, entries, &missing);
-        let io = |source| RepairError::Io { stretch, source };
-        let segment = self.overwrite(&stretch, &replacements).map_err(io)?;
+    pub fn repair(&self, range: &LogRange, entries: &[Bytes]) -> Result<Vec<(u64, u64)>, RepairError> {
+        let range = *range;
+        let missing = self.missing_entries(&range);
+        let replacements = self.select_replacements(&range, entries, &missing);
+        let io = |source| RepairError::Io { range, source };
+        let segment = self.overwrite(&range, &replacements).map_err(io)?;
         let Some(segment) = segment else {
-            sync::lock(&self.shared.damage).remove(&stretch);
-            return Err(RepairError::Gone { stretch });
+            self.shared.damage.lock().remove(&range);
+            return Err(RepairError::Gone { range });
         };
         let mut missing = missing;
         if !replacements.is_empty() {
             // A failed sync may also have dropped other unsynced pages of the segment.
             segment.sync().inspect_err(|error| self.shared.fail(&error.to_string())).map_err(io)?;
-            missing = self.missing_entries(&stretch);
+            missing = self.missing_entries(&range);
             if let Some(log_index) =
                 replacements.keys().find(|log_index| contains_index(&missing, **log_index))
             {
@@ -174,16 +172,16 @@ impl LogReader {
             }
         }
         if missing.is_empty() {
-            self.finish_repair(&segment, &stretch, !replacements.is_empty())
+            self.finish_repair(&segment, &range, !replacements.is_empty())
                 .map_err(|error| io(io::Error::other(error)))?;
         }
         Ok(missing)
     }
 
     /// Selects the copies that are intact and missing here.
-    fn replacements<'a>(
+    fn select_replacements<'a>(
         &self,
-        stretch: &LogRange,
+        range: &LogRange,
         entries: &'a [Bytes],
         missing: &[(u64, u64)],
     ) -> BTreeMap<u64, (EntryHeader, &'a Bytes)> {
@@ -191,7 +189,7 @@ impl LogReader {
             let header = EntryHeader::parse(entry.first_chunk()?).ok()?;
             let is_intact = entry.len() == header.entry_bytes as usize && verify_crc(entry).is_ok();
             let is_wanted = is_intact
-                && self.shared.is_in_range(stretch, &header)
+                && self.shared.is_in_range(range, &header)
                 && contains_index(missing, header.log_index);
             is_wanted.then_some((header.log_index, (header, entry)))
         };
@@ -202,11 +200,11 @@ impl LogReader {
     /// lock keeps the writer from truncating and rewriting uncommitted entries in the meantime.
     fn overwrite(
         &self,
-        stretch: &LogRange,
+        range: &LogRange,
         replacements: &BTreeMap<u64, (EntryHeader, &Bytes)>,
     ) -> io::Result<Option<Arc<Segment>>> {
-        let state = sync::read(&self.shared.state);
-        let current = state.range_at(stretch.start.0).filter(|(_, current)| current == stretch);
+        let state = self.shared.state.read();
+        let current = state.range_at(range.start.0).filter(|(_, current)| current == range);
         let Some((segment, _)) = current else { return Ok(None) };
         for (header, entry) in replacements.values() {
             segment.write(header.offset.0, &[IoSlice::new(entry)])?;
@@ -215,17 +213,12 @@ impl LogReader {
     }
 
     /// Verifies the repaired range, updates the index, and clears the damage record.
-    fn finish_repair(
-        &self,
-        segment: &Segment,
-        stretch: &LogRange,
-        was_written: bool,
-    ) -> Result<(), ReadError> {
-        self.shared.read_range(segment, stretch)?;
-        let entries = self.shared.intact_entries(segment, stretch);
+    fn finish_repair(&self, segment: &Segment, range: &LogRange, was_written: bool) -> Result<(), ReadError> {
+        self.shared.read_range(segment, range)?;
+        let entries = self.shared.intact_entries(segment, range);
         {
-            let mut state = sync::write(&self.shared.state);
-            let is_present = state.range_at(stretch.start.0).is_some_and(|(_, current)| current == *stretch);
+            let mut state = self.shared.state.write();
+            let is_present = state.range_at(range.start.0).is_some_and(|(_, current)| current == *range);
             let part = state.segments.iter_mut().find(|part| part.segment.base() == segment.base());
             if let Some(part) = part.filter(|_| is_present) {
                 for (header, _) in &entries {
@@ -233,12 +226,12 @@ impl LogReader {
                 }
             }
         }
-        sync::lock(&self.shared.damage).remove(stretch);
+        self.shared.damage.lock().remove(range);
         self.shared.damage_generation.fetch_add(1, Ordering::AcqRel);
         if was_written {
             self.shared.repair_count.fetch_add(1, Ordering::Relaxed);
             tracing::info!(
-                from = %stretch.start, to = %stretch.end, first_index = stretch.first_index,
+                from = %range.start, to = %range.end, first_index = range.first_index,
                 "repaired a damaged range with entries from another node"
             );
         }

@@ -16,7 +16,6 @@ use super::recent::RecentEntries;
 use crate::LogPoint;
 use crate::log_index::SegmentIndex;
 use crate::segment::Segment;
-use crate::sync;
 
 /// Histogram buckets for sync and append latency, in microseconds. A fast disk takes a few hundred and a slow
 /// one a few hundred thousand; anything beyond that is a stall.
@@ -157,7 +156,7 @@ impl Shared {
 
     /// Deletes segment files and their sidecars. A file that cannot be deleted is left for the next startup.
     pub(super) fn remove_segments(&self, bases: &[u64]) {
-        let _files = sync::lock(&self.files);
+        let _files = self.files.lock();
         for base in bases {
             for path in [Segment::path_in(&self.dir, *base), crate::log_index::sidecar_path(&self.dir, *base)]
             {

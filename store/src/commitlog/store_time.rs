@@ -12,8 +12,8 @@ use super::layout::EntryHeader;
 use super::layout::EntryKind;
 use super::positions::SegmentInfo;
 use super::read::LogReader;
+use crate::CommitlogOffset;
 use crate::segment::Segment;
-use crate::{CommitlogOffset, sync};
 
 /// Number of entry headers read at a time.
 const HEADER_BATCH: u64 = 1024;
@@ -26,13 +26,13 @@ impl LogReader {
     /// If the segment cannot be read, or the message is corrupt.
     pub fn last_stored_ms(&self, segment: &SegmentInfo) -> Result<Option<u64>, ReadError> {
         let base = segment.base.0;
-        if let Some(cached) = sync::lock(&self.shared.last_stored_ms).get(&base) {
+        if let Some(cached) = self.shared.last_stored_ms.lock().get(&base) {
             return Ok(*cached);
         }
         let found = self.find_last_stored_ms(segment)?;
         if segment.is_sealed {
             let min = self.ends().min.0;
-            let mut cached = sync::lock(&self.shared.last_stored_ms);
+            let mut cached = self.shared.last_stored_ms.lock();
             cached.retain(|base, _| base + self.shared.segment_bytes > min);
             cached.insert(base, found);
         }

@@ -456,12 +456,12 @@ fn reset_to_an_existing_entry_only_purges() {
 fn log_purged_past_its_end_resumes_at_any_index() {
     let disk = written(SYNC, 3).kill(0);
     let (mut log, ..) = reopen(&disk, SYNC).unwrap();
-    let upto = LogPoint { term: 2, log_index: 50 };
-    log.purge_to(upto).unwrap();
-    assert_eq!((log.reader().last(), log.reader().first_index()), (Some(upto), None));
+    let up_to = LogPoint { term: 2, log_index: 50 };
+    log.purge_to(up_to).unwrap();
+    assert_eq!((log.reader().last(), log.reader().first_index()), (Some(up_to), None));
     log.append(draft(command(60, 2, b"x")), ignore()).unwrap();
     log.truncate_after(None).unwrap();
-    assert_eq!(log.reader().last(), Some(upto));
+    assert_eq!(log.reader().last(), Some(up_to));
     log.append(draft(command(51, 2, b"x")), ignore()).unwrap();
     drop(log);
     let (_, recovery, _) = reopen(&disk.crash(0), SYNC).unwrap();

@@ -8,8 +8,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use platform::{Disk, DiskFile, OpenMode};
 
-use crate::sync;
-
 /// Opens files, and keeps up to `limit` of them open.
 pub(super) struct FileCache {
     disk: Arc<dyn Disk>,
@@ -37,7 +35,7 @@ impl FileCache {
 
     pub(super) fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let removals = {
-            let mut cache = sync::lock(&self.cache);
+            let mut cache = self.cache.lock();
             if let Some(file) = cache.get(path) {
                 return Ok(file);
             }
@@ -47,7 +45,7 @@ impl FileCache {
         // so a stalled disk only blocks callers that need this file.
         let mode = if mode == OpenMode::Read { OpenMode::ReadWrite } else { mode };
         let file = self.disk.open(path, mode)?;
-        let mut cache = sync::lock(&self.cache);
+        let mut cache = self.cache.lock();
         if cache.removals != removals {
             return Ok(file); // caching it could hide a new file with the same name
         }
@@ -64,7 +62,7 @@ impl FileCache {
     pub(super) fn remove(&self, path: &Path) -> io::Result<()> {
         let removed = self.disk.remove_file(path);
         // Evict after the deletion, since another thread may have just reopened the file.
-        let mut cache = sync::lock(&self.cache);
+        let mut cache = self.cache.lock();
         cache.removals += 1;
         cache.files.remove(path);
         removed
@@ -72,7 +70,7 @@ impl FileCache {
 
     /// Closes all files. Call this after deleting files by other means.
     pub(super) fn clear(&self) {
-        let mut cache = sync::lock(&self.cache);
+        let mut cache = self.cache.lock();
         cache.removals += 1;
         cache.files.clear();
     }

@@ -13,7 +13,7 @@ use super::files::FileCache;
 use super::layout::{UNIT_BYTES, file_base, file_path};
 use super::offset_hints::OffsetHints;
 use super::unit::QueueUnit;
-use crate::{CommitlogOffset, QueueOffset, sync};
+use crate::{CommitlogOffset, QueueOffset};
 
 /// The offset range of one queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,13 +118,13 @@ impl ConsumeQueue {
         // The previous process may have been killed before it synced them.
         state.unsynced.clone_from(&state.bases);
         state.is_dir_dirty = !state.bases.is_empty();
-        *sync::lock(&self.state) = state;
+        *self.state.lock() = state;
         self.find_min()
     }
 
     /// Records that all units below `end` are durable.
     pub(super) fn mark_synced(&self, end: u64) {
-        sync::lock(&self.state).unsynced.retain(|base| base + self.units_per_file > end);
+        self.state.lock().unsynced.retain(|base| base + self.units_per_file > end);
     }
 
     /// Its topic.
@@ -139,16 +139,16 @@ impl ConsumeQueue {
 
     /// The first queue offset that can be read; equal to `max` if there is none.
     pub fn min(&self) -> QueueOffset {
-        QueueOffset(sync::lock(&self.state).min)
+        QueueOffset(self.state.lock().min)
     }
 
     /// The queue offset of the next message.
     pub fn max(&self) -> QueueOffset {
-        QueueOffset(sync::lock(&self.state).max)
+        QueueOffset(self.state.lock().max)
     }
 
     pub(super) fn info(&self) -> QueueInfo {
-        let state = sync::lock(&self.state);
+        let state = self.state.lock();
         QueueInfo {
             topic: self.topic.clone(),
             queue_id: self.queue_id,
@@ -163,7 +163,7 @@ impl ConsumeQueue {
     /// If a file cannot be read.
     pub fn read(&self, from: QueueOffset, count: usize) -> io::Result<Vec<QueueUnit>> {
         let (mut next, written, end, buffered) = {
-            let state = sync::lock(&self.state);
+            let state = self.state.lock();
             if !(state.min..state.max).contains(&from.0) {
                 return Ok(Vec::new());
             }
@@ -176,9 +176,9 @@ impl ConsumeQueue {
         let mut bytes = Vec::with_capacity((end - next) as usize * UNIT_BYTES);
         while next < end.min(written) {
             let base = next - next % self.units_per_file;
-            let upto = end.min(written).min(base + self.units_per_file);
+            let up_to = end.min(written).min(base + self.units_per_file);
             let at = bytes.len();
-            bytes.resize(at + (upto - next) as usize * UNIT_BYTES, 0);
+            bytes.resize(at + (up_to - next) as usize * UNIT_BYTES, 0);
             let file = match self.files.open(&file_path(&self.dir, base), OpenMode::Read) {
                 Ok(file) => file,
                 Err(error) if error.kind() == io::ErrorKind::NotFound && self.min().0 > from.0 => {
@@ -187,7 +187,7 @@ impl ConsumeQueue {
                 Err(error) => return Err(error),
             };
             file.read_exact_at(&mut bytes[at..], (next - base) * UNIT)?;
-            next = upto;
+            next = up_to;
         }
         bytes.extend_from_slice(buffered.as_flattened());
         let units = bytes.as_chunks::<UNIT_BYTES>().0.iter();
@@ -205,7 +205,7 @@ impl ConsumeQueue {
     /// Returns a lower bound on the commitlog offset of the message at `at`, without file I/O. It is only
     /// known for recent messages that were appended since startup.
     pub fn offset_lower_bound(&self, at: QueueOffset) -> Option<CommitlogOffset> {
-        sync::lock(&self.state).hints.lower_bound(at)
+        self.state.lock().hints.lower_bound(at)
     }
 
     /// Overwrites the unit at `at` if its file holds anything else, and returns whether it did. Does nothing
@@ -214,9 +214,9 @@ impl ConsumeQueue {
     /// # Errors
     /// If the file cannot be read or written.
     pub(crate) fn repair(&self, at: QueueOffset, unit: QueueUnit) -> io::Result<bool> {
-        let _file_lock = sync::lock(&self.file_lock);
+        let _file_lock = self.file_lock.lock();
         let in_files = {
-            let state = sync::lock(&self.state);
+            let state = self.state.lock();
             state.min..state.written()
         };
         if !in_files.contains(&at.0) {
@@ -232,7 +232,7 @@ impl ConsumeQueue {
             _ => {}
         }
         file.write_all_at(&[IoSlice::new(&expected)], position)?;
-        sync::lock(&self.state).unsynced.insert(base);
+        self.state.lock().unsynced.insert(base);
         self.repair_count.fetch_add(1, Ordering::Release);
         Ok(true)
     }
@@ -253,7 +253,7 @@ impl ConsumeQueue {
     /// # Panics
     /// If `at` is not the next offset.
     pub(super) fn append(&self, at: QueueOffset, unit: QueueUnit) -> AppendOutcome {
-        let mut state = sync::lock(&self.state);
+        let mut state = self.state.lock();
         let (topic, queue_id) = (&self.topic, self.queue_id);
         assert!(at.0 == state.max, "unit {at} of {topic}-{queue_id} is out of order: expected {}", state.max);
         assert!(unit.size > 0, "unit {at} of {topic}-{queue_id} has no bytes");
@@ -267,7 +267,7 @@ impl ConsumeQueue {
 
     /// Returns the next queue offset and clears the dirty flag, so that the next append reports a change.
     pub(super) fn report_end(&self) -> u64 {
-        let mut state = sync::lock(&self.state);
+        let mut state = self.state.lock();
         state.is_end_dirty = false;
         state.max
     }
@@ -280,13 +280,13 @@ impl ConsumeQueue {
 
     /// Advances `min` to `at`, capped at `max`. This only changes memory; the next trim deletes the files.
     pub(super) fn advance_min(&self, at: u64) {
-        let mut state = sync::lock(&self.state);
+        let mut state = self.state.lock();
         state.min = state.min.max(at.min(state.max));
     }
 
     /// Writes the buffer to files, without blocking readers or appends.
     pub(super) fn write_out(&self) -> io::Result<()> {
-        let _file_lock = sync::lock(&self.file_lock);
+        let _file_lock = self.file_lock.lock();
         self.write_out_locked()
     }
 
@@ -294,7 +294,7 @@ impl ConsumeQueue {
     fn write_out_locked(&self) -> io::Result<()> {
         loop {
             let (from, batch, is_first) = {
-                let state = sync::lock(&self.state);
+                let state = self.state.lock();
                 let from = state.written();
                 let capacity = (self.units_per_file - from % self.units_per_file) as usize;
                 let units = state.buffer.iter().take(WRITE_BATCH_UNITS.min(capacity));
@@ -309,7 +309,7 @@ impl ConsumeQueue {
             }
             let file = self.files.open(&file_path(&self.dir, base), OpenMode::Create)?;
             file.write_all_at(&[IoSlice::new(batch.as_flattened())], (from - base) * UNIT)?;
-            let mut state = sync::lock(&self.state);
+            let mut state = self.state.lock();
             state.is_dir_dirty |= state.bases.insert(base);
             state.unsynced.insert(base);
             state.buffer.drain(..batch.len());
@@ -323,10 +323,10 @@ impl ConsumeQueue {
     /// Writes the buffer and starts write-back, so that syncing many queues costs little more than syncing
     /// one. Returns whether there is anything to sync.
     pub(super) fn start_flush(&self) -> io::Result<bool> {
-        let _file_lock = sync::lock(&self.file_lock);
+        let _file_lock = self.file_lock.lock();
         self.write_out_locked()?;
         let (unsynced, is_dir_dirty) = {
-            let state = sync::lock(&self.state);
+            let state = self.state.lock();
             (state.unsynced.clone(), state.is_dir_dirty)
         };
         for base in &unsynced {
@@ -340,7 +340,7 @@ impl ConsumeQueue {
     /// too.
     pub(super) fn sync(&self) -> io::Result<bool> {
         let (unsynced, is_dir_dirty) = {
-            let mut state = sync::lock(&self.state);
+            let mut state = self.state.lock();
             (std::mem::take(&mut state.unsynced), std::mem::take(&mut state.is_dir_dirty))
         };
         for base in unsynced {
@@ -358,10 +358,10 @@ impl ConsumeQueue {
 
     /// Drops the units from `next` on. Returns whether the queue is complete up to `next`.
     pub(super) fn truncate(&self, next: u64) -> io::Result<bool> {
-        let _file_lock = sync::lock(&self.file_lock);
+        let _file_lock = self.file_lock.lock();
         self.write_out_locked()?;
         {
-            let mut state = sync::lock(&self.state);
+            let mut state = self.state.lock();
             let mut pairs = state.bases.iter().zip(state.bases.iter().skip(1));
             if state.max < next || pairs.any(|(base, following)| base + self.units_per_file != *following) {
                 return Ok(false);
@@ -394,7 +394,7 @@ impl ConsumeQueue {
             state.unsynced.insert(last);
         }
         self.find_min()?;
-        let state = sync::lock(&self.state);
+        let state = self.state.lock();
         let (min, max) = (state.min, state.max);
         drop(state);
         // If any unit is missing, it is the newest.
@@ -403,8 +403,8 @@ impl ConsumeQueue {
 
     /// Empties the queue and restarts it at `next`, leaving a file that records that offset.
     pub(super) fn reset(&self, next: u64) -> io::Result<()> {
-        let _file_lock = sync::lock(&self.file_lock);
-        let mut state = sync::lock(&self.state);
+        let _file_lock = self.file_lock.lock();
+        let mut state = self.state.lock();
         self.release_buffered(state.buffer.len() * UNIT_BYTES);
         state.buffer = VecDeque::new();
         for base in std::mem::take(&mut state.bases) {
@@ -430,7 +430,7 @@ impl ConsumeQueue {
     /// Sets `min` to the first existing unit. A queue that did not start at 0 has zeros before it.
     fn find_min(&self) -> io::Result<()> {
         let (first, max) = {
-            let mut state = sync::lock(&self.state);
+            let mut state = self.state.lock();
             let Some(first) = state.bases.first().copied() else {
                 state.min = state.max;
                 return Ok(());
@@ -446,7 +446,7 @@ impl ConsumeQueue {
             file.read_exact_at(&mut bytes, (at - first) * UNIT)?;
             Ok::<_, io::Error>(QueueUnit::from_bytes(&bytes).is_none())
         })?;
-        sync::lock(&self.state).min = min;
+        self.state.lock().min = min;
         Ok(())
     }
 
@@ -456,9 +456,9 @@ impl ConsumeQueue {
     /// # Errors
     /// If the disk fails.
     pub fn trim_below(&self, log_min: CommitlogOffset) -> io::Result<()> {
-        let _file_lock = sync::lock(&self.file_lock);
+        let _file_lock = self.file_lock.lock();
         let (min, max) = {
-            let state = sync::lock(&self.state);
+            let state = self.state.lock();
             (state.min, state.max)
         };
         let is_below = |at: u64| -> io::Result<bool> {
@@ -476,13 +476,13 @@ impl ConsumeQueue {
     fn remove_expired_files(&self) -> io::Result<()> {
         loop {
             let expired = {
-                let state = sync::lock(&self.state);
+                let state = self.state.lock();
                 let first = state.bases.first().copied();
                 first.filter(|first| state.bases.len() > 1 && first + self.units_per_file <= state.min)
             };
             let Some(expired) = expired else { return Ok(()) };
             self.files.remove(&file_path(&self.dir, expired))?;
-            let mut state = sync::lock(&self.state);
+            let mut state = self.state.lock();
             state.bases.remove(&expired);
             state.unsynced.remove(&expired);
             state.is_dir_dirty = true;

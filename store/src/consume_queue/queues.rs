@@ -16,7 +16,7 @@ use super::layout::{TopicName, read_topic_name, topic_dir};
 use super::queue::{ConsumeQueue, QueueInfo};
 use super::unit::QueueUnit;
 use crate::checkpoint::SealState;
-use crate::{Backlog, CommitlogOffset, QueueOffset, sync};
+use crate::{Backlog, CommitlogOffset, QueueOffset};
 
 /// Storage options for consume queues.
 #[derive(Clone, Copy, Debug)]
@@ -199,22 +199,22 @@ impl Queues {
     pub(crate) fn append_to(&self, queue: Arc<ConsumeQueue>, at: QueueOffset, unit: QueueUnit) {
         let appended = queue.append(at, unit);
         if appended.is_first_since_report {
-            sync::lock(&self.ends).moved.push(Arc::clone(&queue));
+            self.ends.lock().moved.push(Arc::clone(&queue));
         }
         if appended.is_first_buffered {
-            sync::lock(&self.buffered).push(queue);
+            self.buffered.lock().push(queue);
         }
     }
 
     /// The number of buffered bytes, and the error of the last write-out.
     pub fn backlog(&self) -> Backlog {
-        Backlog { bytes: self.buffered_bytes.load(Ordering::Relaxed), error: sync::lock(&self.error).clone() }
+        Backlog { bytes: self.buffered_bytes.load(Ordering::Relaxed), error: self.error.lock().clone() }
     }
 
     /// Whether to call [`Queues::write_out`] now: it would touch at most `files_max` files, or the backlog is
     /// large.
     pub fn is_write_out_due(&self, files_max: usize) -> bool {
-        sync::lock(&self.buffered).len() <= files_max
+        self.buffered.lock().len() <= files_max
             || self.buffered_bytes.load(Ordering::Relaxed) > self.options.buffered_bytes_max / 8
     }
 
@@ -225,7 +225,7 @@ impl Queues {
 
     /// Returns a queue, or `None` if nothing was ever appended to it.
     pub fn get(&self, topic: &str, queue_id: u32) -> Option<Arc<ConsumeQueue>> {
-        sync::read(&self.topics).get(topic)?.get(&queue_id).cloned()
+        self.topics.read().get(topic)?.get(&queue_id).cloned()
     }
 
     /// The ends of all queues, sorted by topic and queue id.
@@ -247,7 +247,7 @@ impl Queues {
 
     /// Like [`Queues::seal_state`], but the cost depends only on the queues that changed since the last call.
     pub fn ends(&self) -> QueueEnds {
-        let mut ends = sync::lock(&self.ends);
+        let mut ends = self.ends.lock();
         let moved = std::mem::take(&mut ends.moved);
         let (mut table, changed) =
             ends.table.take().map_or_else(|| (EndsTable::new(), self.all()), |table| (table, moved));
@@ -263,12 +263,12 @@ impl Queues {
 
     /// Called when queues change by anything other than an append.
     fn invalidate_ends(&self) {
-        *sync::lock(&self.ends) = EndsCache::default();
+        *self.ends.lock() = EndsCache::default();
     }
 
     /// The next offset of each queue of a topic that ever had a message.
     pub fn ends_of(&self, topic: &str) -> Vec<(u32, u64)> {
-        let topics = sync::read(&self.topics);
+        let topics = self.topics.read();
         let queues = topics.get(topic).into_iter().flatten();
         queues.map(|(queue_id, queue)| (*queue_id, queue.max().0)).filter(|(_, next)| *next > 0).collect()
     }
@@ -328,7 +328,7 @@ impl Queues {
     /// offset, so a recreated topic continues there. After a restart, the caller must repeat this with
     /// [`Queues::advance_min`].
     pub fn drop_topic(&self, topic: &str) {
-        let topics = sync::read(&self.topics);
+        let topics = self.topics.read();
         for queue in topics.get(topic).into_iter().flat_map(BTreeMap::values) {
             queue.advance_min(queue.max().0);
         }
@@ -355,17 +355,17 @@ impl Queues {
     /// # Errors
     /// If the disk fails. Unwritten units stay buffered.
     pub fn write_out(&self) -> io::Result<()> {
-        let _write_lock = sync::lock(&self.write_lock);
-        let queues = std::mem::take(&mut *sync::lock(&self.buffered));
+        let _write_lock = self.write_lock.lock();
+        let queues = std::mem::take(&mut *self.buffered.lock());
         let mut result = Ok(());
         for queue in queues {
             // One failing queue must not hold up the others.
             if let Err(error) = queue.write_out() {
-                sync::lock(&self.buffered).push(queue);
+                self.buffered.lock().push(queue);
                 result = result.and(Err(error));
             }
         }
-        *sync::lock(&self.error) = result.as_ref().err().map(ToString::to_string);
+        *self.error.lock() = result.as_ref().err().map(ToString::to_string);
         result
     }
 
@@ -375,7 +375,7 @@ impl Queues {
     /// # Errors
     /// If the disk fails. After a failed sync, every later flush fails too.
     pub fn flush(&self) -> io::Result<()> {
-        let mut has_failed = sync::lock(&self.flushing);
+        let mut has_failed = self.flushing.lock();
         if *has_failed {
             return Err(io::Error::other("an earlier sync of the consume queues failed"));
         }
@@ -475,11 +475,11 @@ impl Queues {
     /// # Errors
     /// If the disk fails.
     pub fn clear(&self) -> io::Result<()> {
-        let _flushing = sync::lock(&self.flushing);
-        let _write_lock = sync::lock(&self.write_lock);
-        sync::lock(&self.buffered).clear();
+        let _flushing = self.flushing.lock();
+        let _write_lock = self.write_lock.lock();
+        self.buffered.lock().clear();
         self.invalidate_ends();
-        let mut topics = sync::write(&self.topics);
+        let mut topics = self.topics.write();
         topics.clear();
         self.buffered_bytes.store(0, Ordering::Relaxed);
         // Remove the marks first, because a queue that has lost its older files looks complete.
@@ -492,7 +492,7 @@ impl Queues {
     }
 
     fn remove(&self, topic: &str, queue_id: u32) -> io::Result<()> {
-        let mut topics = sync::write(&self.topics);
+        let mut topics = self.topics.write();
         let Some(queues) = topics.get_mut(topic) else { return Ok(()) };
         if queues.remove(&queue_id).is_some() {
             let dir = topic_dir(&self.dir, topic).join(queue_id.to_string());
@@ -506,7 +506,7 @@ impl Queues {
 
     /// Returns all queues sorted by name, which keeps simulations deterministic.
     fn all(&self) -> Vec<Arc<ConsumeQueue>> {
-        let topics = sync::read(&self.topics);
+        let topics = self.topics.read();
         let mut queues: Vec<_> = topics.iter().collect();
         queues.sort_unstable_by_key(|(topic, _)| *topic);
         queues.into_iter().flat_map(|(_, queues)| queues.values()).cloned().collect()
@@ -514,7 +514,7 @@ impl Queues {
 
     /// Returns the queue, creating it if needed.
     fn get_or_create(&self, topic: &str, queue_id: u32) -> Arc<ConsumeQueue> {
-        let mut topics = sync::write(&self.topics);
+        let mut topics = self.topics.write();
         let queues = topics.entry(topic.to_owned()).or_default();
         let created = queues.entry(queue_id).or_insert_with(|| {
             let dir = topic_dir(&self.dir, topic).join(queue_id.to_string());

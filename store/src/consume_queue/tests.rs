@@ -128,7 +128,7 @@ fn missing_units_are_noticed() {
     assert_eq!(open(&disk).truncate_all(&state(&[("T", 0, 25)])).unwrap(), Restored::Incomplete);
 }
 
-/// Otherwise its flush mark would cover files that nobody ever synced.
+/// Otherwise its flush mark would cover files that were never synced.
 #[test]
 fn next_process_syncs_the_writes_of_a_killed_one() {
     for seed in 0..20 {

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use platform::Disk;
 use protocol::message::hash::index_key_hash;
 
-use crate::{Backlog, CommitlogOffset, sync};
+use crate::{Backlog, CommitlogOffset};
 use run::{ENTRY_BYTES, Entry, PART, Run};
 
 /// Number of entries in a full run.
@@ -142,7 +142,7 @@ impl KeyIndex {
     /// calls. [`KeyIndex::write_out`] does the disk I/O.
     pub fn put(&self, topic: &str, key: &str, offset: CommitlogOffset, store_timestamp_ms: u64) {
         let entry = Entry { hash: hash(topic, key), offset, store_timestamp_ms };
-        let mut state = sync::lock(&self.state);
+        let mut state = self.state.lock();
         // Runs end on message boundaries, so each has a unique first offset and truncation never splits a
         // message.
         if state.newest.len() >= self.run_entries && state.last.offset < offset {
@@ -162,25 +162,25 @@ impl KeyIndex {
     /// # Errors
     /// If the disk fails. Unwritten runs stay in memory and remain searchable.
     pub fn write_out(&self) -> io::Result<()> {
-        let _file_lock = sync::lock(&self.file_lock);
+        let _file_lock = self.file_lock.lock();
         self.write_full()
     }
 
     fn write_full(&self) -> io::Result<()> {
         let written = self.try_write_full();
-        sync::lock(&self.state).error = written.as_ref().err().map(ToString::to_string);
+        self.state.lock().error = written.as_ref().err().map(ToString::to_string);
         written
     }
 
     fn try_write_full(&self) -> io::Result<()> {
         loop {
             let (full, after) = {
-                let state = sync::lock(&self.state);
+                let state = self.state.lock();
                 let Some(full) = state.full.front().cloned() else { return Ok(()) };
                 (full, state.last_written_offset())
             };
             let run = Run::write(&*self.disk, &self.dir, &full.entries, after, full.covered, true)?;
-            let mut state = sync::lock(&self.state);
+            let mut state = self.state.lock();
             state.full.pop_front();
             self.buffered_bytes.fetch_sub(full.bytes(), Ordering::Relaxed);
             state.runs.push(Arc::new(run));
@@ -193,10 +193,7 @@ impl KeyIndex {
 
     /// The number of buffered bytes, and the error of the last write-out.
     pub fn backlog(&self) -> Backlog {
-        Backlog {
-            bytes: self.buffered_bytes.load(Ordering::Relaxed),
-            error: sync::lock(&self.state).error.clone(),
-        }
+        Backlog { bytes: self.buffered_bytes.load(Ordering::Relaxed), error: self.state.lock().error.clone() }
     }
 
     /// Whether the backlog is over its limit, so that no new messages should be accepted.
@@ -221,7 +218,7 @@ impl KeyIndex {
         let is_match =
             |entry: &&Entry| entry.hash == hash && (start_ms..=end_ms).contains(&entry.store_timestamp_ms);
         let (mut found, runs): (Vec<_>, _) = {
-            let state = sync::lock(&self.state);
+            let state = self.state.lock();
             let in_memory = state.full.iter().flat_map(|full| &full.entries).chain(&state.newest);
             (in_memory.filter(is_match).map(|entry| entry.offset).collect(), state.runs.clone())
         };
@@ -249,10 +246,10 @@ impl KeyIndex {
     /// # Errors
     /// If the disk fails.
     pub fn truncate_to(&self, end: CommitlogOffset) -> io::Result<()> {
-        let _file_lock = sync::lock(&self.file_lock);
+        let _file_lock = self.file_lock.lock();
         self.write_full()?;
         {
-            let mut state = sync::lock(&self.state);
+            let mut state = self.state.lock();
             state.newest.retain(|entry| entry.offset < end);
             while let Some(run) = state.runs.pop_if(|run| run.header.last_offset >= end) {
                 state.newest =
@@ -277,9 +274,9 @@ impl KeyIndex {
     /// # Errors
     /// If the disk fails.
     pub fn trim_below(&self, min: CommitlogOffset) -> io::Result<()> {
-        let _file_lock = sync::lock(&self.file_lock);
+        let _file_lock = self.file_lock.lock();
         let old: Vec<_> = {
-            let mut state = sync::lock(&self.state);
+            let mut state = self.state.lock();
             let old = state.runs.partition_point(|run| run.header.last_offset < min);
             let old = state.runs.drain(..old).collect();
             state.unsynced_runs = state.unsynced_runs.min(state.runs.len());
@@ -303,33 +300,33 @@ impl KeyIndex {
     /// # Errors
     /// If the disk fails. After a failed sync, every later flush fails too.
     pub fn flush(&self) -> io::Result<()> {
-        let _file_lock = sync::lock(&self.file_lock);
+        let _file_lock = self.file_lock.lock();
         self.write_full()?;
         self.flush_locked()
     }
 
     /// The caller must hold `file_lock`.
     fn flush_locked(&self) -> io::Result<()> {
-        if sync::lock(&self.state).has_failed {
+        if self.state.lock().has_failed {
             return Err(io::Error::other("an earlier sync of the key index failed"));
         }
         let mut is_fatal = true;
         let result = self.try_flush(&mut is_fatal);
-        sync::lock(&self.state).has_failed = result.is_err() && is_fatal;
+        self.state.lock().has_failed = result.is_err() && is_fatal;
         result
     }
 
     /// A failed write can be retried, but a failed sync is fatal. `is_fatal` reports which one occurred.
     fn try_flush(&self, is_fatal: &mut bool) -> io::Result<()> {
         let unsynced: Vec<_> = {
-            let state = sync::lock(&self.state);
+            let state = self.state.lock();
             state.runs[state.runs.len() - state.unsynced_runs..].to_vec()
         };
         for run in &unsynced {
             run.sync(&*self.disk)?;
         }
         let newest = {
-            let mut state = sync::lock(&self.state);
+            let mut state = self.state.lock();
             state.unsynced_runs = state.unsynced_runs.saturating_sub(unsynced.len());
             // A run that filled up in the meantime must be written first.
             let is_next = state.unwritten > 0 && state.full.is_empty();
@@ -339,7 +336,7 @@ impl KeyIndex {
             *is_fatal = false;
             let part = Run::write(&*self.disk, &self.dir, &entries, after, covered, false)?;
             *is_fatal = true;
-            let mut state = sync::lock(&self.state);
+            let mut state = self.state.lock();
             state.replaced.retain(|path| path != part.path());
             state.part = Some(part);
             if state.full.is_empty() {
@@ -348,7 +345,7 @@ impl KeyIndex {
             state.is_dir_dirty = true;
         }
         let (replaced, is_dir_dirty) = {
-            let mut state = sync::lock(&self.state);
+            let mut state = self.state.lock();
             (std::mem::take(&mut state.replaced), std::mem::take(&mut state.is_dir_dirty))
         };
         if !replaced.is_empty() || is_dir_dirty {
@@ -366,8 +363,8 @@ impl KeyIndex {
     /// # Errors
     /// If the disk fails.
     pub fn clear(&self) -> io::Result<()> {
-        let _file_lock = sync::lock(&self.file_lock);
-        *sync::lock(&self.state) = State::default();
+        let _file_lock = self.file_lock.lock();
+        *self.state.lock() = State::default();
         self.buffered_bytes.store(0, Ordering::Relaxed);
         self.disk.remove_dir_all(&self.dir)?;
         self.disk.create_dir_all(&self.dir)
@@ -375,26 +372,26 @@ impl KeyIndex {
 
     /// Records that the keys of all entries below `end` have been added.
     pub fn advance_covered(&self, end: CommitlogOffset) {
-        let mut state = sync::lock(&self.state);
+        let mut state = self.state.lock();
         state.covered = state.covered.max(end);
     }
 
     /// The offset below which all keys are indexed. A crash can lower it; [`crate::restore`] replays the
     /// rest.
     pub fn covered(&self) -> CommitlogOffset {
-        sync::lock(&self.state).covered
+        self.state.lock().covered
     }
 
     /// Whether the index covers the start of a log that begins at `log_min`.
     pub(crate) fn reaches_back_to(&self, log_min: CommitlogOffset) -> bool {
-        let state = sync::lock(&self.state);
+        let state = self.state.lock();
         let first = state.runs.first().map(|run| run.header).or(state.part.as_ref().map(|part| part.header));
         first.is_none_or(|header| header.after < log_min || header.after == CommitlogOffset(0))
     }
 
     /// The most recently indexed message; all zeros if there is none.
     pub fn last_update(&self) -> LastUpdate {
-        sync::lock(&self.state).last
+        self.state.lock().last
     }
 }
 

@@ -171,18 +171,18 @@ impl Run {
     pub(super) fn find(&self, disk: &dyn Disk, hash: u32) -> io::Result<Vec<Entry>> {
         // The first match may precede the first equal sample.
         let from = self.hashes.partition_point(|sparse| *sparse < hash).saturating_sub(1) * SAMPLE_STRIDE;
-        let upto = self.hashes.partition_point(|sparse| *sparse <= hash) * SAMPLE_STRIDE;
-        let upto = upto.min(self.header.entries as usize);
-        if from >= upto {
+        let up_to = self.hashes.partition_point(|sparse| *sparse <= hash) * SAMPLE_STRIDE;
+        let up_to = up_to.min(self.header.entries as usize);
+        if from >= up_to {
             return Ok(Vec::new());
         }
-        let mut entries = self.read(disk, from, upto)?;
+        let mut entries = self.read(disk, from, up_to)?;
         entries.retain(|entry| entry.hash == hash);
         Ok(entries)
     }
 
-    fn read(&self, disk: &dyn Disk, from: usize, upto: usize) -> io::Result<Vec<Entry>> {
-        let mut bytes = vec![0; (upto - from) * ENTRY_BYTES];
+    fn read(&self, disk: &dyn Disk, from: usize, up_to: usize) -> io::Result<Vec<Entry>> {
+        let mut bytes = vec![0; (up_to - from) * ENTRY_BYTES];
         let file = disk.open(&self.path, OpenMode::Read)?;
         file.read_exact_at(&mut bytes, (HEADER_BYTES + from * ENTRY_BYTES) as u64)?;
         Ok(bytes.as_chunks().0.iter().map(Entry::from_bytes).collect())

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -32,10 +32,6 @@ const SHORT_WRITE_ONE_IN: u32 = 16;
 const SLOW_ONE_IN: u32 = 100;
 /// The first ephemeral port.
 const FIRST_PORT: u16 = 49_152;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
 
 /// The simulated network. Clones share it.
 #[derive(Clone)]
@@ -113,8 +109,8 @@ impl SimNet {
                 return;
             }
             let mut arrival = Instant::now();
-            for (at, _) in &mut lock(&pipe.state).packets {
-                arrival += lock(&self.0.state).latency();
+            for (at, _) in &mut pipe.state.lock().packets {
+                arrival += self.0.state.lock().latency();
                 *at = arrival;
             }
         });
@@ -141,21 +137,21 @@ impl SimNet {
     pub fn reset(&self, a: IpAddr, b: IpAddr) {
         self.for_each_pipe(|pipe| {
             if (pipe.from, pipe.to) == (a, b) || (pipe.from, pipe.to) == (b, a) {
-                lock(&pipe.state).is_reset = true;
+                pipe.state.lock().is_reset = true;
             }
         });
         self.change(|_| {});
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
-        change(&mut lock(&self.0.state));
+        change(&mut self.0.state.lock());
         self.0.changes.notify_waiters();
         self.for_each_pipe(Pipe::wake);
     }
 
     fn for_each_pipe(&self, mut act: impl FnMut(&Pipe)) {
         let pipes: Vec<_> = {
-            let mut state = lock(&self.0.state);
+            let mut state = self.0.state.lock();
             state.pipes.retain(|pipe| pipe.strong_count() > 0);
             state.pipes.iter().filter_map(Weak::upgrade).collect()
         };
@@ -165,12 +161,12 @@ impl SimNet {
     }
 
     fn is_reachable(&self, from: IpAddr, to: IpAddr) -> bool {
-        lock(&self.0.state).is_reachable(from, to)
+        self.0.state.lock().is_reachable(from, to)
     }
 
     fn pipe(&self, from: IpAddr, to: IpAddr) -> (Half<Read>, Half<Write>) {
         let pipe = Arc::new(Pipe { net: self.clone(), from, to, state: Mutex::default() });
-        lock(&self.0.state).pipes.push(Arc::downgrade(&pipe));
+        self.0.state.lock().pipes.push(Arc::downgrade(&pipe));
         let reader = Half { pipe: Arc::clone(&pipe), side: Read { next_at: None } };
         (reader, Half { pipe, side: Write })
     }
@@ -186,7 +182,7 @@ pub struct SimHost {
 impl Net for SimHost {
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
-            let mut state = lock(&self.net.0.state);
+            let mut state = self.net.0.state.lock();
             if addr.ip() != self.ip {
                 return Err(io::ErrorKind::AddrNotAvailable.into());
             }
@@ -206,7 +202,7 @@ impl Net for SimHost {
             let peer: SocketAddr = addr.parse().map_err(io::Error::other)?;
             let (net, to) = (&self.net, peer.ip());
             let round_trip = {
-                let mut state = lock(&net.0.state);
+                let mut state = net.0.state.lock();
                 state.latency() + state.latency()
             };
             sleep(round_trip).await;
@@ -214,7 +210,7 @@ impl Net for SimHost {
                 net.0.changes.notified().await;
             }
             let local = {
-                let mut state = lock(&net.0.state);
+                let mut state = net.0.state.lock();
                 let port = state.next_port;
                 state.next_port = port.checked_add(1).unwrap_or(FIRST_PORT);
                 SocketAddr::new(self.ip, port)
@@ -223,7 +219,7 @@ impl Net for SimHost {
             let ours = Connection { reader: Box::new(from_them), writer: Box::new(to_them), peer, local };
             let theirs =
                 Connection { reader: Box::new(from_us), writer: Box::new(to_us), peer: local, local: peer };
-            let state = lock(&net.0.state);
+            let state = net.0.state.lock();
             let listener = state.listeners.get(&peer).ok_or(io::ErrorKind::ConnectionRefused)?.clone();
             drop(state);
             listener.send(theirs).map_err(|_| io::ErrorKind::ConnectionRefused)?;
@@ -253,7 +249,7 @@ impl Listener for SimListener {
 
 impl Drop for SimListener {
     fn drop(&mut self) {
-        lock(&self.net.0.state).listeners.remove(&self.addr);
+        self.net.0.state.lock().listeners.remove(&self.addr);
     }
 }
 
@@ -287,7 +283,7 @@ impl PipeState {
 
 impl Pipe {
     fn wake(&self) {
-        lock(&self.state).wake();
+        self.state.lock().wake();
     }
 }
 
@@ -322,7 +318,7 @@ impl Side for Write {
 
 impl<S: Side> Drop for Half<S> {
     fn drop(&mut self) {
-        let mut state = lock(&self.pipe.state);
+        let mut state = self.pipe.state.lock();
         S::on_drop(&mut state);
         state.wake();
     }
@@ -337,7 +333,7 @@ impl AsyncRead for Half<Read> {
         let this = &mut *self;
         let is_reachable = this.pipe.net.is_reachable(this.pipe.from, this.pipe.to);
         loop {
-            let mut state = lock(&this.pipe.state);
+            let mut state = this.pipe.state.lock();
             if state.is_reset {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
@@ -377,10 +373,10 @@ impl AsyncWrite for Half<Write> {
         let pipe = &self.pipe;
         let shared = &pipe.net.0;
         let (is_reachable, latency, is_short) = {
-            let mut net = lock(&shared.state);
+            let mut net = shared.state.lock();
             (net.is_reachable(pipe.from, pipe.to), net.latency(), net.rng.random_ratio(1, SHORT_WRITE_ONE_IN))
         };
-        let mut state = lock(&pipe.state);
+        let mut state = pipe.state.lock();
         if state.is_reset || (state.is_reader_gone && is_reachable) {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
@@ -406,7 +402,7 @@ impl AsyncWrite for Half<Write> {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut state = lock(&self.pipe.state);
+        let mut state = self.pipe.state.lock();
         state.is_closed = true;
         state.wake();
         Poll::Ready(Ok(()))

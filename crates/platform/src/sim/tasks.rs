@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::sync::Notify;
@@ -33,10 +33,6 @@ struct Machine {
 /// One step in this many takes a hundred times as long.
 const SLOW_ONE_IN: u32 = 200;
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
-}
-
 impl SimTasks {
     /// Creates workers whose steps usually take a random time of up to `step_ms_max` milliseconds.
     pub fn new(rng: StdRng, step_ms_max: u64) -> Self {
@@ -54,7 +50,7 @@ impl SimTasks {
 
     async fn step(&self) {
         let ms = {
-            let mut rng = lock(&self.0.rng);
+            let mut rng = self.0.rng.lock();
             let ms = rng.random_range(0..=self.0.step_ms_max);
             if rng.random_ratio(1, SLOW_ONE_IN) { ms * 100 } else { ms }
         };
@@ -138,10 +134,10 @@ impl<J: 'static> WorkerCore<J> {
     fn drain(&self) {
         if self.machine.is_off() {
             // A caller blocking on these jobs would hang the only thread. Dropping them makes its wait fail.
-            let queue = std::mem::take(&mut lock(&self.state).queue);
+            let queue = std::mem::take(&mut self.state.lock().queue);
             return drop(queue);
         }
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.process();
         state.notify();
     }
@@ -154,7 +150,7 @@ async fn run<J: Send + 'static>(core: Weak<WorkerCore<J>>) {
             return;
         }
         let (is_empty, has_ended, idle_timeout) = {
-            let mut state = lock(&worker.state);
+            let mut state = worker.state.lock();
             let idle_timeout = state.work.as_mut().and_then(|work| work.idle_timeout());
             (state.queue.is_empty(), state.has_ended, idle_timeout)
         };
@@ -176,7 +172,7 @@ async fn run<J: Send + 'static>(core: Weak<WorkerCore<J>>) {
             return;
         }
         {
-            let mut state = lock(&worker.state);
+            let mut state = worker.state.lock();
             let state = &mut *state;
             match &mut state.work {
                 Some(work) if state.queue.is_empty() && is_empty => work.on_idle(),
@@ -187,7 +183,7 @@ async fn run<J: Send + 'static>(core: Weak<WorkerCore<J>>) {
         if worker.machine.is_off() {
             return;
         }
-        lock(&worker.state).notify();
+        worker.state.lock().notify();
     }
 }
 
@@ -206,7 +202,7 @@ struct Queue<J> {
 
 impl<J> Drop for Queue<J> {
     fn drop(&mut self) {
-        lock(&self.core.state).has_ended = true;
+        self.core.state.lock().has_ended = true;
         self.core.changed.notify_one();
     }
 }
@@ -214,17 +210,17 @@ impl<J> Drop for Queue<J> {
 impl<J: 'static> SimJobs<J> {
     /// Queues a job. A full queue is drained first, since a real sender would block until then.
     pub(crate) fn send(&self, job: J) -> bool {
-        let is_full = lock(&self.0.core.state).queue.len() >= self.0.core.jobs_max;
+        let is_full = self.0.core.state.lock().queue.len() >= self.0.core.jobs_max;
         if is_full {
             self.0.core.drain();
         }
-        lock(&self.0.core.state).queue.push_back(job);
+        self.0.core.state.lock().queue.push_back(job);
         self.0.core.changed.notify_one();
         true
     }
 
     pub(crate) fn try_send(&self, job: J) -> bool {
-        let mut state = lock(&self.0.core.state);
+        let mut state = self.0.core.state.lock();
         let has_capacity = state.queue.len() < self.0.core.jobs_max;
         if has_capacity {
             state.queue.push_back(job);
@@ -247,7 +243,7 @@ impl<J: Send + 'static> Shutdown for WorkerCore<J> {
     fn end(&self) {
         self.drain();
         // Drop it outside the lock, because it may own the sender of another queue.
-        let work = lock(&self.state).work.take();
+        let work = self.state.lock().work.take();
         drop(work);
     }
 }
@@ -288,11 +284,11 @@ mod tests {
         }
 
         fn process(&mut self, jobs: Vec<u32>) {
-            lock(&self.0).taken.extend(jobs);
+            self.0.lock().taken.extend(jobs);
         }
 
         fn notify(&mut self) {
-            let mut progress = lock(&self.0);
+            let mut progress = self.0.lock();
             progress.notified = progress.taken.len();
         }
     }
@@ -313,13 +309,13 @@ mod tests {
             for job in 0..100 {
                 jobs.send(job);
                 sleep(Duration::from_millis(1)).await;
-                let progress = lock(&progress);
+                let progress = progress.lock();
                 was_between |= progress.notified < progress.taken.len();
             }
             drop(jobs);
             assert!(worker.join());
-            assert_eq!(lock(&progress).taken, (0..100).collect::<Vec<_>>());
-            assert_eq!(lock(&progress).notified, 100);
+            assert_eq!(progress.lock().taken, (0..100).collect::<Vec<_>>());
+            assert_eq!(progress.lock().notified, 100);
         }
         assert!(was_between, "never observed a job between processing and notification");
     }

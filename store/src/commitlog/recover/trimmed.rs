@@ -101,7 +101,7 @@ impl ScannedLog {
                 metadata.disk.remove_file(&path).map_err(io_at(&path))?;
             }
         }
-        tracing::debug!(behind = ?self.later_segments, "removed the segments past the end of the log");
+        tracing::debug!(bases = ?self.later_segments, "removed the segments past the end of the log");
         metadata.disk.sync_dir(&metadata.dir).map_err(io_at(&metadata.dir))
     }
 }
