@@ -4,7 +4,7 @@ pub(crate) mod foreign;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
 use parking_lot::{Mutex, RwLock};
 use platform::watch;
@@ -17,14 +17,9 @@ use remoting::{Client, ClientConfig};
 use store::{FlushMode, KeyIndex, QueueOffset, QueueOptions, Queues};
 use tokio::sync::mpsc;
 
-use crate::access::report::AccessReport;
-use crate::access::users::UserChangeLock;
 use crate::config::{BrokerConfig, FlushDiskType, LiveConfig};
 use crate::frontend::peer::PeerService;
-use crate::housekeeping::log_start::Deletion;
-use crate::housekeeping::pause_detector::PauseDetector;
-use crate::housekeeping::step_down::KeepsLeadership;
-use crate::metrics::lag_cache::LagCache;
+use crate::handlers;
 use crate::node::deleted_unread::DeletedUnread;
 use crate::node::events::Events;
 use crate::node::group::Group;
@@ -36,23 +31,23 @@ use crate::node::registrar::Registrar;
 use crate::node::reserve::Reserve;
 use crate::node::routes::Routes;
 use crate::node::second_name::SecondName;
+use crate::node::services::half_claims::HalfClaims;
+use crate::node::services::lag_cache::LagCache;
+use crate::node::services::pop::claims::QueueClaims;
+use crate::node::services::pop::waiters::PopWaiters;
+use crate::node::services::pull::throttle::Throttle;
+use crate::node::services::pull::types::{HeldPull, HeldPulls};
+use crate::node::services::recent_removals::RecentRemovals;
+use crate::node::services::send::sequencer::Sequencer;
+use crate::node::services::timer::state::TimerState;
 use crate::node::verified_cache::VerifiedCache;
 use crate::node::write_rate::WriteRate;
-use crate::node::{Clients, Node, Own};
-use crate::pop::waiters::PopWaiters;
-use crate::pull::throttle::Throttle;
-use crate::pull::types::{HeldPull, HeldPulls};
-use crate::send::in_flight::InFlightKeys;
-use crate::send::sequencer::Sequencer;
-use crate::session::Sessions;
+use crate::node::{Clients, Node, Services};
 use crate::state::apply::{AppliedRequests, BrokerApply, Listener, Signals};
 use crate::state::lock_clock::LockClock;
 use crate::state::{LeaseRange, Tables};
 use crate::stats::Stats;
 use crate::stats::rpc_times::RpcTimes;
-use crate::timer::state::TimerState;
-use crate::topics::recent_removals::RecentRemovals;
-use crate::{handlers, pop, transaction};
 
 /// Consume queues may use one in this many of the process's file descriptors.
 const QUEUE_FILES_DIVISOR: u64 = 16;
@@ -209,7 +204,7 @@ struct Store {
     queues: Arc<Queues>,
     index: Arc<KeyIndex>,
     tables: Arc<RwLock<Tables>>,
-    own: Own,
+    services: Services,
     woken: mpsc::UnboundedReceiver<HeldPull>,
     leased: mpsc::UnboundedReceiver<Vec<LeaseRange>>,
     topics: watch::Receiver<u64>,
@@ -269,34 +264,34 @@ fn open_store(
     );
     let tls_client =
         config.tls_client.clone().map(|settings| tls::Client::new(settings, platform)).transpose()?;
-    // What single features keep: a line each.
-    let own = Own::default()
-        .with(Sequencer::new(taken.sends))
-        .with(taken.changes)
-        .with(taken.sessions)
-        .with(Sessions::default())
-        .with(PauseDetector::default())
-        .with(PeerStatus::default())
-        .with(KeepsLeadership::default())
-        .with(Deletion::default())
-        .with(DeletedUnread::default())
-        .with(Routes::default())
-        .with(SecondName::default())
-        .with(RecentRemovals::default())
-        .with(Arc::<InFlightKeys>::default())
-        .with(transaction::HalfClaims::default())
-        .with(pop::claims::QueueClaims::new(Arc::clone(&pops)))
-        .with(held_pulls)
-        .with(pops)
-        .with(lock_clock)
-        .with(WriteRate::default())
-        .with(Throttle::default())
-        .with(TimerState::default())
-        .with(LagCache::default())
-        .with(tls::Server::new(config.tls.clone(), platform)?)
-        .with(tls_client.clone())
-        .with(UserChangeLock::default())
-        .with(AccessReport::default());
+    let services = Services {
+        sequencer: Sequencer::new(taken.sends),
+        in_flight_keys: Arc::default(),
+        applied_changes: taken.changes,
+        session_journal: taken.sessions,
+        write_rate: WriteRate::default(),
+        held_pulls,
+        throttle: Throttle::default(),
+        pop_claims: QueueClaims::new(Arc::clone(&pops)),
+        pop_waiters: pops,
+        lock_clock,
+        timers: TimerState::default(),
+        half_claims: HalfClaims::default(),
+        recent_removals: RecentRemovals::default(),
+        routes: Routes::default(),
+        second_name: SecondName::default(),
+        peer_status: PeerStatus::default(),
+        keeps_leadership: AtomicBool::default(),
+        last_tick_ms: AtomicU64::default(),
+        trimmed_to: tokio::sync::Mutex::default(),
+        purge_lock: tokio::sync::Mutex::default(),
+        deleted_unread: DeletedUnread::default(),
+        lag_cache: LagCache::default(),
+        tls_server: tls::Server::new(config.tls.clone(), platform)?,
+        tls_client: tls_client.clone(),
+        user_changes: tokio::sync::Mutex::default(),
+        denials: Mutex::default(),
+    };
     let peers = Arc::new(PeerService::new(Spawner::current()));
     let mut name_server_platform = platform.clone();
     if let Some(client) = tls_client {
@@ -312,7 +307,7 @@ fn open_store(
         queues,
         index,
         tables,
-        own,
+        services,
         woken,
         leased,
         topics,
@@ -325,8 +320,9 @@ fn open_store(
 impl Store {
     /// Completes the node once Raft has started.
     fn into_node(self, raft: raft::Node, peers: &PeerService) -> OpenedNode {
-        let Self { config, platform, name_server_platform, lock, queues, index, tables, own, live, .. } =
-            self;
+        let Self {
+            config, platform, name_server_platform, lock, queues, index, tables, services, live, ..
+        } = self;
         let (woken, leased, topics, access) = (self.woken, self.leased, self.topics, self.access);
         let storage = &config.storage;
         let group = Group {
@@ -361,7 +357,7 @@ impl Store {
             clock_jumped_ms: AtomicI64::new(0),
             readers: ReaderPool::new(&platform.tasks),
             lookups: ReaderPool::new(&platform.tasks),
-            own,
+            services,
             clients: Mutex::new(Clients::default()),
             connections: Mutex::default(),
             platform: platform.clone(),

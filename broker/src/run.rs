@@ -29,12 +29,12 @@ use crate::housekeeping::{
 };
 use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
-use crate::node::second_name::SecondName;
 use crate::node::submit::{self, Ticket};
 use crate::open::{OpenedNode, RunError, open, open_here};
 use crate::pop::revive;
 use crate::pull::wake;
 use crate::send::{forward, settle};
+use crate::session::Sessions;
 use crate::timer;
 use crate::transaction;
 
@@ -185,7 +185,7 @@ async fn serve(
     stopping: watch::Receiver<bool>,
 ) -> Result<Vec<Server>, RunError> {
     let network = &node.config.network;
-    let tls = node.own::<Arc<tls::Server>>();
+    let tls = &node.services.tls_server;
     tasks.spawn(platform::in_current_group(Arc::clone(tls).watch_files()));
     let net = tls.wrap(Arc::clone(&node.platform.net));
     if let Some(addr) = network.http_listen {
@@ -206,9 +206,11 @@ async fn serve(
         [(network.listen, "clients, listenPort"), (network.vip_listen, "old clients, listenPort - 2")];
     let second = network.second_listen.into_iter().flatten();
     let second = second.zip(["second name, listenPort + 1", "second name, listenPort - 1"]);
+    let sessions = Arc::<Sessions>::default();
     let primary = primary.map(|(addr, what)| {
         let direct = Admission::new(node, handlers::spec_for, service());
-        (addr, what, Arc::new(SessionService { remoting: service(), direct }) as Arc<dyn Handler>)
+        let sessions = Arc::clone(&sessions);
+        (addr, what, Arc::new(SessionService { remoting: service(), sessions, direct }) as Arc<dyn Handler>)
     });
     let second = second.map(|(addr, what)| {
         (
@@ -244,7 +246,7 @@ async fn store_offsets(node: Arc<Node>) {
 /// name.
 async fn register_on_topic_changes(node: Arc<Node>, mut topics: watch::Receiver<u64>) {
     while topics.changed().await.is_ok() {
-        if node.group.is_ready() || node.own::<SecondName>().is_held() {
+        if node.group.is_ready() || node.services.second_name.is_held() {
             node.registrar.trigger();
         }
     }

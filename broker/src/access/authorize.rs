@@ -3,48 +3,19 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use protocol::Command;
 use protocol::signature::{ACCESS_KEY, is_signed_with};
-use protocol::{Command, ResponseCode as code};
 
 use crate::access::policy::{Decision, decide};
-use crate::access::resources::{ResourceAccess, requested};
+use crate::access::resources::requested;
 use crate::config::Access;
 use crate::node::Node;
-use crate::request::Rejection;
+use crate::node::services::access::denied::{AccessDenied, ResourceAccess};
 use crate::request::permissions::RequiredPermissions;
 use crate::state::User;
 
 /// Client-supplied text is truncated to this length in logs and reports.
 const PRINTED_BYTES_MAX: usize = 128;
-
-/// The reason a request was denied. The messages match RocketMQ's where it has one.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AccessDenied {
-    #[error("username cannot be null.")]
-    NoUser,
-    #[error("User:{0} is not found.")]
-    UnknownUser(String),
-    #[error("User:{0} is disabled.")]
-    DisabledUser(String),
-    #[error("check signature failed.")]
-    BadSignature,
-    #[error("the request was signed at {signed_ms} ms, but this node's clock reads {now_ms} ms.")]
-    ClockSkew { signed_ms: u64, now_ms: u64 },
-    #[error("a password from another machine is only accepted over https.")]
-    CleartextPassword,
-    #[error("authorization context is empty.")]
-    NoResource,
-    #[error("parse authorization context error.")]
-    Malformed,
-    #[error("User:{user} has no permission to access {asked} from {from}, {}", if *.is_denied { "the decision is deny." } else { "no matched policies." })]
-    Rules { user: String, asked: ResourceAccess, from: IpAddr, is_denied: bool },
-}
-
-impl From<AccessDenied> for Rejection {
-    fn from(denied: AccessDenied) -> Self {
-        Self::new(code::NO_PERMISSION, denied.to_string())
-    }
-}
 
 /// Authenticates and authorizes a request. Returns its user, or `None` if the request code is exempt from
 /// authentication.
@@ -112,5 +83,5 @@ pub fn authorize(user: &User, requested: &ResourceAccess, from: IpAddr) -> Resul
         return Ok(());
     }
     let is_denied = decision == Decision::Denied;
-    Err(AccessDenied::Rules { user: user.name.clone(), asked: requested.clone(), from, is_denied })
+    Err(AccessDenied::Rules { user: user.name.clone(), access: requested.clone(), from, is_denied })
 }

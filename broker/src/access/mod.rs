@@ -36,12 +36,13 @@ use protocol::{Command, RequestCode, names};
 
 use crate::config::AccessMode;
 use crate::node::Node;
+use crate::node::services::access::denied::{AccessDenied, ResourceAccess};
 use crate::request::permissions::RequiredPermissions;
 use crate::request::{Origin, PermissionGuard, Rejection, Request};
 use crate::state::{Action, User};
-use authorize::{AccessDenied, authenticate, authorize, authorize_request, enabled_user};
-use report::{AccessReport, Caller};
-use resources::{ResourceAccess, requested};
+use authorize::{authenticate, authorize, authorize_request, enabled_user};
+use report::Caller;
+use resources::requested;
 
 pub use audit::log_change;
 
@@ -109,7 +110,7 @@ fn check(
         Ok(user) => Ok(user),
         Err(denied) => {
             let denials = collect_denials(node, permissions, request, &denied);
-            node.own::<AccessReport>().record(node, &Caller::of(request), denials);
+            report::record(node, &Caller::of(request), denials);
             if live.access.mode == AccessMode::Enforce { Err(denied.into()) } else { Ok(None) }
         }
     }
@@ -158,11 +159,7 @@ pub fn permit_message(
             // In `observe` mode, requests with a bad signature get this far. They must not lead to a
             // suggested rule for that user.
             if authenticate(node, request).is_ok() {
-                node.own::<AccessReport>().record(
-                    node,
-                    &caller,
-                    vec![(Some(requested.clone()), denied.clone())],
-                );
+                report::record(node, &caller, vec![(Some(requested.clone()), denied.clone())]);
             }
         })
     });

@@ -5,7 +5,7 @@
 
 use std::net::IpAddr;
 
-use crate::access::resources::ResourceAccess;
+use crate::node::services::access::denied::ResourceAccess;
 use crate::state::{Action, NamePattern, ResourceKind, ResourcePattern, Rule, Rules, User};
 
 /// The result of evaluating a user's rules.

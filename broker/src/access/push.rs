@@ -11,10 +11,10 @@ use std::sync::Arc;
 use protocol::{RequestCode, names};
 
 use crate::access::authorize::{authorize, enabled_user};
-use crate::access::resources::ResourceAccess;
 use crate::config::AccessMode;
 use crate::node::Node;
 use crate::node::clients::{ClientInfo, Requester};
+use crate::node::services::access::denied::ResourceAccess;
 use crate::state::{Action, NamePattern, ResourceKind, ResourcePattern, Rule, User};
 
 /// Whether a producer may receive a check-back for a half message of `topic`. The check-back carries the

@@ -1,17 +1,17 @@
 //! Extracts the resources that a request accesses, and the actions it performs on them.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use protocol::command::admin::{
     CreateGroups, CreateTopics, QueryAssignment, SetMessageRequestMode, SubscriptionGroupConfig,
 };
 use protocol::command::heartbeat::{CheckClientConfig, HeartbeatData, LockBatch};
 use protocol::command::pop::BatchAckRequest;
-use protocol::{Command, JsonError, RequestCode as code, names};
+use protocol::{Command, JsonError, RequestCode as code};
 
+use crate::node::services::access::denied::ResourceAccess;
 use crate::request::permissions::{Permission, RequiredPermissions, Resource};
-use crate::state::{Action, ResourceKind};
+use crate::state::ResourceKind;
 
 /// Header fields that name topics, except in requests with one-letter field names.
 const TOPIC_FIELDS: [&str; 2] = ["topic", "topicList"];
@@ -20,41 +20,6 @@ const GROUP_FIELDS: [&str; 7] =
     ["consumerGroup", "group", "groupName", "srcGroup", "destGroup", "compareGroup", "filterGroups"];
 /// An upper bound on the length of any valid topic or group name.
 const NAME_BYTES_MAX: usize = 512;
-
-/// An access to one resource. It is allowed if any one of the actions is.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ResourceAccess {
-    pub actions: &'static [Action],
-    pub kind: ResourceKind,
-    /// The resource's name, or `None` for all resources of this kind.
-    pub name: Option<String>,
-}
-
-impl ResourceAccess {
-    /// An access to a topic. A retry topic counts as its consumer group.
-    pub fn topic(topic: &str, actions: &'static [Action]) -> Self {
-        match owning_group(topic) {
-            Some(group) => Self {
-                actions: group_actions(actions),
-                kind: ResourceKind::Group,
-                name: Some(group.to_owned()),
-            },
-            None => Self { actions, kind: ResourceKind::Topic, name: Some(topic.to_owned()) },
-        }
-    }
-
-    /// An access to a consumer group, which may be named by its retry topic.
-    pub fn group(group: &str, actions: &'static [Action]) -> Self {
-        let group = names::group_of_retry_topic(group).unwrap_or(group);
-        Self { actions, kind: ResourceKind::Group, name: Some(group.to_owned()) }
-    }
-}
-
-impl fmt::Display for ResourceAccess {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}:{}", self.kind, self.name.as_deref().unwrap_or("*"))
-    }
-}
 
 /// The topics and consumer groups that a request names.
 #[derive(Default)]
@@ -105,17 +70,6 @@ pub fn requested(
     let is_complete =
         !requested.is_empty() || permissions.is_empty() || may_name_none.contains(&request.code);
     Ok(is_complete.then_some(requested))
-}
-
-/// The consumer group that owns `topic`, if it is a retry topic.
-fn owning_group(topic: &str) -> Option<&str> {
-    let of_pop = names::parts_of_pop_retry_topic(topic).map(|(group, _)| group);
-    of_pop.or_else(|| names::group_of_retry_topic(topic))
-}
-
-/// Permission to consume as a group includes sending to its retry topic.
-fn group_actions(actions: &'static [Action]) -> &'static [Action] {
-    if actions == [Action::Pub] { &[Action::Sub] } else { actions }
 }
 
 fn resources(request: &Command) -> Result<NamedResources, JsonError> {
@@ -194,7 +148,10 @@ fn names_in_fields<'a>(request: &'a Command, fields: &'a [&str]) -> impl Iterato
 
 #[cfg(test)]
 mod tests {
+    use protocol::names;
+
     use super::*;
+    use crate::state::Action;
 
     const PUB: RequiredPermissions = &[Permission(Resource::Topic, &[Action::Pub])];
     const SUB: RequiredPermissions =

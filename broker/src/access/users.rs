@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol::Command;
 use raft::Proposal;
 use store::codec;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::MutexGuard;
 
 use crate::access::authorize::authenticate;
 use crate::config::AccessMode;
@@ -14,10 +14,6 @@ use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::submit::{SubmitError, Ticket, submit_effect};
 use crate::request::Request;
 use crate::state::{ResourcePattern, Rule, RuleError, Rules, SetUser, Tables, User};
-
-/// Serializes changes to users, so that a check against the tables still holds when the change is applied.
-#[derive(Default)]
-pub struct UserChangeLock(Mutex<()>);
 
 /// The reason a change to a user failed. The messages match RocketMQ's where it has one.
 #[derive(Debug, thiserror::Error)]
@@ -82,7 +78,7 @@ fn rules_of(user: &mut User, policy_type: PolicyType) -> &mut Rules {
 }
 
 async fn lock_users(node: &Node) -> MutexGuard<'_, ()> {
-    node.own::<UserChangeLock>().0.lock().await
+    node.services.user_changes.lock().await
 }
 
 /// Creates a user. Creating an identical user again succeeds, because tools send the request to every node.

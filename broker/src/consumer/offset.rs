@@ -1,7 +1,5 @@
 //! Queries, stores and resets consumer offsets, and looks up queue offsets by time.
 
-use std::sync::Arc;
-
 use protocol::command::offset::{QueryConsumerOffset, ResetOffset, UpdateConsumerOffset};
 use store::{Boundary, SearchError};
 use tokio::sync::oneshot;
@@ -10,7 +8,6 @@ use crate::lookup::store_time_at;
 use crate::node::Node;
 use crate::node::offset_buffer::StoreOutcome;
 use crate::node::submit::SubmitError;
-use crate::pop::waiters::PopWaiters;
 use crate::state::{Change, OffsetRow, TopicConfig};
 
 /// The group has no offset for the queue, so the client must decide where to start.
@@ -232,7 +229,7 @@ pub async fn reset(node: &Node, rows: Vec<OffsetRow>) -> Result<(), SubmitError>
     let change = Change::ResetOffsets { rows: rows.clone(), now_ms: node.now_ms() };
     node.group.submit(change).await?;
     for row in rows {
-        node.own::<Arc<PopWaiters>>().wake_one(&row.topic, &row.group, row.queue_id);
+        node.services.pop_waiters.wake_one(&row.topic, &row.group, row.queue_id);
     }
     Ok(())
 }

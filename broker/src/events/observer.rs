@@ -13,7 +13,6 @@ use tracing::{error, info, warn};
 
 use super::failover::{self, FailoverTimer};
 use crate::node::Node;
-use crate::node::deleted_unread::DeletedUnread;
 use crate::node::events::peers::{self, Outage};
 use crate::node::leader::role_name;
 use raft::node_name;
@@ -306,8 +305,8 @@ pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
             "{everywhere} log ranges are damaged on every node and cannot be served; see `damaged` in /status"
         ));
     }
-    alarms.extend(node.own::<Arc<tls::Server>>().alarm());
-    alarms.extend(node.own::<Option<Arc<tls::Client>>>().as_ref().and_then(|client| client.alarm()));
+    alarms.extend(node.services.tls_server.alarm());
+    alarms.extend(node.services.tls_client.as_ref().and_then(|client| client.alarm()));
     alarms.extend(node.live.conflicts());
     if node.group.is_disk_full() {
         let root = &node.config.storage.root;
@@ -331,7 +330,7 @@ pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
         let jumped = jumped_ms / 1_000;
         alarms.push(format!("the wall clock has jumped by {jumped} s; age-based retention is suspended"));
     }
-    alarms.extend(node.own::<DeletedUnread>().alarms());
+    alarms.extend(node.services.deleted_unread.alarms());
     alarms.extend(node.registrar.alarms(node.monotonic()));
     if let Some(address) = &node.live().network.group_address {
         alarms.extend(node.registrar.ignoring_address().iter().map(|namesrv| {

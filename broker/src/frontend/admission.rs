@@ -19,7 +19,6 @@ use tokio::time::timeout;
 
 use crate::node::Node;
 use crate::node::leader::LEADER_TIMEOUT;
-use crate::node::routes::Routes;
 use crate::request::forward::FORWARD_TIMEOUT;
 use crate::request::{HandlerTable, ResponseSink, RetryPolicy, error_response};
 
@@ -179,7 +178,7 @@ impl Inner {
         }
         let offset = PullRequest::read(request).ok()?.queue_offset;
         let broker_id =
-            self.node.own::<Routes>().fallback(self.node.group.node_id(), self.node.monotonic())?;
+            self.node.services.routes.fallback(self.node.group.node_id(), self.node.monotonic())?;
         Some(PullResponse {
             suggest_which_broker_id: broker_id,
             next_begin_offset: offset,

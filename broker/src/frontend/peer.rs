@@ -13,15 +13,12 @@ use tracing::warn;
 
 use crate::clients::{push, sync};
 use crate::frontend::remoting;
-use crate::housekeeping::pause_detector::PauseDetector;
+use crate::housekeeping::pause_detector;
 use crate::housekeeping::{repair, retention, second_name};
 use crate::node::Node;
 use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
-use crate::node::peer_status::PeerStatus;
-use crate::node::routes::Routes;
-use crate::node::second_name::SecondName;
 use crate::node::submit::{self, LocalSubmitError, SubmitError, Ticket};
 use crate::request::{HandlerTable, Origin, Request, ResponseSink};
 use crate::send::forwarded::ForwardedSends;
@@ -106,14 +103,14 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         }
         // The registry is stale until it has been reset.
         Ok(PeerRequest::SyncClients(_) | PeerRequest::PushToClient(_))
-            if node.own::<PauseDetector>().was_paused(node.monotonic()) =>
+            if pause_detector::was_paused(&node, node.monotonic()) =>
         {
             PeerResponse::Refused("the node has been paused".into())
         }
         Ok(PeerRequest::SyncClients(request)) => sync::handle_poll(&node, from, request).await,
         Ok(PeerRequest::PushToClient(request)) => push::handle_peer_request(&node, request).await,
         Ok(PeerRequest::Status) => {
-            let uptime = node.own::<PeerStatus>().uncorrected(node.monotonic());
+            let uptime = node.services.peer_status.uncorrected(node.monotonic());
             PeerResponse::Status {
                 uptime_ms: uptime.as_millis() as u64,
                 log_min: node.group.log.ends().min.0,
@@ -129,12 +126,12 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
 /// Accepts the second name unless this node is draining or lagging, in which case the leader picks another
 /// node.
 fn take_second_name(node: &Node, version: i64) -> PeerResponse {
-    if !node.config.failover.second_name || node.own::<Routes>().is_draining() || !node.group.is_caught_up() {
+    if !node.config.failover.second_name || node.services.routes.is_draining() || !node.group.is_caught_up() {
         return PeerResponse::Refused("this node cannot accept the second name".into());
     }
     let now = node.monotonic();
-    node.own::<SecondName>().grant(version, now + second_name::LEASE_DURATION);
-    node.own::<Routes>().record_second_name(now);
+    node.services.second_name.grant(version, now + second_name::LEASE_DURATION);
+    node.services.routes.record_second_name(now);
     PeerResponse::Accepted
 }
 

@@ -9,7 +9,7 @@ use tracing::debug;
 
 use crate::access;
 use crate::clients;
-use crate::housekeeping::pause_detector::PauseDetector;
+use crate::housekeeping::pause_detector;
 use crate::node::Node;
 use crate::reply;
 use crate::request::execute::execute;
@@ -35,7 +35,7 @@ impl RemotingService {
     pub fn close_if_stale(&self, connection: &Connection) -> bool {
         // The order matters: the pause is cleared only after the connections have been closed.
         let is_stale =
-            self.node.own::<PauseDetector>().was_paused(self.node.monotonic()) || connection.is_closed();
+            pause_detector::was_paused(&self.node, self.node.monotonic()) || connection.is_closed();
         if is_stale {
             connection.close();
         }

@@ -24,6 +24,8 @@ use crate::state::{ChangeId, PendingChange};
 /// The outermost handler on a client port.
 pub struct SessionService {
     pub remoting: RemotingService,
+    /// Shared by all client ports of the node.
+    pub sessions: Arc<Sessions>,
     /// Handles connections that are not sessions. Sessions skip admission control, because they only exist on
     /// the leader.
     pub direct: Admission,
@@ -42,11 +44,12 @@ impl Handler for SessionService {
             requests.extract_if(.., |(request, _)| matches!(request.code, WATCH_LEADER | OPEN_SESSION));
         for (request, responder) in proxy_requests {
             let (node, connection) = (Arc::clone(&self.remoting.node), Arc::clone(connection));
+            let sessions = Arc::clone(&self.sessions);
             platform::spawn(async move {
                 let response = if request.code == WATCH_LEADER {
-                    session::watch(&node, &connection, &request).await
+                    session::watch(&node, &sessions, &connection, &request).await
                 } else {
-                    session::open(&node, &connection, &request).await
+                    session::open(&node, &sessions, &connection, &request).await
                 };
                 respond(responder, &request, response);
             });
@@ -66,7 +69,7 @@ impl Handler for SessionService {
             if !session.has_client_left.load(Ordering::Acquire) {
                 connection.displace();
             }
-            platform::spawn(Arc::clone(session).retire(Arc::clone(&self.remoting.node)));
+            platform::spawn(Arc::clone(session).retire(Arc::clone(&self.sessions)));
         }
         self.direct.on_close(connection);
     }
@@ -80,8 +83,8 @@ impl SessionService {
         requests: Vec<(Command, Responder)>,
     ) {
         let RemotingService { node, table } = &self.remoting;
-        let is_serving = !self.remoting.close_if_stale(connection)
-            && node.own::<Sessions>().is_current(node, session.term);
+        let is_serving =
+            !self.remoting.close_if_stale(connection) && self.sessions.is_current(node, session.term);
         let Some(token) = session.enter().filter(|_| is_serving) else { return connection.displace() };
         let mut bundler = Bundler { node, session, token: &token, bundle: None, bytes: 0 };
         let (mut send_access, now) = (access::SendAuthCache::default(), node.monotonic());
@@ -98,9 +101,10 @@ impl SessionService {
             }
             if request.code == RESOLVE_REQUESTS {
                 let (node, table, session) = (Arc::clone(node), *table, Arc::clone(session));
+                let sessions = Arc::clone(&self.sessions);
                 platform::spawn(async move {
                     let command = request.command.clone();
-                    respond(responder, &command, resolve(&node, table, &session, request).await);
+                    respond(responder, &command, resolve(&node, table, &sessions, &session, request).await);
                 });
                 continue;
             }

@@ -9,9 +9,7 @@ use tracing::warn;
 use crate::clients::heartbeat;
 use crate::config::AccessMode;
 use crate::node::Node;
-use crate::pop::waiters::PopWaiters;
 use crate::pull;
-use crate::pull::types::HeldPulls;
 
 /// Minimum time between two rounds, since a tool may update many users one by one.
 const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(200);
@@ -21,10 +19,10 @@ const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(200);
 pub async fn reauthorize_clients(node: Arc<Node>, mut access: watch::Receiver<u64>) {
     while access.changed().await.is_ok() {
         if node.live().access.mode == AccessMode::Enforce {
-            for held in node.own::<Arc<HeldPulls>>().drain() {
+            for held in node.services.held_pulls.drain() {
                 pull::finish(&node, held);
             }
-            node.own::<Arc<PopWaiters>>().cancel_all();
+            node.services.pop_waiters.cancel_all();
             heartbeat::evict_revoked(&node);
         }
         tokio::time::sleep(DEBOUNCE_INTERVAL).await;

@@ -12,7 +12,6 @@ use tracing::warn;
 use crate::node::Node;
 use crate::node::clients::ConnectionId;
 use crate::node::leader::LEADER_TIMEOUT;
-use crate::node::routes::Routes;
 
 /// How long a connection stays open on such a node. Admission rejects its pulls and sends first, which
 /// matters because several clients wait out an unanswered request even if the connection closes. It also
@@ -58,6 +57,6 @@ impl Displacer {
 fn displace_reason(node: &Node) -> Option<String> {
     let reason = node.group.why_behind()?;
     let has_peers = !node.group.views.borrow().peers.is_empty();
-    let has_alternative = node.own::<Routes>().fallback(node.group.node_id(), node.monotonic()).is_some();
+    let has_alternative = node.services.routes.fallback(node.group.node_id(), node.monotonic()).is_some();
     (has_peers && has_alternative && node.is_behind_group_address()).then_some(reason)
 }

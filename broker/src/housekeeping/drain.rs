@@ -4,16 +4,16 @@
 //! every client has refreshed its route. Behind a `groupAddress` it waits only for the load balancer.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft::node_name;
 use tokio::time::sleep;
 use tracing::info;
 
-use crate::housekeeping::step_down::{self, KeepsLeadership};
+use crate::housekeeping::step_down;
 use crate::housekeeping::watchdog::is_available;
 use crate::node::Node;
-use crate::node::routes::Routes;
 use crate::pull;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -23,7 +23,7 @@ const NO_PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Starts or cancels draining. A leader steps down at the next check in `step_down.rs`.
 pub fn set_draining(node: &Arc<Node>, is_draining: bool) {
-    node.own::<Routes>().set_draining(is_draining, node.monotonic());
+    node.services.routes.set_draining(is_draining, node.monotonic());
     // Publish immediately, because another node that wants to drain may be about to ask.
     step_down::publish(node);
     if is_draining && node.pulls_from_followers() {
@@ -65,7 +65,7 @@ pub async fn quorum_risk(node: &Node) -> Option<String> {
 
 /// Returns how long clients may still need this node, or `None` if it is not draining.
 pub fn time_remaining(node: &Node) -> Option<Duration> {
-    node.own::<Routes>().remaining_drain_time(node.config.failover.pull_from_followers, node.monotonic())
+    node.services.routes.remaining_drain_time(node.config.failover.pull_from_followers, node.monotonic())
 }
 
 /// Drains, and returns once no client needs this node or no peer is available to take over.
@@ -78,7 +78,8 @@ pub async fn drain(node: &Arc<Node>) {
     let mut peer_seen_at = node.monotonic();
     while time_remaining(node).is_some_and(|remaining| !remaining.is_zero()) {
         let (view, now) = (node.group.raft.view(), node.monotonic());
-        if view.peers.iter().any(|peer| is_available(&view, peer)) && !node.own::<KeepsLeadership>().is_set()
+        if view.peers.iter().any(|peer| is_available(&view, peer))
+            && !node.services.keeps_leadership.load(Ordering::Relaxed)
         {
             peer_seen_at = now;
         }

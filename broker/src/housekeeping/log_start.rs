@@ -7,7 +7,6 @@ use std::time::Duration;
 use platform::watch;
 use raft::{ChangeError, Priority, Proposal, View};
 use store::{CommitlogOffset, codec};
-use tokio::sync::Mutex;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
@@ -22,14 +21,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a leader that lacks retained messages has to transfer leadership, before the group gives those
 /// messages up.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Serializes trims and purges, which both this file's task and retention start.
-#[derive(Debug, Default)]
-pub struct Deletion {
-    /// The offset that the queues and the index were last trimmed to.
-    trimmed: Mutex<CommitlogOffset>,
-    purging: Mutex<()>,
-}
 
 /// Follows the log start until shutdown.
 pub async fn follow(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
@@ -60,7 +51,7 @@ pub async fn commit(node: &Node, term: u64, start: CommitlogOffset) -> Result<()
 /// # Errors
 /// As [`raft::Node::purge_before`].
 pub async fn purge(node: &Node, bound: CommitlogOffset) -> Result<(), ChangeError> {
-    let _purging = node.own::<Deletion>().purging.lock().await;
+    let _purging = node.services.purge_lock.lock().await;
     let before = node.group.log.ends().min;
     if before >= bound {
         return Ok(());
@@ -81,7 +72,7 @@ fn first_served(node: &Node) -> CommitlogOffset {
 /// Moves the min offset of every queue to the first served message, and reports the unread messages that this
 /// removes.
 async fn trim(node: &Node) {
-    let mut trimmed = node.own::<Deletion>().trimmed.lock().await;
+    let mut trimmed = node.services.trimmed_to.lock().await;
     let start = first_served(node);
     if *trimmed == start {
         return;
@@ -95,7 +86,7 @@ async fn trim(node: &Node) {
         Ok((deleted_unread::count(&tables, &before, &queues.list()), result))
     });
     let result = trimming.await.and_then(|(lost, result)| {
-        deleted_unread::record(node, &lost);
+        node.services.deleted_unread.record(&node.events, &lost, node.monotonic());
         result
     });
     match result {
@@ -111,7 +102,7 @@ async fn keep_trimmed(node: &Node) {
     loop {
         let start = first_served(node);
         trim(node).await;
-        deleted_unread::clear_resolved(node, node.monotonic());
+        node.services.deleted_unread.clear_resolved(&node.group, node.monotonic());
         wait_for_change(&mut views, || first_served(node) != start).await;
     }
 }

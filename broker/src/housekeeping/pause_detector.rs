@@ -5,7 +5,7 @@
 //! before anything is read from them.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use platform::watch;
@@ -17,29 +17,22 @@ use crate::request::forward::FORWARD_TIMEOUT;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The monotonic time of the last tick in milliseconds, or 0 before the first one.
-#[derive(Default)]
-pub struct PauseDetector(AtomicU64);
+/// Returns whether the last tick is so long ago that clients have stopped waiting for responses.
+pub fn was_paused(node: &Node, now: Duration) -> bool {
+    is_long_gap(node.services.last_tick_ms.load(Ordering::Relaxed), now)
+}
 
-impl PauseDetector {
-    /// Returns whether the last tick is so long ago that clients have stopped waiting for responses.
-    pub fn was_paused(&self, now: Duration) -> bool {
-        let last_ms = self.0.load(Ordering::Relaxed);
-        last_ms > 0 && now.saturating_sub(Duration::from_millis(last_ms)) > FORWARD_TIMEOUT + TICK_INTERVAL
-    }
-
-    fn tick(&self, now: Duration) {
-        self.0.store((now.as_millis() as u64).max(1), Ordering::Relaxed);
-    }
+fn is_long_gap(last_tick_ms: u64, now: Duration) -> bool {
+    last_tick_ms > 0
+        && now.saturating_sub(Duration::from_millis(last_tick_ms)) > FORWARD_TIMEOUT + TICK_INTERVAL
 }
 
 /// Ticks until shutdown, and closes all client connections after a pause.
 pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let detector = node.own::<PauseDetector>();
     let mut ticks = Ticks::new(TICK_INTERVAL, shutdown);
     while ticks.next().await {
         let now = node.monotonic();
-        if detector.was_paused(now) {
+        if was_paused(&node, now) {
             let connections: Vec<_> = node.lock_connections().values().cloned().collect();
             warn!(clients = connections.len(), "this process was paused; closing client connections");
             for connection in connections {
@@ -48,7 +41,7 @@ pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
             node.clients().reset();
         }
         // Tick last, so that tasks that read from a socket in the meantime still see the pause.
-        detector.tick(now);
+        node.services.last_tick_ms.store((now.as_millis() as u64).max(1), Ordering::Relaxed);
     }
 }
 
@@ -58,11 +51,10 @@ mod tests {
 
     #[test]
     fn detects_a_long_gap_between_ticks() {
-        let (detector, second) = (PauseDetector::default(), Duration::from_secs(1));
-        assert!(!detector.was_paused(60 * second), "no tick yet");
-        detector.tick(60 * second);
-        assert!(!detector.was_paused(62 * second));
-        assert!(detector.was_paused(63 * second));
-        assert!(!detector.was_paused(second), "the clock went back");
+        let second = Duration::from_secs(1);
+        assert!(!is_long_gap(0, 60 * second), "no tick yet");
+        assert!(!is_long_gap(60_000, 62 * second));
+        assert!(is_long_gap(60_000, 63 * second));
+        assert!(!is_long_gap(60_000, second), "the clock went back");
     }
 }

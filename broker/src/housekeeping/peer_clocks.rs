@@ -12,7 +12,6 @@ use tracing::warn;
 
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
-use crate::node::peer_status::PeerStatus;
 
 /// A slower response says too little about the peer's clock.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -28,7 +27,7 @@ pub async fn sync_with_peers(node: &Node) {
     for peer in &view.peers {
         skews_ms.extend(query_peer(node, peer.id).await);
     }
-    let peers = node.own::<PeerStatus>();
+    let peers = &node.services.peer_status;
     skews_ms.insert(node.group.node_id(), skew_ms(node.now_ms(), peers.uncorrected(node.monotonic())));
     let Some(paused) = peers.compare_clocks(&skews_ms, view.voters.len()) else { return };
     node.platform.clock.catch_up(paused);
@@ -45,7 +44,7 @@ fn skew_ms(other_ms: u64, own: Duration) -> i64 {
 /// Returns how far one peer's monotonic clock is ahead of this node's.
 async fn query_peer(node: &Node, peer: NodeId) -> Option<(NodeId, i64)> {
     let request = Bytes::from(codec::encode(&PeerRequest::Status).ok()?);
-    let (peers, started) = (node.own::<PeerStatus>(), node.monotonic());
+    let (peers, started) = (&node.services.peer_status, node.monotonic());
     if !peers.may_query(peer, started) {
         return None;
     }

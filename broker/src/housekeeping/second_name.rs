@@ -18,8 +18,6 @@ use tracing::{info, warn};
 use crate::housekeeping::registration::{self, Registration};
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
-use crate::node::routes::Routes;
-use crate::node::second_name::SecondName;
 use crate::node::ticks::Ticks;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -53,7 +51,7 @@ pub async fn assign(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut assignment = Assignment::default();
     while ticks.next().await {
         let now = node.monotonic();
-        node.own::<SecondName>().expire(now);
+        node.services.second_name.expire(now);
         if let Some(term) = node.group.serving_term()
             && (assignment.term != term
                 || assignment.holder.is_none()
@@ -72,7 +70,7 @@ impl Assignment {
         }
         let now = node.monotonic();
         self.offered_at = now;
-        let mut candidates = node.own::<Routes>().available();
+        let mut candidates = node.services.routes.available();
         candidates.retain(|id| self.not_before.get(id).is_none_or(|at| *at <= now));
         candidates.sort_by_key(|id| Some(*id) != self.holder); // holder first; the sort is stable
         for id in candidates {
@@ -120,7 +118,7 @@ pub async fn register(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
 }
 
 async fn register_at(node: &Node, client: &Client, addr: &str, mut shutdown: watch::Receiver<bool>) {
-    let mut versions = node.own::<SecondName>().versions();
+    let mut versions = node.services.second_name.versions();
     let mut wanted = node.registrar.requested.subscribe();
     let period = Duration::from_millis(node.config.network.register_period_ms);
     let (mut was_registered, mut connection) = (true, None);

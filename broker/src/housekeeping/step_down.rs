@@ -6,7 +6,7 @@
 //! explanation.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use platform::watch;
@@ -17,7 +17,6 @@ use crate::housekeeping::disk;
 use crate::housekeeping::displace::Displacer;
 use crate::housekeeping::watchdog::is_available;
 use crate::node::Node;
-use crate::node::routes::Routes;
 use crate::pull;
 use raft::node_name;
 
@@ -27,16 +26,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a peer has to report whether it can lead.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Set while this node remains leader despite being unfit, because no peer can take over.
-#[derive(Debug, Default)]
-pub struct KeepsLeadership(AtomicBool);
-
-impl KeepsLeadership {
-    pub fn is_set(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
-    }
-}
 
 /// Publishes whether this node is fit to lead, and steps down while it is not, until shutdown.
 pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
@@ -50,15 +39,15 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         }
         let reason = publish(&node);
         let view = node.group.raft.view();
-        node.own::<Routes>().update(node.group.node_id(), &view, node.monotonic());
-        node.own::<Routes>().record_address_mode(node.is_behind_group_address(), node.monotonic());
+        node.services.routes.update(node.group.node_id(), &view, node.monotonic());
+        node.services.routes.record_address_mode(node.is_behind_group_address(), node.monotonic());
         if !view.is_caught_up() {
             pull::finish_all(&node);
         }
         displacer.tick(&node);
         let Some(reason) = reason.filter(|_| view.is_leader()) else {
             last_attempt = None;
-            node.own::<KeepsLeadership>().0.store(false, Ordering::Relaxed);
+            node.services.keeps_leadership.store(false, Ordering::Relaxed);
             continue;
         };
         let now = node.monotonic();
@@ -84,7 +73,8 @@ fn unfit_reason(node: &Node) -> Option<String> {
     if node.group.is_own_disk_full() {
         return Some(disk::full_reason(node.group.node_id()));
     }
-    node.own::<Routes>()
+    node.services
+        .routes
         .is_draining()
         .then(|| format!("{} is about to be stopped", node_name(node.group.node_id())))
 }
@@ -106,7 +96,7 @@ async fn transfer_leadership(node: &Node, reason: &str, is_first: bool) {
             Err(error) => failures.push(format!("{to}: {error}")),
         }
     }
-    node.own::<KeepsLeadership>().0.store(true, Ordering::Relaxed);
+    node.services.keeps_leadership.store(true, Ordering::Relaxed);
     if is_first {
         let failures = failures.join("; ");
         warn!(

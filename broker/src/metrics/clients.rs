@@ -1,7 +1,5 @@
 //! Metrics of client connections and request latency.
 
-use std::sync::Arc;
-
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 
@@ -11,8 +9,6 @@ use web::metrics::Families;
 
 use super::values::bool_label;
 use crate::node::Node;
-use crate::pull::throttle::Throttle;
-use crate::pull::types::HeldPulls;
 
 /// The only client protocol that the broker supports.
 const PROTOCOL: (&str, &str) = ("protocol_type", "remoting");
@@ -22,12 +18,12 @@ pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     out.gauge(
         "rocketmq_held_pulls",
         "Pulls that are waiting for a message.",
-        node.own::<Arc<HeldPulls>>().len(),
+        node.services.held_pulls.len(),
     )?;
     let help = "Reads of old messages that are running or queued.";
     out.gauge("rocketmq_cold_reads", help, node.cold_reads())?;
     let help = "Pulls of old messages that were throttled in favor of sends.";
-    out.counter("rocketmq_paced_pulls", help, node.own::<Throttle>().delayed())?;
+    out.counter("rocketmq_paced_pulls", help, node.services.throttle.delayed())?;
     requests(node, out)
 }
 

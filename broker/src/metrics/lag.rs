@@ -7,8 +7,8 @@
 use std::collections::HashMap;
 
 use crate::lookup::store_time_at;
-use crate::metrics::lag_cache::{LagCache, LagKey, LagKind};
 use crate::node::Node;
+use crate::node::services::lag_cache::{LagKey, LagKind};
 
 /// Log reads allowed per scrape.
 const READS_MAX: usize = 500;
@@ -63,7 +63,7 @@ pub(super) fn compute_all(node: &Node) -> Vec<Lag> {
     let offsets = node.group.tables().offset_table();
     let term = node.group.views.borrow().term;
     let now_ms = node.now_ms() as i64;
-    let mut ages = node.own::<LagCache>().0.lock();
+    let mut ages = node.services.lag_cache.0.lock();
     let mut lookup = TimeLookup { cached: &ages, current: HashMap::new(), reads_left: READS_MAX };
     let mut lags = Vec::new();
     for (key, queues) in &offsets {

@@ -5,7 +5,6 @@
 
 mod clients;
 mod lag;
-pub mod lag_cache;
 mod raft;
 mod storage;
 mod timers;
@@ -40,7 +39,7 @@ fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     out.gauge("rocketmq_alarms", "Active alarms; /status lists them.", alarms)?;
     let help = "Log lines dropped because the output could not keep up.";
     out.counter("rocketmq_log_lines_lost", help, platform::Sink::stderr().lost())?;
-    if let Some(not_after_ms) = node.own::<Arc<tls::Server>>().not_after_ms() {
+    if let Some(not_after_ms) = node.services.tls_server.not_after_ms() {
         let remaining_s = (not_after_ms / 1_000) as i64 - (node.now_ms() / 1_000) as i64;
         let help = "Seconds until this node's TLS certificate expires; negative once it has.";
         out.gauge("rocketmq_tls_certificate_left_seconds", help, remaining_s)?;

@@ -7,7 +7,6 @@ use web::metrics::{Families, NO_LABELS};
 use crate::node::Node;
 use crate::stats::name as stat;
 use crate::timer;
-use crate::timer::state::TimerState;
 
 pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     for (name, statistic, help) in [
@@ -24,6 +23,6 @@ pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
         "rocketmq_timer_late_milliseconds",
         help,
         1,
-        [(NO_LABELS, node.own::<TimerState>().lateness.snapshot())],
+        [(NO_LABELS, node.services.timers.lateness.snapshot())],
     )
 }

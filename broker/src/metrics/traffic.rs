@@ -12,7 +12,6 @@ use web::metrics::Families;
 use super::lag;
 use super::values::bool_label;
 use crate::node::Node;
-use crate::node::deleted_unread::DeletedUnread;
 use crate::stats::name as stat;
 
 pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
@@ -25,7 +24,7 @@ pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
 
 /// Every node counts the same deletions, so that the count survives a change of leader.
 fn deleted_unread(node: &Node, out: &mut Families<'_>) -> fmt::Result {
-    let totals = node.own::<DeletedUnread>().totals();
+    let totals = node.services.deleted_unread.totals();
     let rows = totals.iter().map(|(key, count)| (group_labels(&key.topic, &key.group), *count));
     let help = "Messages that retention deleted before the group had read them.";
     out.counters("rocketmq_consumer_deleted_unread_messages", help, rows)

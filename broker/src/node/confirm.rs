@@ -3,33 +3,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft::{CallError, ReadIndexError, node_name};
-use store::codec::{self, CodecError};
+use raft::node_name;
+use store::codec;
 use web::views::Leader;
 
 use crate::node::Node;
+use crate::node::confirm_error::ConfirmError;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 
 /// Time limit for the quorum check. It comfortably covers a round of heartbeats.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The reason the leader could not be confirmed.
-#[derive(Debug, thiserror::Error)]
-pub enum ConfirmError {
-    #[error(transparent)]
-    NotConfirmed(#[from] ReadIndexError),
-    #[error(transparent)]
-    Call(#[from] CallError),
-    /// The error that the remote leader reported.
-    #[error("{0}")]
-    Failed(String),
-    #[error("unexpected response {0:?}")]
-    Unexpected(PeerResponse),
-    #[error(transparent)]
-    Codec(#[from] CodecError),
-    #[error(transparent)]
-    Json(#[from] serde_json::Error),
-}
 
 /// Confirms this node's leadership with a quorum.
 ///

@@ -12,7 +12,8 @@ use serde_json::json;
 use store::QueueInfo;
 use tracing::warn;
 
-use crate::node::Node;
+use crate::node::events::Events;
+use crate::node::group::Group;
 use crate::state::Tables;
 
 /// Minimum duration of an alarm. A running consumer skips the gap within seconds, which would clear it before
@@ -46,6 +47,43 @@ pub struct DeletedUnread(Mutex<BTreeMap<Subscription, Loss>>);
 impl DeletedUnread {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Subscription, Loss>> {
         self.0.lock()
+    }
+
+    /// Records the losses of one trim: counts them, raises their alarms, and emits their events.
+    pub fn record(&self, events: &Events, lost: &BTreeMap<Subscription, u64>, now: Duration) {
+        let mut losses = self.lock();
+        for (subscription, count) in lost {
+            let loss = losses.entry(subscription.clone()).or_default();
+            *loss = Loss { total: loss.total + count, alarmed: loss.alarmed + count, last_deleted_at: now };
+        }
+        drop(losses);
+        let (listed, others) = largest(lost.iter().map(|(subscription, count)| (subscription, *count)));
+        for (subscription, count) in listed {
+            let Subscription { group, topic } = subscription;
+            warn!(consumer_group = group, topic, count, "retention deleted unread messages");
+            let fields = json!({"consumerGroup": group, "topic": topic, "count": count});
+            events.record("unread", describe(subscription, count), fields);
+        }
+        if let Some(text) = describe_others(&others) {
+            warn!("{text}");
+            events.record("unread", text, json!({"count": others.iter().sum::<u64>()}));
+        }
+    }
+
+    /// Clears the alarms of groups that have moved past their gap, and forgets groups and topics that were
+    /// deleted.
+    pub fn clear_resolved(&self, replica: &Group, now: Duration) {
+        let tables = replica.tables().clone();
+        self.lock().retain(|Subscription { group, topic }, loss| {
+            let is_behind = |(queue_id, offset)| (0..replica.queue_ends(topic, queue_id).0).contains(&offset);
+            if loss.alarmed > 0
+                && now.saturating_sub(loss.last_deleted_at) >= ALARM_DURATION_MIN
+                && !tables.consumer_offsets(group, topic).any(is_behind)
+            {
+                loss.alarmed = 0;
+            }
+            tables.group(group).is_some() && tables.topic(topic).is_some()
+        });
     }
 
     /// Messages lost per subscription since the process started.
@@ -87,44 +125,6 @@ pub fn count(tables: &Tables, before: &[QueueInfo], after: &[QueueInfo]) -> BTre
         }
     }
     lost
-}
-
-/// Records the losses of one trim: counts them, raises their alarms, and emits their events.
-pub fn record(node: &Node, lost: &BTreeMap<Subscription, u64>) {
-    let at = node.monotonic();
-    let mut losses = node.own::<DeletedUnread>().lock();
-    for (subscription, count) in lost {
-        let loss = losses.entry(subscription.clone()).or_default();
-        *loss = Loss { total: loss.total + count, alarmed: loss.alarmed + count, last_deleted_at: at };
-    }
-    drop(losses);
-    let (listed, others) = largest(lost.iter().map(|(subscription, count)| (subscription, *count)));
-    for (subscription, count) in listed {
-        let Subscription { group, topic } = subscription;
-        warn!(consumer_group = group, topic, count, "retention deleted unread messages");
-        let fields = json!({"consumerGroup": group, "topic": topic, "count": count});
-        node.events.record("unread", describe(subscription, count), fields);
-    }
-    if let Some(text) = describe_others(&others) {
-        warn!("{text}");
-        node.events.record("unread", text, json!({"count": others.iter().sum::<u64>()}));
-    }
-}
-
-/// Clears the alarms of groups that have moved past their gap, and forgets groups and topics that were
-/// deleted.
-pub fn clear_resolved(node: &Node, now: Duration) {
-    let tables = node.group.tables().clone();
-    node.own::<DeletedUnread>().lock().retain(|Subscription { group, topic }, loss| {
-        let is_behind = |(queue_id, offset)| (0..node.group.queue_ends(topic, queue_id).0).contains(&offset);
-        if loss.alarmed > 0
-            && now.saturating_sub(loss.last_deleted_at) >= ALARM_DURATION_MIN
-            && !tables.consumer_offsets(group, topic).any(is_behind)
-        {
-            loss.alarmed = 0;
-        }
-        tables.group(group).is_some() && tables.topic(topic).is_some()
-    });
 }
 
 /// Splits losses into the [`LISTED_MAX`] largest and the counts of the others.

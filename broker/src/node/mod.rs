@@ -2,27 +2,29 @@
 
 pub mod clients;
 pub mod confirm;
+pub mod confirm_error;
 pub mod deleted_unread;
 pub mod events;
 pub mod group;
 pub mod leader;
 pub mod local_time;
 pub mod offset_buffer;
-mod own;
 pub mod peer_call;
 pub mod peer_status;
 pub mod reader_pool;
 pub mod registrar;
 pub mod reserve;
 pub mod routes;
+pub mod rpc;
 pub mod second_name;
+pub mod services;
 pub mod submit;
 pub mod ticks;
 pub mod verified_cache;
 pub mod write_rate;
 
 pub use clients::Clients;
-pub use own::Own;
+pub use services::Services;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,7 +47,6 @@ use crate::node::group::Group;
 use crate::node::peer_call::PeerInfo;
 use crate::node::reader_pool::ReaderPool;
 use crate::node::registrar::Registrar;
-use crate::state::lock_clock::LockClock;
 use crate::stats::Stats;
 use crate::stats::rpc_times::RpcTimes;
 
@@ -83,8 +84,8 @@ pub struct Node {
     pub readers: ReaderPool,
     /// The reader pool for all other cold reads.
     pub lookups: ReaderPool,
-    /// What single features keep.
-    pub(crate) own: Own,
+    /// The state of individual features.
+    pub(crate) services: Services,
     /// Cache of compiled SQL92 filters.
     pub(crate) expressions: Cache,
     pub(crate) clients: Mutex<Clients>,
@@ -94,12 +95,7 @@ pub struct Node {
 impl Node {
     /// The log's write rate in bytes per second, if it exceeds the `busyBytesPerCore` threshold.
     pub fn busy_rate(&self) -> Option<std::num::NonZero<u64>> {
-        self.own::<write_rate::WriteRate>().if_busy(self.live().storage.busy_bytes_per_core)
-    }
-
-    /// What a feature keeps, by its type.
-    pub fn own<T: std::any::Any>(&self) -> &T {
-        self.own.get()
+        self.services.write_rate.if_busy(self.live().storage.busy_bytes_per_core)
     }
 
     /// Locks the client registry. Never hold the guard across an await.
@@ -119,7 +115,7 @@ impl Node {
 
     /// The time by which queue locks expire, in milliseconds.
     pub fn lock_ms(&self) -> u64 {
-        self.own::<Arc<LockClock>>().now_ms()
+        self.services.lock_clock.now_ms()
     }
 
     /// Monotonic time since the process started.

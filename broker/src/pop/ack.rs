@@ -1,7 +1,5 @@
 //! Acknowledgements of popped messages, and changes to their invisible time.
 
-use std::sync::Arc;
-
 use std::str::FromStr;
 
 use protocol::command::pop::AckRequest;
@@ -11,11 +9,10 @@ use raft::Proposal;
 use store::codec::GIVE_BACK_SINCE;
 
 use crate::node::Node;
+use crate::node::services::pop::waiters::ANY_QUEUE;
 use crate::node::submit::Ticket;
 use crate::pop::error::PopError;
 use crate::pop::propose;
-use crate::pop::waiters::ANY_QUEUE;
-use crate::pop::waiters::PopWaiters;
 use crate::state::{Ack, AckResult, ChangeLease, GiveBack, LeaseHandle, PopOutcome, PoppedQueue};
 
 /// Returns the queue that stores a popped message. Old clients send the original topic even for a redelivered
@@ -129,7 +126,7 @@ pub async fn change_invisible_time(
 
 /// Wakes a waiting pop if the leases that just ended were blocking further messages in the queue.
 pub fn wake_if_unblocked(node: &Node, queue: &PoppedQueue) {
-    let waiters = &node.own::<Arc<PopWaiters>>();
+    let waiters = &&node.services.pop_waiters;
     let topic = names::parts_of_pop_retry_topic(&queue.topic).map_or(&*queue.topic, |(_, topic)| topic);
     if waiters.is_empty() || !waiters.has_waiter(topic, &queue.group) {
         return;

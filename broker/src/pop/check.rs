@@ -5,8 +5,8 @@ use protocol::{ResponseCode as code, perm, pop};
 use crate::filter::is_sql;
 use crate::filter::{self, FilterError};
 use crate::node::Node;
+use crate::node::services::pull::types::Filter;
 use crate::pop::error::PopError;
-use crate::pull::types::Filter;
 use crate::request::Rejection;
 use crate::topics::group;
 

@@ -3,8 +3,8 @@
 use raft::ProposeError;
 use store::codec::CodecError;
 
+use crate::node::services::pop::waiters::WaiterLimitError;
 use crate::node::submit::SubmitError;
-use crate::pop::waiters::WaiterLimitError;
 use crate::request::Rejection;
 use crate::topics::group::GroupError;
 

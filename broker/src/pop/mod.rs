@@ -8,7 +8,6 @@
 
 pub mod ack;
 pub mod check;
-pub mod claims;
 pub mod error;
 mod expiry;
 pub mod propose;
@@ -17,7 +16,6 @@ pub mod resolve;
 mod response;
 pub mod revive;
 mod scan;
-pub mod waiters;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,18 +24,16 @@ use bytes::Bytes;
 use rand::Rng;
 
 use crate::node::Node;
+use crate::node::services::pop::claims::QueueClaim;
+use crate::node::services::pop::waiters::ANY_QUEUE;
 use crate::node::submit::Ticket;
-use crate::pop::claims::QueueClaims;
-use crate::pop::waiters::PopWaiters;
 use crate::state::{self, Pop, PopOutcome, PoppedQueue, QueuePop, Revive, Tables, retry_topic_of};
 use crate::stats::name as stat;
 use crate::topics::attributes;
 use check::PopParams;
-use claims::QueueClaim;
 use error::PopError;
 use response::PopResult;
 use scan::{PoppedMessage, QueueScan};
-use waiters::ANY_QUEUE;
 
 /// The percentage of pops that scan the retry topic first. This is RocketMQ's `popFromRetryProbability`.
 const RETRY_FIRST_PERCENT: u32 = 20;
@@ -67,7 +63,7 @@ pub async fn pop(
     is_connected: impl Fn() -> bool,
 ) -> Result<PopResult, PopError> {
     let contention_deadline = node.monotonic() + CONTENTION_TIMEOUT;
-    let generation = node.own::<Arc<PopWaiters>>().generation();
+    let generation = node.services.pop_waiters.generation();
     let mut was_held = false;
     loop {
         // Validate on every pass, because the topic or the group may be deleted during the wait.
@@ -87,7 +83,7 @@ pub async fn pop(
             RoundResult::Contended => deadline.max(contention_deadline),
         };
         let remaining = until.saturating_sub(node.monotonic());
-        if remaining.is_zero() || node.own::<Arc<PopWaiters>>().generation() != generation {
+        if remaining.is_zero() || node.services.pop_waiters.generation() != generation {
             return Err(PopError::Timeout);
         }
         was_held |= wait(node, params, remaining, generation).await?;
@@ -101,7 +97,7 @@ pub async fn pop(
 /// Fails if too many pops are waiting.
 async fn wait(node: &Node, params: &PopParams, timeout: Duration, generation: u64) -> Result<bool, PopError> {
     let PopParams { topic, group, queue_id, filter, .. } = params;
-    let waiters = node.own::<Arc<PopWaiters>>();
+    let waiters = &node.services.pop_waiters;
     let mut waiter = waiters.register(topic, group, *queue_id, filter.clone())?;
     if waiters.generation() != generation || has_messages(node, params) {
         tokio::task::yield_now().await;
@@ -120,7 +116,7 @@ pub async fn wait_for_messages(
     params: &PopParams,
     deadline: Duration,
 ) -> Result<bool, PopError> {
-    let generation = node.own::<Arc<PopWaiters>>().generation();
+    let generation = node.services.pop_waiters.generation();
     loop {
         check::check(node, params).await?;
         if node.group.serving_term().is_none() {
@@ -130,7 +126,7 @@ pub async fn wait_for_messages(
             return Ok(true);
         }
         let remaining = deadline.saturating_sub(node.monotonic());
-        if remaining.is_zero() || node.own::<Arc<PopWaiters>>().generation() != generation {
+        if remaining.is_zero() || node.services.pop_waiters.generation() != generation {
             return Ok(false);
         }
         wait(node, params, remaining, generation).await?;
@@ -206,7 +202,7 @@ pub fn has_messages(node: &Node, params: &PopParams) -> bool {
         let (_, position) = scan::position(node, params, queue);
         position < node.group.queue_ends(&queue.topic, queue.queue_id).1
             && check_open(node, params, queue).is_ok()
-            && !node.own::<QueueClaims>().is_claimed(queue)
+            && !node.services.pop_claims.is_claimed(queue)
     })
 }
 
@@ -321,7 +317,7 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
     }
     record_stats(node, params, &popped);
     if popped.rest > 0 {
-        node.own::<Arc<PopWaiters>>().wake_one(&params.topic, &params.group, ANY_QUEUE);
+        node.services.pop_waiters.wake_one(&params.topic, &params.group, ANY_QUEUE);
     }
     Ok(RoundResult::Popped(popped))
 }
@@ -340,7 +336,7 @@ async fn collect_candidates(
         candidates.rest += (max - position.max(min)).max(0);
         return Ok(());
     }
-    let Some(claim) = node.own::<QueueClaims>().try_claim(queue, &params.topic) else {
+    let Some(claim) = node.services.pop_claims.try_claim(queue, &params.topic) else {
         candidates.is_contended = true;
         return Ok(());
     };

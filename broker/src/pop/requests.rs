@@ -14,13 +14,12 @@ use remoting::Reply;
 use store::codec;
 
 use crate::node::Node;
+use crate::node::services::pull::types::Filter;
 use crate::pop;
 use crate::pop::ack;
 use crate::pop::check::{PopParams, parse_filter};
 use crate::pop::error::PopError;
 use crate::pop::response::revive_queue_id;
-use crate::pop::waiters::PopWaiters;
-use crate::pull::types::Filter;
 use crate::request::{
     HandlerResult, Origin, Rejection, Request, RequestError, Response, error_response, success,
 };
@@ -320,6 +319,6 @@ pub async fn peek(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
 /// Handles `POLLING_INFO` (200055), which returns the number of waiting pops.
 pub fn polling_info(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = PollingInfoRequest::read(request)?;
-    let count = node.own::<Arc<PopWaiters>>().count(&header.topic, &header.consumer_group, header.queue_id);
+    let count = node.services.pop_waiters.count(&header.topic, &header.consumer_group, header.queue_id);
     Ok(success(request).with("pollingNum", count).into())
 }

@@ -25,7 +25,6 @@ use crate::pop::ack::wake_if_unblocked;
 use crate::pop::error::PopError;
 use crate::pop::expiry::{ClockReading, ExpiringRange, ExpiryQueue};
 use crate::pop::propose;
-use crate::pop::waiters::PopWaiters;
 use crate::pull::relocated::locate;
 use crate::pull::verify::{self, QueueReadError, VerifiedEntry};
 use crate::state::{LeaseHandle, LeaseRange, Revive, retry_topic_of};
@@ -94,7 +93,7 @@ pub async fn revive(
                 expiries.prune(&node.group.tables());
             }
             if node.group.serving_term().is_none() {
-                node.own::<Arc<PopWaiters>>().wake_all(); // they must retry at the new leader
+                node.services.pop_waiters.wake_all(); // they must retry at the new leader
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use protocol::message;
 
 use crate::node::Node;
+use crate::node::services::pull::read_result::{ReadResult, ReadStatus};
+use crate::node::services::pull::types::Filter;
 use crate::pop::check::PopParams;
 use crate::pop::error::PopError;
 use crate::pull::read::{ReadLimits, ReadPlan, plan};
-use crate::pull::read_result::{ReadResult, ReadStatus};
-use crate::pull::types::Filter;
 use crate::state::{PoppedQueue, QueuePop};
 
 /// A stored message and its queue offset.

@@ -6,7 +6,7 @@ use protocol::{ResponseCode as code, perm};
 
 use crate::filter::{self, FilterError, is_sql, replicated};
 use crate::node::Node;
-use crate::pull::types::{Filter, ForbiddenType, Invalid};
+use crate::node::services::pull::types::{Filter, ForbiddenType, Invalid};
 use crate::request::Rejection;
 use crate::state::Tables;
 

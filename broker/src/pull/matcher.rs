@@ -8,7 +8,7 @@ use sql92::Expression;
 use store::{CommitlogOffset, QueueUnit};
 
 use crate::node::group::Group;
-use crate::pull::types::Filter;
+use crate::node::services::pull::types::Filter;
 
 /// The evaluation budget of one read (see [`Expression::work`]). When it runs out, the pull returns what it
 /// has and the client pulls again. A typical expression scans a full batch with a tenth of this budget.

@@ -8,15 +8,11 @@
 //! disk, so they queue for a small pool of readers, and a consumer with a backlog cannot delay the others.
 
 pub mod check;
-pub mod long_poll;
 mod matcher;
 pub mod read;
-pub mod read_result;
 pub mod relocated;
 pub mod requests;
 mod subscription;
-pub mod throttle;
-pub mod types;
 pub mod verify;
 pub mod wake;
 
@@ -31,16 +27,14 @@ use tracing::warn;
 use crate::node::Node;
 use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
-use crate::node::routes::Routes;
+use crate::node::services::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
+use crate::node::services::pull::types::{Filter, HeldPull, Invalid, PullCallback, PullError, PullResult};
 use crate::node::submit::{self, Ticket};
-use crate::pull::types::HeldPulls;
 use crate::state::{Change, OffsetRow};
 use crate::stats::name as stat;
 use crate::topics::defaults;
 use check::check;
 use read::{QueueRead, ReadLimits, ReadPlan, plan};
-use read_result::{MessageBatch, ReadResult, ReadStatus};
-use types::{Filter, HeldPull, Invalid, PullCallback, PullError, PullResult};
 use verify::QueueReadError;
 
 /// The longest time that a pull is held, whatever the client requests. It must stay below the idle timeout of
@@ -116,7 +110,7 @@ pub fn finish(node: &Arc<Node>, pull: HeldPull) {
 
 /// Ends all long polls. Each response names the node to pull from next.
 pub fn finish_all(node: &Arc<Node>) {
-    for pull in node.own::<Arc<HeldPulls>>().drain() {
+    for pull in node.services.held_pulls.drain() {
         finish(node, pull);
     }
 }
@@ -207,14 +201,14 @@ fn catch_up(node: &Arc<Node>, pull: HeldPull, attempt: Attempt) {
 
 /// Whether this node is draining and sends its consumers to other nodes.
 fn is_redirecting(node: &Node) -> bool {
-    node.pulls_from_followers() && node.own::<Routes>().is_draining()
+    node.pulls_from_followers() && node.services.routes.is_draining()
 }
 
 fn hold(node: &Arc<Node>, mut pull: HeldPull) {
     let deadline = pull.deadline.unwrap_or_else(|| node.monotonic() + hold_timeout(node, &pull.header));
     pull.deadline = Some(deadline);
     let (topic, queue_id, offset) = (pull.header.topic.clone(), pull.header.queue_id, pull.next);
-    if let Err(pull) = node.own::<Arc<HeldPulls>>().park(&topic, queue_id, offset, deadline, pull) {
+    if let Err(pull) = node.services.held_pulls.park(&topic, queue_id, offset, deadline, pull) {
         return finish(node, pull); // the table is full; the client will pull again
     }
     // A message may have arrived between the read and the parking.
@@ -222,7 +216,7 @@ fn hold(node: &Arc<Node>, mut pull: HeldPull) {
         return;
     };
     if end > offset {
-        for pull in node.own::<Arc<HeldPulls>>().take_behind(&topic, queue_id, end) {
+        for pull in node.services.held_pulls.take_behind(&topic, queue_id, end) {
             // Wake it from a new task. A direct call would recurse once for each message that does not match.
             let node = Arc::clone(node);
             platform::spawn(async move { wake(&node, pull) });
@@ -297,7 +291,7 @@ fn store_offset(node: &Node, header: &PullRequest) {
 /// SQL92 consumers stay with the leader, because a Java client sends its expression to another node only with
 /// its next heartbeat, up to 30 s later.
 fn suggested_broker_id(node: &Node, header: &PullRequest, filter: &Filter, configured_id: i64) -> i64 {
-    let (routes, node_id) = (node.own::<Routes>(), node.group.node_id());
+    let (routes, node_id) = (&node.services.routes, node.group.node_id());
     if !node.group.is_caught_up() {
         return routes.fallback(node_id, node.monotonic()).unwrap_or(node_id as i64);
     }

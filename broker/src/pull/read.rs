@@ -9,9 +9,9 @@ use store::{ConsumeQueue, QueueOffset, QueueUnit, ReadError};
 
 use crate::node::Node;
 use crate::node::group::Group;
+use crate::node::services::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
+use crate::node::services::pull::types::Filter;
 use crate::pull::matcher::Matcher;
-use crate::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
-use crate::pull::types::Filter;
 use crate::pull::verify::{FRESH_BYTES, QueueReadError, SelectedUnit, append_run, repair_or_report};
 
 /// The minimum number of units that a filtered read scans, however few messages were requested. This is

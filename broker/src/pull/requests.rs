@@ -10,10 +10,9 @@ use remoting::Reply;
 use crate::clients::{sync, view};
 use crate::locks;
 use crate::node::Node;
+use crate::node::services::pull::types::{Invalid, PullError, PullResult};
 use crate::pull;
 use crate::pull::subscription;
-use crate::pull::throttle::Throttle;
-use crate::pull::types::{Invalid, PullError, PullResult};
 use crate::request::execute::{LeaderQuery, query_leader};
 use crate::request::{Request, ResponseSink, error_response, unknown_outcome};
 
@@ -88,7 +87,7 @@ fn serve(node: &Arc<Node>, request: Request, header: PullRequest, sink: Response
 fn throttle_delay(node: &Node, request: &Request, result: &PullResult) -> Option<Duration> {
     let batch = Some(&result.read.messages).filter(|batch| batch.is_cold)?;
     let (client, group) = (request.origin.connection()?.peer(), request.ext.get("consumerGroup")?);
-    node.own::<Throttle>().delay(client, group, batch.bytes, node.busy_rate()?, node.monotonic())
+    node.services.throttle.delay(client, group, batch.bytes, node.busy_rate()?, node.monotonic())
 }
 
 /// Whether to forward the pull to the leader, which may know a subscription that this node does not. With a

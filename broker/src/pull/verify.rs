@@ -8,7 +8,7 @@ use protocol::message::{self, UnitError};
 use store::{CommitlogOffset, ConsumeQueue, QueueOffset, QueueUnit, ReadError};
 
 use crate::node::group::Group;
-use crate::pull::read_result::MessageBatch;
+use crate::node::services::pull::read_result::MessageBatch;
 
 /// The last this many bytes of the log are assumed to be in the page cache, so reading them should not block.
 /// They are still verified, because the kernel may have evicted a page and read it back.

@@ -7,12 +7,9 @@ use platform::watch;
 use tokio::sync::mpsc;
 
 use crate::node::Node;
+use crate::node::services::pull::types::HeldPull;
 use crate::node::ticks::Ticks;
-use crate::node::write_rate::WriteRate;
 use crate::pull;
-use crate::pull::throttle::Throttle;
-use crate::pull::types::HeldPull;
-use crate::pull::types::HeldPulls;
 
 /// How often to scan for expired pulls.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
@@ -30,13 +27,13 @@ pub async fn expire_pulls(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(SWEEP_INTERVAL, shutdown);
     while ticks.next().await {
         node.group.verified.age();
-        node.own::<WriteRate>().record(node.monotonic(), node.group.log.ends().appended);
-        node.own::<Throttle>().expire(node.monotonic());
-        for held in node.own::<Arc<HeldPulls>>().take_expired(node.monotonic()) {
+        node.services.write_rate.record(node.monotonic(), node.group.log.ends().appended);
+        node.services.throttle.expire(node.monotonic());
+        for held in node.services.held_pulls.take_expired(node.monotonic()) {
             pull::finish(&node, held);
         }
     }
-    for held in node.own::<Arc<HeldPulls>>().drain() {
+    for held in node.services.held_pulls.drain() {
         pull::finish(&node, held);
     }
 }

@@ -24,7 +24,7 @@ use crate::request::{
     Resolution, Response, ResponseSink, RetryPolicy, ServedBy, error_response, success, unknown_outcome,
 };
 
-use crate::state::{AppliedChanges, ChangeStatus};
+use crate::state::ChangeStatus;
 
 /// Delay between attempts to reach a leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -58,7 +58,7 @@ fn assign_sequence(node: &Node, mut spec: HandlerSpec, mut request: Request) -> 
         && request.change.is_none()
     {
         if node.group.supports_sequences() && matches!(request.origin, Origin::Client(_)) {
-            request.change = Some(Arc::new(node.own::<Arc<AppliedChanges>>().register()));
+            request.change = Some(Arc::new(node.services.applied_changes.register()));
         } else {
             spec.retry = *fallback;
         }

@@ -2,7 +2,7 @@
 //!
 //! Messages are identified by their unique key, which clients assign before the first attempt. Committed keys
 //! are in a replicated table (`state/dedup_keys.rs`), and keys proposed in the current term are in
-//! `in_flight.rs`. A duplicate gets the same response as the original, even if that is a rejection.
+//! `InFlightKeys`. A duplicate gets the same response as the original, even if that is a rejection.
 //!
 //! The check and the proposal happen in the same term, so no other leader can have accepted the message in
 //! between.
@@ -17,12 +17,11 @@ use raft::Receipt;
 use store::{CommitlogOffset, ReadError};
 
 use crate::node::Node;
+use crate::node::services::send::in_flight::{Claim, ClaimOutcome, ClaimResult, Mismatches};
+use crate::node::services::send::pending::SendPayload;
 use crate::request::Rejection;
-use crate::send::in_flight::InFlightKeys;
-use crate::send::in_flight::{Claim, ClaimOutcome, ClaimResult, Mismatches};
 use crate::send::outcome::{SendAck, SendError};
 use crate::send::stored::{LookupError, build_ack, is_deliverable, read_ack, real_topic};
-use crate::send::unit::SendPayload;
 use crate::state::{Tables, TopicConfig, sent_key_hash, window_of};
 
 /// The result of [`check`].
@@ -58,7 +57,7 @@ pub fn check(
     let find_stored = |mismatches: &Mismatches| {
         node.group.tables().dedup_keys().find(hash).filter(|offset| !mismatches.contains(*offset))
     };
-    match node.own::<Arc<InFlightKeys>>().try_claim(term, hash, &unique_key, find_stored) {
+    match node.services.in_flight_keys.try_claim(term, hash, &unique_key, find_stored) {
         ClaimResult::Claimed(claim) => DedupCheck::New(Some(claim)),
         // A proposal for an older term will be rejected anyway.
         ClaimResult::HashCollision | ClaimResult::StaleTerm => DedupCheck::New(None),
@@ -125,7 +124,7 @@ impl Duplicate {
                 };
                 let found = found.map_err(unreadable)?;
                 if found.is_none() {
-                    node.own::<Arc<InFlightKeys>>().record_mismatch(offset);
+                    node.services.in_flight_keys.record_mismatch(offset);
                 }
                 found
             }

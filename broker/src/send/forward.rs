@@ -17,10 +17,9 @@ use tokio::sync::mpsc;
 use tracing::debug;
 
 use crate::node::Node;
+use crate::node::services::send::sequencer::FrameContents;
 use crate::request;
 use crate::request::forward::FORWARD_TIMEOUT;
-use crate::send::sequencer::FrameContents;
-use crate::send::sequencer::Sequencer;
 use crate::send::submit::{SendTarget, resubmit, send_target};
 use crate::send::wire::{FrameHeader, FrameResponse, SendOutcome};
 
@@ -66,7 +65,7 @@ struct CallResult {
 
 /// Background task that forwards sends to the leader until the node shuts down.
 pub async fn run(node: Arc<Node>) {
-    let sequencer = &node.own::<Sequencer>();
+    let sequencer = &&node.services.sequencer;
     let (results_tx, mut results_rx) = mpsc::unbounded_channel::<CallResult>(); // bounded by `FRAMES_IN_FLIGHT_MAX`
     let mut stream = ForwardStream::default();
     loop {
@@ -89,7 +88,7 @@ pub async fn run(node: Arc<Node>) {
 impl ForwardStream {
     fn send(&mut self, node: &Arc<Node>, results_tx: &mpsc::UnboundedSender<CallResult>) {
         let SendTarget::Remote(leader) = send_target(&node.group) else { return };
-        let sequencer = &node.own::<Sequencer>();
+        let sequencer = &&node.services.sequencer;
         // Reset before checking the window, which calls to a hung leader would otherwise fill until they time
         // out.
         if self.term < leader.term {
@@ -146,7 +145,7 @@ impl ForwardStream {
             Some(FrameResponse::Unresolved) => {
                 // `settle.rs` resolves these sends once the term has ended.
                 index.and_then(|index| self.frames.remove(index));
-                node.own::<Sequencer>().settle_wakeup.notify_one();
+                node.services.sequencer.settle_wakeup.notify_one();
             }
             Some(FrameResponse::NotAccepted) | None => self.is_broken = true,
         }
@@ -162,7 +161,7 @@ fn complete_frame(node: &Arc<Node>, frame: &FrameContents, outcomes: Vec<SendOut
         let end = frame.bundle_starts.get(index + 1).copied().unwrap_or(frame.last_sequence + 1);
         let bundle_outcomes: Vec<_> = outcomes.by_ref().take((end - first) as usize).collect();
         // The bundle may have timed out in the meantime.
-        let sends = node.own::<Sequencer>().complete(*first, last_stored).unwrap_or_default();
+        let sends = node.services.sequencer.complete(*first, last_stored).unwrap_or_default();
         for (send, outcome) in sends.into_iter().zip(bundle_outcomes) {
             match outcome.into_result(&send.payload) {
                 Some(Ok(ack)) => acks.push(send.into_ack(node, &ack)),

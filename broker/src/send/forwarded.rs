@@ -22,12 +22,12 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
 use crate::node::Node;
+use crate::node::services::send::pending::SendPayload;
 use crate::request::Rejection;
 use crate::send::dedup::Duplicate;
 use crate::send::outcome::no_leader;
 use crate::send::propose::{self, InFlightProposal, SendPlan, overloaded, to_rejection};
 use crate::send::submit::CAPACITY_TIMEOUT;
-use crate::send::unit::SendPayload;
 use crate::send::wire::{self, FrameHeader, FrameResponse, SendOutcome};
 
 /// How often to retry a proposal while Raft is overloaded.

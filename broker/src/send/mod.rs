@@ -9,7 +9,6 @@ pub mod check;
 mod dedup;
 pub mod forward;
 pub mod forwarded;
-pub mod in_flight;
 mod outcome;
 mod pending;
 mod priority;
@@ -19,7 +18,6 @@ pub mod requests;
 pub mod response;
 pub mod send_back_search;
 pub mod send_search;
-pub mod sequencer;
 pub mod session_sends;
 pub mod settle;
 pub mod stored;
@@ -29,6 +27,8 @@ pub mod unsequenced;
 pub mod wire;
 
 pub use dedup::stored_original;
-pub use outcome::{SendAck, SendError, out_of_order};
-pub use pending::{PendingSend, is_send};
-pub use unit::SendPayload;
+pub use outcome::{SendAck, SendError};
+pub use pending::is_send;
+
+pub use crate::node::services::send::in_flight::out_of_order;
+pub use crate::node::services::send::pending::{PendingSend, SendPayload};

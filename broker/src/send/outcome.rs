@@ -47,14 +47,6 @@ impl From<Rejection> for SendError {
     }
 }
 
-/// The rejection for a send that cannot be retried, because it would land behind later messages from its
-/// connection.
-pub fn out_of_order() -> Rejection {
-    let remark = "not stored: the leader changed, and later messages from this connection are already stored; send \
-         it again";
-    Rejection::new(code::SERVICE_NOT_AVAILABLE, remark)
-}
-
 /// The rejection for a suspected duplicate that turned out to be new after later sends from its connection
 /// had gone ahead.
 pub fn overtaken() -> Rejection {

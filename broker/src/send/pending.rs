@@ -1,15 +1,12 @@
-//! A send that is waiting for its response.
+//! Responding to a pending send with its outcome.
 
-use std::time::Duration;
-
-use protocol::command::send::SendRequest;
-use protocol::{Command, ExtFields, ResponseCode as code};
+use protocol::Command;
 
 use crate::node::Node;
-use crate::request::{Rejection, Request, RequestError, ResponseSink, error_response, unknown_outcome};
+use crate::node::services::send::pending::PendingSend;
+use crate::request::{Rejection, RequestError, ResponseSink, error_response, unknown_outcome};
 use crate::send::outcome::{SendAck, SendError, no_leader};
 use crate::send::response;
-use crate::send::unit::SendPayload;
 
 /// Whether the code is one of the producer's send requests.
 pub fn is_send(request_code: i32) -> bool {
@@ -17,47 +14,7 @@ pub fn is_send(request_code: i32) -> bool {
     matches!(request_code, code::SEND_MESSAGE | code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE)
 }
 
-/// A send from a client of this node. It is consumed by responding to it.
-pub struct PendingSend {
-    pub payload: SendPayload,
-    /// The original request, stripped of its header fields and body.
-    request: Command,
-    sink: ResponseSink,
-    /// Monotonic time at which the send arrived.
-    pub received_at: Duration,
-    /// Position among all sends that this node has received. Assigned in `probe.rs`.
-    pub arrival: u64,
-}
-
 impl PendingSend {
-    /// Decodes a send request. If its header is malformed, responds with an error and returns `None`.
-    pub fn decode(request: Request, sink: ResponseSink) -> Option<Self> {
-        let Request { mut command, origin, received_at, .. } = request;
-        match SendRequest::read(&command) {
-            Ok(header) => {
-                command.ext = ExtFields::new();
-                let body = std::mem::take(&mut command.body);
-                let payload = SendPayload { header, body, client: origin.client(), is_probe: false };
-                Some(Self { payload, request: command, sink, received_at, arrival: 0 })
-            }
-            Err(error) => {
-                sink.send(error_response(&command, code::SYSTEM_ERROR, error.to_string()));
-                None
-            }
-        }
-    }
-
-    /// Makes a copy that the leader acknowledges if the message is a duplicate, but never stores.
-    pub fn as_probe(&self, sink: ResponseSink) -> Self {
-        let payload = SendPayload { is_probe: true, ..self.payload.clone() };
-        Self { payload, request: self.request.clone(), sink, received_at: self.received_at, arrival: 0 }
-    }
-
-    /// Responds with the response that the send's probe received.
-    pub fn respond(self, response: Command) {
-        self.sink.send(response);
-    }
-
     /// Reports that the message is stored.
     pub fn acknowledge(self, node: &Node, ack: &SendAck) {
         let (sink, reply) = self.into_ack(node, ack);

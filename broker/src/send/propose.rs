@@ -10,13 +10,15 @@ use raft::{Proposal, ProposeError, Receipt, Reply};
 use store::codec;
 
 use crate::node::Node;
+use crate::node::services::send::in_flight::{Claim, ClaimOutcome};
+use crate::node::services::send::pending::SendPayload;
 use crate::node::submit::SubmitError;
 use crate::request::Rejection;
 use crate::send::check::{self, Destination};
 use crate::send::dedup::{self, DedupCheck, Duplicate};
-use crate::send::in_flight::{Claim, ClaimOutcome};
-use crate::send::outcome::{SendAck, SendError, out_of_order};
-use crate::send::unit::{self, PreparedSend, SendPayload};
+use crate::send::out_of_order;
+use crate::send::outcome::{SendAck, SendError};
+use crate::send::unit::{self, PreparedSend};
 use crate::state::{GroupConfig, SendRange, TopicConfig};
 use crate::stats::name as stat;
 use crate::topics::create;

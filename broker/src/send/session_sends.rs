@@ -14,6 +14,7 @@ use raft::ProposeError;
 use remoting::Connection;
 
 use crate::node::Node;
+use crate::node::services::send::pending::SendPayload;
 use crate::request::{Rejection, ResponseSink};
 use crate::send::PendingSend;
 use crate::send::dedup::{Duplicate, is_key_known};
@@ -21,7 +22,6 @@ use crate::send::forwarded::CAPACITY_POLL_INTERVAL;
 use crate::send::outcome::{SendAck, overtaken};
 use crate::send::propose::{self, InFlightProposal, SendPlan, StagedSend, overloaded, to_rejection};
 use crate::send::submit::CAPACITY_TIMEOUT;
-use crate::send::unit::SendPayload;
 
 /// Sends with consecutive sequence numbers, which go into one log entry.
 pub struct SessionBundle {

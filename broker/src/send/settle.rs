@@ -12,13 +12,13 @@ use tracing::debug;
 
 use crate::node::Node;
 use crate::node::group::Group;
+use crate::node::services::send::sequencer::{Bundle, QueuedBundle, WaitReason};
 use crate::request::forward::FORWARD_TIMEOUT;
 use crate::send::PendingSend;
 use crate::send::forwarded::CAPACITY_POLL_INTERVAL;
-use crate::send::outcome::{no_leader, out_of_order};
+use crate::send::out_of_order;
+use crate::send::outcome::no_leader;
 use crate::send::propose::overloaded;
-use crate::send::sequencer::Sequencer;
-use crate::send::sequencer::{Bundle, QueuedBundle, WaitReason};
 use crate::send::stored::read_ack;
 use crate::send::submit::{SendTarget, send_target, try_submit};
 
@@ -38,7 +38,7 @@ pub async fn run(node: Arc<Node>) {
         };
         tokio::select! {
             biased;
-            () = node.own::<Sequencer>().settle_wakeup.notified() => {}
+            () = node.services.sequencer.settle_wakeup.notified() => {}
             changed = views.changed() => if changed.is_err() {
                 return; // shutting down
             },
@@ -50,7 +50,7 @@ pub async fn run(node: Arc<Node>) {
 /// Responds to the sends whose deadlines have passed. Those that never left this node are rejected; the
 /// outcome of the others is unknown.
 fn expire(node: &Arc<Node>) {
-    let (in_flight, queued) = node.own::<Sequencer>().lock().take_expired(node.monotonic());
+    let (in_flight, queued) = node.services.sequencer.lock().take_expired(node.monotonic());
     for Bundle { sends, encoded: to_leader, .. } in in_flight {
         for send in sends {
             if to_leader.is_some() {
@@ -82,7 +82,7 @@ fn is_term_settled(group: &Group, term: u64) -> bool {
 
 /// Resolves the in-flight sends if their term has ended.
 fn settle(node: &Arc<Node>) {
-    let sequencer = &node.own::<Sequencer>();
+    let sequencer = &&node.services.sequencer;
     let (term, has_in_flight) = {
         let state = sequencer.lock();
         (state.term(), state.has_in_flight())
@@ -178,7 +178,7 @@ async fn acknowledge_applied(node: Arc<Node>, applied: Vec<(PendingSend, raft::R
 
 /// Submits queued sends in order. If it has to stop before the queue is empty, returns the reason.
 fn drain_queue(node: &Arc<Node>) -> Option<WaitReason> {
-    let sequencer = &node.own::<Sequencer>();
+    let sequencer = &&node.services.sequencer;
     while send_target(&node.group) != SendTarget::Unknown {
         let QueuedBundle { sends, deadline, .. } = sequencer.lock().dequeue()?;
         if let Err((sends, reason)) = try_submit(node, sends, true) {

@@ -10,8 +10,9 @@ use store::ReadError;
 
 use crate::lookup;
 use crate::node::Node;
+use crate::node::services::send::pending::SendPayload;
 use crate::send::outcome::SendAck;
-use crate::send::unit::{SendPayload, client_key};
+use crate::send::unit::client_key;
 use crate::state::Tables;
 use crate::timer;
 

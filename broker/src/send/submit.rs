@@ -13,16 +13,16 @@ use raft::ProposeError;
 use crate::node::Node;
 use crate::node::group::Group;
 use crate::node::leader::{LEADER_TIMEOUT, Leader};
+use crate::node::services::send::lanes::LaneAction;
+use crate::node::services::send::sequencer::{EncodedBundle, QueuedBundle, WaitReason};
 use crate::request::execute::execute;
 use crate::request::forward::FORWARD_TIMEOUT;
 use crate::request::{Rejection, Request, ResponseSink};
 use crate::send::PendingSend;
 use crate::send::dedup::Duplicate;
 use crate::send::outcome::overtaken;
-use crate::send::probe::{self, LaneAction};
+use crate::send::probe;
 use crate::send::propose::{self, InFlightProposal, SendPlan, StagedSend, to_rejection};
-use crate::send::sequencer::Sequencer;
-use crate::send::sequencer::{EncodedBundle, QueuedBundle, WaitReason};
 use crate::send::{unsequenced, wire};
 
 /// How long a send may wait for an overloaded leader before it is rejected.
@@ -54,7 +54,7 @@ pub fn accept_one(node: &Arc<Node>, request: Request, sink: ResponseSink) {
     if node.group.supports_sequences() {
         accept(node, PendingSend::decode(request, sink).into_iter().collect());
     } else {
-        let token = Arc::clone(&node.own::<Sequencer>().legacy_sends);
+        let token = Arc::clone(&node.services.sequencer.legacy_sends);
         execute(node, unsequenced::SPEC, request, sink.with_token(token));
     }
 }
@@ -62,7 +62,8 @@ pub fn accept_one(node: &Arc<Node>, request: Request, sink: ResponseSink) {
 /// Accepts consecutive sends from one connection. Each gets its response once its outcome is known.
 pub fn accept(node: &Arc<Node>, sends: Vec<PendingSend>) {
     let Some(client) = sends.first().map(|send| send.payload.client) else { return };
-    proceed(node, client, node.own::<Sequencer>().lanes.enter(node, client, sends));
+    let needs_probe = probe::needs_probe(node, &sends);
+    proceed(node, client, node.services.sequencer.lanes.enter(client, sends, needs_probe));
 }
 
 /// Resubmits a send that the leader suspected of being a duplicate but found to be new. This happens if the
@@ -71,7 +72,7 @@ pub fn accept(node: &Arc<Node>, sends: Vec<PendingSend>) {
 /// The send is rejected instead if it could end up behind a later send from its connection.
 pub fn resubmit(node: &Arc<Node>, send: PendingSend) {
     let client = send.payload.client;
-    match node.own::<Sequencer>().lanes.reenter(send) {
+    match node.services.sequencer.lanes.reenter(send) {
         Ok(next) => proceed(node, client, next),
         Err(send) => send.reject(node, overtaken()),
     }
@@ -83,7 +84,7 @@ fn proceed(node: &Arc<Node>, client: SocketAddr, next: LaneAction) {
         LaneAction::Drain => {
             let node = Arc::clone(node);
             platform::spawn(async move {
-                while let Some(round) = node.own::<Sequencer>().lanes.next_round(client) {
+                while let Some(round) = node.services.sequencer.lanes.next_round(client) {
                     probe::run_round(&node, round, |sends| submit_or_queue(&node, sends)).await;
                 }
             });
@@ -100,8 +101,8 @@ fn submit_or_queue(node: &Arc<Node>, sends: Vec<PendingSend>) {
         WaitReason::Closed => LEADER_TIMEOUT,
         WaitReason::Overloaded => CAPACITY_TIMEOUT,
     };
-    node.own::<Sequencer>().lock().enqueue(QueuedBundle { sends, reason, deadline: received_at + timeout });
-    node.own::<Sequencer>().settle_wakeup.notify_one();
+    node.services.sequencer.lock().enqueue(QueuedBundle { sends, reason, deadline: received_at + timeout });
+    node.services.sequencer.settle_wakeup.notify_one();
 }
 
 /// Submits sends if the sequencer admits them. `is_dequeued` is true for sends that come from the head of its
@@ -139,7 +140,7 @@ fn submit_remote(
         }
     };
     let stored_bytes = sends.iter().map(|send| send.payload.estimated_bytes()).sum();
-    let sequencer = &node.own::<Sequencer>();
+    let sequencer = &&node.services.sequencer;
     let mut state = sequencer.lock();
     if !sequencer.admits(&mut state, term, is_dequeued) {
         return Err((sends, WaitReason::Closed));
@@ -159,7 +160,7 @@ fn submit_local(
 ) -> Result<(), (Vec<PendingSend>, WaitReason)> {
     let mut builder = propose::build(node, term, sends.iter().map(|send| &send.payload));
     let staged = respond_to_unstaged(node, sends, &mut builder.plan);
-    let sequencer = &node.own::<Sequencer>();
+    let sequencer = &&node.services.sequencer;
     let mut state = sequencer.lock();
     if !staged.is_empty() && !sequencer.admits(&mut state, term, is_dequeued) {
         return Err((staged, WaitReason::Closed));
@@ -220,7 +221,7 @@ async fn await_commit(
     proposed: InFlightProposal,
     plans: Vec<SendPlan>,
 ) {
-    let sequencer = &node.own::<Sequencer>();
+    let sequencer = &&node.services.sequencer;
     match proposed.committed(node).await {
         Ok(mut committed) => {
             let last = first + plans.len() as u64 - 1;

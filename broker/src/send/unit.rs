@@ -1,18 +1,15 @@
 //! Encodes a send as units, the stored form of its messages. This is where broker properties are added,
 //! delayed and half messages are redirected, and batches are expanded.
 
-use std::net::SocketAddr;
-
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use protocol::ResponseCode as code;
-use protocol::command::send::SendRequest;
 use protocol::message::{self, UnitFields, batch, properties, sys_flag};
 use protocol::names;
 use rand::Rng;
-use serde::{Deserialize, Serialize};
 
 use crate::delay;
 use crate::node::Node;
+use crate::node::services::send::pending::SendPayload;
 use crate::request::Rejection;
 use crate::send::batch::{InheritedProperties, check_expansion};
 use crate::send::check::{self, Destination, TopicLayout};
@@ -21,30 +18,6 @@ use crate::state::FilterType;
 use crate::stats::MessageType;
 use crate::timer::{self, accept};
 use crate::transaction::{self, HalfMessage};
-
-/// A message or a batch, as the client sent it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SendPayload {
-    /// The client's address, as seen by the node that accepted the send.
-    pub client: SocketAddr,
-    /// If set, the send is acknowledged if it duplicates a stored message, but is never stored itself.
-    pub is_probe: bool,
-    pub header: SendRequest,
-    /// The message body, or all members of a batch.
-    pub body: Bytes,
-}
-
-impl SendPayload {
-    /// Estimates the send's size in a log entry. Every member of a batch is stored with the topic and the
-    /// batch's properties.
-    pub fn estimated_bytes(&self) -> usize {
-        /// The fixed fields of a unit, plus the properties that the broker adds.
-        const OVERHEAD_BYTES: usize = 256;
-        let count = if self.header.batch { batch::decode(&self.body).count().max(1) } else { 1 };
-        let per_message_bytes = self.header.properties.len() + self.header.topic.len() + OVERHEAD_BYTES;
-        count.saturating_mul(per_message_bytes).saturating_add(self.body.len())
-    }
-}
 
 /// The space for units and effects in one proposal. The rest of the entry is reserved for the record of its
 /// sequence numbers.

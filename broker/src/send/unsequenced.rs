@@ -12,13 +12,14 @@ use raft::ProposeError;
 use store::codec::EFFECTS_SINCE;
 
 use crate::node::Node;
+use crate::node::services::send::pending::SendPayload;
 use crate::request::permissions::{Permission, Resource};
 use crate::request::{
     HandlerFn, HandlerResult, HandlerSpec, Request, RequestError, RetryPolicy, ServedBy, error_response,
 };
-use crate::send::outcome::{SendAck, SendError, out_of_order};
+use crate::send::out_of_order;
+use crate::send::outcome::{SendAck, SendError};
 use crate::send::propose::{self, InFlightProposal, SendPlan};
-use crate::send::unit::SendPayload;
 use crate::send::{check, response, send_search};
 use crate::state::Action;
 use crate::topics::create;

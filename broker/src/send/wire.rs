@@ -11,9 +11,10 @@ use raft::{Receipt, Reply};
 use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, NUMBERED_SINCE, Record};
 
+use crate::node::services::send::pending::SendPayload;
 use crate::request::{Rejection, RequestError};
 use crate::send::outcome::{SendAck, SendError, no_leader};
-use crate::send::unit::{SendPayload, client_key};
+use crate::send::unit::client_key;
 
 /// Size limit for one record, comfortably above the largest message with its properties.
 const BYTES_MAX: usize = 32 << 20;

@@ -105,9 +105,8 @@ impl Session {
     }
 
     /// Removes the session after its connection has closed.
-    pub async fn retire(self: Arc<Self>, node: Arc<Node>) {
-        let sessions = node.own::<Sessions>();
-        self.fence(sessions).await;
+    pub async fn retire(self: Arc<Self>, sessions: Arc<Sessions>) {
+        self.fence(&sessions).await;
         sessions.lock().remove(&self.id);
     }
 }
@@ -118,7 +117,12 @@ impl Session {
 /// # Errors
 /// Returns an error if the request is malformed, or if this node leads a group whose feature level is too low
 /// for sessions.
-pub async fn watch(node: &Node, connection: &Connection, request: &Command) -> Result<Command, Rejection> {
+pub async fn watch(
+    node: &Node,
+    sessions: &Sessions,
+    connection: &Connection,
+    request: &Command,
+) -> Result<Command, Rejection> {
     let known_term =
         WatchRequest::read(request).map_err(invalid_request)?.serving_term.map(|term| term as u64);
     let has_changed = |view: &raft::View| {
@@ -135,8 +139,7 @@ pub async fn watch(node: &Node, connection: &Connection, request: &Command) -> R
         (view.term, view.applied_index as i64)
     };
     let is_announced = known_term == Some(term) || node.group.serving_term() == Some(term);
-    let serving_term =
-        if is_announced && node.own::<Sessions>().is_current(node, term) { term as i64 } else { 0 };
+    let serving_term = if is_announced && sessions.is_current(node, term) { term as i64 } else { 0 };
     // Only a leader is sure to know the feature level, and a new group's first leader is about to raise it.
     if serving_term != 0 && !node.group.supports_sequences() {
         let has_risen = |view: &raft::View| view.group_feature_level >= NUMBERED_SINCE;
@@ -157,11 +160,11 @@ pub async fn watch(node: &Node, connection: &Connection, request: &Command) -> R
 /// Returns an error if this node is not the leader, or if the previous session cannot be fenced in time.
 pub async fn open(
     node: &Arc<Node>,
+    sessions: &Arc<Sessions>,
     connection: &Arc<Connection>,
     request: &Command,
 ) -> Result<Command, Rejection> {
     check_level(node)?;
-    let sessions = node.own::<Sessions>();
     let previous = OpenRequest::read(request).map_err(invalid_request)?.previous;
     let previous = previous.and_then(|id| sessions.lock().get(&(id as u64)).cloned());
     if let Some(previous) = previous {
@@ -190,7 +193,7 @@ pub async fn open(
     sessions.lock().insert(id, Arc::clone(&session));
     // The connection may have closed before it had a session to retire.
     if connection.is_closed() {
-        platform::spawn(session.retire(Arc::clone(node)));
+        platform::spawn(session.retire(Arc::clone(sessions)));
     }
     Ok(success(request).with_header(&OpenResponse { session: id as i64, term: term as i64 }))
 }

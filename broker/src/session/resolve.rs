@@ -25,7 +25,7 @@ use crate::request::{
 };
 use crate::send::stored::read_ack;
 use crate::send::{SendPayload, is_send, out_of_order, response, stored_original};
-use crate::state::{SendRange, SessionJournal, SessionWrites};
+use crate::state::{SendRange, SessionWrites};
 
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 const NOT_IN_JOURNAL: &str = "the leader changed, and the new leader has no record of that period";
@@ -38,6 +38,7 @@ const NOT_IN_JOURNAL: &str = "the leader changed, and the new leader has no reco
 pub async fn resolve(
     node: &Arc<Node>,
     table: HandlerTable,
+    sessions: &Sessions,
     session: &Session,
     request: Request,
 ) -> Result<Command, Rejection> {
@@ -48,10 +49,10 @@ pub async fn resolve(
     // A leader only serves after applying everything from earlier terms. Within the same term, proposals may
     // still be in flight.
     if previous.term as u64 == session.term && in_flight.iter().any(|command| is_sequenced(table, command)) {
-        barrier(node, session.term).await?;
+        barrier(node, sessions, session.term).await?;
     }
     let mut writes =
-        node.own::<Arc<SessionJournal>>().writes(previous.session as u64, previous.applied_index as u64);
+        node.services.session_journal.writes(previous.session as u64, previous.applied_index as u64);
     // Terms never decrease, so a higher previous term means a different group with the same name.
     writes.is_complete &= previous.term as u64 <= session.term;
     if is_active("sent-again-unasked") {
@@ -85,8 +86,7 @@ fn is_sequenced(table: HandlerTable, command: &Command) -> bool {
 ///
 /// Resolving requires no permission, so this writes to the log only on behalf of a session that was
 /// authorized to write.
-async fn barrier(node: &Node, term: u64) -> Result<(), Rejection> {
-    let sessions = node.own::<Sessions>();
+async fn barrier(node: &Node, sessions: &Sessions, term: u64) -> Result<(), Rejection> {
     let fenced = sessions.fenced_writers.load(Ordering::Acquire);
     if sessions.settled_writers.load(Ordering::Acquire) >= fenced {
         return Ok(());

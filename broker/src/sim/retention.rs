@@ -20,7 +20,6 @@ use crate::consumer::progress;
 use crate::events::observer::alarms;
 use crate::housekeeping::drain::quorum_risk;
 use crate::node::Node;
-use crate::node::deleted_unread::clear_resolved;
 use crate::state::{Change, GroupConfig, OffsetRow, TopicConfig};
 
 const NODES: [u64; 3] = [1, 2, 3];
@@ -351,12 +350,12 @@ async fn deleted_unread_messages_are_reported_and_no_longer_count_as_lag() {
     assert_eq!(lag, MESSAGES - min);
 
     let later = node.monotonic() + Duration::from_hours(1);
-    clear_resolved(node, later);
+    node.services.deleted_unread.clear_resolved(&node.group, later);
     assert_eq!(unread_alarms(), [alarm.as_str()], "the group is still behind the gap");
     cluster.submit(store("slow", min)).await;
-    clear_resolved(node, node.monotonic());
+    node.services.deleted_unread.clear_resolved(&node.group, node.monotonic());
     assert_eq!(unread_alarms(), [alarm.as_str()], "nobody has had time to see it");
-    clear_resolved(node, later);
+    node.services.deleted_unread.clear_resolved(&node.group, later);
     assert_eq!(unread_alarms(), [""; 0]);
     cluster.stop().await;
 }

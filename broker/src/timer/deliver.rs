@@ -23,7 +23,6 @@ use crate::stats::name as stat;
 use crate::timer::QUEUE;
 use crate::timer::due_queue::{DueEntry, DueQueue};
 use crate::timer::record::{TimerReadError, TimerRecord, Undeliverable};
-use crate::timer::state::TimerState;
 
 /// How often to check for new and due records.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -87,7 +86,7 @@ async fn track_arrivals(
     let (wall_ms, now_ms) = (node.now_ms() as i64, monotonic_ms(node) + 1);
     let from = {
         let first = node.group.tables().timers().first_pending(end);
-        let mut clocks = node.own::<TimerState>().clocks();
+        let mut clocks = node.services.timers.clocks();
         clocks.trim_below(first);
         clocks.end().max(first)
     };
@@ -105,7 +104,7 @@ async fn track_arrivals(
     } else {
         None
     };
-    let mut clocks = node.own::<TimerState>().clocks();
+    let mut clocks = node.services.timers.clocks();
     for (end, leader_ms) in readings.unwrap_or_else(|| vec![(end, wall_ms)]) {
         clocks.observe(end, now_ms, leader_ms);
     }
@@ -185,7 +184,7 @@ async fn deliver_due(node: &Arc<Node>, leader_state: &mut Option<LeaderState>) {
         LeaderState { term, due_queue: DueQueue::default(), next: first, is_single_record: false, repairs }
     });
     // Only observed records have a due time.
-    if state.next < node.own::<TimerState>().clocks().end() {
+    if state.next < node.services.timers.clocks().end() {
         let (reader, due_queue, from) = (Arc::clone(node), std::mem::take(&mut state.due_queue), state.next);
         match node.platform.tasks.spawn_blocking(move || scan(&reader, due_queue, from)).await {
             Ok((due_queue, next)) => (state.due_queue, state.next) = (due_queue, next),
@@ -213,13 +212,13 @@ fn scan(node: &Node, mut due_queue: DueQueue, mut next: u64) -> io::Result<(DueQ
         }
         next += 1;
     }
-    let end = node.own::<TimerState>().clocks().end();
+    let end = node.services.timers.clocks().end();
     while next < end {
         let units = queue.read(QueueOffset(next), SCAN_UNITS.min((end - next) as usize))?;
         if units.is_empty() {
             break;
         }
-        let clocks = node.own::<TimerState>().clocks();
+        let clocks = node.services.timers.clocks();
         for unit in units {
             if !timers.is_completed(next)
                 && let Some(due_at_ms) = clocks.due_at_ms(next, Timing::from_code(unit.tag_hash))
@@ -271,7 +270,7 @@ impl LeaderState {
             due.iter().map(|(due_at_ms, offset)| (*offset, *due_at_ms)).collect();
         times.extend(deferred.into_iter().map(|(due_at_ms, offset)| (offset, due_at_ms)));
         let untaken: Vec<_> = claimed.into_iter().filter(|offset| !taken.contains(offset)).collect();
-        node.own::<TimerState>().claims.release(term, &untaken);
+        node.services.timers.claims.release(term, &untaken);
         self.requeue(untaken.into_iter().map(|offset| (times[&offset], offset)));
         if taken.is_empty() {
             return true;
@@ -287,7 +286,7 @@ impl LeaderState {
         if matches!(outcome, Err(ProposeError::Unknown)) {
             return false; // keep the claims until the next term settles the outcome
         }
-        node.own::<TimerState>().claims.release(term, &taken);
+        node.services.timers.claims.release(term, &taken);
         match outcome {
             Ok(receipt) => {
                 self.is_single_record = false;
@@ -296,9 +295,7 @@ impl LeaderState {
                 }
                 let now_ms = monotonic_ms(node);
                 for offset in &taken {
-                    node.own::<TimerState>()
-                        .lateness
-                        .record(now_ms.saturating_sub(times[offset]).max(0) as u64);
+                    node.services.timers.lateness.record(now_ms.saturating_sub(times[offset]).max(0) as u64);
                 }
                 debug!(count, log_index = receipt.log_index, "delivered timer messages");
                 true
@@ -326,7 +323,7 @@ fn claim(node: &Node, term: u64, due: &[DueEntry]) -> (Vec<u64>, Vec<u64>) {
     let due: Vec<_> = due.iter().map(|(_, offset)| *offset).collect();
     let tables = node.group.tables();
     let is_taken = |offset| tables.timers().is_completed(offset);
-    let claimed = node.own::<TimerState>().claims.claim(term, due.iter().copied(), is_taken);
+    let claimed = node.services.timers.claims.claim(term, due.iter().copied(), is_taken);
     let mut busy = Vec::new();
     if claimed.len() < due.len() {
         busy.extend(due.iter().copied().filter(|offset| !is_taken(*offset) && !claimed.contains(offset)));
@@ -355,7 +352,7 @@ fn build_batch(node: &Node, offsets: &[u64], now_ms: i64) -> Batch {
         // damaged.
         let due_at_ms = record
             .as_ref()
-            .and_then(|record| node.own::<TimerState>().clocks().due_at_ms(*offset, record.timing));
+            .and_then(|record| node.services.timers.clocks().due_at_ms(*offset, record.timing));
         if let Some(due_at_ms) = due_at_ms.filter(|due_at_ms| *due_at_ms > now_ms) {
             batch.deferred.push((due_at_ms, *offset));
             continue;

@@ -10,24 +10,21 @@
 //!
 //! | File | Responsibility |
 //! |---|---|
-//! | `accept.rs`, `client_clock.rs` | Computing the requested delay |
-//! | `clocks.rs` | Converting due times to each node's monotonic clock |
+//! | `accept.rs` | Computing the requested delay |
 //! | `due_queue.rs`, `deliver.rs` | Finding and delivering due records |
-//! | `claims.rs` | Making sure that a record is taken only once |
 //! | `recall.rs`, `requests.rs` | Recalling a message |
 //! | `relocate.rs` | Moving old records forward so that the log can be purged |
+//!
+//! The claims that keep a record from being taken twice, and the clock conversions, are in
+//! `node/services/timer/`.
 
 pub mod accept;
-mod claims;
-mod client_clock;
-mod clocks;
 pub mod deliver;
 mod due_queue;
 pub mod recall;
 mod record;
 pub mod relocate;
 pub mod requests;
-pub mod state;
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -41,7 +38,6 @@ use store::codec::MESSAGING_SINCE;
 use crate::delay;
 use crate::node::Node;
 use crate::request::Rejection;
-use crate::timer::state::TimerState;
 use accept::TimerLimits;
 
 /// The timer topic has one queue.
@@ -103,7 +99,7 @@ pub fn defer(
 
 /// Estimates the current time on the clock of a client whose latest message was sent at `born_ms`.
 pub fn client_time_ms(node: &Node, client: SocketAddr, born_ms: i64) -> i64 {
-    node.own::<TimerState>().client_clocks.time_at(client, born_ms, node.monotonic())
+    node.services.timers.client_clocks.time_at(client, born_ms, node.monotonic())
 }
 
 fn limits(node: &Node) -> TimerLimits {

@@ -20,7 +20,6 @@ use tracing::debug;
 use crate::lookup;
 use crate::node::Node;
 use crate::timer::deliver::proposal;
-use crate::timer::state::TimerState;
 
 /// How long to wait for the outcome of a concurrent delivery.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -110,17 +109,17 @@ async fn take(node: &Node, term: u64, pending: &[u64]) -> Result<bool, RecallErr
     let claimed = {
         let tables = node.group.tables();
         let is_taken = |offset| tables.timers().is_completed(offset);
-        node.own::<TimerState>().claims.claim(term, pending.iter().copied(), is_taken)
+        node.services.timers.claims.claim(term, pending.iter().copied(), is_taken)
     };
     if claimed.len() < pending.len() {
-        node.own::<TimerState>().claims.release(term, &claimed);
+        node.services.timers.claims.release(term, &claimed);
         return Ok(false);
     }
     let proposal = proposal(BytesMut::new(), 0, pending)?;
     let outcome = node.group.raft.propose_in_term(term, proposal).await;
     match outcome {
         Err(ProposeError::Unknown) => return Err(RecallError::Unsettled), // claimed until the term ends
-        _ => node.own::<TimerState>().claims.release(term, pending),
+        _ => node.services.timers.claims.release(term, pending),
     }
     match outcome {
         Ok(_) => Ok(true),
@@ -173,7 +172,7 @@ fn find(node: &Node, target: &RecallHandle) -> Result<MessageState, RecallError>
     if !pending.is_empty() {
         return Ok(MessageState::Pending(pending));
     }
-    if taken.iter().any(|offset| node.own::<TimerState>().claims.is_claimed(*offset)) {
+    if taken.iter().any(|offset| node.services.timers.claims.is_claimed(*offset)) {
         // A delivery takes the record shortly before its message shows up in the index.
         return Ok(MessageState::Unsettled);
     }

@@ -26,7 +26,6 @@ use crate::stats::name as stat;
 use crate::timer::QUEUE;
 use crate::timer::deliver::{proposal, set_aside};
 use crate::timer::record::{TimerRecord, Undeliverable};
-use crate::timer::state::TimerState;
 
 /// How often to check for records to relocate.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -93,13 +92,13 @@ async fn relocate_batch(node: &Arc<Node>, term: u64) -> bool {
         }
         Err(error) => {
             warn!(%error, "failed to encode a relocation of timer messages");
-            node.own::<TimerState>().claims.release(term, &taken);
+            node.services.timers.claims.release(term, &taken);
             return false;
         }
     };
     // If the outcome is unknown, keep the claims for the rest of the term.
     if !matches!(outcome, Err(ProposeError::Unknown)) {
-        node.own::<TimerState>().claims.release(term, &taken);
+        node.services.timers.claims.release(term, &taken);
     }
     match &outcome {
         Ok(_) => debug!(count, first = taken[0], "relocated timer messages"),
@@ -128,7 +127,7 @@ fn build_batch(node: &Node, term: u64) -> io::Result<Batch> {
     let candidates = candidates(node, &queue, limits, is_full)?;
     let claimed = {
         let tables = node.group.tables();
-        node.own::<TimerState>().claims.claim(term, candidates, |offset| tables.timers().is_completed(offset))
+        node.services.timers.claims.claim(term, candidates, |offset| tables.timers().is_completed(offset))
     };
     let (mut skipped, mut last_verified) = (Vec::new(), VerifiedEntry::default());
     let batch_bytes = node.group.release_batch_bytes();
@@ -140,7 +139,7 @@ fn build_batch(node: &Node, term: u64) -> io::Result<Batch> {
             skipped.push(offset); // the delivery task reports read errors
             continue;
         };
-        let due_at_ms = node.own::<TimerState>().clocks().due_at_ms(offset, record.timing);
+        let due_at_ms = node.services.timers.clocks().due_at_ms(offset, record.timing);
         let now_ms = node.monotonic().as_millis() as i64;
         let may_move = !is_full || record.commitlog_offset < limits.move_timers_below;
         let copied = match due_at_ms.map(|due_at_ms| due_at_ms.saturating_sub(now_ms)) {
@@ -162,7 +161,7 @@ fn build_batch(node: &Node, term: u64) -> io::Result<Batch> {
         }
         batch.taken.push(offset);
     }
-    node.own::<TimerState>().claims.release(term, &skipped);
+    node.services.timers.claims.release(term, &skipped);
     Ok(batch)
 }
 

@@ -11,7 +11,6 @@ use crate::state::{Change, GroupConfig, TopicConfig};
 use crate::topics::attributes::{self, AttributeError, GROUP_ATTRIBUTES};
 use crate::topics::create;
 use crate::topics::defaults;
-use crate::topics::recent_removals::RecentRemovals;
 
 /// The most queues that a topic can have.
 const QUEUES_MAX: i32 = 65_536;
@@ -52,7 +51,7 @@ pub async fn update(
         let signed = signed.collect::<Vec<_>>().join(",");
         let group = GroupConfig::from(requested);
         let before = node.group.tables().group(&group.name).map(|existing| existing.attributes.clone());
-        let signed = node.own::<RecentRemovals>().drop_repeats(
+        let signed = node.services.recent_removals.drop_repeats(
             &group.name,
             &signed,
             before.as_ref(),

@@ -4,6 +4,5 @@ pub mod attributes;
 pub mod create;
 pub mod defaults;
 pub mod group;
-pub mod recent_removals;
 pub mod requests;
 pub mod topic;

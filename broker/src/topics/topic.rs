@@ -15,7 +15,6 @@ use crate::state::{Change, FilterType, TopicConfig, WINDOW_ATTRIBUTE};
 use crate::stats::name as stat;
 use crate::topics::attributes::{self, AttributeError, TOPIC_ATTRIBUTES};
 use crate::topics::create;
-use crate::topics::recent_removals::RecentRemovals;
 
 /// More than enough for every supported attribute.
 const ATTRIBUTES_BYTES_MAX: usize = 4_096;
@@ -165,7 +164,7 @@ fn build_config(
     }
     let before = existing.map(|topic| &topic.attributes);
     let attributes =
-        node.own::<RecentRemovals>().drop_repeats(&requested.topic, attributes, before, node.monotonic());
+        node.services.recent_removals.drop_repeats(&requested.topic, attributes, before, node.monotonic());
     let attributes = attributes::apply_changes(&attributes, TOPIC_ATTRIBUTES, before)?;
     if attributes.contains_key(WINDOW_ATTRIBUTE) && !create::supports_dedup(node) {
         return Err(TopicError::DedupUnsupported);

@@ -28,7 +28,6 @@ use crate::node::clients::wire::Push;
 use crate::node::clients::{ClientInfo, Endpoint};
 use crate::state::{HalfEnded, HalfSource, HalfState, HalvesChecked, TopicConfig, TransactionEnd};
 use crate::topics::create;
-use crate::transaction::HalfClaims;
 
 /// How often to check for half messages that are due.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -293,7 +292,7 @@ impl Checker {
         copy: Option<BytesMut>,
     ) -> Result<bool, EndError> {
         // Another task is ending it. The caller reschedules it in case that fails.
-        let Ok(mut claim) = node.own::<HalfClaims>().claim(self.term, half) else {
+        let Ok(mut claim) = node.services.half_claims.claim(self.term, half) else {
             return Err(EndError::NotLeader);
         };
         if !matches!(node.group.tables().half_messages().state(half), HalfState::Open { .. }) {

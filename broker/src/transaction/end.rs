@@ -12,16 +12,15 @@ use raft::{Proposal, ProposeError};
 use store::codec::{self, CodecError};
 use tracing::{debug, warn};
 
-use super::claims::ClaimError;
 use super::record::{self, TooManyReads};
 use crate::access;
 use crate::delay;
 use crate::node::Node;
+use crate::node::services::half_claims::ClaimError;
 use crate::request::{Rejection, Request};
 use crate::state::{Action, HalfEnded, HalfState, TransactionEnd};
 use crate::stats::{MessageType, name as stat};
 use crate::timer;
-use crate::transaction::HalfClaims;
 
 /// A producer's decision about a half message.
 #[derive(Clone, Debug)]
@@ -109,7 +108,7 @@ pub async fn end(
         return Err(EndError::WrongHalf);
     }
     loop {
-        let mut claim = match node.own::<HalfClaims>().claim(term, decision.half) {
+        let mut claim = match node.services.half_claims.claim(term, decision.half) {
             Ok(claim) => claim,
             Err(ClaimError::Busy(released)) => {
                 let _ = released.await; // the channel closes on release

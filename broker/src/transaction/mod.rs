@@ -6,12 +6,11 @@
 //! message is never delivered twice.
 //!
 //! Each decision is made from the applied state and proposed in the same term, and at most one is in flight
-//! per half message ([`HalfClaims`]). An effect that finds its row already closed therefore means that the
+//! per half message (`HalfClaims`). An effect that finds its row already closed therefore means that the
 //! log is corrupt, and it halts the node.
 
 mod check_back;
 mod check_request;
-mod claims;
 mod end;
 mod half;
 mod record;
@@ -20,5 +19,4 @@ mod resume;
 mod schedule;
 
 pub use check_back::run_check_backs;
-pub use claims::HalfClaims;
 pub use half::{HalfMessage, check_final_size, check_half, is_half};

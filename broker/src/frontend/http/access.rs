@@ -10,11 +10,11 @@ use protocol::signature::{Credentials, HttpProof};
 use serde_json::json;
 use tracing::info;
 
-use crate::access::authorize::{AccessDenied, authorize, enabled_user, printable};
-use crate::access::report::{self, AccessReport, Caller};
-use crate::access::resources::ResourceAccess;
+use crate::access::authorize::{authorize, enabled_user, printable};
+use crate::access::report::{self, Caller};
 use crate::config::{AccessMode, HttpAccess};
 use crate::node::Node;
+use crate::node::services::access::denied::{AccessDenied, ResourceAccess};
 use crate::state::{Action, ResourceKind};
 
 /// Maximum clock skew between the node and a caller that signs its request.
@@ -29,7 +29,7 @@ pub async fn access(State(node): State<Arc<Node>>) -> Response {
 }
 
 pub async fn clear(State(node): State<Arc<Node>>) -> Response {
-    node.own::<AccessReport>().clear();
+    report::clear(&node);
     web::json(StatusCode::OK, &json!({"node": raft::node_name(node.group.node_id())}))
 }
 
@@ -79,7 +79,7 @@ pub async fn require_permission(
     let user = proof.as_ref().map_or("", |proof| &proof.access_key);
     if let (Err(denied), AccessMode::Observe | AccessMode::Enforce) = (&decision, mode) {
         let caller = Caller { user, from, connection: None };
-        node.own::<AccessReport>().record(&node, &caller, vec![(Some(access), denied.clone())]);
+        report::record(&node, &caller, vec![(Some(access), denied.clone())]);
         if mode == AccessMode::Enforce {
             let error = format!(
                 "refused: {denied} This endpoint requires a user: use `curl -u`, or tools.yml for `trireme \

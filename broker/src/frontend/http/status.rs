@@ -19,8 +19,6 @@ use crate::node::Node;
 use crate::node::events::peers;
 use crate::node::events::peers::lag_entries;
 use crate::node::peer_call::PeerInfo;
-use crate::node::second_name::SecondName;
-use crate::pull::types::HeldPulls;
 
 pub async fn status(State(node): State<Arc<Node>>) -> Response {
     web::json(StatusCode::OK, &build_status(&node))
@@ -59,7 +57,7 @@ fn build_status(node: &Node) -> Status {
         quorum_ack_age_ms: view.quorum_ack_age_ms(),
         voters: view.voters.iter().copied().map(node_name).collect(),
         members: peers::rows(&view, node.group.node_id(), &node.events.peers),
-        second_name: node.own::<SecondName>().is_held().then(|| names::second_name(node.group.name())),
+        second_name: node.services.second_name.is_held().then(|| names::second_name(node.group.name())),
         drained_in_ms: drain::time_remaining(node).map(|left| left.as_millis() as u64),
         alarms: observer::alarms(node, &view),
         disk: disk(node),
@@ -72,7 +70,7 @@ fn build_status(node: &Node) -> Status {
         unwritten: unwritten(node),
         damaged: node.group.log.damage().into_iter().map(damage).collect(),
         repaired: node.group.log.repair_count(),
-        held_pulls: node.own::<Arc<HeldPulls>>().len() as u64,
+        held_pulls: node.services.held_pulls.len() as u64,
         cold_reads: node.cold_reads() as u64,
         connections: node.connection_count() as u64,
         started_ms: node.started_ms,

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 /// Which backlog a cached time belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum LagKind {
+pub enum LagKind {
     /// Messages that have not been consumed.
     Unconsumed,
     /// Messages that have not been pulled.
@@ -14,8 +14,8 @@ pub(super) enum LagKind {
 }
 
 /// `topic@group`, queue id and kind of backlog.
-pub(super) type LagKey = (String, i32, LagKind);
+pub type LagKey = (String, i32, LagKind);
 
 /// The queue offset and store time of each backlog's oldest message.
 #[derive(Default)]
-pub struct LagCache(pub(super) Mutex<HashMap<LagKey, (i64, i64)>>);
+pub struct LagCache(pub Mutex<HashMap<LagKey, (i64, i64)>>);

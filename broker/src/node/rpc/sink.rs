@@ -7,7 +7,7 @@ use protocol::{Command, ExtFields};
 use remoting::{Reply, Responder};
 use tokio::sync::oneshot;
 
-use crate::request::{Rejection, Response};
+use crate::node::rpc::{Rejection, Response};
 use crate::stats::rpc_times::RpcTimer;
 
 /// Checks the client's permissions again before the response to a long poll is sent.

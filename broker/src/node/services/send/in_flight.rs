@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use platform::watch;
+use protocol::ResponseCode as code;
 use raft::Receipt;
 use store::CommitlogOffset;
 
-use crate::request::Rejection;
-use crate::send::outcome::out_of_order;
+use crate::node::rpc::Rejection;
 
 /// Maximum number of mismatched offsets to remember.
 const MISMATCHES_MAX: usize = 1 << 16;
@@ -174,6 +174,14 @@ impl Drop for Claim {
             });
         }
     }
+}
+
+/// The rejection for a send that cannot be retried, because it would land behind later messages from its
+/// connection.
+pub fn out_of_order() -> Rejection {
+    let remark = "not stored: the leader changed, and later messages from this connection are already stored; send \
+         it again";
+    Rejection::new(code::SERVICE_NOT_AVAILABLE, remark)
 }
 
 #[cfg(test)]

@@ -14,8 +14,8 @@ const LATENESS_BUCKETS_MS: [u64; 9] = [10, 25, 50, 100, 200, 500, 1_000, 5_000, 
 #[derive(Debug)]
 pub struct TimerState {
     clocks: Mutex<ClockOffsets>,
-    pub(super) claims: TimerClaims,
-    pub(super) client_clocks: ClientClocks,
+    pub claims: TimerClaims,
+    pub client_clocks: ClientClocks,
     /// The time from a message's due time to the commit of its delivery, in milliseconds.
     pub lateness: Histogram,
 }
@@ -33,7 +33,7 @@ impl Default for TimerState {
 
 impl TimerState {
     /// Locks the clock offsets of the pending records.
-    pub(super) fn clocks(&self) -> MutexGuard<'_, ClockOffsets> {
+    pub fn clocks(&self) -> MutexGuard<'_, ClockOffsets> {
         self.clocks.lock()
     }
 }

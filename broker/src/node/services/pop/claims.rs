@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::pop::waiters::{ANY_QUEUE, PopWaiters};
+use crate::node::services::pop::waiters::{ANY_QUEUE, PopWaiters};
 use crate::state::PoppedQueue;
 
 /// The claimed queues. The flag records whether another pop has tried to claim the queue.
@@ -70,7 +70,7 @@ impl Drop for QueueClaim {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pull::types::Filter;
+    use crate::node::services::pull::types::Filter;
 
     #[tokio::test]
     async fn releasing_a_contended_claim_wakes_a_waiter() {

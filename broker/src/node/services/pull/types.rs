@@ -7,11 +7,11 @@ use protocol::command::pull::PullRequest;
 use protocol::subscription::SubscriptionData;
 use sql92::Expression;
 
-use crate::node::confirm::ConfirmError;
+use crate::node::confirm_error::ConfirmError;
+use crate::node::rpc::Rejection;
+use crate::node::services::pull::long_poll::{LongPolls, TagMatcher};
+use crate::node::services::pull::read_result::ReadResult;
 use crate::node::submit::SubmitError;
-use crate::pull::long_poll::{LongPolls, TagMatcher};
-use crate::pull::read_result::ReadResult;
-use crate::request::Rejection;
 
 /// The result of a successful pull.
 #[derive(Debug)]
@@ -86,19 +86,19 @@ pub type PullCallback = Box<dyn FnOnce(Result<PullResult, PullError>) + Send>;
 
 /// A pull in progress. It is a plain value, so holding it for long polling needs no task.
 pub struct HeldPull {
-    pub(super) header: PullRequest,
-    pub(super) filter: Filter,
+    pub header: PullRequest,
+    pub filter: Filter,
     /// The queue offset of the next read. Nothing before it matches the filter.
-    pub(super) next: i64,
+    pub next: i64,
     /// The monotonic time at which the long poll expires. Set when the pull is first held.
-    pub(super) deadline: Option<Duration>,
+    pub deadline: Option<Duration>,
     /// Whether this node is known to have applied everything that was committed when the pull arrived.
-    pub(super) has_caught_up: bool,
-    pub(super) on_done: PullCallback,
+    pub has_caught_up: bool,
+    pub on_done: PullCallback,
 }
 
 impl HeldPull {
-    pub(super) fn new(header: PullRequest, filter: Filter, on_done: PullCallback) -> Self {
+    pub fn new(header: PullRequest, filter: Filter, on_done: PullCallback) -> Self {
         Self { next: header.queue_offset, header, filter, deadline: None, has_caught_up: false, on_done }
     }
 }

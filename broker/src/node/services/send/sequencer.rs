@@ -14,8 +14,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use crate::send::PendingSend;
-use crate::send::probe::Lanes;
+use super::lanes::Lanes;
+use super::pending::PendingSend;
 use crate::state::AppliedSends;
 
 /// Assigns sequence numbers to sends and tracks them while they are in flight. There is one per node.

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use protocol::names;
 use tokio::sync::oneshot;
 
-use crate::pull::types::Filter;
+use crate::node::services::pull::types::Filter;
 
 /// Matches any queue. On the wire, any negative id means this.
 pub const ANY_QUEUE: i32 = -1;

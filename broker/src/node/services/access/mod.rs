@@ -1,0 +1,4 @@
+//! State of access control.
+
+pub mod denial_log;
+pub mod denied;

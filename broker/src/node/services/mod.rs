@@ -1,0 +1,95 @@
+//! The in-memory state of individual features.
+//!
+//! This module holds data structures only, and none of them knows about `Node`. The code that drives them
+//! lives in each feature's own module, such as `send/` or `pull/`, and reaches them as `node.services.<field>`.
+//! Keeping the state below the node is what lets it be a plain field without an import cycle.
+
+pub mod access;
+pub mod half_claims;
+pub mod lag_cache;
+pub mod pop;
+pub mod pull;
+pub mod recent_removals;
+pub mod send;
+pub mod timer;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use parking_lot::Mutex;
+use store::CommitlogOffset;
+
+use self::access::denial_log::DenialLog;
+use self::half_claims::HalfClaims;
+use self::lag_cache::LagCache;
+use self::pop::claims::QueueClaims;
+use self::pop::waiters::PopWaiters;
+use self::pull::throttle::Throttle;
+use self::pull::types::HeldPulls;
+use self::recent_removals::RecentRemovals;
+use self::send::in_flight::InFlightKeys;
+use self::send::sequencer::Sequencer;
+use self::timer::state::TimerState;
+use crate::node::deleted_unread::DeletedUnread;
+use crate::node::peer_status::PeerStatus;
+use crate::node::routes::Routes;
+use crate::node::second_name::SecondName;
+use crate::node::write_rate::WriteRate;
+use crate::state::lock_clock::LockClock;
+use crate::state::{AppliedChanges, SessionJournal};
+
+/// Per-feature state, built in `open.rs`. None of it outlives the process.
+pub struct Services {
+    /// Orders the sends of this node's clients.
+    pub sequencer: Sequencer,
+    /// Unique keys of the sends that this leader has proposed but not yet applied.
+    pub in_flight_keys: Arc<InFlightKeys>,
+    /// The outcomes of this node's sequenced changes.
+    pub applied_changes: Arc<AppliedChanges>,
+    /// What proxy sessions have stored recently.
+    pub session_journal: Arc<SessionJournal>,
+    /// How fast the log is growing.
+    pub write_rate: WriteRate,
+    /// Pulls that are waiting for a message.
+    pub held_pulls: Arc<HeldPulls>,
+    /// Slows down pulls of old messages while sends keep the node busy.
+    pub throttle: Throttle,
+    /// The queues that a pop is reading.
+    pub pop_claims: QueueClaims,
+    /// Pops that are waiting for a message.
+    pub pop_waiters: Arc<PopWaiters>,
+    /// The clock that queue locks expire by.
+    pub lock_clock: Arc<LockClock>,
+    /// Claims and clock offsets for timer messages.
+    pub timers: TimerState,
+    /// The half messages that this leader is ending.
+    pub half_claims: HalfClaims,
+    /// Topic and group attributes that were just removed.
+    pub recent_removals: RecentRemovals,
+    /// Which nodes clients may still have in their routes.
+    pub routes: Routes,
+    /// This node's lease on the group's second name.
+    pub second_name: SecondName,
+    /// What the other nodes last reported.
+    pub peer_status: PeerStatus,
+    /// Set while this node remains leader despite being unfit, because no peer can take over.
+    pub keeps_leadership: AtomicBool,
+    /// Monotonic time of the pause detector's last tick, or 0 before the first one.
+    pub last_tick_ms: AtomicU64,
+    /// The offset that the queues and the key index were last trimmed to. Locked during a trim.
+    pub trimmed_to: tokio::sync::Mutex<CommitlogOffset>,
+    /// Serializes purges of old segments.
+    pub purge_lock: tokio::sync::Mutex<()>,
+    /// Messages that retention deleted before they were consumed.
+    pub deleted_unread: DeletedUnread,
+    /// Store times for the consumer lag metrics.
+    pub lag_cache: LagCache,
+    /// TLS for this node's ports.
+    pub tls_server: Arc<tls::Server>,
+    /// TLS for connections to name servers, if enabled.
+    pub tls_client: Option<Arc<tls::Client>>,
+    /// Serializes changes to users, so that a check against the tables still holds when the change is applied.
+    pub user_changes: tokio::sync::Mutex<()>,
+    /// Denied requests, for the access report.
+    pub denials: Mutex<DenialLog>,
+}

@@ -1,0 +1,4 @@
+//! State of pop consumption: waiting pops and claimed queues.
+
+pub mod claims;
+pub mod waiters;
