@@ -1,14 +1,11 @@
 //! A simulated file: its durable contents, and the writes that have not been synced.
 
-use std::fs::File;
-use std::io::{self, IoSlice};
-
-use platform::DiskFile;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 
-use super::{SECTOR_BYTES, SimDisk, State, power_is_off};
+/// Writes are torn at multiples of this.
+pub const SECTOR_BYTES: usize = 512;
 
 /// The contents of a file.
 #[derive(Clone, Default)]
@@ -22,7 +19,7 @@ pub(super) struct Inode {
 }
 
 #[derive(Clone)]
-enum Change {
+pub(super) enum Change {
     Write { at: usize, bytes: Vec<u8> },
     Length(usize),
 }
@@ -69,6 +66,10 @@ impl Change {
 }
 
 impl Inode {
+    pub(super) fn contents(&self) -> &[u8] {
+        &self.current
+    }
+
     pub(super) fn len(&self) -> usize {
         self.current.len()
     }
@@ -86,19 +87,19 @@ impl Inode {
         }
     }
 
-    fn change(&mut self, change: Change) {
+    pub(super) fn change(&mut self, change: Change) {
         change.apply(&mut self.current);
         self.pending.push(change);
     }
 
-    fn sync(&mut self) {
+    pub(super) fn sync(&mut self) {
         for change in std::mem::take(&mut self.pending) {
             change.apply(&mut self.synced);
         }
     }
 
     /// Models a failed sync: the dirty pages are marked clean, but readers still see them.
-    fn lose_pending(&mut self) {
+    pub(super) fn lose_pending(&mut self) {
         self.pending.clear();
     }
 
@@ -125,93 +126,5 @@ impl Inode {
             }
         }
         Self { current: image.clone(), synced: image, pending: Vec::new() }
-    }
-}
-
-/// An open simulated file.
-pub(super) struct SimFile {
-    pub(super) disk: SimDisk,
-    pub(super) inode: u64,
-}
-
-impl SimFile {
-    fn with<T>(&self, act: impl FnOnce(&mut State, u64) -> io::Result<T>) -> io::Result<T> {
-        act(&mut self.disk.lock_state(), self.inode)
-    }
-
-    fn grow(&self, bytes: usize, make: impl FnOnce() -> Option<Change>) -> io::Result<()> {
-        self.with(|state, id| {
-            let cut = state.step()?;
-            let extra_bytes = bytes.saturating_sub(state.inodes[&id].current.len()) as u64;
-            if state.capacity_bytes.is_some_and(|capacity| state.used_bytes() + extra_bytes > capacity) {
-                return Err(io::Error::new(io::ErrorKind::StorageFull, "the simulated disk is full"));
-            }
-            if let Some(change) = make() {
-                state.inodes.get_mut(&id).expect("an open file has an inode").change(change);
-                state.in_flight = cut.then_some(id);
-            }
-            if cut { Err(power_is_off()) } else { Ok(()) }
-        })
-    }
-}
-
-impl DiskFile for SimFile {
-    fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        self.with(|state, id| {
-            let bytes = &state.inodes[&id].current;
-            let at = offset as usize;
-            let found = bytes.get(at..at + buf.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
-            buf.copy_from_slice(found);
-            Ok(())
-        })
-    }
-
-    fn write_all_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        let bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
-        let at = offset as usize;
-        self.grow(at + bytes.len(), || Some(Change::Write { at, bytes }))
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.with(|state, id| {
-            let cut = state.step()?;
-            let fails = state.syncs_until_error == Some(0);
-            state.syncs_until_error = state.syncs_until_error.and_then(|left| left.checked_sub(1));
-            let is_ignored = state.ignores_syncs_of(id);
-            state.record_sync(id, fails);
-            let inode = state.inodes.get_mut(&id).expect("an open file has an inode");
-            if cut {
-                return Err(power_is_off());
-            }
-            if fails {
-                inode.lose_pending();
-                return Err(io::Error::other("simulated sync failure"));
-            }
-            if !is_ignored {
-                inode.sync();
-            }
-            Ok(())
-        })
-    }
-
-    fn allocate(&self, bytes: u64) -> io::Result<()> {
-        let is_longer = self.len()? >= bytes;
-        self.grow(bytes as usize, || (!is_longer).then_some(Change::Length(bytes as usize)))
-    }
-
-    fn set_len(&self, bytes: u64) -> io::Result<()> {
-        self.grow(bytes as usize, || Some(Change::Length(bytes as usize)))
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        self.with(|state, id| Ok(state.inodes[&id].current.len() as u64))
-    }
-
-    fn start_write_back(&self, _offset: u64, _bytes: u64) {}
-
-    fn drop_cache(&self, _offset: u64, _bytes: u64) {}
-
-    fn as_file(&self) -> Option<&File> {
-        None
     }
 }

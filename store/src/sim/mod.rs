@@ -9,7 +9,8 @@ mod file;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::io;
+use std::fs::File;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -18,10 +19,8 @@ use platform::{Disk, DiskFile, DiskLock, OpenMode, Space};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 
-use file::{Inode, SimFile};
-
-/// Writes are torn at multiples of this.
-pub const SECTOR_BYTES: usize = 512;
+pub use file::SECTOR_BYTES;
+use file::{Change, Inode};
 
 /// A simulated disk. Clones share it.
 #[derive(Clone)]
@@ -407,5 +406,93 @@ impl Disk for SimDisk {
 
     fn boot_id(&self) -> String {
         format!("boot-{}", self.lock_state().boots)
+    }
+}
+
+/// An open simulated file.
+struct SimFile {
+    disk: SimDisk,
+    inode: u64,
+}
+
+impl SimFile {
+    fn with<T>(&self, act: impl FnOnce(&mut State, u64) -> io::Result<T>) -> io::Result<T> {
+        act(&mut self.disk.lock_state(), self.inode)
+    }
+
+    fn grow(&self, bytes: usize, make: impl FnOnce() -> Option<Change>) -> io::Result<()> {
+        self.with(|state, id| {
+            let cut = state.step()?;
+            let extra_bytes = bytes.saturating_sub(state.inodes[&id].len()) as u64;
+            if state.capacity_bytes.is_some_and(|capacity| state.used_bytes() + extra_bytes > capacity) {
+                return Err(io::Error::new(io::ErrorKind::StorageFull, "the simulated disk is full"));
+            }
+            if let Some(change) = make() {
+                state.inodes.get_mut(&id).expect("an open file has an inode").change(change);
+                state.in_flight = cut.then_some(id);
+            }
+            if cut { Err(power_is_off()) } else { Ok(()) }
+        })
+    }
+}
+
+impl DiskFile for SimFile {
+    fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        self.with(|state, id| {
+            let bytes = state.inodes[&id].contents();
+            let at = offset as usize;
+            let found = bytes.get(at..at + buf.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
+            buf.copy_from_slice(found);
+            Ok(())
+        })
+    }
+
+    fn write_all_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        let bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+        let at = offset as usize;
+        self.grow(at + bytes.len(), || Some(Change::Write { at, bytes }))
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.with(|state, id| {
+            let cut = state.step()?;
+            let fails = state.syncs_until_error == Some(0);
+            state.syncs_until_error = state.syncs_until_error.and_then(|left| left.checked_sub(1));
+            let is_ignored = state.ignores_syncs_of(id);
+            state.record_sync(id, fails);
+            let inode = state.inodes.get_mut(&id).expect("an open file has an inode");
+            if cut {
+                return Err(power_is_off());
+            }
+            if fails {
+                inode.lose_pending();
+                return Err(io::Error::other("simulated sync failure"));
+            }
+            if !is_ignored {
+                inode.sync();
+            }
+            Ok(())
+        })
+    }
+
+    fn allocate(&self, bytes: u64) -> io::Result<()> {
+        let is_longer = self.len()? >= bytes;
+        self.grow(bytes as usize, || (!is_longer).then_some(Change::Length(bytes as usize)))
+    }
+
+    fn set_len(&self, bytes: u64) -> io::Result<()> {
+        self.grow(bytes as usize, || Some(Change::Length(bytes as usize)))
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.with(|state, id| Ok(state.inodes[&id].len() as u64))
+    }
+
+    fn start_write_back(&self, _offset: u64, _bytes: u64) {}
+
+    fn drop_cache(&self, _offset: u64, _bytes: u64) {}
+
+    fn as_file(&self) -> Option<&File> {
+        None
     }
 }
