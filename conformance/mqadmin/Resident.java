@@ -9,9 +9,9 @@ import java.util.TimerTask;
 import org.apache.rocketmq.tools.command.MQAdminStartup;
 
 /**
- * Runs mqadmin's verbs one after the other in one process, since starting a JVM takes longer than most verbs. Each
- * line of standard input is a command line, its words between tabs; {@link #DONE} on a line of its own follows what
- * the verb said. A verb that ends the process ends this one, and its user starts another.
+ * Runs a series of mqadmin commands in one process, because starting a JVM takes longer than most commands.
+ * Each line of stdin is a command line with tab-separated arguments. The output of each command is followed
+ * by {@link #DONE} on its own line. If a command exits the process, the caller starts a new one.
  */
 public final class Resident {
     private static final String DONE = "\u0004";
@@ -32,28 +32,28 @@ public final class Resident {
         BufferedReader lines = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line = lines.readLine(); line != null; line = lines.readLine()) {
             forgetVerbs();
-            // A verb's -n is kept there.
+            // The -n option is stored in the system properties, so restore them after each command.
             Properties properties = (Properties) System.getProperties().clone();
             try {
                 MQAdminStartup.main(line.split("\t", -1));
             } catch (Throwable error) {
-                // What would have ended the tool's own process.
+                // This error would have terminated a standalone mqadmin process.
                 error.printStackTrace();
             }
             System.setProperties(properties);
             System.out.flush();
             System.err.flush();
-            // The verb may have ended its output within a line.
+            // The command's output may not end with a newline.
             System.out.println(DONE);
             System.out.flush();
         }
-        // Some verbs leave threads behind.
+        // Some commands leave threads running.
         Runtime.getRuntime().halt(0);
     }
 
     /**
-     * At the end of most verbs the tool waits for a thread of its own that looks up every 3 s only. This wakes it, once
-     * the verb is at that place.
+     * At the end of most commands, mqadmin joins a thread that only checks for shutdown every 3 s. This
+     * interrupts that thread once the command is waiting for it.
      */
     private static void hurryEnd(Thread verbs) {
         for (StackTraceElement frame : verbs.getStackTrace()) {
@@ -72,7 +72,10 @@ public final class Resident {
         }
     }
 
-    /** The objects behind the verbs keep their producers and consumers; the tool makes new ones at each start. */
+    /**
+     * Discards the command objects, which hold on to their producers and consumers. mqadmin creates new ones
+     * on each run.
+     */
     private static void forgetVerbs() throws IllegalAccessException {
         for (Field field : MQAdminStartup.class.getDeclaredFields()) {
             if (List.class.isAssignableFrom(field.getType())) {

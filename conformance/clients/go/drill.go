@@ -53,7 +53,8 @@ func startDrillProducer(o options, workload string) sendFunc {
 		producer.WithNameServer(namesrvs(o.namesrv)), producer.WithGroupName(o.topic + "-" + workload + "-p"), producer.WithRetry(o.retries),
 	}
 	if workload == "transaction" {
-		// Producers and consumers share one instance by default, and only the one that created it receives check-backs.
+		// Producers and consumers share one instance by default, and only the one that created it receives
+		// check-backs.
 		sender, err := rocketmq.NewTransactionProducer(decider{}, append(settings, producer.WithInstanceName(workload))...)
 		must(err)
 		must(sender.Start())
@@ -97,7 +98,7 @@ func produce(o options, workload string, send sendFunc) {
 	}
 }
 
-// decider commits or rolls back a transaction by the last digit of its number.
+// decider commits or rolls back a transaction, depending on the last digit of its number.
 type decider struct{}
 
 func lastDigit(message *primitive.Message) int {

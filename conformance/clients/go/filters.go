@@ -19,7 +19,7 @@ const (
 	filteredPause  = 5 * time.Millisecond
 )
 
-// kept is what a filtering consumer was given.
+// kept holds the message numbers that a filtering consumer has received.
 type kept struct {
 	sync.Mutex
 	numbers map[int]bool
@@ -35,7 +35,7 @@ func (k *kept) keep(message *primitive.MessageExt) {
 	k.numbers[number] = true
 }
 
-// wrong says how it differs from the even numbers below end.
+// wrong describes how the received numbers differ from the even numbers below end, or returns "".
 func (k *kept) wrong(end int) string {
 	k.Lock()
 	defer k.Unlock()
@@ -50,7 +50,7 @@ func (k *kept) wrong(end int) string {
 	return ""
 }
 
-// filters has a consumer that filters by SQL92, first in peace, then with the leader killed.
+// filters checks SQL92 filtering, first without faults and then while the leader is killed.
 func filters(o options) {
 	sender, err := rocketmq.NewProducer(producer.WithNameServer(namesrvs(o.namesrv)), producer.WithGroupName(o.group+"-p"))
 	if err != nil {
@@ -109,7 +109,7 @@ func filtered(o options, sender rocketmq.Producer, name string, count, killAt in
 	say("CHECK", name, wrong)
 }
 
-// sendNumber returns once the message is acknowledged, or when it is too late for it.
+// sendNumber retries a send until it is acknowledged or the deadline passes.
 func sendNumber(sender rocketmq.Producer, topic string, number int) {
 	city := "杭州"
 	if number%2 == 0 {

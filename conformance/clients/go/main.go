@@ -1,4 +1,4 @@
-// The conformance program of the Go client. Command line and output lines are described in conformance/README.md.
+// The conformance driver for the Go client. conformance/README.md describes its command line and output.
 package main
 
 import (
@@ -34,7 +34,7 @@ type options struct {
 
 var sayLock sync.Mutex
 
-// say prints one protocol line in one write, so that lines of several goroutines do not mix.
+// say prints a protocol line in a single write, so that lines from different goroutines do not interleave.
 func say(words ...any) {
 	line := strings.TrimSuffix(fmt.Sprintln(words...), "\n")
 	line = strings.Join(strings.Split(line, "\n"), " ")
@@ -65,7 +65,7 @@ func messageOf(topic string, number int) *primitive.Message {
 	return message
 }
 
-// report prints what arrived: RECV, and BAD beside it when the content is not what was sent.
+// report prints RECV for a message, followed by BAD if its content differs from what was sent.
 func report(message *primitive.MessageExt) {
 	key := message.GetKeys()
 	number, err := strconv.Atoi(strings.TrimPrefix(key, "key-"))
@@ -83,7 +83,7 @@ func report(message *primitive.MessageExt) {
 	}
 }
 
-// stopped is closed when the runner says STOP or has gone away.
+// stopped returns a channel that is closed when the runner sends STOP or closes stdin.
 func stopped() <-chan struct{} {
 	stop := make(chan struct{})
 	go func() {
@@ -106,7 +106,7 @@ func namesrvs(text string) primitive.NamesrvAddr {
 	return addresses
 }
 
-// credentials are empty without --user, and then nothing is signed.
+// credentials returns empty credentials if --user is not set, in which case requests are not signed.
 func (o options) credentials() primitive.Credentials {
 	return primitive.Credentials{AccessKey: o.user, SecretKey: o.password}
 }
@@ -152,7 +152,7 @@ func sendUntilAcked(sender rocketmq.Producer, topic string, number int, giveUpAt
 	}
 }
 
-// told prints the answer to one send, and says whether it was an acknowledgement.
+// told prints the result of a send and reports whether it was acknowledged.
 func told(number int, result *primitive.SendResult, err error) bool {
 	if err != nil {
 		say("FAIL", number, err)

@@ -16,12 +16,12 @@ import (
 const (
 	requests    = 20
 	replyWithin = 10 * time.Second
-	// The consumer has to find its queues first.
+	// The first reply has to wait until the consumer is assigned its queues.
 	firstWithin = 60 * time.Second
 	tryWithin   = 3 * time.Second
 )
 
-// check prints what came of one check.
+// check prints the result of a check.
 func check(name string, err error) {
 	if err != nil {
 		say("CHECK", name, err)
@@ -30,11 +30,11 @@ func check(name string, err error) {
 	say("CHECK", name, "ok")
 }
 
-// reply sends requests and replies to them. The leader is not killed: Request of this client ends the process with a nil
-// pointer when its connection breaks.
+// reply sends requests and replies to them. It does not kill the leader, because this client's Request panics
+// with a nil pointer dereference when its connection breaks.
 func reply(o options) {
 	requester, replier := started(o, "-requesters"), started(o, "-repliers")
-	// A consumer of this client does not start before its topic exists.
+	// This client cannot start a consumer until its topic exists.
 	if _, err := requester.SendSync(context.Background(), primitive.NewMessage(o.topic, []byte("no question"))); err != nil {
 		fail(err)
 	}
@@ -83,7 +83,7 @@ func started(o options, name string) rocketmq.Producer {
 	return made
 }
 
-// replyTo makes the reply by hand: what the client has for it is internal, and forgets the body.
+// replyTo builds the reply by hand, because the client's helper is internal and omits the body.
 func replyTo(message *primitive.MessageExt) *primitive.Message {
 	made := primitive.NewMessage(message.GetProperty(primitive.PropertyCluster)+"_REPLY_TOPIC",
 		[]byte("re: "+string(message.Body)))
@@ -94,7 +94,7 @@ func replyTo(message *primitive.MessageExt) *primitive.Message {
 	return made
 }
 
-// answered asks until there is an answer.
+// answered repeats a request until it gets a reply.
 func answered(requester rocketmq.Producer, topic string) error {
 	for giveUpAt := time.Now().Add(firstWithin); ; {
 		_, err := requester.Request(context.Background(), tryWithin, primitive.NewMessage(topic, []byte("early")))

@@ -21,8 +21,9 @@ const (
 	settledWithin        = 120 * time.Second
 )
 
-// ledger keeps what this program did and was told. Of four messages one is committed at once, one rolled back, and two
-// are undecided until the broker asks, which are committed and rolled back then. What was never begun is rolled back.
+// ledger records which messages were begun, checked back and received. Of every four messages, one is
+// committed immediately and one is rolled back. The other two stay undecided, and on check-back one is
+// committed and the other rolled back. A transaction that failed to begin is rolled back.
 type ledger struct {
 	sync.Mutex
 	begun, asked map[int]bool
@@ -79,7 +80,8 @@ func (l *ledger) receive(message *primitive.MessageExt) {
 	l.received[number][fmt.Sprint(message.Queue.QueueId, "/", message.QueueOffset)] = true
 }
 
-// missing says what has not come yet of the messages first to end; wrong what must never come.
+// missing describes a check-back or delivery that is still outstanding for the messages in [first, end).
+// Deliveries that must never happen are reported by wrong.
 func (l *ledger) missing(first, end int) string {
 	l.Lock()
 	defer l.Unlock()
@@ -89,7 +91,8 @@ func (l *ledger) missing(first, end int) string {
 			begun++
 		}
 	}
-	// After a kill this client sends to the dead leader for up to 30 s, when it asks for the route again.
+	// After a kill, this client keeps sending to the dead leader for up to 30 s, until it refreshes the
+	// route.
 	if begun <= (end-first)/8 {
 		return fmt.Sprint("only ", begun, " were begun")
 	}
@@ -145,7 +148,7 @@ func transact(o options) {
 	if err := sender.Start(); err != nil {
 		fail(err)
 	}
-	// This client's consumer cannot be started before its topic is there.
+	// This client cannot start a consumer until its topic exists.
 	begin := func(first, count int) {
 		for number := first; number < first+count; number++ {
 			if number == transactions+killAt {
@@ -154,12 +157,13 @@ func transact(o options) {
 			time.Sleep(transactionPause)
 			message := primitive.NewMessage(o.topic, []byte(fmt.Sprint("事务 ", number)))
 			message.WithProperty("number", strconv.Itoa(number))
-			// In an outage it is not begun, whatever became of its half message.
+			// During an outage the transaction counts as not begun, whether or not its half message was
+			// stored.
 			sender.SendMessageInTransaction(context.Background(), message)
 		}
 	}
 	say("READY")
-	// One that is rolled back makes the topic, and has the client know its way.
+	// Send a transaction that is rolled back, to create the topic and let the client fetch its route.
 	first := primitive.NewMessage(o.topic, []byte("first"))
 	first.WithProperty("number", "-1")
 	for tries := 0; tries < 10; tries++ {

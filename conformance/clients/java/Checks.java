@@ -1,12 +1,14 @@
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
 
-/** What every role that is a list of checks needs: a line for each, and waiting for a condition. */
+/**
+ * Base class for roles that run a list of checks. It prints a line per check and can wait for a condition.
+ */
 abstract class Checks {
     static final long WITHIN_S = 90;
     private static final long LOOK_EVERY_MS = 50;
 
-    /** Something that may fail in any way. */
+    /** A check, which fails by throwing any exception. */
     interface Check {
         void run() throws Exception;
     }
@@ -34,7 +36,7 @@ abstract class Checks {
         }
     }
 
-    /** Asks the suite to kill the leader now; it is started again. */
+    /** Asks the suite to kill the leader now. The suite restarts it afterwards. */
     static void killLeader() {
         Client.say("KILL");
     }

@@ -30,14 +30,14 @@ import org.apache.rocketmq.common.message.MessageQueue;
 import org.apache.rocketmq.remoting.RPCHook;
 
 /**
- * The conformance program of the Java client, compiled against each of its versions. Command line and output lines
- * are described in conformance/README.md.
+ * The conformance driver for the Java client, compiled against each client version. conformance/README.md
+ * describes its command line and output.
  */
 public final class Client {
     private static final String PROPERTY = "city";
     private static final String PROPERTY_VALUE = "上海";
     private static final long RETRY_PAUSE_MS = 100;
-    /** Which of two name servers start() asks is the client's own throw of a coin, at each try anew. */
+    /** On each attempt, start() picks one of the two name servers at random. */
     private static final int START_TRIES = 20;
     private static final PrintStream OUT = new PrintStream(System.out, false, StandardCharsets.UTF_8);
     private static final BufferedReader IN =
@@ -70,7 +70,7 @@ public final class Client {
             default: usage("unknown role " + words[0]);
         }
         say("DONE");
-        // Threads of the library may still be there; a user's main would end likewise.
+        // Library threads may still be running, so exit explicitly, as an application would.
         System.exit(0);
     }
 
@@ -113,7 +113,7 @@ public final class Client {
         return Integer.parseInt(options.get(name));
     }
 
-    /** One protocol line in one write, so that lines of several threads do not mix. */
+    /** Prints a protocol line in a single write, so that lines from different threads do not interleave. */
     static synchronized void say(Object... words) {
         StringBuilder line = new StringBuilder();
         for (Object word : words) {
@@ -143,7 +143,7 @@ public final class Client {
         return message;
     }
 
-    /** Prints what arrived: RECV, and BAD beside it when the content is not what was sent. */
+    /** Prints RECV for a message, followed by BAD if its content differs from what was sent. */
     private static void report(MessageExt message) {
         String key = String.valueOf(message.getKeys());
         int number = key.matches("key-\\d+") ? Integer.parseInt(key.substring("key-".length())) : -1;
@@ -158,10 +158,10 @@ public final class Client {
         }
     }
 
-    /** Returns when the runner says STOP or has gone away. */
+    /** Waits until the runner sends STOP or closes stdin. */
     private static void waitForStop() throws IOException {
         for (String line = IN.readLine(); line != null && !line.equals("STOP"); line = IN.readLine()) {
-            // Nothing else is ever said.
+            // The runner sends no other commands.
         }
     }
 
@@ -171,7 +171,7 @@ public final class Client {
             try {
                 waitForStop();
             } catch (IOException gone) {
-                // The runner has gone away: the same as STOP.
+                // The runner has exited; treat that as STOP.
             }
             stop.set(true);
         });
@@ -180,7 +180,10 @@ public final class Client {
         return stop;
     }
 
-    /** Signs as `--user` with `--password`; null without one. Versions before 5.3.3 have the hook in a module of its own. */
+    /**
+     * Returns a hook that signs requests with --user and --password, or null if there is no user. Before
+     * 5.3.3, the hook is in a separate module.
+     */
     private RPCHook hook() {
         if (text("user") == null) {
             return null;
@@ -219,7 +222,7 @@ public final class Client {
     }
 
     private void sendUntilAcked(DefaultMQProducer producer, int number, long giveUpAt) throws InterruptedException {
-        // The same each time, so that it keeps the unique key that it is given with the first try.
+        // Reuse the message on retries, so that it keeps the unique key assigned on the first attempt.
         Message message = messageOf(number);
         while (true) {
             try {
@@ -273,9 +276,9 @@ public final class Client {
     }
 
     /**
-     * A running push consumer. The client's start() asks one name server for the route and throws if that one is dead,
-     * though it knows of others (as either of two exceptions, by the step that met it); its users start it again, and
-     * so does this.
+     * Starts a push consumer. The client's start() queries a single name server for the route and throws if
+     * that one is down, even if others are configured. The exception type depends on which step failed.
+     * Applications retry in that case, and so does this method.
      */
     private DefaultMQPushConsumer startPush(Callable<DefaultMQPushConsumer> factory) throws Exception {
         for (int tries = 1; ; tries++) {
@@ -304,12 +307,13 @@ public final class Client {
             messages.forEach(Client::report);
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
-        // Without it shutdown() interrupts the listener's threads, and what they had just consumed comes again.
+        // Otherwise shutdown() interrupts the listener threads, and the messages they just consumed are
+        // redelivered.
         consumer.setAwaitTerminationMillisWhenShutdown(10_000);
         return consumer;
     }
 
-    /** The older pull consumer: queue by queue, offsets kept by the caller. */
+    /** Runs the legacy pull consumer, which reads one queue at a time and leaves offsets to the caller. */
     @SuppressWarnings("deprecation")
     private void pull() throws Exception {
         DefaultMQPullConsumer consumer = new DefaultMQPullConsumer(text("group"));
@@ -337,7 +341,7 @@ public final class Client {
         consumer.shutdown();
     }
 
-    /** The newer one: a subscription, balanced queues, poll. */
+    /** Runs the lite pull consumer, which subscribes, rebalances its queues and is polled. */
     private void lite() throws Exception {
         DefaultLitePullConsumer consumer = new DefaultLitePullConsumer(text("group"));
         consumer.setNamesrvAddr(text("namesrv"));
@@ -359,7 +363,7 @@ public final class Client {
         new Transactions(text("namesrv"), topic, text("group")).run();
     }
 
-    /** Everything else: see Odd. */
+    /** Runs the edge case checks in {@link Odd}. */
     private void odd() throws Exception {
         Odd odd = new Odd(text("namesrv"), topic, text("group"));
         say("READY");
@@ -378,14 +382,14 @@ public final class Client {
         reply.run();
     }
 
-    /** Messages with a time of delivery: see Timers. */
+    /** Runs the timer message checks in {@link Timers}. */
     private void timers() throws Exception {
         Timers timers = new Timers(text("namesrv"), topic, text("group"));
         say("READY");
         timers.run();
     }
 
-    /** Consumers that pop: see Popping. */
+    /** Runs the pop checks in {@link Popping}. */
     private void pop() throws Exception {
         Popping popping = new Popping(text("namesrv"), topic, text("group"));
         say("READY");

@@ -20,7 +20,10 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
-/** One workload of the failover and migration drills, with default settings. conformance/README.md describes the workloads. */
+/**
+ * One workload of the failover and migration drills, with default settings. conformance/README.md describes
+ * the workloads.
+ */
 final class Drill implements TransactionListener {
     private static final int KEYS = 8;
     private static final int ROLLED_BACK = 3;
@@ -75,7 +78,10 @@ final class Drill implements TransactionListener {
         }
     }
 
-    /** Sends until the process ends, except while the file WORKLOAD.pause exists. `retries` is null for the library's default. */
+    /**
+     * Sends until the process exits, pausing while the file WORKLOAD.pause exists. Pass null as
+     * {@code retries} for the library's default.
+     */
     void startProducer(int intervalMs, String retries) throws MQClientException {
         DefaultMQProducer producer = workload.equals("transaction") ? newTransactionProducer() : new DefaultMQProducer(topic + "-p");
         producer.setNamesrvAddr(namesrv);

@@ -8,14 +8,17 @@ import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.common.message.Message;
 
 /**
- * Begins an async send every so many milliseconds, whatever becomes of those before, and prints for each that is
- * acknowledged when it began and ended, in microseconds of the wall clock. For
- * cluster-tests/examples/failover.rs, which names the arguments: name server, milliseconds, topic.
+ * Starts an async send at a fixed interval, regardless of the outcome of earlier sends. For each acknowledged
+ * send, it prints the start and end as wall-clock microseconds. cluster-tests/examples/failover.rs runs it
+ * with three arguments: name server, interval in milliseconds, and topic.
  */
 public final class Failover {
     private static final int ROUTE_POLL_MS = 10;
-    /** The client asks for routes on the thread on which it sends heartbeats, and waits there for 3 s for a broker that
-        hangs: whether that falls into a round is chance, and nothing of the brokers'. */
+    /**
+     * Effectively disables heartbeats. The client refreshes routes on its heartbeat thread, which blocks for
+     * 3 s on a hung broker. Whether that happens during a round is down to chance and says nothing about the
+     * brokers.
+     */
     private static final int HEARTBEAT_MS = 3_600_000;
 
     public static void main(String[] words) throws Exception {
@@ -27,7 +30,7 @@ public final class Failover {
         producer.start();
         byte[] body = "x".repeat(100).getBytes(StandardCharsets.UTF_8);
         long next = System.nanoTime();
-        // Whoever started this program ends it by a word on its input.
+        // The parent process stops this program by writing to its stdin.
         while (System.in.available() == 0) {
             long begun = nowUs();
             try {

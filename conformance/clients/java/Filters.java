@@ -20,12 +20,12 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
-/** Consumers that filter by SQL92 over properties. */
+/** Checks of SQL92 filters on message properties. */
 final class Filters extends Checks {
     private static final int SUBSCRIPTION_PARSE_FAILED = 23;
     private static final String SQL = "city = '上海' AND (number BETWEEN 10 AND 19 OR number IN ('30', '31')) AND gone IS NULL";
     private static final Set<Integer> WANTED = IntStream.of(10, 12, 14, 16, 18, 30).boxed().collect(Collectors.toSet());
-    /** A pull that waits for a message of its own must not wait for the end of its time. */
+    /** A held pull must return this soon after a matching message is sent, well before it times out. */
     private static final long SOON_MS = 3_000;
 
     private final String namesrv;
@@ -52,7 +52,7 @@ final class Filters extends Checks {
         producer.shutdown();
     }
 
-    /** Until it is acknowledged: a leader may be missing. */
+    /** Sends a message, retrying until it is acknowledged, since the group may have no leader. */
     private void send(String toTopic, int number) throws Exception {
         Message message = new Message(toTopic, "TagA", String.valueOf(number).getBytes(StandardCharsets.UTF_8));
         message.putUserProperty("number", String.valueOf(number));
@@ -124,7 +124,7 @@ final class Filters extends Checks {
         throw new AssertionError("it was taken");
     }
 
-    /** Here the expression comes with each pull. */
+    /** The pull consumer sends the expression with each request. */
     @SuppressWarnings("deprecation")
     private void pull() throws Exception {
         DefaultMQPullConsumer consumer = new DefaultMQPullConsumer(group + "-pull");
@@ -164,7 +164,7 @@ final class Filters extends Checks {
         }
     }
 
-    /** What was refused once comes again through the retry topic, whose messages are not filtered. */
+    /** A message that fails once is redelivered through the retry topic, which is not filtered. */
     private void retry() throws Exception {
         Set<Integer> again = new ConcurrentSkipListSet<>();
         DefaultMQPushConsumer consumer = consumer("retry", topic, "number = 17", (messages, context) -> {
@@ -183,7 +183,7 @@ final class Filters extends Checks {
         }
     }
 
-    /** A pull that is held waits on while messages come that it does not want, and ends with the first that it wants. */
+    /** A held pull ignores messages that do not match, and returns with the first one that does. */
     private void waits() throws Exception {
         String quiet = topic + "-quiet";
         send(quiet, 1);
@@ -210,7 +210,7 @@ final class Filters extends Checks {
         expect(kept.stream().allMatch(number -> number % 2 == 0), "received " + kept);
     }
 
-    /** The leader dies while messages come: the next one filters as it did. */
+    /** Kills the leader during the sends. The new leader must apply the same filter. */
     private void killed() throws Exception {
         String story = topic + "-killed";
         send(story, 0);

@@ -24,7 +24,10 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
-/** What the other roles leave out: odd sizes and names, batches, compression, order, broadcasting, queries. */
+/**
+ * Edge cases that the other roles do not cover: unusual sizes and names, batches, compression, ordering,
+ * broadcasting and queries.
+ */
 final class Odd extends Checks {
     private static final int BODY_BYTES_MAX = 4 * 1024 * 1024;
     private static final int MESSAGE_ILLEGAL = 13;
@@ -67,8 +70,9 @@ final class Odd extends Checks {
     }
 
     /**
-     * 255 characters where the client takes such a name, as those before 5.5 do, and can read its retry topic, which is
-     * longer than 127 then, as those from 5.0 on can; else 120.
+     * The longest group name that this client can use. It is 255 characters if the client accepts such a name
+     * (before 5.5) and can read the resulting retry topic, whose name exceeds 127 characters (since 5.0).
+     * Otherwise it is 120.
      */
     private static int longestGroup() {
         try {
@@ -90,7 +94,7 @@ final class Odd extends Checks {
         return made;
     }
 
-    /** A consumer that keeps what it is given, from the first offset on. */
+    /** Creates a consumer that starts at the first offset and collects the messages it receives. */
     private DefaultMQPushConsumer newConsumer(String name, String instance, String ofTopic, String tags,
             ConcurrentLinkedQueue<MessageExt> kept) throws MQClientException {
         DefaultMQPushConsumer made = new DefaultMQPushConsumer(group + "-" + name);
@@ -105,7 +109,7 @@ final class Odd extends Checks {
         return made;
     }
 
-    /** Sends one body and returns it as received; its tag tells it from all others. */
+    /** Sends a body, consumes it and returns the received message. A tag separates it from other messages. */
     private MessageExt roundTrip(String toTopic, byte[] body, DefaultMQProducer by) throws Exception {
         return roundTrip(new Message(toTopic, body), by);
     }
@@ -182,7 +186,7 @@ final class Odd extends Checks {
         }
     }
 
-    /** The client itself refuses; -1 stands for any code. */
+    /** Checks that the client rejects a message. A code of -1 matches any error code. */
     private void refused(int code, byte[] body, String toTopic) throws Exception {
         try {
             producer.send(new Message(toTopic, body));
@@ -298,7 +302,10 @@ final class Odd extends Checks {
         }
     }
 
-    /** Two consumers of one group: together or, when broadcasting, each of them gets all. */
+    /**
+     * Runs two consumers in one group. They must receive every message between them, or each receive every
+     * message when broadcasting.
+     */
     private void twoConsumers(boolean broadcasting) throws Exception {
         String name = broadcasting ? "broadcasting" : "shared";
         String fresh = topic + "-" + name;

@@ -14,7 +14,9 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
-/** Two members of a group that consume in order, while leaders die and members come and go. */
+/**
+ * Checks of ordered consumption by two group members, while leaders are killed and members join and leave.
+ */
 final class Ordered extends Checks {
     private static final int KEYS = 8;
     private static final long PAUSE_MS = 5;
@@ -40,12 +42,14 @@ final class Ordered extends Checks {
         producer.shutdown();
     }
 
-    /** What a queue has given so far, and to whom. */
+    /** The highest offset delivered from a queue, and the member that is consuming from it. */
     private static final class Seen {
         private String owner;
         private long highest = -1;
 
-        /** Says what is wrong, if anything is. */
+        /**
+         * Records the start of a delivery. Returns a description of the violation, or null if there is none.
+         */
         synchronized String begin(String member, long offset) {
             if (owner != null) {
                 return offset + " is given to " + member + " while " + owner + " has the queue";
@@ -84,7 +88,7 @@ final class Ordered extends Checks {
                 wrong.add("queue " + message.getQueueId() + ": " + complaint);
             }
             try {
-                TimeUnit.MILLISECONDS.sleep(1); // so that a second owner is seen
+                TimeUnit.MILLISECONDS.sleep(1); // widen the window for detecting a second owner
             } catch (InterruptedException stopped) {
                 Thread.currentThread().interrupt();
             }
@@ -126,7 +130,7 @@ final class Ordered extends Checks {
         expect(wrong.isEmpty(), String.valueOf(wrong.peek()));
     }
 
-    /** Until it is acknowledged: a leader may be missing. */
+    /** Sends a message, retrying until it is acknowledged, since the group may have no leader. */
     private void send(String toTopic, int number, Map<Integer, Long> ends) throws Exception {
         Message message = new Message(toTopic, String.valueOf(number).getBytes(StandardCharsets.UTF_8));
         long giveUpAt = System.nanoTime() + TimeUnit.SECONDS.toNanos(WITHIN_S);

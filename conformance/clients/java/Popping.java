@@ -21,7 +21,7 @@ import org.apache.rocketmq.remoting.netty.NettyClientConfig;
 import org.apache.rocketmq.remoting.netty.NettyRemotingClient;
 import org.apache.rocketmq.remoting.protocol.RemotingCommand;
 
-/** Consumers that pop: the push consumer in pop mode, and raw requests with the leader killed in between. */
+/** Checks of pop consumption: the push consumer in pop mode, and raw requests across a leader failure. */
 final class Popping extends Checks {
     private static final int MAKE_TOPIC = 17;
     private static final int GET_ROUTE = 105;
@@ -62,7 +62,7 @@ final class Popping extends Checks {
         remoting.shutdown();
     }
 
-    /** All come; those that failed once come again; all were popped. */
+    /** Checks that every message arrives by pop, and that those that fail once are redelivered. */
     private void push(String name, boolean kills) throws Exception {
         String fresh = topic + "-" + name;
         String popping = group + "-" + name;
@@ -103,17 +103,18 @@ final class Popping extends Checks {
         expect(pulled.isEmpty(), "not popped: " + pulled);
     }
 
-    /** What was acknowledged never comes again, whoever leads. */
+    /** Checks that an acknowledged message is never redelivered, even by a new leader. */
     private void acknowledged() throws Exception {
         String fresh = topic + "-raw";
         send(fresh, 0, COUNT);
         Set<Integer> done = ConcurrentHashMap.newKeySet();
-        // The leader may commit an acknowledgement and die before it answers. Such a message may come again, or not.
+        // The leader may commit an ack and die before it responds. Such a message may or may not be
+        // redelivered.
         Set<Integer> unknown = ConcurrentHashMap.newKeySet();
         long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(WITHIN_S);
         long quietSince = 0;
         boolean killed = false;
-        // Until nothing has come for longer than a consumer has for a message.
+        // Continue until no message has arrived for longer than the invisible time.
         while (done.size() + unknown.size() < COUNT || System.currentTimeMillis() - quietSince < 2 * INVISIBLE_MS) {
             expect(System.nanoTime() < deadline, "only " + done.size() + " are done");
             List<MessageExt> messages = pop(fresh);
@@ -121,7 +122,7 @@ final class Popping extends Checks {
                 int number = Integer.parseInt(new String(message.getBody()));
                 expect(!done.contains(number), number + " was acknowledged, and comes again");
                 unknown.remove(number);
-                // Some are forgotten at first.
+                // Leave some messages unacknowledged on first delivery.
                 if (number % 20 != 3 || message.getReconsumeTimes() > 0) {
                     (ack(message) ? done : unknown).add(number);
                 }
@@ -134,16 +135,16 @@ final class Popping extends Checks {
                 killLeader();
             }
         }
-        // One acknowledgement at a time is under way, and one leader dies.
+        // Only one ack is in flight at a time, and only one leader is killed.
         expect(unknown.size() <= 1, "not acknowledged, and do not come again: " + unknown);
     }
 
-    /** Whether this client has them: from 5.4 on. */
+    /** Whether this client supports priorities, which were added in 5.4. */
     private static boolean hasPriorities() {
         return Arrays.stream(Message.class.getMethods()).anyMatch(method -> method.getName().equals("setPriority"));
     }
 
-    /** The largest comes first, whichever was sent first. */
+    /** Checks that the highest priority is delivered first, regardless of send order. */
     private void byPriority() throws Exception {
         String fresh = topic + "-priority";
         send(fresh, 0, 1);
@@ -202,7 +203,7 @@ final class Popping extends Checks {
         expect(answer != null && answer.getCode() == 0, "the mode is not set: " + answer);
     }
 
-    /** Asks the leader; null if it does not answer. */
+    /** Sends a request to the leader. Returns null if there is no response. */
     private RemotingCommand ask(String of, int code, Map<String, ?> header, String body) {
         try {
             RemotingCommand route = remoting.invokeSync(namesrv.split(";")[0], command(GET_ROUTE, Map.of("topic", of), null), CALL_MS);

@@ -15,7 +15,7 @@ import org.apache.rocketmq.common.message.MessageAccessor;
 import org.apache.rocketmq.common.message.MessageConst;
 import org.apache.rocketmq.common.message.MessageExt;
 
-/** Requests and their replies, before and after the leader was killed. */
+/** Checks of request-reply messaging, before and after the leader is killed. */
 final class Reply extends Checks {
     private static final int REQUESTS = 20;
     private static final int REPLY_WITHIN_MS = 10_000;
@@ -70,7 +70,7 @@ final class Reply extends Checks {
         try {
             replier.send(MessageUtil.createReplyMessage(message, bytes("re: " + text(message))));
         } catch (Exception error) {
-            // A request from just before the kill, whose sender waits no longer.
+            // The request was sent just before the kill, and its sender has stopped waiting.
             System.err.println("no reply to " + text(message) + ": " + oneLine(error));
         }
     }
@@ -111,7 +111,7 @@ final class Reply extends Checks {
         expect(text(replied.get(WITHIN_S, TimeUnit.SECONDS)).equals("re: later"), "another reply");
     }
 
-    /** Whoever replies is told that nobody waits, and soon. */
+    /** Checks that a reply fails quickly if the requester is gone. */
     private void requesterGone() throws Exception {
         MessageExt request = new MessageExt();
         request.setTopic(topic);
@@ -129,7 +129,7 @@ final class Reply extends Checks {
         }
     }
 
-    /** The cluster's name, as the broker wrote it into a request. */
+    /** Returns the cluster name that the broker added to a request. */
     private String cluster() throws Exception {
         Message reply = requester.request(new Message(topic, bytes("where")), REPLY_WITHIN_MS);
         String replyTopic = reply.getTopic();

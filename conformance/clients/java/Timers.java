@@ -18,14 +18,15 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
- * Messages with a time of delivery: each comes once and none early, also when the leader dies while they wait; and none that
- * was recalled. Clients before 5.0 have no methods for it, so they are called by name.
+ * Checks of timer messages. Each must be delivered once and never early, even if the leader dies while it is
+ * pending. A recalled message must not be delivered. Clients before 5.0 lack the timer methods, so they are
+ * called by reflection.
  */
 final class Timers extends Checks {
     private static final int COUNT = 60;
     private static final int MESSAGE_ILLEGAL = 13;
     private static final int ILLEGAL_OPERATION = 604;
-    /** What must never come had this long to come all the same. */
+    /** How long to wait before concluding that a message will not be delivered. */
     private static final long GRACE_MS = 2_000;
 
     private final String topic;
@@ -64,7 +65,7 @@ final class Timers extends Checks {
         producer.shutdown();
     }
 
-    /** Bodies are `NAME DUE`. */
+    /** Builds a timer message whose body is {@code NAME DUE}. */
     private Message message(String name, String method, long value, long dueMs) throws Exception {
         Message message = new Message(topic, (name + " " + dueMs).getBytes(StandardCharsets.UTF_8));
         Message.class.getMethod(method, long.class).invoke(message, value);
@@ -81,7 +82,7 @@ final class Timers extends Checks {
         return result;
     }
 
-    /** When each message was stored in its queue, by its body. */
+    /** Maps each body to the times at which it was stored in its queue. */
     private Map<String, List<Long>> came(String prefix) {
         Map<String, List<Long>> came = new TreeMap<>();
         for (MessageExt message : kept) {

@@ -14,7 +14,10 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
-/** The client's own message trace: what it notes of a message is found by the message's id, as mqadmin queryMsgTraceById does. */
+/**
+ * Checks of the client's message tracing. Trace records are looked up by message ID, as in mqadmin
+ * queryMsgTraceById.
+ */
 final class Trace extends Checks {
     private static final String TRACE_TOPIC = "RMQ_SYS_TRACE_TOPIC";
     private static final int MOST = 32;
@@ -62,7 +65,7 @@ final class Trace extends Checks {
         return consumer;
     }
 
-    /** The kinds of what was noted of a message. */
+    /** Returns the types of the trace records for a message. */
     private static Set<String> notes(DefaultMQProducer producer, String traceTopic, String id) {
         Set<String> kinds = new HashSet<>();
         try {

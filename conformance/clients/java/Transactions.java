@@ -19,8 +19,9 @@ import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
- * Transactions: of four messages one is committed at once, one rolled back, and two are undecided until the broker asks,
- * which are committed and rolled back then. What was never begun is rolled back when it is asked about.
+ * Checks of transactional messages. Of every four messages, one is committed immediately and one is rolled
+ * back. The other two stay undecided, and on check-back one is committed and the other rolled back. A
+ * transaction that failed to begin is rolled back on check-back.
  */
 final class Transactions extends Checks implements TransactionListener {
     private static final int COUNT = 40;
@@ -34,9 +35,9 @@ final class Transactions extends Checks implements TransactionListener {
     private final String group;
     /** Messages whose half message was acknowledged. */
     private final Set<Integer> begun = ConcurrentHashMap.newKeySet();
-    /** How often the broker asked about each. */
+    /** The number of check-backs for each message. */
     private final Map<Integer, Integer> asked = new ConcurrentHashMap<>();
-    /** The places at which each was received. */
+    /** The queue positions at which each message was received. */
     private final Map<Integer, Set<String>> received = new ConcurrentHashMap<>();
 
     Transactions(String namesrv, String topic, String group) {
@@ -49,7 +50,8 @@ final class Transactions extends Checks implements TransactionListener {
         TransactionMQProducer producer = new TransactionMQProducer(group + "-p");
         producer.setNamesrvAddr(namesrv);
         producer.setTransactionListener(this);
-        // A half message that the client sends again by itself would be another transaction, which nobody began.
+        // If the client resent a half message, the copy would be a second transaction that the application
+        // never began.
         producer.setRetryTimesWhenSendFailed(0);
         producer.setSendMsgTimeout(10_000);
         producer.setHeartbeatBrokerInterval(2_000);
@@ -65,7 +67,7 @@ final class Transactions extends Checks implements TransactionListener {
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
         check("commit-rollback-and-questions", () -> {
-            // Makes the topic, and has the client know its way.
+            // Create the topic, and let the client fetch its route.
             await("a first message", () -> isSent(producer));
             consumer.start();
             transact(producer, 0, COUNT);
@@ -83,7 +85,7 @@ final class Transactions extends Checks implements TransactionListener {
             try {
                 producer.sendMessageInTransaction(messageOf(number), number);
             } catch (MQClientException outage) {
-                // It is not begun, whatever became of its half message.
+                // The transaction counts as not begun, whether or not its half message was stored.
             }
             TimeUnit.MILLISECONDS.sleep(INTERVAL_MS);
         }
@@ -141,7 +143,7 @@ final class Transactions extends Checks implements TransactionListener {
         received.computeIfAbsent(numberOf(message), number -> ConcurrentHashMap.newKeySet()).add(place);
     }
 
-    /** Returns once everything has come that was committed, and everything was asked about that was not decided. */
+    /** Waits until every committed message has arrived and every undecided one has been checked back. */
     private void settled(int first, int end) throws InterruptedException {
         List<Integer> committed = IntStream.range(first, end).filter(Transactions::isCommitted).boxed()
             .filter(begun::contains).collect(Collectors.toList());

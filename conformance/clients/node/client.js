@@ -1,6 +1,6 @@
 'use strict';
 
-// The conformance program of the Node client. Command line and output lines are described in conformance/README.md.
+// The conformance driver for the Node client. conformance/README.md describes its command line and output.
 
 const httpclient = require('urllib');
 const { Consumer, Message, Producer } = require('ali-ons');
@@ -34,7 +34,7 @@ function messageOf(topic, number) {
   return message;
 }
 
-/** Prints what arrived: RECV, and BAD beside it when the content is not what was sent. */
+/** Prints RECV for a message, followed by BAD if its content differs from what was sent. */
 function report(message) {
   const key = String(message.keys);
   const number = /^key-\d+$/.test(key) ? Number(key.slice('key-'.length)) : -1;
@@ -49,7 +49,7 @@ function report(message) {
   }
 }
 
-/** Comes true when the runner says STOP or has gone away. */
+/** Resolves when the runner sends STOP or closes stdin. */
 function stopped() {
   return new Promise(resolve => {
     let heard = '';

@@ -1,4 +1,4 @@
-//! Consumers that filter by SQL92 over properties.
+//! Checks of SQL92 filters on message properties.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -12,11 +12,11 @@ use client::{
 };
 use tokio::time::Instant;
 
-use super::{Done, Options, RETRY_PAUSE, say, told};
+use super::{Options, Outcome, RETRY_INTERVAL, emit, error_chain};
 
 const SQL: &str = "city = '上海' AND (number BETWEEN 10 AND 19 OR number IN ('30', '31')) AND gone IS NULL";
-const WANTED: [u64; 6] = [10, 12, 14, 16, 18, 30];
-const WITHIN: Duration = Duration::from_secs(90);
+const EXPECTED: [u64; 6] = [10, 12, 14, 16, 18, 30];
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 type Numbers = BTreeSet<u64>;
 
@@ -27,23 +27,26 @@ struct Filters {
     producer: Producer,
 }
 
-/// Prints one line for each check.
-pub async fn run(options: &Options) -> Done {
+/// Runs all checks and prints the result of each.
+pub async fn run(options: &Options) -> Outcome {
     let (config, group) = (options.config(), options.text("group"));
     let producer = Producer::builder(format!("{group}-p"), options.config()).start().await?;
     let filters = Filters { config, topic: options.text("topic"), group, producer };
-    say("READY");
+    emit("READY");
     check("sql", filters.sql()).await;
-    check("sql-refused", filters.refused()).await;
+    check("sql-refused", filters.invalid_expression()).await;
     check("sql-pull", filters.pull()).await;
     check("sql-killed", filters.killed()).await;
     filters.producer.shutdown().await;
     Ok(())
 }
 
-async fn check(name: &str, work: impl Future<Output = Done>) {
-    let came = work.await;
-    say(came.map_or_else(|error| format!("CHECK {name} {}", told(&*error)), |()| format!("CHECK {name} ok")));
+async fn check(name: &str, work: impl Future<Output = Outcome>) {
+    let result = work.await;
+    emit(result.map_or_else(
+        |error| format!("CHECK {name} {}", error_chain(&*error)),
+        |()| format!("CHECK {name} ok"),
+    ));
 }
 
 fn number_of(message: &ReceivedMessage) -> u64 {
@@ -51,18 +54,18 @@ fn number_of(message: &ReceivedMessage) -> u64 {
 }
 
 impl Filters {
-    /// Until it is acknowledged: a leader may be missing.
-    async fn send(&self, topic: &str, number: u64) -> Done {
+    /// Sends a message, retrying until it is acknowledged, since the group may have no leader.
+    async fn send(&self, topic: &str, number: u64) -> Outcome {
         let city = if number.is_multiple_of(2) { "上海" } else { "杭州" };
-        let give_up_at = Instant::now() + WITHIN;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let message = Message::new(topic, number.to_string())
                 .with_property("city", city)
                 .with_property("number", number.to_string());
             match self.producer.send(message).await {
                 Ok(_) => return Ok(()),
-                Err(error) if Instant::now() > give_up_at => return Err(error.into()),
-                Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
+                Err(error) if Instant::now() > deadline => return Err(error.into()),
+                Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
             }
         }
     }
@@ -73,30 +76,30 @@ impl Filters {
         topic: &str,
         sql: &str,
     ) -> Result<(PushConsumer, Arc<Mutex<Numbers>>), client::ClientError> {
-        let kept = Arc::new(Mutex::new(Numbers::new()));
-        let keeper = kept.clone();
+        let inbox = Arc::new(Mutex::new(Numbers::new()));
+        let sink = inbox.clone();
         let consumer = PushConsumer::builder(format!("{}-{name}", self.group), self.config.clone())
             .subscribe(topic, Selector::sql(sql))
             .consume_from(ConsumeFrom::First)
             .start(move |message: Arc<ReceivedMessage>| {
-                keeper.lock().expect("nobody panics while it is held").insert(number_of(&message));
+                sink.lock().expect("nobody panics while it is held").insert(number_of(&message));
                 async { Consume::Success }
             })
             .await?;
-        Ok((consumer, kept))
+        Ok((consumer, inbox))
     }
 
-    async fn sql(&self) -> Done {
+    async fn sql(&self) -> Outcome {
         for number in 0..40 {
             self.send(&self.topic, number).await?;
         }
-        let (consumer, kept) = self.consumer("sql", &self.topic, SQL).await?;
-        let came = equal_soon(&kept, &WANTED.into()).await;
+        let (consumer, inbox) = self.consumer("sql", &self.topic, SQL).await?;
+        let result = wait_until_equal(&inbox, &EXPECTED.into()).await;
         consumer.shutdown().await;
-        came
+        result
     }
 
-    async fn refused(&self) -> Done {
+    async fn invalid_expression(&self) -> Outcome {
         match self.consumer("refused", &self.topic, "number BETWEEN 9 AND 1").await {
             Err(error) if error.code() == Some(ResponseCode::SUBSCRIPTION_PARSE_FAILED) => Ok(()),
             Err(error) => Err(error.into()),
@@ -104,7 +107,7 @@ impl Filters {
         }
     }
 
-    async fn pull(&self) -> Done {
+    async fn pull(&self) -> Outcome {
         let mut consumer = PullConsumer::builder(format!("{}-pull", self.group), self.config.clone())
             .wanted(Selector::sql(SQL))
             .consume_from(ConsumeFrom::First)
@@ -113,42 +116,42 @@ impl Filters {
         let queues = consumer.queues(&self.topic).await?;
         consumer.assign(queues).await?;
         let mut numbers = Numbers::new();
-        let give_up_at = Instant::now() + WITHIN;
-        while numbers.len() < WANTED.len() && Instant::now() < give_up_at {
-            numbers.extend(consumer.poll(RETRY_PAUSE).await?.iter().map(number_of));
+        let deadline = Instant::now() + TIMEOUT;
+        while numbers.len() < EXPECTED.len() && Instant::now() < deadline {
+            numbers.extend(consumer.poll(RETRY_INTERVAL).await?.iter().map(number_of));
         }
         consumer.shutdown().await;
-        if numbers == WANTED.into() { Ok(()) } else { Err(format!("pulled {numbers:?}").into()) }
+        if numbers == EXPECTED.into() { Ok(()) } else { Err(format!("pulled {numbers:?}").into()) }
     }
 
-    /// The leader dies while messages come: the next one filters as it did.
-    async fn killed(&self) -> Done {
+    /// Kills the leader during the sends. The new leader must apply the same filter.
+    async fn killed(&self) -> Outcome {
         let topic = format!("{}-killed", self.topic);
         self.send(&topic, 0).await?;
-        let (consumer, kept) = self.consumer("killed", &topic, "city = '上海' AND number >= 0").await?;
+        let (consumer, inbox) = self.consumer("killed", &topic, "city = '上海' AND number >= 0").await?;
         for number in 1..600 {
             if number == 200 {
-                say("KILL");
+                emit("KILL");
             }
             self.send(&topic, number).await?;
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        let came = equal_soon(&kept, &(0..600).step_by(2).collect()).await;
+        let result = wait_until_equal(&inbox, &(0..600).step_by(2).collect()).await;
         consumer.shutdown().await;
-        came
+        result
     }
 }
 
-async fn equal_soon(kept: &Mutex<Numbers>, wanted: &Numbers) -> Result<(), Box<dyn Error>> {
-    let give_up_at = Instant::now() + WITHIN;
+async fn wait_until_equal(inbox: &Mutex<Numbers>, expected: &Numbers) -> Result<(), Box<dyn Error>> {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        let now = kept.lock().expect("nobody panics while it is held").clone();
-        if now == *wanted {
+        let now = inbox.lock().expect("nobody panics while it is held").clone();
+        if now == *expected {
             return Ok(());
         }
-        if !now.is_subset(wanted) || Instant::now() > give_up_at {
+        if !now.is_subset(expected) || Instant::now() > deadline {
             return Err(format!("received {now:?}").into());
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }

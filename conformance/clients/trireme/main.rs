@@ -1,7 +1,7 @@
-//! The conformance program of our own client. Command line and output lines are described in
-//! `conformance/README.md`.
+//! The conformance driver for Trireme's own client. `conformance/README.md` describes its command line and
+//! output.
 //!
-//! It is built as an example of the crate: `cargo build -p client --example conformance`.
+//! It is built as an example of the client crate: `cargo build -p client --example conformance`.
 
 mod filters;
 mod odd;
@@ -29,25 +29,25 @@ use tokio::time::Instant;
 
 const PROPERTY: &str = "city";
 const PROPERTY_VALUE: &str = "上海";
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
-const POLL_WAIT: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What the program can be told to do.
+/// The roles that the first argument can select.
 const ROLES: [&str; 10] =
     ["send", "push", "pull", "lite", "odd", "reply", "timers", "transactions", "pop", "filters"];
 
-type Done = Result<(), Box<dyn Error>>;
+type Outcome = Result<(), Box<dyn Error>>;
 
-/// One protocol line in one write, so that lines of several threads do not mix.
-fn say(line: impl Display) {
+/// Prints a protocol line in a single write, so that lines from different threads do not interleave.
+fn emit(line: impl Display) {
     let line = line.to_string().split_whitespace().collect::<Vec<_>>().join(" ") + "\n";
     let mut out = std::io::stdout().lock();
-    // A runner that has gone away hears nothing; the program ends when its input does.
+    // Ignore write errors: if the runner has exited, stdin closes and the driver stops.
     let _ = out.write_all(line.as_bytes()).and_then(|()| out.flush());
 }
 
-/// An error with all its causes.
-fn told(error: &dyn Error) -> String {
+/// Formats an error and its chain of causes.
+fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -57,17 +57,17 @@ fn told(error: &dyn Error) -> String {
     text
 }
 
-/// The command line: names and values behind the role.
+/// The `--name value` pairs that follow the role on the command line.
 struct Options(HashMap<String, String>);
 
 impl Options {
-    fn parse(mut words: impl Iterator<Item = String>) -> Result<Self, String> {
+    fn parse(mut args: impl Iterator<Item = String>) -> Result<Self, String> {
         let defaults = [("tag", "*"), ("poll-ms", "30000"), ("give-up-s", "60")];
         let mut options: HashMap<_, _> =
             defaults.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        while let Some(name) = words.next() {
+        while let Some(name) = args.next() {
             let name = name.strip_prefix("--").ok_or(format!("odd word {name}"))?.to_owned();
-            let value = words.next().ok_or(format!("--{name} has no value"))?;
+            let value = args.next().ok_or(format!("--{name} has no value"))?;
             options.insert(name, value);
         }
         match ["namesrv", "topic", "group"].iter().find(|name| !options.contains_key(**name)) {
@@ -106,26 +106,26 @@ fn message_of(topic: &str, number: u64) -> Message {
         .with_property(PROPERTY, PROPERTY_VALUE)
 }
 
-/// Prints what arrived: RECV, and BAD beside it when the content is not what was sent.
+/// Prints `RECV` for a message, followed by `BAD` if its content differs from what was sent.
 fn report(message: &ReceivedMessage) {
     let tag = message.tag().unwrap_or_default();
     let key = message.keys().next().unwrap_or_default();
     let body = String::from_utf8_lossy(&message.body);
     let number = key.strip_prefix("key-").and_then(|digits| digits.parse::<u64>().ok());
     let shown = number.map_or_else(|| "-1".to_owned(), |number| number.to_string());
-    say(format!("RECV {shown} {tag} {key} {} {}", message.queue.queue_id, message.queue_offset));
+    emit(format!("RECV {shown} {tag} {key} {} {}", message.queue.queue_id, message.queue_offset));
     let property = message.property(PROPERTY).unwrap_or_default();
     match number {
-        Some(number) if body != body_of(number) => say(format!("BAD {shown} body {body}")),
-        Some(number) if tag != tag_of(number) => say(format!("BAD {shown} tag {tag}")),
-        Some(_) if property != PROPERTY_VALUE => say(format!("BAD {shown} property {property}")),
+        Some(number) if body != body_of(number) => emit(format!("BAD {shown} body {body}")),
+        Some(number) if tag != tag_of(number) => emit(format!("BAD {shown} tag {tag}")),
+        Some(_) if property != PROPERTY_VALUE => emit(format!("BAD {shown} property {property}")),
         Some(_) => {}
-        None => say(format!("BAD {shown} key {key}")),
+        None => emit(format!("BAD {shown} key {key}")),
     }
 }
 
-/// Returns when the runner says STOP or has gone away.
-async fn stopped() {
+/// Waits until the runner sends `STOP` or closes stdin.
+async fn wait_for_stop() {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         if line == "STOP" {
@@ -134,60 +134,60 @@ async fn stopped() {
     }
 }
 
-/// Prints the answer to one send, and says whether it was an acknowledgement.
-fn answered(number: u64, answer: &Result<SendResult, SendError>) -> bool {
-    match answer {
+/// Prints the result of a send. Returns `true` if it was acknowledged.
+fn report_send(number: u64, result: &Result<SendResult, SendError>) -> bool {
+    match result {
         Ok(sent) if sent.status == SendStatus::Ok => {
-            say(format!("ACK {number} {} {} {}", sent.msg_id, sent.queue.queue_id, sent.queue_offset));
+            emit(format!("ACK {number} {} {} {}", sent.msg_id, sent.queue.queue_id, sent.queue_offset));
             true
         }
         Ok(sent) => {
-            say(format!("FAIL {number} {:?}", sent.status));
+            emit(format!("FAIL {number} {:?}", sent.status));
             false
         }
         Err(error) => {
-            say(format!("FAIL {number} {}", told(error)));
+            emit(format!("FAIL {number} {}", error_chain(error)));
             false
         }
     }
 }
 
-async fn send(options: &Options) -> Done {
+async fn send(options: &Options) -> Outcome {
     let producer = Producer::builder(options.text("group"), options.config()).start().await?;
-    say("READY");
+    emit("READY");
     let topic = options.text("topic");
-    let give_up_at = Instant::now() + Duration::from_secs(options.number("give-up-s"));
+    let deadline = Instant::now() + Duration::from_secs(options.number("give-up-s"));
     let mut next = options.number("first");
     for _ in 0..options.number("sync") {
-        // A key of its own, by which it is known when it is sent again.
+        // Set the unique key here, so that the broker can recognize a retry of the same message.
         let key = format!("{}-{next}", producer.client_id());
         let message = message_of(&topic, next).with_property(properties::UNIQ_KEY, key);
-        while !answered(next, &producer.send(message.clone()).await) && Instant::now() < give_up_at {
-            tokio::time::sleep(RETRY_PAUSE).await;
+        while !report_send(next, &producer.send(message.clone()).await) && Instant::now() < deadline {
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
         next += 1;
         tokio::time::sleep(Duration::from_millis(options.number("interval-ms"))).await;
     }
     for _ in 0..options.number("oneway") {
         match producer.send_oneway(message_of(&topic, next)).await {
-            Ok(_) => say(format!("SENT {next}")),
-            Err(error) => say(format!("FAIL {next} {}", told(&error))),
+            Ok(_) => emit(format!("SENT {next}")),
+            Err(error) => emit(format!("FAIL {next} {}", error_chain(&error))),
         }
         next += 1;
     }
-    let mut under_way = Vec::new();
+    let mut in_flight = Vec::new();
     for _ in 0..options.number("async") {
-        under_way.push((next, producer.send_async(message_of(&topic, next)).await?));
+        in_flight.push((next, producer.send_async(message_of(&topic, next)).await?));
         next += 1;
     }
-    for (number, sending) in under_way {
-        answered(number, &sending.await);
+    for (number, sending) in in_flight {
+        report_send(number, &sending.await);
     }
     producer.shutdown().await;
     Ok(())
 }
 
-async fn push(options: &Options) -> Done {
+async fn push(options: &Options) -> Outcome {
     let consumer = PushConsumer::builder(options.text("group"), options.config())
         .subscribe(options.text("topic"), options.text("tag"))
         .consume_from(ConsumeFrom::First)
@@ -196,13 +196,13 @@ async fn push(options: &Options) -> Done {
             Consume::Success
         })
         .await?;
-    say("READY");
-    stopped().await;
+    emit("READY");
+    wait_for_stop().await;
     consumer.shutdown().await;
     Ok(())
 }
 
-async fn pull(options: &Options) -> Done {
+async fn pull(options: &Options) -> Outcome {
     let mut consumer = PullConsumer::builder(options.text("group"), options.config())
         .wanted(options.text("tag"))
         .consume_from(ConsumeFrom::First)
@@ -210,9 +210,9 @@ async fn pull(options: &Options) -> Done {
         .await?;
     let queues = consumer.queues(&options.text("topic")).await?;
     consumer.assign(queues).await?;
-    say("READY");
-    let mut stop = pin!(stopped());
-    while let Some(messages) = unless(stop.as_mut(), consumer.poll(POLL_WAIT)).await {
+    emit("READY");
+    let mut stop = pin!(wait_for_stop());
+    while let Some(messages) = run_until(stop.as_mut(), consumer.poll(POLL_TIMEOUT)).await {
         messages?.iter().for_each(report);
     }
     consumer.commit().await?;
@@ -220,15 +220,15 @@ async fn pull(options: &Options) -> Done {
     Ok(())
 }
 
-async fn lite(options: &Options) -> Done {
+async fn lite(options: &Options) -> Outcome {
     let mut consumer = LitePullConsumer::builder(options.text("group"), options.config())
         .subscribe(options.text("topic"), options.text("tag"))
         .consume_from(ConsumeFrom::First)
         .start_polled()
         .await?;
-    say("READY");
-    let mut stop = pin!(stopped());
-    while let Some(messages) = unless(stop.as_mut(), consumer.poll(POLL_WAIT)).await {
+    emit("READY");
+    let mut stop = pin!(wait_for_stop());
+    while let Some(messages) = run_until(stop.as_mut(), consumer.poll(POLL_TIMEOUT)).await {
         messages?.iter().for_each(|message| report(message));
     }
     consumer.commit().await?;
@@ -236,8 +236,8 @@ async fn lite(options: &Options) -> Done {
     Ok(())
 }
 
-/// What `work` gives; `None` if `stop` came first.
-async fn unless<T>(stop: impl Future<Output = ()>, work: impl Future<Output = T>) -> Option<T> {
+/// Returns the output of `work`, or `None` if `stop` completes first.
+async fn run_until<T>(stop: impl Future<Output = ()>, work: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
         () = stop => None,
         done = work => Some(done),
@@ -245,16 +245,16 @@ async fn unless<T>(stop: impl Future<Output = ()>, work: impl Future<Output = T>
 }
 
 #[tokio::main]
-async fn main() -> Done {
+async fn main() -> Outcome {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
-    let mut words = std::env::args().skip(1);
-    let role = words.next().unwrap_or_default();
-    let options = match Options::parse(words) {
+    let mut args = std::env::args().skip(1);
+    let role = args.next().unwrap_or_default();
+    let options = match Options::parse(args) {
         Ok(options) if ROLES.contains(&role.as_str()) => options,
-        wrong => {
-            let why = wrong.err().unwrap_or_else(|| format!("unknown role {role:?}"));
-            eprintln!("{why}\nusage: conformance {} --namesrv A --topic T --group G …", ROLES.join("|"));
+        invalid => {
+            let reason = invalid.err().unwrap_or_else(|| format!("unknown role {role:?}"));
+            eprintln!("{reason}\nusage: conformance {} --namesrv A --topic T --group G …", ROLES.join("|"));
             std::process::exit(2);
         }
     };
@@ -270,6 +270,6 @@ async fn main() -> Done {
         "filters" => filters::run(&options).await?,
         _ => odd::run(&options).await?,
     }
-    say("DONE");
+    emit("DONE");
     Ok(())
 }

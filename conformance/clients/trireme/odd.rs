@@ -1,5 +1,5 @@
-//! What the other roles leave out: odd sizes and names, batches, compression, order, queries, members of a
-//! group.
+//! Edge cases that the other roles do not cover: unusual sizes and names, batches, compression, ordering,
+//! queries and consumer groups.
 
 mod groups;
 
@@ -15,17 +15,17 @@ use client::{
 };
 use tokio::time::Instant;
 
-use crate::{Done, Options, say, told};
+use crate::{Options, Outcome, emit, error_chain};
 
-/// Longest wait for what must come.
-const WITHIN: Duration = Duration::from_secs(40);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// The longest name of a topic.
+/// How long to wait for an expected event.
+const TIMEOUT: Duration = Duration::from_secs(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The maximum length of a topic name.
 const TOPIC_BYTES_MAX: usize = 127;
 
-/// Runs all checks and says what came of each.
-pub async fn run(options: &Options) -> Done {
-    let odd = Odd::new(options).await?;
+/// Runs all checks and prints the result of each.
+pub async fn run(options: &Options) -> Outcome {
+    let odd = EdgeCases::new(options).await?;
     check("batch", odd.batch()).await;
     for (name, kind) in [("zlib", Compression::Zlib), ("lz4", Compression::Lz4), ("zstd", Compression::Zstd)]
     {
@@ -57,31 +57,34 @@ pub async fn run(options: &Options) -> Done {
     Ok(())
 }
 
-pub async fn check(name: &str, work: impl Future<Output = Done>) {
-    let came = work.await;
-    say(came.map_or_else(|error| format!("CHECK {name} {}", told(&*error)), |()| format!("CHECK {name} ok")));
+pub async fn check(name: &str, work: impl Future<Output = Outcome>) {
+    let result = work.await;
+    emit(result.map_or_else(
+        |error| format!("CHECK {name} {}", error_chain(&*error)),
+        |()| format!("CHECK {name} ok"),
+    ));
 }
 
-pub fn expect(holds: bool, what: impl Display) -> Done {
-    if holds { Ok(()) } else { Err(what.to_string().into()) }
+pub fn expect(condition: bool, what: impl Display) -> Outcome {
+    if condition { Ok(()) } else { Err(what.to_string().into()) }
 }
 
-/// Looks again until `look` is true.
-pub async fn wait_for(what: &str, mut look: impl FnMut() -> bool) -> Done {
-    let deadline = Instant::now() + WITHIN;
-    while !look() {
-        expect(Instant::now() < deadline, format!("waited {} s for {what}", WITHIN.as_secs()))?;
-        tokio::time::sleep(LOOK_EVERY).await;
+/// Polls `condition` until it returns `true`.
+pub async fn wait_for(what: &str, mut condition: impl FnMut() -> bool) -> Outcome {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
+        expect(Instant::now() < deadline, format!("waited {} s for {what}", TIMEOUT.as_secs()))?;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-/// What a consumer was given, in the order of coming.
+/// The messages delivered to a consumer, in arrival order.
 #[derive(Clone, Default)]
-pub struct Kept(Arc<Mutex<Vec<Arc<ReceivedMessage>>>>);
+pub struct Inbox(Arc<Mutex<Vec<Arc<ReceivedMessage>>>>);
 
-impl Kept {
-    pub fn keep(&self, message: Arc<ReceivedMessage>) {
+impl Inbox {
+    pub fn push(&self, message: Arc<ReceivedMessage>) {
         self.0.lock().expect("nobody panics while it is held").push(message);
     }
 
@@ -93,7 +96,7 @@ impl Kept {
         self.0.lock().expect("nobody panics while it is held").len()
     }
 
-    /// The bodies without repeats, sorted.
+    /// The distinct bodies, sorted.
     fn bodies(&self) -> Vec<String> {
         let mut bodies: Vec<String> =
             self.all().iter().map(|message| String::from_utf8_lossy(&message.body).into_owned()).collect();
@@ -103,7 +106,7 @@ impl Kept {
     }
 }
 
-struct Odd {
+struct EdgeCases {
     config: ClientConfig,
     topic: String,
     group: String,
@@ -111,7 +114,7 @@ struct Odd {
     admin: Admin,
 }
 
-impl Odd {
+impl EdgeCases {
     async fn new(options: &Options) -> Result<Self, Box<dyn Error>> {
         let (config, group) = (options.config(), options.text("group"));
         let producer = Producer::builder(format!("{group}-p"), &config).start().await?;
@@ -127,7 +130,7 @@ impl Odd {
         format!("{}-{name}", self.topic)
     }
 
-    /// A consumer of a group of its own, from the first message on.
+    /// Builds a consumer in a separate group that starts at the first message.
     fn consumer(&self, name: &str, topic: &str, expression: &str) -> PushConsumerBuilder {
         PushConsumer::builder(self.group(name), &self.config)
             .subscribe(topic, expression)
@@ -135,37 +138,40 @@ impl Odd {
             .rebalance_interval(Duration::from_secs(2))
     }
 
-    /// Starts a consumer that keeps what it is given.
-    async fn keep(&self, builder: PushConsumerBuilder) -> Result<(PushConsumer, Kept), ClientError> {
-        let kept = Kept::default();
-        let keeper = kept.clone();
+    /// Starts a consumer that collects the messages it receives.
+    async fn start_collecting(
+        &self,
+        builder: PushConsumerBuilder,
+    ) -> Result<(PushConsumer, Inbox), ClientError> {
+        let inbox = Inbox::default();
+        let sink = inbox.clone();
         let handler = move |message: Arc<ReceivedMessage>| {
-            keeper.keep(message);
+            sink.push(message);
             async { Consume::Success }
         };
-        Ok((builder.start(handler).await?, kept))
+        Ok((builder.start(handler).await?, inbox))
     }
 
-    /// Sends a message and returns it as received; its tag tells it from all others.
+    /// Sends a message, consumes it and returns the received copy. A tag separates it from other messages.
     async fn round_trip(
         &self,
-        by: &Producer,
+        producer: &Producer,
         message: Message,
     ) -> Result<Arc<ReceivedMessage>, Box<dyn Error>> {
         let (topic, body) = (message.topic.clone(), message.body.clone());
-        let sent = by.send(message.with_tag("mark")).await?;
+        let sent = producer.send(message.with_tag("mark")).await?;
         let mark = sent.msg_id;
-        let (consumer, kept) = self.keep(self.consumer(&mark, &topic, "mark")).await?;
-        let find = || kept.all().into_iter().find(|message| message.msg_id() == mark);
-        let came = wait_for("the message", || find().is_some()).await;
+        let (consumer, inbox) = self.start_collecting(self.consumer(&mark, &topic, "mark")).await?;
+        let find = || inbox.all().into_iter().find(|message| message.msg_id() == mark);
+        let result = wait_for("the message", || find().is_some()).await;
         consumer.shutdown().await;
-        came?;
+        result?;
         let received = find().ok_or("it is gone again")?;
         expect(received.body == body, "another body came back")?;
         Ok(received)
     }
 
-    async fn batch(&self) -> Done {
+    async fn batch(&self) -> Outcome {
         let message = |number| {
             Message::new(&self.topic, format!("批量 {number}"))
                 .with_tag("batch")
@@ -173,17 +179,17 @@ impl Odd {
         };
         let sent = self.producer.send_batch((0..20).map(message).collect()).await?;
         expect(sent.msg_id.split(',').count() == 20, format!("ids {}", sent.msg_id))?;
-        let (consumer, kept) = self.keep(self.consumer("batch", &self.topic, "batch")).await?;
-        let came = wait_for("the batch", || kept.count() >= 20).await;
+        let (consumer, inbox) = self.start_collecting(self.consumer("batch", &self.topic, "batch")).await?;
+        let result = wait_for("the batch", || inbox.count() >= 20).await;
         consumer.shutdown().await;
-        came?;
-        let mut all = kept.all();
+        result?;
+        let mut all = inbox.all();
         all.sort_by_key(|message| message.queue_offset);
         for (number, message) in all.iter().enumerate() {
-            let place = (message.queue.queue_id, message.queue_offset);
+            let position = (message.queue.queue_id, message.queue_offset);
             expect(
-                place == (sent.queue.queue_id, sent.queue_offset + number as i64),
-                format!("at {place:?}"),
+                position == (sent.queue.queue_id, sent.queue_offset + number as i64),
+                format!("at {position:?}"),
             )?;
             expect(message.keys().eq([format!("batch-{number}")]), format!("key at {number}"))?;
             expect(message.body == format!("批量 {number}"), format!("body at {number}"))?;
@@ -191,18 +197,19 @@ impl Odd {
         expect(all.len() == 20, format!("{} messages", all.len()))
     }
 
-    async fn compressed(&self, kind: Compression) -> Done {
-        let by = Producer::builder(self.group("compressing"), &self.config).compression(kind).start().await?;
+    async fn compressed(&self, kind: Compression) -> Outcome {
+        let producer =
+            Producer::builder(self.group("compressing"), &self.config).compression(kind).start().await?;
         let body = "压缩 compressible ".repeat(4_000);
         let plain_bytes = body.len();
-        let received = self.round_trip(&by, Message::new(&self.topic, body)).await;
-        by.shutdown().await;
+        let received = self.round_trip(&producer, Message::new(&self.topic, body)).await;
+        producer.shutdown().await;
         let stored = received?.stored_bytes;
         expect(stored < plain_bytes / 2, format!("stored in {stored} bytes"))
     }
 
-    async fn largest_body(&self) -> Done {
-        // Xorshift: bytes that no compression makes smaller.
+    async fn largest_body(&self) -> Outcome {
+        // Use xorshift to generate incompressible bytes.
         let mut state = 7_u64;
         let body: Vec<u8> = std::iter::repeat_with(|| {
             state ^= state << 13;
@@ -212,67 +219,72 @@ impl Odd {
         })
         .take(BODY_BYTES_MAX)
         .collect();
-        let by = Producer::builder(self.group("raw"), &self.config).compress_above(None).start().await?;
-        let received = self.round_trip(&by, Message::new(&self.topic, body)).await;
-        by.shutdown().await;
+        let producer =
+            Producer::builder(self.group("raw"), &self.config).compress_above(None).start().await?;
+        let received = self.round_trip(&producer, Message::new(&self.topic, body)).await;
+        producer.shutdown().await;
         received.map(drop)
     }
 
-    /// A send that must be refused before it leaves.
-    async fn refused(&self, message: Message, wanted: impl Fn(&MessageError) -> bool) -> Done {
+    /// Checks that the client rejects a message without sending it.
+    async fn expect_rejected(
+        &self,
+        message: Message,
+        is_expected: impl Fn(&MessageError) -> bool,
+    ) -> Outcome {
         match self.producer.send(message).await {
             Ok(_) => Err("it was taken".into()),
             Err(SendError { source, attempts: 0, .. }) => match *source {
-                ClientError::Message(error) if wanted(&error) => Ok(()),
+                ClientError::Message(error) if is_expected(&error) => Ok(()),
                 error => Err(format!("another error: {error}").into()),
             },
             Err(error) => Err(format!("it was sent: {error}").into()),
         }
     }
 
-    async fn body_over_the_limit(&self) -> Done {
+    async fn body_over_the_limit(&self) -> Outcome {
         let message = Message::new(&self.topic, vec![b'x'; BODY_BYTES_MAX + 1]);
-        self.refused(message, |error| matches!(error, MessageError::TooLarge { .. })).await?;
-        // A producer that lets it pass hears the broker's own refusal.
-        let by = Producer::builder(self.group("large"), &self.config)
+        self.expect_rejected(message, |error| matches!(error, MessageError::TooLarge { .. })).await?;
+        // With the client's limit disabled, the broker must reject the message.
+        let producer = Producer::builder(self.group("large"), &self.config)
             .body_bytes_max(usize::MAX)
             .compress_above(None)
             .start()
             .await?;
-        let answer = by.send(Message::new(&self.topic, vec![b'x'; BODY_BYTES_MAX + 1])).await;
-        by.shutdown().await;
-        match answer {
+        let response = producer.send(Message::new(&self.topic, vec![b'x'; BODY_BYTES_MAX + 1])).await;
+        producer.shutdown().await;
+        match response {
             Err(error) if error.code() == Some(client::protocol::ResponseCode::MESSAGE_ILLEGAL) => Ok(()),
             other => Err(format!("the broker says {other:?}").into()),
         }
     }
 
-    async fn empty_body(&self) -> Done {
+    async fn empty_body(&self) -> Outcome {
         let message = Message::new(&self.topic, "");
-        self.refused(message, |error| matches!(error, MessageError::EmptyBody { .. })).await
+        self.expect_rejected(message, |error| matches!(error, MessageError::EmptyBody { .. })).await
     }
 
-    async fn large_properties(&self) -> Done {
+    async fn large_properties(&self) -> Outcome {
         let value = "值".repeat(9_000);
         let message = Message::new(&self.topic, "large properties").with_property("large", &value);
         let received = self.round_trip(&self.producer, message).await?;
         expect(received.property("large") == Some(&value), "another property came back")
     }
 
-    async fn properties_over_the_limit(&self) -> Done {
+    async fn properties_over_the_limit(&self) -> Outcome {
         let message = Message::new(&self.topic, "x").with_property("large", "x".repeat(33_000));
-        self.refused(message, |error| matches!(error, MessageError::PropertiesTooLarge { .. })).await
+        self.expect_rejected(message, |error| matches!(error, MessageError::PropertiesTooLarge { .. })).await
     }
 
-    async fn longest_topic(&self) -> Done {
+    async fn longest_topic(&self) -> Outcome {
         let topic = format!("{}{}", self.topic, "x".repeat(TOPIC_BYTES_MAX - self.topic.len()));
         self.round_trip(&self.producer, Message::new(topic, "a")).await.map(drop)
     }
 
-    async fn illegal_names(&self) -> Done {
+    async fn illegal_names(&self) -> Outcome {
         let is_name = |error: &MessageError| matches!(error, MessageError::Name { .. });
         for topic in ["a b", "", "主题", &"x".repeat(TOPIC_BYTES_MAX + 1)] {
-            self.refused(Message::new(topic, "a"), is_name)
+            self.expect_rejected(Message::new(topic, "a"), is_name)
                 .await
                 .map_err(|error| format!("{topic:?}: {error}"))?;
         }
@@ -280,31 +292,32 @@ impl Odd {
         expect(matches!(group, Err(ClientError::Message(MessageError::Name { .. }))), "the group was taken")
     }
 
-    async fn many_tags(&self) -> Done {
+    async fn many_tags(&self) -> Outcome {
         for tag in ["other", "many299"] {
             self.producer.send(Message::new(&self.topic, tag).with_tag(tag)).await?;
         }
         let tags: Vec<String> = (0..300).map(|number| format!("many{number}")).collect();
-        let (consumer, kept) = self.keep(self.consumer("many", &self.topic, &tags.join(" || "))).await?;
-        let came = wait_for("the subscribed one", || kept.count() > 0).await;
+        let (consumer, inbox) =
+            self.start_collecting(self.consumer("many", &self.topic, &tags.join(" || "))).await?;
+        let result = wait_for("the subscribed one", || inbox.count() > 0).await;
         consumer.shutdown().await;
-        came?;
-        expect(kept.bodies() == ["many299"], format!("{:?}", kept.bodies()))
+        result?;
+        expect(inbox.bodies() == ["many299"], format!("{:?}", inbox.bodies()))
     }
 
-    async fn query(&self) -> Done {
+    async fn query(&self) -> Outcome {
         let body = "to be found";
         let key = format!("键{}", self.producer.client_id().replace(['#', '@'], "-"));
         let message = Message::new(&self.topic, body).with_keys([key.as_str(), "second"]);
         let sent = self.producer.send(message).await?;
-        let deadline = Instant::now() + WITHIN;
+        let deadline = Instant::now() + TIMEOUT;
         let by_key = loop {
             let found = self.admin.messages_by_key(&self.topic, &key, 32, TimeRange::ALL).await?;
             if !found.is_empty() {
                 break found;
             }
             expect(Instant::now() < deadline, "the key never came into the index")?;
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
         expect(by_key.len() == 1 && by_key[0].body == body, format!("by key {}", by_key.len()))?;
         let by_offset_id = self.admin.message_by_offset_id(&sent.offset_msg_id).await?;
@@ -314,9 +327,9 @@ impl Odd {
         expect(by_unique_id.len() == 1 && by_unique_id[0].body == body, "by unique id another body")
     }
 
-    async fn offsets(&self) -> Done {
+    async fn offsets(&self) -> Outcome {
         let topic = self.topic("offsets");
-        self.producer.send(Message::new(&topic, "0")).await?; // makes the topic
+        self.producer.send(Message::new(&topic, "0")).await?; // creates the topic
         let queue = self.producer.queues(&topic).await?.pop().ok_or("no queue")?;
         let first = self.admin.max_offset(&queue).await?;
         let mut times = Vec::new();
@@ -324,7 +337,7 @@ impl Odd {
             let sent = self.producer.send_to(Message::new(&topic, number.to_string()), queue.clone()).await?;
             expect(sent.queue_offset == first + number, format!("offset {}", sent.queue_offset))?;
             times.push(self.admin.message_by_offset_id(&sent.offset_msg_id).await?.store_timestamp_ms);
-            tokio::time::sleep(Duration::from_millis(2)).await; // another millisecond for the next one
+            tokio::time::sleep(Duration::from_millis(2)).await; // ensure distinct store timestamps
         }
         let ends = (self.admin.min_offset(&queue).await?, self.admin.max_offset(&queue).await?);
         expect(ends == (0, first + 10), format!("{ends:?}"))?;
@@ -337,38 +350,39 @@ impl Odd {
         expect(earliest <= times[0], format!("earliest {earliest}"))
     }
 
-    async fn async_window(&self) -> Done {
+    async fn async_window(&self) -> Outcome {
         let topic = self.topic("async");
-        let by = Producer::builder(self.group("async"), &self.config).async_max(8, 4_096).start().await?;
+        let producer =
+            Producer::builder(self.group("async"), &self.config).async_max(8, 4_096).start().await?;
         for number in 0..500 {
-            drop(by.send_async(Message::new(&topic, number.to_string())).await?);
+            drop(producer.send_async(Message::new(&topic, number.to_string())).await?);
         }
-        by.flush().await;
+        producer.flush().await;
         let stats = self.admin.topic_stats(&topic).await?.offset_table;
         let stored: i64 = stats.values().map(|ends| ends.max_offset - ends.min_offset).sum();
         for number in 500..600 {
-            drop(by.send_async(Message::new(&topic, number.to_string())).await?);
+            drop(producer.send_async(Message::new(&topic, number.to_string())).await?);
         }
-        by.shutdown().await;
+        producer.shutdown().await;
         expect(stored == 500, format!("{stored} stored after the flush"))?;
         let stats = self.admin.topic_stats(&topic).await?.offset_table;
         let stored: i64 = stats.values().map(|ends| ends.max_offset - ends.min_offset).sum();
         expect(stored == 600, format!("{stored} stored after the shutdown"))
     }
 
-    async fn oneway_then_shutdown(&self) -> Done {
-        let by = Producer::builder(self.group("oneway"), &self.config).start().await?;
+    async fn oneway_then_shutdown(&self) -> Outcome {
+        let producer = Producer::builder(self.group("oneway"), &self.config).start().await?;
         for number in 0..100 {
-            by.send_oneway(Message::new(&self.topic, number.to_string()).with_tag("oneway")).await?;
+            producer.send_oneway(Message::new(&self.topic, number.to_string()).with_tag("oneway")).await?;
         }
-        by.shutdown().await;
-        let (consumer, kept) = self.keep(self.consumer("oneway", &self.topic, "oneway")).await?;
-        let came = wait_for("all of it", || kept.bodies().len() == 100).await;
+        producer.shutdown().await;
+        let (consumer, inbox) = self.start_collecting(self.consumer("oneway", &self.topic, "oneway")).await?;
+        let result = wait_for("all of it", || inbox.bodies().len() == 100).await;
         consumer.shutdown().await;
-        came
+        result
     }
 
-    async fn unknown_topic(&self) -> Done {
+    async fn unknown_topic(&self) -> Outcome {
         let topic = self.topic("never-sent-to");
         match self.admin.topic_route(&topic).await {
             Err(ClientError::NoRoute { .. }) => Ok(()),

@@ -1,4 +1,4 @@
-//! Requests and their replies, before and after the leader was killed.
+//! Checks of request-reply messaging, before and after the leader is killed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,43 +9,43 @@ use client::{Admin, ClientConfig, Consume, ConsumeFrom, Message, Producer, PushC
 use tokio::time::Instant;
 
 use crate::odd::{check, expect};
-use crate::{Done, Options, say, told};
+use crate::{Options, Outcome, emit, error_chain};
 
 const REQUESTS: u32 = 20;
-const REPLY_WITHIN: Duration = Duration::from_secs(10);
-/// Longest wait for the first reply, for the consumer has to find its queues.
-const WITHIN: Duration = Duration::from_secs(60);
-/// After a kill a request may be on its way to the dead leader; the next one is not.
-const TRY_WITHIN: Duration = Duration::from_secs(3);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for the first reply, which has to wait until the consumer is assigned its queues.
+const FIRST_REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for one attempt. After a kill, one request may go to the dead leader, but the next one does not.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Runs all checks and says what came of each.
-pub async fn run(options: &Options) -> Done {
+/// Runs all checks and prints the result of each.
+pub async fn run(options: &Options) -> Outcome {
     let (config, group, topic) = (options.config(), options.text("group"), options.text("topic"));
     let replier = Arc::new(Producer::builder(format!("{group}-repliers"), &config).start().await?);
-    let answering = replier.clone();
+    let shared_replier = replier.clone();
     let consumer = PushConsumer::builder(&group, &config)
         .subscribe(&topic, "*")
         .consume_from(ConsumeFrom::First)
-        .start(move |question: Arc<ReceivedMessage>| {
-            let replier = answering.clone();
+        .start(move |request: Arc<ReceivedMessage>| {
+            let replier = shared_replier.clone();
             async move {
-                let answer = format!("re: {}", String::from_utf8_lossy(&question.body));
-                if let Err(error) = replier.reply(&question, answer).await {
-                    // A request from just before the kill, whose sender waits no longer.
-                    eprintln!("no reply to {:?}: {}", question.body, told(&error));
+                let body = format!("re: {}", String::from_utf8_lossy(&request.body));
+                if let Err(error) = replier.reply(&request, body).await {
+                    // The request was sent just before the kill, and its sender has stopped waiting.
+                    eprintln!("no reply to {:?}: {}", request.body, error_chain(&error));
                 }
                 Consume::Success
             }
         })
         .await?;
-    // It is found by its requests alone.
+    // Without heartbeats, the broker can only find this producer through its requests.
     let requester = Producer::builder(format!("{group}-p"), &config).heartbeats(false).start().await?;
-    say("READY");
-    check("first-request", answered(&requester, &topic)).await;
+    emit("READY");
+    check("first-request", request_until_replied(&requester, &topic)).await;
     check("requests", requests(&requester, &topic)).await;
     check("requester-gone", requester_gone(&config, &replier)).await;
-    say("KILL");
-    check("request-after-a-kill", answered(&requester, &topic)).await;
+    emit("KILL");
+    check("request-after-a-kill", request_until_replied(&requester, &topic)).await;
     check("requests-after-a-kill", requests(&requester, &topic)).await;
     requester.shutdown().await;
     consumer.shutdown().await;
@@ -53,26 +53,29 @@ pub async fn run(options: &Options) -> Done {
     Ok(())
 }
 
-/// Asks until there is an answer.
-async fn answered(requester: &Producer, topic: &str) -> Done {
-    let deadline = Instant::now() + WITHIN;
-    while let Err(error) = requester.request(Message::new(topic, "early"), TRY_WITHIN).await {
-        expect(Instant::now() < deadline, format!("no reply in {} s: {}", WITHIN.as_secs(), told(&error)))?;
+/// Repeats a request until it gets a reply.
+async fn request_until_replied(requester: &Producer, topic: &str) -> Outcome {
+    let deadline = Instant::now() + FIRST_REPLY_TIMEOUT;
+    while let Err(error) = requester.request(Message::new(topic, "early"), ATTEMPT_TIMEOUT).await {
+        expect(
+            Instant::now() < deadline,
+            format!("no reply in {} s: {}", FIRST_REPLY_TIMEOUT.as_secs(), error_chain(&error)),
+        )?;
     }
     Ok(())
 }
 
-async fn requests(requester: &Producer, topic: &str) -> Done {
+async fn requests(requester: &Producer, topic: &str) -> Outcome {
     for number in 0..REQUESTS {
-        let question = format!("question {number}");
-        let reply = requester.request(Message::new(topic, question.clone()), REPLY_WITHIN).await?;
-        expect(reply.body == format!("re: {question}"), format!("another reply: {:?}", reply.body))?;
+        let body = format!("question {number}");
+        let reply = requester.request(Message::new(topic, body.clone()), REPLY_TIMEOUT).await?;
+        expect(reply.body == format!("re: {body}"), format!("another reply: {:?}", reply.body))?;
     }
     Ok(())
 }
 
-/// Whoever replies is told that nobody waits, and soon.
-async fn requester_gone(config: &ClientConfig, replier: &Producer) -> Done {
+/// Checks that a reply fails quickly if the requester is gone.
+async fn requester_gone(config: &ClientConfig, replier: &Producer) -> Outcome {
     let admin = Admin::start(config).await?;
     let clusters = admin.cluster_info().await?.cluster_addr_table;
     admin.shutdown().await;
@@ -81,12 +84,12 @@ async fn requester_gone(config: &ClientConfig, replier: &Producer) -> Done {
         .with_property(properties::MESSAGE_TYPE, "reply")
         .with_property(properties::CORRELATION_ID, "long-ago")
         .with_property(properties::MESSAGE_REPLY_TO_CLIENT, "nobody@1");
-    let begun = Instant::now();
+    let start = Instant::now();
     match replier.send(reply).await {
         Ok(_) => Err("a reply to nobody was taken".into()),
         Err(error) => {
-            let text = told(&error);
-            expect(text.contains("not found") && begun.elapsed() < TRY_WITHIN, text)
+            let text = error_chain(&error);
+            expect(text.contains("not found") && start.elapsed() < ATTEMPT_TIMEOUT, text)
         }
     }
 }

@@ -1,6 +1,8 @@
-//! Transactions: of four messages one is committed at once, one rolled back, and two are dropped without a
-//! decision, which are committed and rolled back when the broker asks. What was never begun is rolled back
-//! when it is asked about.
+//! Checks of transactional messages.
+//!
+//! Of every four messages, one is committed immediately and one is rolled back. The other two are dropped
+//! undecided, and on check-back one is committed and the other rolled back. A transaction that failed to
+//! begin is rolled back on check-back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,63 +13,62 @@ use client::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::{Done, Options, say, told};
+use crate::{Options, Outcome, emit, error_chain};
 
 const COUNT: u64 = 40;
 const COUNT_WITH_KILL: u64 = 400;
 const KILL_AT: u64 = 100;
 const INTERVAL: Duration = Duration::from_millis(20);
-const WITHIN: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const TAG: &str = "transaction";
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What this program did, and what it was told.
+/// The numbers of the messages that were begun, checked back and received.
 #[derive(Default)]
-struct Books {
+struct History {
     begun: BTreeSet<u64>,
-    asked: BTreeSet<u64>,
-    /// The places at which each was received.
+    checked_back: BTreeSet<u64>,
+    /// The queue IDs and queue offsets at which each message was received.
     received: BTreeMap<u64, BTreeSet<(i32, i64)>>,
 }
 
 #[derive(Clone, Default)]
-struct Ledger(Arc<Mutex<Books>>);
+struct Ledger(Arc<Mutex<History>>);
 
 impl Ledger {
-    fn books(&self) -> MutexGuard<'_, Books> {
+    fn history(&self) -> MutexGuard<'_, History> {
         self.0.lock().expect("nobody panics while it is held")
     }
 
-    async fn wait_for(&self, what: &str, is_there: impl Fn(&Books) -> bool) -> Done {
-        let deadline = Instant::now() + WITHIN;
-        while !is_there(&self.books()) {
+    async fn wait_for(&self, what: &str, condition: impl Fn(&History) -> bool) -> Outcome {
+        let deadline = Instant::now() + TIMEOUT;
+        while !condition(&self.history()) {
             if Instant::now() > deadline {
-                return Err(format!("waited {} s for {what}", WITHIN.as_secs()).into());
+                return Err(format!("waited {} s for {what}", TIMEOUT.as_secs()).into());
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Returns once everything has come that was committed, and everything was asked about that was not
-    /// decided.
-    async fn settled(&self, first: u64, end: u64) -> Done {
+    /// Waits until every committed message has arrived and every undecided one has been checked back.
+    async fn wait_until_settled(&self, first: u64, end: u64) -> Outcome {
         let begun = |keep: fn(u64) -> bool| -> BTreeSet<u64> {
-            self.books().begun.range(first..end).copied().filter(|number| keep(*number)).collect()
+            self.history().begun.range(first..end).copied().filter(|number| keep(*number)).collect()
         };
         let (committed, later) = (begun(is_committed), begun(is_decided_later));
-        self.wait_for("questions", |books| later.is_subset(&books.asked)).await?;
-        self.wait_for("committed messages", |books| {
-            committed.iter().all(|number| books.received.contains_key(number))
+        self.wait_for("questions", |history| later.is_subset(&history.checked_back)).await?;
+        self.wait_for("committed messages", |history| {
+            committed.iter().all(|number| history.received.contains_key(number))
         })
         .await?;
-        let books = self.books();
-        let is_right = |number: &u64, places: &BTreeSet<_>| {
-            books.begun.contains(number) && is_committed(*number) && places.len() == 1
+        let history = self.history();
+        let is_valid = |number: &u64, positions: &BTreeSet<_>| {
+            history.begun.contains(number) && is_committed(*number) && positions.len() == 1
         };
-        match books.received.iter().find(|(number, places)| !is_right(number, places)) {
-            Some((number, places)) => {
-                Err(format!("{number} is doubled, or rolled back and received: {places:?}").into())
+        match history.received.iter().find(|(number, positions)| !is_valid(number, positions)) {
+            Some((number, positions)) => {
+                Err(format!("{number} is doubled, or rolled back and received: {positions:?}").into())
             }
             None => Ok(()),
         }
@@ -86,19 +87,19 @@ fn number_of(message: &ReceivedMessage) -> u64 {
     message.property("number").and_then(|number| number.parse().ok()).unwrap_or(u64::MAX)
 }
 
-/// Runs both checks and says what came of each.
-pub async fn run(options: &Options) -> Done {
+/// Runs both checks and prints the result of each.
+pub async fn run(options: &Options) -> Outcome {
     let (config, topic, group) = (options.config(), options.text("topic"), options.text("group"));
     let ledger = Ledger::default();
-    let asked = ledger.clone();
+    let checker = ledger.clone();
     let producer = Producer::builder(format!("{group}-p"), &config)
         .retries(0)
         .send_timeout(Duration::from_secs(10))
         .start_transactional(move |message: ReceivedMessage| {
             let number = number_of(&message);
-            let mut books = asked.books();
-            books.asked.insert(number);
-            let commits = books.begun.contains(&number) && is_committed(number);
+            let mut history = checker.history();
+            history.checked_back.insert(number);
+            let commits = history.begun.contains(&number) && is_committed(number);
             async move { if commits { Decision::Commit } else { Decision::Rollback } }
         })
         .await?;
@@ -107,20 +108,22 @@ pub async fn run(options: &Options) -> Done {
         .subscribe(&topic, TAG)
         .consume_from(ConsumeFrom::First)
         .start(move |message: Arc<ReceivedMessage>| {
-            let place = (message.queue.queue_id, message.queue_offset);
-            received.books().received.entry(number_of(&message)).or_default().insert(place);
+            let position = (message.queue.queue_id, message.queue_offset);
+            received.history().received.entry(number_of(&message)).or_default().insert(position);
             async { Consume::Success }
         })
         .await?;
-    say("READY");
-    // Makes the topic.
+    emit("READY");
+    // Create the topic.
     producer.producer().send(Message::new(&topic, "first")).await?;
     for (name, first, count) in
         [("commit-rollback-and-questions", 0, COUNT), ("leader-killed", COUNT, COUNT_WITH_KILL)]
     {
-        let came = rounds(&producer, &topic, &ledger, first, count).await;
-        say(came
-            .map_or_else(|error| format!("CHECK {name} {}", told(&*error)), |()| format!("CHECK {name} ok")));
+        let result = rounds(&producer, &topic, &ledger, first, count).await;
+        emit(result.map_or_else(
+            |error| format!("CHECK {name} {}", error_chain(&*error)),
+            |()| format!("CHECK {name} ok"),
+        ));
     }
     producer.shutdown().await;
     consumer.shutdown().await;
@@ -133,17 +136,17 @@ async fn rounds(
     ledger: &Ledger,
     first: u64,
     count: u64,
-) -> Done {
+) -> Outcome {
     for number in first..first + count {
         if number == COUNT + KILL_AT {
-            say("KILL");
+            emit("KILL");
         }
         let message = Message::new(topic, format!("事务 {number}"))
             .with_tag(TAG)
             .with_property("number", number.to_string());
-        // What is not begun, or not heard of, in an outage is asked about.
+        // If an outage makes `begin` or the decision fail, a check-back resolves the transaction.
         if let Ok(transaction) = producer.begin(message).await {
-            ledger.books().begun.insert(number);
+            ledger.history().begun.insert(number);
             let _ = match (is_decided_later(number), is_committed(number)) {
                 (true, _) => Ok(()),
                 (false, true) => transaction.commit().await,
@@ -152,9 +155,9 @@ async fn rounds(
         }
         sleep(INTERVAL).await;
     }
-    let begun = ledger.books().begun.range(first..first + count).count() as u64;
+    let begun = ledger.history().begun.range(first..first + count).count() as u64;
     if begun <= count / 2 {
         return Err(format!("only {begun} were begun").into());
     }
-    ledger.settled(first, first + count).await
+    ledger.wait_until_settled(first, first + count).await
 }

@@ -22,7 +22,7 @@ const KEYS: usize = 8;
 const ROLLED_BACK: usize = 3;
 const UNDECIDED: usize = 7;
 
-/// Runs the workloads until the runner says STOP.
+/// Runs the workloads until the runner sends `STOP`.
 pub async fn run(client: Arc<ClientRuntime>, options: &Options) -> Done {
     let interval = Duration::from_millis(options.number("interval-ms"));
     let mut consumers = Vec::new();
@@ -178,7 +178,7 @@ fn number_of(message: &dyn MessageTrait) -> usize {
     String::from_utf8_lossy(body).parse().expect("the body is a number")
 }
 
-/// Commits or rolls back a transaction by the last digit of its number.
+/// Commits or rolls back a transaction, depending on the last digit of its number.
 struct Decider;
 
 fn decide(message: &dyn MessageTrait) -> LocalTransactionState {

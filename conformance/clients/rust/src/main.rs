@@ -1,5 +1,4 @@
-//! The conformance program of the Rust client. Command line and output lines are described in
-//! `conformance/README.md`.
+//! The conformance driver for the Rust client. `conformance/README.md` describes its command line and output.
 
 mod drill;
 
@@ -32,15 +31,15 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 type Done = Result<(), Box<dyn Error>>;
 
-/// One protocol line in one write, so that lines of several threads do not mix.
+/// Prints a protocol line in a single write, so that lines from different threads do not interleave.
 fn say(line: impl Display) {
     let line = line.to_string().split_whitespace().collect::<Vec<_>>().join(" ") + "\n";
     let mut out = std::io::stdout().lock();
-    // A runner that has gone away hears nothing; the program ends when its input does.
+    // Ignore write errors: if the runner has exited, stdin closes and the driver stops.
     let _ = out.write_all(line.as_bytes()).and_then(|()| out.flush());
 }
 
-/// The command line: names and values behind the role.
+/// The `--name value` pairs that follow the role on the command line.
 struct Options(HashMap<String, String>);
 
 impl Options {
@@ -95,7 +94,7 @@ fn message_of(topic: &str, number: u64) -> Message {
         .build_unchecked()
 }
 
-/// Prints what arrived: RECV, and BAD beside it when the content is not what was sent.
+/// Prints `RECV` for a message, followed by `BAD` if its content differs from what was sent.
 fn report(message: &MessageExt) {
     let property =
         |name: &str| message.property(&name.into()).map(|value| value.to_string()).unwrap_or_default();
@@ -115,7 +114,7 @@ fn report(message: &MessageExt) {
     }
 }
 
-/// Returns when the runner says STOP or has gone away.
+/// Waits until the runner sends `STOP` or closes stdin.
 async fn stopped() {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Ok(Some(line)) = lines.next_line().await {
@@ -125,7 +124,7 @@ async fn stopped() {
     }
 }
 
-/// Prints the answer to one send, and says whether it was an acknowledgement.
+/// Prints the result of a send. Returns `true` if it was acknowledged.
 fn told(number: u64, result: Option<&SendResult>, error: Option<&ClientError>) -> bool {
     match (result, error) {
         (Some(result), _) if result.send_status == SendStatus::SendOk => {
@@ -200,7 +199,7 @@ async fn send_async(producer: &DefaultMQProducer, topic: &str, first: u64, count
         let begun = producer
             .send_with_callback(message_of(topic, number), move |result, error| {
                 told(number, result, error);
-                // Nobody listens any more once the time is over.
+                // The receiver is dropped once the deadline has passed.
                 let _ = tell.send(());
             })
             .await;
@@ -234,8 +233,8 @@ async fn push(client: Arc<ClientRuntime>, options: &Options) -> Done {
         .consumer_group(options.text("group"))
         .client_options(options.client())
         .consume_from_where(ConsumeFromWhere::ConsumeFromFirstOffset)
-        // The default of 20 is more than the client's own runtime takes on two cores: what does not fit there is
-        // sent back to the broker unseen and comes again by the retry topic.
+        // The default of 20 threads is more than the client's runtime accepts on two cores. The excess
+        // messages would be sent back to the broker unprocessed, and redelivered through the retry topic.
         .consume_thread_min(CONSUME_THREADS)
         .consume_thread_max(CONSUME_THREADS)
         .build();
