@@ -9,18 +9,18 @@ use crate::printf::printf;
 use crate::report::{Report, or_null, plain};
 
 /// Renders a command's report as RocketMQ's tool would.
-pub(crate) fn render(verb: &str, report: &Report) -> String {
+pub(crate) fn render(command: &str, report: &Report) -> String {
     let text = match report {
-        Report::Silence => Some(String::new()),
+        Report::Empty => Some(String::new()),
         Report::Classic(_, text) => Some(text.clone()),
-        other => render_value(verb, &other.to_value()),
+        other => render_value(command, &other.to_value()),
     };
     text.unwrap_or_else(|| report.to_text())
 }
 
 /// Returns `None` if RocketMQ has no such command, or if scripts do not depend on its output.
-fn render_value(verb: &str, value: &Value) -> Option<String> {
-    let lines = match verb {
+fn render_value(command: &str, value: &Value) -> Option<String> {
+    let lines = match command {
         "topicList" | "topicClusterList" => topics(value),
         "clusterList" => cluster(value),
         "consumerProgress" => progress(value),
@@ -39,7 +39,7 @@ fn render_value(verb: &str, value: &Value) -> Option<String> {
         "sendMessage" => send_result(value),
         "checkMsgSendRT" => send_times(value),
         "resetOffsetByTime" | "skipAccumulatedMessage" => offsets(value),
-        "wipeWritePerm" | "addWritePerm" => write_perm(verb, value),
+        "wipeWritePerm" | "addWritePerm" => write_perm(command, value),
         "haStatus" => ha_status(value)?,
         "getUser" | "listUser" => users(value),
         "getAcl" | "listAcl" => acls(value),
@@ -518,8 +518,8 @@ fn offsets(value: &Value) -> Vec<String> {
     table((format, format), columns, rows(value))
 }
 
-fn write_perm(verb: &str, value: &Value) -> Vec<String> {
-    let action = if verb == "wipeWritePerm" { "wipe" } else { "add" };
+fn write_perm(command: &str, value: &Value) -> Vec<String> {
+    let action = if command == "wipeWritePerm" { "wipe" } else { "add" };
     let line = |row: &Value| {
         let [broker, addr, topics] = fields(row, ["brokerName", "namesrv", "topics"]);
         format!("{action} write perm of broker[{broker}] in name server[{addr}] OK, {topics}")

@@ -4,8 +4,8 @@ use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
+use crate::commands;
 use crate::context::{Context, Output};
-use crate::verbs;
 
 /// The name server address when neither `-n` nor `NAMESRV_ADDR` is given.
 const NAMESRV_DEFAULT: &str = "127.0.0.1:9876";
@@ -17,14 +17,14 @@ const GLOBAL_DISPLAY_ORDER: usize = 1_000;
 const SIMILARITY_MIN: f64 = 0.8;
 
 /// A command's help template, without its examples.
-const VERB_TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}\n\n";
+const COMMAND_TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}\n\n";
 
 /// The clap definition of all commands, for a binary invoked as `program`.
 pub(crate) fn command(program: &str) -> Command {
-    let with_template = |verb: Command| {
-        let help = verb.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let with_template = |subcommand: Command| {
+        let help = subcommand.get_after_help().map(ToString::to_string).unwrap_or_default();
         // clap wraps `after_help`, which breaks commands, but never a template's own text.
-        verb.help_template([VERB_TEMPLATE, &help.replace("mqadmin", program)].concat())
+        subcommand.help_template([COMMAND_TEMPLATE, &help.replace("mqadmin", program)].concat())
     };
     Command::new("mqadmin")
         .bin_name(program)
@@ -68,23 +68,23 @@ pub(crate) fn command(program: &str) -> Command {
             "Run {program} COMMAND --help for a command's options and examples.\n\nExit status: 0 on \
              success, 1 on failure, 2 on a usage error.",
         ))
-        .subcommands(verbs::commands().into_iter().map(with_template))
+        .subcommands(commands::all().into_iter().map(with_template))
 }
 
 /// The top-level help template. It groups commands under headings, which clap cannot do.
 fn template() -> String {
-    let width = verbs::commands().iter().map(|verb| verb.get_name().len()).max().unwrap_or(0);
-    let line = |verb: &Command| {
-        let about = verb.get_about().map(ToString::to_string).unwrap_or_default();
-        format!("  {:width$}  {about}\n", verb.get_name())
+    let width = commands::all().iter().map(|subcommand| subcommand.get_name().len()).max().unwrap_or(0);
+    let line = |subcommand: &Command| {
+        let about = subcommand.get_about().map(ToString::to_string).unwrap_or_default();
+        format!("  {:width$}  {about}\n", subcommand.get_name())
     };
     let mut text =
         String::from("{about}\n\n{usage-heading} {usage}\n\nCommand names are case-insensitive.\n");
-    for (heading, verbs) in verbs::by_heading() {
+    for (heading, subcommands) in commands::by_heading() {
         text.push('\n');
         text.push_str(heading);
         text.push_str(":\n");
-        text.extend(verbs.iter().map(line));
+        text.extend(subcommands.iter().map(line));
     }
     text.push_str("\nOptions:\n{options}{after-help}");
     text
@@ -94,7 +94,7 @@ fn template() -> String {
 /// any case, `help COMMAND`, and long options with a single dash.
 pub(crate) fn normalize(args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut args: Vec<OsString> = args.into_iter().collect();
-    let verbs = verbs::commands();
+    let subcommands = commands::all();
     if args.get(1).is_some_and(|first| first == "help") {
         args.remove(1);
         args.push("--help".into());
@@ -102,11 +102,14 @@ pub(crate) fn normalize(args: impl IntoIterator<Item = OsString>) -> Vec<OsStrin
     // Stop at the first match: later arguments may be values that look like a command.
     let found = args.iter().enumerate().skip(1).find_map(|(index, arg)| {
         let text = arg.to_str()?;
-        verbs.iter().find(|verb| verb.get_name().eq_ignore_ascii_case(text)).map(|verb| (index, verb))
+        subcommands
+            .iter()
+            .find(|subcommand| subcommand.get_name().eq_ignore_ascii_case(text))
+            .map(|subcommand| (index, subcommand))
     });
-    if let Some((index, verb)) = found {
-        args[index] = verb.get_name().into();
-        let names: Vec<&str> = verb.get_arguments().filter_map(Arg::get_long).collect();
+    if let Some((index, subcommand)) = found {
+        args[index] = subcommand.get_name().into();
+        let names: Vec<&str> = subcommand.get_arguments().filter_map(Arg::get_long).collect();
         for arg in &mut args[index + 1..] {
             if let Some(long_option) = arg.to_str().and_then(|text| long_option(text, &names)) {
                 *arg = long_option.into();
@@ -126,12 +129,13 @@ fn long_option(text: &str, names: &[&str]) -> Option<String> {
 /// The command that an unknown name most resembles, if any is close.
 pub(crate) fn nearest(unknown: &str) -> Option<String> {
     let unknown = unknown.to_ascii_lowercase();
-    let similarity = |verb: &Command| strsim::jaro_winkler(&unknown, &verb.get_name().to_ascii_lowercase());
-    let (similarity, verb) = verbs::commands()
+    let similarity =
+        |subcommand: &Command| strsim::jaro_winkler(&unknown, &subcommand.get_name().to_ascii_lowercase());
+    let (similarity, subcommand) = commands::all()
         .into_iter()
-        .map(|verb| (similarity(&verb), verb))
+        .map(|subcommand| (similarity(&subcommand), subcommand))
         .max_by(|(one, _), (other, _)| one.total_cmp(other))?;
-    (similarity >= SIMILARITY_MIN).then(|| verb.get_name().to_owned())
+    (similarity >= SIMILARITY_MIN).then(|| subcommand.get_name().to_owned())
 }
 
 /// Runs the selected command and prints its report, in `mqadmin` format if `is_classic` is set.
@@ -145,7 +149,7 @@ pub(crate) async fn execute(matches: &ArgMatches, is_classic: bool) -> anyhow::R
         (false, false) => Output::Tables,
     };
     let context = Context::new(namesrv, timeout_ms, output)?;
-    let report = verbs::dispatch(name, flags, &context).await;
+    let report = commands::dispatch(name, flags, &context).await;
     context.close().await;
     context.print(&report?)
 }
@@ -160,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn verbs_are_found_in_any_case_and_values_are_left_alone() {
+    fn commands_are_found_in_any_case_and_values_are_left_alone() {
         let line = |line: &str| normalize(line.split(' ').map(OsString::from));
         assert_eq!(line("mqadmin CLUSTERLIST -n a:1"), ["mqadmin", "clusterList", "-n", "a:1"]);
         assert_eq!(
@@ -189,9 +193,9 @@ mod tests {
     }
 
     #[test]
-    fn every_verb_has_a_working_example() {
-        for verb in verbs::commands() {
-            let help = verb.get_after_help().unwrap().to_string();
+    fn every_command_has_a_working_example() {
+        for subcommand in commands::all() {
+            let help = subcommand.get_after_help().unwrap().to_string();
             for line in help.lines().skip(1) {
                 let words = words(line.trim());
                 command("mqadmin")

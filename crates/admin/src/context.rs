@@ -111,7 +111,7 @@ impl Context {
         let text = match &self.output {
             Output::Json => report.to_json(),
             Output::Tables => report.to_text(),
-            Output::Classic(verb) => classic::render(verb, report),
+            Output::Classic(command) => classic::render(command, report),
         };
         if text.is_empty() {
             return Ok(());
@@ -122,14 +122,14 @@ impl Context {
     /// Prints one of several items. Text items are separated by a blank line; JSON items take one line each.
     pub(crate) fn print_item(&self, item: &Report) -> anyhow::Result<()> {
         self.print(item)?;
-        if self.output == Output::Json || matches!(item, Report::Silence) { Ok(()) } else { print_line("") }
+        if self.output == Output::Json || matches!(item, Report::Empty) { Ok(()) } else { print_line("") }
     }
 
     /// Runs `action` on each node, continuing after failures.
     ///
     /// # Errors
     /// A summary of all failures, or the failure itself if there is only one node.
-    pub(crate) async fn at_each(
+    pub(crate) async fn for_each_node(
         &self,
         nodes: &[String],
         action: impl AsyncFn(&str) -> anyhow::Result<()>,

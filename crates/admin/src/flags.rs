@@ -81,15 +81,15 @@ const FLAGS: &[(&str, &str)] = &[
     ("wipeWritePerm", "b=brokerName"),
 ];
 
-/// Checks that `verb` accepts one option from the table.
-fn check_option(verb: &Command, flag: &str) -> anyhow::Result<()> {
+/// Checks that `subcommand` accepts one option from the table.
+fn check_option(subcommand: &Command, flag: &str) -> anyhow::Result<()> {
     let separator = flag.find(['=', '/']).context("neither = nor /")?;
     let (short, long) = (flag[..separator].chars().next(), flag[separator + 1..].replace('_', " "));
     let has_long = |arg: &&Arg| {
         arg.get_long() == Some(&long)
             || arg.get_all_aliases().is_some_and(|aliases| aliases.contains(&long.as_str()))
     };
-    let arg = verb.get_arguments().find(has_long).context("no such long name")?;
+    let arg = subcommand.get_arguments().find(has_long).context("no such long name")?;
     ensure!(arg.get_short() == short, "its short name is {:?}", arg.get_short());
     let counts = arg.get_num_args().unwrap_or_else(|| usize::from(arg.get_action().takes_values()).into());
     let count = usize::from(&flag[separator..=separator] == "=");
@@ -99,12 +99,12 @@ fn check_option(verb: &Command, flag: &str) -> anyhow::Result<()> {
 
 #[test]
 fn every_rocketmq_option_is_accepted() {
-    let verbs = crate::verbs::commands();
+    let subcommands = crate::commands::all();
     for (name, flags) in FLAGS {
-        let verb = verbs.iter().find(|verb| verb.get_name() == *name);
-        let verb = verb.unwrap_or_else(|| panic!("no verb {name}"));
+        let subcommand = subcommands.iter().find(|subcommand| subcommand.get_name() == *name);
+        let subcommand = subcommand.unwrap_or_else(|| panic!("no command {name}"));
         for flag in flags.split(' ') {
-            check_option(verb, flag).unwrap_or_else(|error| panic!("{name} {flag}: {error}"));
+            check_option(subcommand, flag).unwrap_or_else(|error| panic!("{name} {flag}: {error}"));
         }
     }
 }

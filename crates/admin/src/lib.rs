@@ -7,6 +7,8 @@
 mod charset;
 mod classic;
 mod cli;
+mod command;
+mod commands;
 mod context;
 mod file;
 #[cfg(test)]
@@ -17,8 +19,6 @@ mod terminal;
 mod time;
 mod tools;
 mod unsupported;
-mod verb;
-mod verbs;
 mod yaml;
 
 use std::ffi::OsString;
@@ -49,14 +49,14 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args = cli::normalize(args);
     let program = args.first().map_or(MQADMIN.into(), |name| name.to_string_lossy().into_owned());
     let program = program.rsplit('/').next().unwrap_or(MQADMIN).to_owned();
-    if let Some((verb, reason)) = unsupported::find(&args) {
-        print_error(&format!("{program}: {verb} is not supported: {reason}"));
+    if let Some((subcommand, reason)) = unsupported::find(&args) {
+        print_error(&format!("{program}: {subcommand} is not supported: {reason}"));
         return ExitCode::FAILURE;
     }
     let matches = match cli::command(&program).try_get_matches_from(args) {
         Ok(matches) => matches,
         Err(error) => {
-            if let Some(unknown) = unknown_verb(&error) {
+            if let Some(unknown) = unknown_command(&error) {
                 print_error(&format!(
                     "{program}: unknown command {unknown:?}{}",
                     suggestion(&program, &unknown)
@@ -86,16 +86,16 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 /// The command name that clap did not recognize.
-fn unknown_verb(error: &clap::Error) -> Option<String> {
+fn unknown_command(error: &clap::Error) -> Option<String> {
     match (error.kind(), error.get(ContextKind::InvalidSubcommand)) {
-        (ErrorKind::InvalidSubcommand, Some(ContextValue::String(verb))) => Some(verb.clone()),
+        (ErrorKind::InvalidSubcommand, Some(ContextValue::String(subcommand))) => Some(subcommand.clone()),
         _ => None,
     }
 }
 
 fn suggestion(program: &str, unknown: &str) -> String {
     match cli::nearest(unknown) {
-        Some(verb) => format!("; did you mean {verb}?"),
+        Some(subcommand) => format!("; did you mean {subcommand}?"),
         None => format!("; see {program} --help"),
     }
 }
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn usage_errors_have_their_own_exit_status() {
         let status = |line: &str| format!("{:?}", run(line.split(' ').map(OsString::from)));
-        assert_eq!(status("mqadmin noSuchVerb"), format!("{:?}", ExitCode::from(2)));
+        assert_eq!(status("mqadmin noSuchCommand"), format!("{:?}", ExitCode::from(2)));
         assert_eq!(status("mqadmin getControllerConfig -a C"), format!("{:?}", ExitCode::FAILURE));
         assert_eq!(status("mqadmin topicRoute"), format!("{:?}", ExitCode::from(2)));
         assert_eq!(status("mqadmin topicRoute --help"), format!("{:?}", ExitCode::SUCCESS));

@@ -24,7 +24,7 @@ pub(crate) enum Report {
     /// A report, and the exact text to print when invoked as `mqadmin`.
     Classic(Box<Report>, String),
     /// No output.
-    Silence,
+    Empty,
 }
 
 /// A table of JSON values.
@@ -106,7 +106,7 @@ impl Report {
                     .collect();
                 sections.join("\n\n")
             }
-            Self::Silence => String::new(),
+            Self::Empty => String::new(),
         }
     }
 
@@ -118,7 +118,7 @@ impl Report {
     /// Renders the report as JSON.
     pub(crate) fn to_json(&self) -> String {
         match self {
-            Self::Silence => String::new(),
+            Self::Empty => String::new(),
             other => other.to_value().to_string(),
         }
     }
@@ -133,7 +133,7 @@ impl Report {
             ),
             Self::WithJson(_, value) => value.clone(),
             Self::Classic(report, _) => report.to_value(),
-            Self::Silence => Value::Null,
+            Self::Empty => Value::Null,
         }
     }
 }

@@ -49,13 +49,16 @@ const UNSUPPORTED: &[(&str, &str)] = &[
 
 /// If the command line names an unsupported command, returns its name and the reason.
 pub(crate) fn find(args: &[OsString]) -> Option<(&'static str, &'static str)> {
-    let verbs = crate::verbs::commands();
+    let subcommands = crate::commands::all();
     // The first argument that names any command is the command. Later ones may be values that look like one.
     args.iter().skip(1).filter_map(|arg| arg.to_str()).find_map(|word| {
-        if verbs.iter().any(|verb| verb.get_name() == word) {
+        if subcommands.iter().any(|subcommand| subcommand.get_name() == word) {
             return Some(None);
         }
-        UNSUPPORTED.iter().find(|(verb, _)| verb.eq_ignore_ascii_case(word)).map(|entry| Some(*entry))
+        UNSUPPORTED
+            .iter()
+            .find(|(subcommand, _)| subcommand.eq_ignore_ascii_case(word))
+            .map(|entry| Some(*entry))
     })?
 }
 
@@ -64,7 +67,7 @@ mod tests {
     use super::*;
 
     fn unsupported_name(line: &str) -> Option<&'static str> {
-        find(&line.split(' ').map(OsString::from).collect::<Vec<_>>()).map(|(verb, _)| verb)
+        find(&line.split(' ').map(OsString::from).collect::<Vec<_>>()).map(|(subcommand, _)| subcommand)
     }
 
     #[test]
@@ -76,9 +79,9 @@ mod tests {
 
     #[test]
     fn no_unsupported_command_is_implemented() {
-        let verbs = crate::verbs::commands();
-        for (verb, _) in UNSUPPORTED {
-            assert!(verbs.iter().all(|known| known.get_name() != *verb), "{verb}");
+        let subcommands = crate::commands::all();
+        for (subcommand, _) in UNSUPPORTED {
+            assert!(subcommands.iter().all(|known| known.get_name() != *subcommand), "{subcommand}");
         }
     }
 }

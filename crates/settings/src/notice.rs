@@ -139,12 +139,12 @@ pub enum SettingError {
         place: Place,
     },
     /// Values that are valid individually, but not in combination.
-    #[error("{}{why}", quote_settings(.set))]
+    #[error("{}{reason}", quote_settings(.set))]
     Conflict {
         /// The properties involved that were set, with their values and locations.
         set: Vec<(String, String, Place)>,
         /// The reason, and how to fix it.
-        why: String,
+        reason: String,
     },
 }
 

@@ -315,7 +315,7 @@ impl Reader {
     pub fn reject(&mut self, names: &[&str], reason: impl Into<String>) {
         let set = names.iter().filter_map(|name| self.properties.get(name));
         let set = set.map(|entry| (entry.key.clone(), entry.value.clone(), entry.place.clone())).collect();
-        self.errors.push(SettingError::Conflict { set, why: reason.into() });
+        self.errors.push(SettingError::Conflict { set, reason: reason.into() });
     }
 
     /// Notes that a property has no effect, if it is set. The property must already have been read.

@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_need_direct_access_start_no_proxy_and_say_so() {
+    fn settings_that_need_direct_access_disable_the_proxy_with_a_note() {
         for set in ["secondName=true", "pullFromFollowers=true", "groupAddress=lb:10911", "brokerName=a;b"] {
             for (args, notes) in [(&["--set", set][..], 1), (&["--set", set, "--direct"], 0)] {
                 let (plan, notices) = plan(args, 3).unwrap();

@@ -154,7 +154,7 @@ fn a_lock_taken_as_java_takes_it_is_seen() {
 }
 
 #[test]
-fn a_store_of_another_name_says_which_line_to_add() {
+fn a_broker_name_mismatch_suggests_the_line_to_add() {
     let dir = tempfile::tempdir().unwrap();
     assert_eq!(start(dir.path(), &["brokerName=old-host"]), None);
     let error = start(dir.path(), &[]).unwrap();

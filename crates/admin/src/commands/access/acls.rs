@@ -1,0 +1,250 @@
+//! `createAcl`, `updateAcl`, `deleteAcl`, `getAcl`, `listAcl` and `copyAcl`.
+
+use anyhow::bail;
+use client::protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo};
+use serde_json::json;
+
+use super::users::confirmation;
+use crate::command::AdminCommand;
+use crate::context::{Context, Target};
+use crate::report::{Report, Table};
+
+/// Options of `createAcl` and `updateAcl`.
+#[derive(Debug, clap::Args)]
+struct RuleArgs {
+    #[command(flatten)]
+    target: Target,
+    /// User, as User:name
+    #[arg(short = 's', long = "subject", value_name = "SUBJECT")]
+    subject: String,
+    /// Resources, separated by commas: Topic:orders, Topic:or*, Group:*, Cluster:* or *
+    #[arg(short = 'r', long = "resources", value_name = "RESOURCES", value_delimiter = ',')]
+    resources: Vec<String>,
+    /// Actions, separated by commas: Pub, Sub, Create, Update, Delete, Get, List or All
+    #[arg(short = 'a', long = "actions", value_name = "ACTIONS", value_delimiter = ',')]
+    actions: Vec<String>,
+    /// Restrict the rule to these addresses or networks (10.0.0.0/8), separated by commas
+    #[arg(short = 'i', long = "sourceIp", value_name = "ADDRS", value_delimiter = ',')]
+    sources: Vec<String>,
+    /// Whether to allow or deny the actions
+    #[arg(short = 'd', long = "decision", value_name = "Allow|Deny")]
+    decision: String,
+}
+
+impl RuleArgs {
+    async fn set(self, context: &Context, classic: &str) -> anyhow::Result<Report> {
+        let trimmed = |texts: &[String]| texts.iter().map(|text| text.trim().to_owned()).collect::<Vec<_>>();
+        let entry = |resource: String| PolicyEntryInfo {
+            actions: trimmed(&self.actions),
+            decision: Some(self.decision.clone()),
+            resource: Some(resource),
+            source_ips: trimmed(&self.sources),
+        };
+        let entries = trimmed(&self.resources).into_iter().map(entry).collect();
+        let acl = AclInfo {
+            subject: Some(self.subject.clone()),
+            policies: vec![PolicyInfo { entries, policy_type: None }],
+        };
+        let admin = context.admin().await?;
+        let nodes = context.nodes(&self.target).await?;
+        context.for_each_node(&nodes, async |addr| Ok(admin.set_acl_at(addr, &acl).await?)).await?;
+        let resources = self.resources.join(", ");
+        Ok(confirmation(classic, &format!("set the rules of {} for {resources}", self.subject), &nodes))
+    }
+}
+
+/// `createAcl`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CreateAcl {
+    #[command(flatten)]
+    rule: RuleArgs,
+}
+
+impl AdminCommand for CreateAcl {
+    const NAME: &'static str = "createAcl";
+    const ABOUT: &'static str = "Allow or deny a user's actions on resources";
+    const EXAMPLES: &'static [&'static str] = &[
+        "-c RaftCluster -s User:reports -r Topic:orders,Group:reports -a Sub -d Allow",
+        "-c RaftCluster -s User:reports -r Topic:* -a Pub -i 10.0.0.0/8 -d Deny",
+    ];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        self.rule.set(context, "create acl").await
+    }
+}
+
+/// `updateAcl`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct UpdateAcl {
+    #[command(flatten)]
+    rule: RuleArgs,
+}
+
+impl AdminCommand for UpdateAcl {
+    const NAME: &'static str = "updateAcl";
+    const ABOUT: &'static str = "Replace a user's rule for a resource (same as createAcl)";
+    const EXAMPLES: &'static [&'static str] =
+        &["-c RaftCluster -s User:reports -r Topic:orders -a Pub,Sub -d Allow"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        self.rule.set(context, "update acl").await
+    }
+}
+
+/// Options of `deleteAcl`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DeleteAcl {
+    #[command(flatten)]
+    target: Target,
+    /// User, as User:name
+    #[arg(short = 's', long = "subject", value_name = "SUBJECT")]
+    subject: String,
+    /// Resource, exactly as in the rule; all resources by default
+    #[arg(short = 'r', long = "resources", value_name = "RESOURCE")]
+    resource: Option<String>,
+}
+
+impl AdminCommand for DeleteAcl {
+    const NAME: &'static str = "deleteAcl";
+    const ABOUT: &'static str = "Delete a user's rules";
+    const EXAMPLES: &'static [&'static str] =
+        &["-c RaftCluster -s User:reports -r Topic:orders", "-c RaftCluster -s User:reports"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        let nodes = context.nodes(&self.target).await?;
+        let resource = self.resource.as_deref();
+        // A group deletes the rule on all its nodes at once, so later nodes report that it does not exist.
+        let mut is_removed = false;
+        let delete = async |addr: &str| admin.delete_acl_at(addr, &self.subject, resource).await;
+        for addr in &nodes {
+            match delete(addr).await {
+                Err(error) if is_removed && error.code() == Some(16) => {}
+                Err(error) => return Err(error.into()),
+                Ok(()) => is_removed = true,
+            }
+        }
+        let scope = resource.unwrap_or("all resources");
+        Ok(confirmation("delete acl", &format!("deleted the rules of {} for {scope}", self.subject), &nodes))
+    }
+}
+
+/// One row per rule.
+fn table(acls: Vec<AclInfo>) -> Report {
+    let mut table = Table::new(&[
+        ("subject", "Subject"),
+        ("policyType", "Type"),
+        ("resource", "Resource"),
+        ("actions", "Actions"),
+        ("sourceIps", "Source"),
+        ("decision", "Decision"),
+    ]);
+    for acl in acls {
+        for policy in acl.policies {
+            for entry in policy.entries {
+                table.push(vec![
+                    json!(acl.subject),
+                    json!(policy.policy_type),
+                    json!(entry.resource),
+                    json!(entry.actions.join(", ")),
+                    json!(entry.source_ips.join(", ")),
+                    json!(entry.decision),
+                ]);
+            }
+        }
+    }
+    Report::Table(table)
+}
+
+/// Options of `getAcl`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GetAcl {
+    #[command(flatten)]
+    target: Target,
+    /// User, as User:name
+    #[arg(short = 's', long = "subject", value_name = "SUBJECT")]
+    subject: String,
+}
+
+impl AdminCommand for GetAcl {
+    const NAME: &'static str = "getAcl";
+    const ABOUT: &'static str = "Show a user's rules";
+    const EXAMPLES: &'static [&'static str] = &["-c RaftCluster -s User:reports"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        for addr in context.leaders(&self.target).await? {
+            if let Some(acl) = admin.acl_at(&addr, &self.subject).await? {
+                return Ok(table(vec![acl]));
+            }
+        }
+        if context.is_classic() { Ok(Report::Empty) } else { bail!("{} has no rules", self.subject) }
+    }
+}
+
+/// Options of `listAcl`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ListAcl {
+    #[command(flatten)]
+    target: Target,
+    /// Show only subjects that contain TEXT
+    #[arg(short = 's', long = "subject", value_name = "TEXT", default_value = "")]
+    subject: String,
+    /// Show only resources that contain TEXT
+    #[arg(short = 'r', long = "resource", value_name = "TEXT", default_value = "")]
+    resource: String,
+}
+
+impl AdminCommand for ListAcl {
+    const NAME: &'static str = "listAcl";
+    const ABOUT: &'static str = "List the rules of all users";
+    const EXAMPLES: &'static [&'static str] = &["-c RaftCluster", "-c RaftCluster -r orders"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        let mut acls = Vec::new();
+        for addr in context.leaders(&self.target).await? {
+            acls.extend(admin.acls_at(&addr, &self.subject, &self.resource).await?);
+        }
+        Ok(if acls.is_empty() && context.is_classic() { Report::Empty } else { table(acls) })
+    }
+}
+
+/// Options of `copyAcl`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CopyAcl {
+    /// Source broker, as host:port
+    #[arg(short = 'f', long = "fromBroker", value_name = "ADDR")]
+    from: String,
+    /// Destination broker, as host:port; the users must already exist there
+    #[arg(short = 't', long = "toBroker", value_name = "ADDR")]
+    to: String,
+    /// Copy only these subjects (User:name), separated by commas
+    #[arg(short = 's', long = "subjects", value_name = "SUBJECTS", value_delimiter = ',')]
+    subjects: Vec<String>,
+}
+
+impl AdminCommand for CopyAcl {
+    const NAME: &'static str = "copyAcl";
+    const ABOUT: &'static str = "Copy rules from one broker group to another";
+    const EXAMPLES: &'static [&'static str] = &["-f 10.0.0.1:10911 -t 127.0.0.1:30911"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        let Self { from, to, subjects } = &self;
+        let mut acls = admin.acls_at(from, "", "").await?;
+        acls.retain(|acl| {
+            subjects.is_empty() || acl.subject.as_ref().is_some_and(|name| subjects.contains(name))
+        });
+        let mut lines = Vec::new();
+        for acl in acls {
+            admin.set_acl_at(to, &acl).await?;
+            let subject = acl.subject.unwrap_or_default();
+            lines.push(format!("copy acl of {subject} from {from} to {to} success."));
+        }
+        Ok(Report::done(
+            format!("copied the rules of {} users to {to} from {from}", lines.len()),
+            lines.join("\n"),
+        ))
+    }
+}

@@ -1,0 +1,90 @@
+//! `access`: shows or sets the access control mode.
+
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use tokio::time::sleep;
+
+use super::report::AccessStatus;
+use crate::command::AdminCommand;
+use crate::commands::leader::NodeSelector;
+use crate::context::Context;
+use crate::report::Report;
+
+/// How long to wait for every node to apply a new mode.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How brokers treat unauthorized requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Mode {
+    /// Allow all requests, without checking them
+    Off,
+    /// Allow all requests, and record those that would be denied
+    Observe,
+    /// Deny unauthorized requests
+    Enforce,
+}
+
+/// Options of `access`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct AccessMode {
+    /// The new mode; omit it to show the current one
+    #[arg(value_name = "MODE")]
+    mode: Option<Mode>,
+    #[command(flatten)]
+    nodes: NodeSelector,
+    /// Enforce even if clients would be denied
+    #[arg(long)]
+    force: bool,
+}
+
+impl AdminCommand for AccessMode {
+    const NAME: &'static str = "access";
+    const ABOUT: &'static str = "Show or set the access control mode";
+    const EXAMPLES: &'static [&'static str] = &["", "observe", "enforce", "off"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let status = AccessStatus::query(context, self.nodes.find(context).await?, 0).await?;
+        let Some(mode) = self.mode else { return Ok(Report::Done(status.describe(context.now_ms() as u64))) };
+        if mode == Mode::Enforce {
+            ensure!(
+                status.super_users > 0,
+                "there is no super user, so everyone would be locked out; create one with createUser -t Super"
+            );
+            ensure!(
+                self.force || status.denials.is_empty(),
+                "{}; run accessReport for details, or use --force to enforce anyway",
+                status.summary()
+            );
+            // A node in mode `off` records nothing, so an empty report proves nothing.
+            ensure!(
+                self.force || status.modes.iter().all(|mode| mode != "off"),
+                "it is not yet known which clients would be denied; run access observe and check \
+                 accessReport later, or use --force"
+            );
+        }
+        let name = format!("{mode:?}").to_lowercase();
+        let admin = context.admin().await?;
+        let clusters = match self.nodes.cluster() {
+            Some(cluster) => vec![cluster.to_owned()],
+            None => admin.cluster_info().await?.cluster_addr_table.into_keys().collect(),
+        };
+        for cluster in clusters {
+            for (_, addr) in admin.leaders_of_cluster(&cluster).await? {
+                admin.update_broker_config_at(&addr, &format!("accessMode={name}\n")).await?;
+            }
+        }
+        let deadline = context.monotonic() + APPLY_TIMEOUT;
+        loop {
+            let status = AccessStatus::query(context, self.nodes.find(context).await?, 0).await?;
+            if status.modes.len() == 1 && status.modes.contains(&name) {
+                return Ok(Report::Done(status.summary()));
+            }
+            if context.monotonic() >= deadline {
+                bail!("the mode was set, but not all nodes have applied it yet: {}", status.summary());
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,330 @@
+//! `accessReport`: lists denied requests, and prints the commands that would allow them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::bail;
+use client::Admin;
+use serde_json::json;
+use web::views::{Access, Denial, ErrorBody};
+
+use super::rules::{ExistingRules, Rules, merge, rule_text};
+use crate::command::AdminCommand;
+use crate::commands::leader::{NodeSelector, post, query_all};
+use crate::context::Context;
+use crate::report::{Report, Table};
+use crate::time;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Options of `accessReport`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct AccessReport {
+    #[command(flatten)]
+    nodes: NodeSelector,
+    /// Show only requests from this recent period, such as 30m, 12h or 7d
+    #[arg(long = "since", value_name = "TIME", value_parser = parse_duration_ms)]
+    since_ms: Option<u64>,
+    /// Print the commands that would allow these requests
+    #[arg(long, conflicts_with = "clear")]
+    fix: bool,
+    /// Clear the recorded denials on every node
+    #[arg(long)]
+    clear: bool,
+}
+
+impl AdminCommand for AccessReport {
+    const NAME: &'static str = "accessReport";
+    const ABOUT: &'static str = "List requests that are denied, or would be";
+    const EXAMPLES: &'static [&'static str] = &["", "--since 7d", "--fix", "--clear"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let nodes = self.nodes.find(context).await?;
+        if self.clear {
+            for (addr, _) in &nodes {
+                let response = post(context, addr, "/access/clear", REQUEST_TIMEOUT).await?;
+                if !response.is_ok() {
+                    bail!("{addr}: {}", ErrorBody::from_response(&response).error);
+                }
+            }
+            return Ok(Report::Done(format!("cleared the recorded denials on {} nodes", nodes.len())));
+        }
+        let since = self.since_ms.map_or(0, |since_ms| (context.now_ms() as u64).saturating_sub(since_ms));
+        let status = AccessStatus::query(context, nodes, since).await?;
+        if self.fix {
+            return fixes(context, &self.nodes, &status).await;
+        }
+        let mut table = Table::new(&[
+            ("user", "User"),
+            ("addr", "Address"),
+            ("clientId", "Client"),
+            ("asks", "Request"),
+            ("count", "Count"),
+            ("last", "Last seen"),
+            ("reason", "Reason"),
+        ]);
+        for denial in &status.denials {
+            let user = if denial.user.is_empty() { "(none)" } else { &denial.user };
+            table.push(vec![
+                json!(user),
+                json!(denial.addr),
+                json!(denial.client_id),
+                json!(request(denial)),
+                json!(denial.count),
+                json!(time::format(denial.last_ms as i64)),
+                json!(denial.reason),
+            ]);
+        }
+        let heading = Report::Done(status.summary());
+        let summary = json!({
+            "modes": status.modes,
+            "refused": status.denied(),
+            "clients": status.clients.len(),
+            "denials": table.to_value(),
+        });
+        let report = if status.denials.is_empty() {
+            heading
+        } else {
+            Report::Sections(vec![("", heading), ("", Report::Table(table))])
+        };
+        Ok(Report::WithJson(Box::new(report), summary))
+    }
+}
+
+/// Parses a duration such as `7d` into milliseconds.
+fn parse_duration_ms(text: &str) -> anyhow::Result<u64> {
+    let span: jiff::Span = text.parse()?;
+    let span = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours())?;
+    Ok(span.unsigned_abs().as_millis() as u64)
+}
+
+/// Whether a rule for the denied resource would allow more than was requested: a client can name its topic
+/// `*` or `a,Cluster:*`. The broker trims a rule's resource, so a name with whitespace would also match
+/// another name.
+fn is_pattern(denial: &Denial) -> bool {
+    denial.actions != ["List"]
+        && denial
+            .resource
+            .contains(|character: char| matches!(character, '*' | ',') || character.is_whitespace())
+}
+
+fn request(denial: &Denial) -> String {
+    format!("{} {}", denial.actions.join("|"), denial.resource).trim().to_owned()
+}
+
+/// The access control state, merged from all nodes.
+pub(super) struct AccessStatus {
+    /// The nodes' modes. There is more than one only during a change.
+    pub(super) modes: BTreeSet<String>,
+    pub(super) super_users: u64,
+    users: u64,
+    /// When the first node certificate expires, in milliseconds since the epoch.
+    certificate_expires_at_ms: Option<u64>,
+    clients: BTreeSet<String>,
+    pub(super) denials: Vec<Denial>,
+}
+
+impl AccessStatus {
+    /// Queries `nodes` over HTTP.
+    pub(super) async fn query(
+        context: &Context,
+        nodes: Vec<(String, String)>,
+        since_ms: u64,
+    ) -> anyhow::Result<Self> {
+        let responses = query_all(context, nodes, |net, addr| async move {
+            Access::fetch(&*net, &addr, REQUEST_TIMEOUT).await
+        });
+        let mut status = Self {
+            modes: BTreeSet::new(),
+            super_users: u64::MAX,
+            users: 0,
+            certificate_expires_at_ms: None,
+            clients: BTreeSet::new(),
+            denials: Vec::new(),
+        };
+        let mut merged: BTreeMap<_, Denial> = BTreeMap::new();
+        for (addr, _, response) in responses.await {
+            let access = response.map_err(|error| error.context(format!("failed to query {addr}")))?;
+            status.modes.insert(access.mode);
+            status.super_users = status.super_users.min(access.super_users);
+            status.users = status.users.max(access.users);
+            status.certificate_expires_at_ms =
+                status.certificate_expires_at_ms.into_iter().chain(access.certificate_ends_ms).min();
+            status.clients.extend(access.clients);
+            for denial in access.denials.into_iter().filter(|denial| denial.last_ms >= since_ms) {
+                let key =
+                    (denial.user.clone(), denial.addr.clone(), denial.client_id.clone(), request(&denial));
+                match merged.get_mut(&key) {
+                    Some(existing) => {
+                        existing.count += denial.count;
+                        existing.last_ms = existing.last_ms.max(denial.last_ms);
+                    }
+                    None => drop(merged.insert(key, denial)),
+                }
+            }
+        }
+        status.denials = merged.into_values().collect();
+        Ok(status)
+    }
+
+    /// The number of distinct clients with denials.
+    pub(super) fn denied(&self) -> usize {
+        let client = |denial: &Denial| (denial.user.clone(), denial.addr.clone(), denial.client_id.clone());
+        self.denials.iter().map(client).collect::<BTreeSet<_>>().len()
+    }
+
+    /// The summary, the users and the certificates.
+    pub(super) fn describe(&self, now_ms: u64) -> String {
+        let certificates =
+            match self.certificate_expires_at_ms.map(|expires_at_ms| expires_at_ms.checked_sub(now_ms)) {
+                None => "no node has a TLS certificate from a file".to_owned(),
+                Some(None) => "a TLS certificate has expired".to_owned(),
+                Some(Some(remaining_ms)) => {
+                    format!("the first TLS certificate expires in {} days", remaining_ms / 86_400_000)
+                }
+            };
+        format!(
+            "{}\n{} users, {} of them super users\n{certificates}",
+            self.summary(),
+            self.users,
+            self.super_users
+        )
+    }
+
+    pub(super) fn summary(&self) -> String {
+        let modes = self.modes.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+        let (denied, clients) = (self.denied(), self.clients.len());
+        let tense = if modes == "enforce" { "are" } else { "would be" };
+        format!("mode {modes}; {clients} clients are connected, {denied} {tense} denied")
+    }
+}
+
+/// The commands that would allow the denied requests. They preserve existing permissions and restrictions.
+async fn fixes(context: &Context, nodes: &NodeSelector, status: &AccessStatus) -> anyhow::Result<Report> {
+    let admin = context.admin().await?;
+    let clusters = match nodes.cluster() {
+        Some(cluster) => vec![cluster.to_owned()],
+        None => admin.cluster_info().await?.cluster_addr_table.into_keys().collect(),
+    };
+    let mut lines = Vec::new();
+    let mut by_user: BTreeMap<&str, Vec<&Denial>> = BTreeMap::new();
+    for denial in &status.denials {
+        let Denial { user, addr, client_id, resource, reason, .. } = denial;
+        if denial.actions.is_empty()
+            || !reason.starts_with(&format!("User:{user} has no permission to access"))
+        {
+            lines.push(comment(&format!("{client_id} at {addr}: {reason} It needs a user and its password")));
+        } else if is_pattern(denial) {
+            lines.push(comment(&format!("{user} requests {resource}, which is not a valid name")));
+        } else {
+            by_user.entry(user).or_default().push(denial);
+        }
+    }
+    for cluster in &clusters {
+        for (user, denials) in &by_user {
+            lines.extend(commands(admin, cluster, user, denials).await?);
+        }
+    }
+    lines.dedup();
+    Ok(if lines.is_empty() { Report::Empty } else { Report::Done(lines.join("\n")) })
+}
+
+/// The commands for one user of one cluster, and a comment for each denial that is deliberate.
+async fn commands(
+    admin: &Admin,
+    cluster: &str,
+    user: &str,
+    denials: &[&Denial],
+) -> anyhow::Result<Vec<String>> {
+    let subject = format!("User:{user}");
+    let mut existing = ExistingRules::default();
+    for (_, addr) in admin.leaders_of_cluster(cluster).await? {
+        let Some(info) = admin.user_at(&addr, user).await? else {
+            return Ok(vec![comment(&format!("{subject} does not exist in {cluster}, and gets no rules"))]);
+        };
+        if info.user_status.as_deref() == Some("disable") {
+            return Ok(vec![comment(&format!("{subject} is disabled in {cluster}, and gets no rules"))]);
+        }
+        existing.read_from(admin, &addr, &subject).await?;
+    }
+    let (mut requested, mut comments) = (Rules::new(), Vec::new());
+    for denial in denials {
+        if let Some(rule) = existing.restriction(&denial.resource, &denial.actions) {
+            let (request, addr, rule) = (request(denial), &denial.addr, rule_text(rule));
+            comments.push(comment(&format!(
+                "{subject} at {addr} requests {request}; its rule \"{rule}\" still applies"
+            )));
+        } else {
+            requested.entry(denial.resource.clone()).or_default().extend(denial.actions.first().cloned());
+        }
+    }
+    let (rules, restricted) = merge(requested, &existing.custom);
+    for resource in restricted.keys() {
+        comments.push(comment(&format!("{subject} has a restrictive rule for {resource}")));
+    }
+    let command = |(resource, actions): (&String, &BTreeSet<String>)| {
+        let actions = actions.iter().map(String::as_str).collect::<Vec<_>>().join(",");
+        let [cluster, subject, resource] = [cluster, &subject, resource].map(shell_quote);
+        format!("trireme admin createAcl -c {cluster} -s {subject} -r {resource} -a {actions} -d Allow")
+    };
+    Ok(rules.iter().map(command).chain(comments).collect())
+}
+
+/// A shell comment of one line, whatever a client has put into `text`.
+fn comment(text: &str) -> String {
+    format!("# {}", text.replace(char::is_control, " "))
+}
+
+/// Quotes `text` as one shell word. Clients choose these names, so they are untrusted.
+fn shell_quote(text: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.:/".contains(&byte);
+    if !text.is_empty() && text.bytes().all(is_plain) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_fix_allows_more_than_one_name() {
+        let is_pattern_for = |action: &str, resource: &str| {
+            is_pattern(&Denial {
+                actions: vec![action.into()],
+                resource: resource.into(),
+                ..Denial::default()
+            })
+        };
+        assert!(
+            is_pattern_for("Pub", "Topic:*")
+                && is_pattern_for("Sub", "Group:a*")
+                && is_pattern_for("Pub", "Topic:a,Topic:b")
+        );
+        assert!(is_pattern_for("Pub", "Topic:secret ") && is_pattern_for("Pub", "Topic: secret"));
+        assert!(!is_pattern_for("Pub", "Topic:orders") && !is_pattern_for("List", "Topic:*"));
+    }
+
+    #[test]
+    fn a_duration_needs_a_unit() {
+        assert_eq!(
+            ["30m", "7d", "7"].map(|text| parse_duration_ms(text).ok()),
+            [Some(1_800_000), Some(604_800_000), None]
+        );
+    }
+
+    #[test]
+    fn client_names_are_shell_quoted() {
+        for (text, word) in [
+            ("User:etl", "User:etl"),
+            ("Topic:*", "'Topic:*'"),
+            ("a b", "'a b'"),
+            ("x'; rm -rf /", r"'x'\''; rm -rf /'"),
+            ("$(id)", "'$(id)'"),
+            ("", "''"),
+        ] {
+            assert_eq!(shell_quote(text), word);
+        }
+    }
+}

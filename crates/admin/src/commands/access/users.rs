@@ -1,0 +1,240 @@
+//! `createUser`, `updateUser`, `deleteUser`, `getUser`, `listUser` and `copyUser`.
+//!
+//! Changes are sent to every registered node, because RocketMQ brokers each keep their own users. A Trireme
+//! group accepts the repeated change without an error.
+
+use anyhow::bail;
+use client::protocol::command::access::UserInfo;
+use serde_json::json;
+
+use crate::command::AdminCommand;
+use crate::context::{Context, Target};
+use crate::report::{Report, Table};
+
+/// Options of `createUser`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CreateUser {
+    #[command(flatten)]
+    target: Target,
+    /// User name, which clients use as their accessKey
+    #[arg(short = 'u', long = "username", value_name = "NAME")]
+    name: String,
+    /// Password, which clients use as their secretKey
+    #[arg(short = 'p', long = "password", value_name = "PASSWORD")]
+    password: String,
+    /// A Super user has all permissions; a Normal user needs rules from createAcl
+    #[arg(short = 't', long = "userType", value_name = "Super|Normal", default_value = "Normal")]
+    user_type: String,
+}
+
+impl AdminCommand for CreateUser {
+    const NAME: &'static str = "createUser";
+    const ABOUT: &'static str = "Create a user";
+    const EXAMPLES: &'static [&'static str] =
+        &["-c RaftCluster -u reports -p secret", "-c RaftCluster -u admin -p secret -t Super"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let user = UserInfo {
+            username: Some(self.name.clone()),
+            password: Some(self.password),
+            user_type: Some(self.user_type),
+            user_status: None,
+        };
+        let admin = context.admin().await?;
+        let nodes = context.nodes(&self.target).await?;
+        context.for_each_node(&nodes, async |addr| Ok(admin.create_user_at(addr, &user).await?)).await?;
+        Ok(confirmation("create user", &format!("created user {}", self.name), &nodes))
+    }
+}
+
+/// A confirmation, with its `mqadmin` equivalent.
+pub(super) fn confirmation(classic: &str, message: &str, nodes: &[String]) -> Report {
+    let classic: Vec<_> = nodes.iter().map(|addr| format!("{classic} to {addr} success.")).collect();
+    Report::done(format!("{message} on {}", nodes.join(", ")), classic.join("\n"))
+}
+
+/// Options of `updateUser`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct UpdateUser {
+    #[command(flatten)]
+    target: Target,
+    /// User name
+    #[arg(short = 'u', long = "username", value_name = "NAME")]
+    name: String,
+    #[command(flatten)]
+    wanted: UserChanges,
+}
+
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = true)]
+struct UserChanges {
+    /// New password
+    #[arg(short = 'p', long = "password", value_name = "PASSWORD")]
+    password: Option<String>,
+    /// New type: Super or Normal
+    #[arg(short = 't', long = "userType", value_name = "TYPE")]
+    user_type: Option<String>,
+    /// New status: enable or disable
+    #[arg(short = 's', long = "userStatus", value_name = "STATUS")]
+    status: Option<String>,
+}
+
+impl AdminCommand for UpdateUser {
+    const NAME: &'static str = "updateUser";
+    const ABOUT: &'static str = "Change a user's password, type or status";
+    const EXAMPLES: &'static [&'static str] =
+        &["-c RaftCluster -u reports -p other", "-c RaftCluster -u reports -s disable"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let user = UserInfo {
+            username: Some(self.name.clone()),
+            password: self.wanted.password,
+            user_type: self.wanted.user_type,
+            user_status: self.wanted.status,
+        };
+        let admin = context.admin().await?;
+        let nodes = context.nodes(&self.target).await?;
+        context.for_each_node(&nodes, async |addr| Ok(admin.update_user_at(addr, &user).await?)).await?;
+        Ok(confirmation("update user", &format!("updated user {}", self.name), &nodes))
+    }
+}
+
+/// Options of `deleteUser`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DeleteUser {
+    #[command(flatten)]
+    target: Target,
+    /// User name
+    #[arg(short = 'u', long = "username", value_name = "NAME")]
+    name: String,
+}
+
+impl AdminCommand for DeleteUser {
+    const NAME: &'static str = "deleteUser";
+    const ABOUT: &'static str = "Delete a user and its rules";
+    const EXAMPLES: &'static [&'static str] = &["-c RaftCluster -u reports"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        let nodes = context.nodes(&self.target).await?;
+        context.for_each_node(&nodes, async |addr| Ok(admin.delete_user_at(addr, &self.name).await?)).await?;
+        Ok(confirmation("delete user", &format!("deleted user {}", self.name), &nodes))
+    }
+}
+
+/// One row per user. The broker includes passwords only if the caller is a super user.
+fn table(users: Vec<UserInfo>) -> Report {
+    let mut table = Table::new(&[
+        ("username", "User"),
+        ("password", "Password"),
+        ("userType", "Type"),
+        ("userStatus", "Status"),
+    ]);
+    for user in users {
+        table.push(vec![
+            json!(user.username),
+            json!(user.password),
+            json!(user.user_type),
+            json!(user.user_status),
+        ]);
+    }
+    Report::Table(table)
+}
+
+/// Options of `getUser`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GetUser {
+    #[command(flatten)]
+    target: Target,
+    /// User name
+    #[arg(short = 'u', long = "username", value_name = "NAME")]
+    name: String,
+}
+
+impl AdminCommand for GetUser {
+    const NAME: &'static str = "getUser";
+    const ABOUT: &'static str = "Show a user";
+    const EXAMPLES: &'static [&'static str] = &["-c RaftCluster -u reports"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        for addr in context.leaders(&self.target).await? {
+            if let Some(user) = admin.user_at(&addr, &self.name).await? {
+                return Ok(table(vec![user]));
+            }
+        }
+        if context.is_classic() { Ok(Report::Empty) } else { bail!("user {:?} does not exist", self.name) }
+    }
+}
+
+/// Options of `listUser`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ListUser {
+    #[command(flatten)]
+    target: Target,
+    /// Show only names that contain TEXT
+    #[arg(short = 'f', long = "filter", value_name = "TEXT", default_value = "")]
+    filter: String,
+}
+
+impl AdminCommand for ListUser {
+    const NAME: &'static str = "listUser";
+    const ABOUT: &'static str = "List users";
+    const EXAMPLES: &'static [&'static str] = &["-c RaftCluster", "-b 127.0.0.1:30911 -f rep"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        for addr in context.leaders(&self.target).await? {
+            let users = admin.users_at(&addr, &self.filter).await?;
+            if !users.is_empty() {
+                return Ok(table(users));
+            }
+        }
+        Ok(if context.is_classic() { Report::Empty } else { table(Vec::new()) })
+    }
+}
+
+/// Options of `copyUser`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CopyUser {
+    /// Source broker, as host:port
+    #[arg(short = 'f', long = "fromBroker", value_name = "ADDR")]
+    from: String,
+    /// Destination broker, as host:port
+    #[arg(short = 't', long = "toBroker", value_name = "ADDR")]
+    to: String,
+    /// Copy only these users, separated by commas
+    #[arg(short = 'u', long = "username", value_name = "NAMES", value_delimiter = ',')]
+    names: Vec<String>,
+}
+
+impl AdminCommand for CopyUser {
+    const NAME: &'static str = "copyUser";
+    const ABOUT: &'static str = "Copy users from one broker group to another";
+    const EXAMPLES: &'static [&'static str] = &["-f 10.0.0.1:10911 -t 127.0.0.1:30911"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        let Self { from, to, names } = &self;
+        let mut users = admin.users_at(from, "").await?;
+        users.retain(|user| {
+            names.is_empty() || user.username.as_ref().is_some_and(|name| names.contains(name))
+        });
+        let mut lines = Vec::new();
+        for user in users {
+            let name = user.username.clone().unwrap_or_default();
+            if user.password.is_none() {
+                bail!(
+                    "{from} did not return the password of {name}; run as a super user (see docs/security.md)"
+                );
+            }
+            if admin.user_at(to, &name).await?.is_some() {
+                admin.update_user_at(to, &user).await?;
+            } else {
+                admin.create_user_at(to, &user).await?;
+            }
+            lines.push(format!("copy user of {name} from {from} to {to} success."));
+        }
+        Ok(Report::done(format!("copied {} users from {from} to {to}", lines.len()), lines.join("\n")))
+    }
+}

@@ -1,0 +1,143 @@
+//! `drain`: moves clients off a node so that it can be stopped without disturbing them.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use tokio::time::sleep;
+use web::views::{ErrorBody, Status};
+
+use super::leader::{NodeSelector, post, query_status};
+use super::status::available_voters;
+use crate::command::AdminCommand;
+use crate::context::Context;
+use crate::report::Report;
+
+/// Allows for the node querying its peers before it responds.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often to check whether the node has drained.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// From this feature level on, the node itself rejects a drain that would cost the group its quorum.
+const QUORUM_CHECK_FEATURE_LEVEL: u16 = 9;
+
+/// Options of `drain`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Drain {
+    /// Node to drain, such as n1
+    #[arg(value_name = "NODE")]
+    node: String,
+    #[command(flatten)]
+    nodes: NodeSelector,
+    /// Broker group, if several have a node with this name
+    #[arg(short = 'g', long = "group", value_name = "GROUP")]
+    group: Option<String>,
+    /// Wait until no client needs the node, which takes at most 35 seconds
+    #[arg(long)]
+    wait: bool,
+    /// Cancel the drain
+    #[arg(long, conflicts_with = "wait")]
+    off: bool,
+    /// Drain even if the group has no quorum without this node
+    #[arg(long, conflicts_with = "off")]
+    force: bool,
+}
+
+impl AdminCommand for Drain {
+    const NAME: &'static str = "drain";
+    const ABOUT: &'static str = "Move clients off a node before stopping it";
+    const EXAMPLES: &'static [&'static str] = &["n1 --wait", "n1 --off"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let Self { node, wait, off, .. } = &self;
+        let (addr, status) = self.find(context).await?;
+        let mut remaining_ms = self.request(context, &addr, &status).await?;
+        if *off {
+            return Ok(Report::Done(format!("{node} is no longer draining")));
+        }
+        while *wait && remaining_ms > 0 {
+            sleep(POLL_INTERVAL).await;
+            let status = Status::fetch(&*context.config().platform.net, &addr, REQUEST_TIMEOUT).await?;
+            let Some(remaining) = status.drained_in_ms else { bail!("the drain of {node} was canceled") };
+            remaining_ms = remaining;
+        }
+        if *wait {
+            // Another node may have failed, or started draining, in the meantime.
+            let recheck = self.request(context, &addr, &status).await;
+            recheck.with_context(|| format!("{node} is still draining; cancel with `drain {node} --off`"))?;
+        }
+        Ok(Report::Done(match remaining_ms {
+            0 => format!("{node} can be stopped: no client needs it"),
+            remaining_ms => {
+                format!("{node} is draining and can be stopped in {} s", remaining_ms.div_ceil(1_000))
+            }
+        }))
+    }
+}
+
+impl Drain {
+    /// Starts or ends the drain, and returns for how many milliseconds clients may still need the node.
+    async fn request(&self, context: &Context, addr: &str, status: &Status) -> anyhow::Result<u64> {
+        let (node, voters) = (&self.node, status.voters.len());
+        if !self.off && !self.force && voters > 1 && status.feature_level.build < QUORUM_CHECK_FEATURE_LEVEL {
+            let others = available_voters(context, &self.nodes, &status.group).await?;
+            let others = others.iter().filter(|other| *other != node).count();
+            if 2 * others <= voters {
+                bail!(
+                    "cannot drain {node}: only {others} of {voters} nodes would be available without it; \
+                     run `status` to see why, or use --force"
+                );
+            }
+        }
+        let path = match (self.off, self.force) {
+            (true, _) => "/drain?off=true",
+            (_, true) => "/drain?force=true",
+            _ => "/drain",
+        };
+        let response = post(context, addr, path, REQUEST_TIMEOUT).await?;
+        match response.status {
+            _ if response.is_ok() => Ok(response.json()["drainedInMs"].as_u64().unwrap_or_default()),
+            404 => bail!(
+                "{node} runs an older build that cannot drain. If it is the leader, run `trireme admin \
+                 transferLeader` and wait 35 s for clients to refresh their routes. Then stop it"
+            ),
+            409 => bail!("cannot drain {node}: {} with --force", ErrorBody::from_response(&response).error),
+            _ => bail!("cannot drain {node}: {}", ErrorBody::from_response(&response).error),
+        }
+    }
+
+    /// The HTTP address of the node, and its status.
+    async fn find(&self, context: &Context) -> anyhow::Result<(String, Status)> {
+        let (mut matches, mut known, mut unreachable) = (Vec::new(), Vec::new(), Vec::new());
+        for (addr, _, status) in query_status(context, self.nodes.find(context).await?).await {
+            match status {
+                Ok(status) => {
+                    let is_in_group = self.group.as_ref().is_none_or(|group| *group == status.group);
+                    if is_in_group && status.node == self.node {
+                        matches.push((addr, status.clone()));
+                    }
+                    known.push(format!("{} of {}", status.node, status.group));
+                }
+                Err(error) => unreachable.push(format!("{addr}: {error:#}")),
+            }
+        }
+        match &matches[..] {
+            [only] => Ok(only.clone()),
+            [] => {
+                let unreachable = if unreachable.is_empty() {
+                    String::new()
+                } else {
+                    format!("; no response from {}", unreachable.join(", "))
+                };
+                bail!("unknown node {:?}; known nodes are {}{unreachable}", self.node, known.join(", "))
+            }
+            several => {
+                let groups: Vec<_> = several.iter().map(|(_, status)| status.group.as_str()).collect();
+                bail!(
+                    "several groups have a node {}; choose one with --group: {}",
+                    self.node,
+                    groups.join(", ")
+                )
+            }
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! `exportMetadata`: writes topics and consumer groups to a file.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use client::protocol::command::admin::SubscriptionGroupConfig;
+use client::protocol::route::TopicConfig;
+use serde_json::json;
+
+use super::{DIR_DEFAULT, user_groups, user_topics, write};
+use crate::command::AdminCommand;
+use crate::context::{Context, EitherTarget, Target};
+use crate::report::Report;
+
+/// Options of `exportMetadata`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ExportMetadata {
+    #[command(flatten)]
+    target: EitherTarget,
+    /// Output directory; created if missing
+    #[arg(short = 'f', long = "filePath", value_name = "DIR", default_value = DIR_DEFAULT)]
+    dir: PathBuf,
+    /// Export only topics, to topic.json
+    #[arg(short = 't', long = "topic")]
+    topics: bool,
+    /// Export only consumer groups, to subscriptionGroup.json
+    #[arg(short = 'g', long = "subscriptionGroup")]
+    groups: bool,
+    /// Include retry and dead-letter topics
+    #[arg(short = 's', long = "specialTopic")]
+    special: bool,
+}
+
+impl AdminCommand for ExportMetadata {
+    const NAME: &'static str = "exportMetadata";
+    const ABOUT: &'static str = "Export topics and consumer groups as JSON";
+    const EXAMPLES: &'static [&'static str] =
+        &["-c RaftCluster", "-c RaftCluster -t -f /tmp/export", "-b 127.0.0.1:30911 -g"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let target = Target::from(self.target.clone());
+        match &target.broker {
+            Some(addr) => self.export_broker(context, addr).await,
+            None => self.export_cluster(context, &target).await,
+        }
+    }
+}
+
+impl ExportMetadata {
+    /// Exports one broker's metadata as it reports it, including the data version.
+    async fn export_broker(&self, context: &Context, addr: &str) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        if self.topics {
+            let topics = user_topics(admin, addr, self.special).await?;
+            let content = json!({
+                "dataVersion": topics.data_version,
+                "topicConfigTable": topics.topic_config_table,
+            });
+            return write(context, &self.dir, "topic.json", &content);
+        }
+        let groups = user_groups(admin, addr).await?;
+        if self.groups {
+            return write(context, &self.dir, "subscriptionGroup.json", &serde_json::to_value(groups)?);
+        }
+        let content = json!({
+            "topicConfigTable": user_topics(admin, addr, self.special).await?.topic_config_table,
+            "subscriptionGroupTable": groups.subscription_group_table,
+            "exportTime": context.now_ms(),
+        });
+        write(context, &self.dir, "metadata.json", &content)
+    }
+
+    /// Exports the metadata of all broker groups, adding up their queue counts.
+    async fn export_cluster(&self, context: &Context, target: &Target) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        let mut topics: BTreeMap<String, TopicConfig> = BTreeMap::new();
+        let mut groups: BTreeMap<String, SubscriptionGroupConfig> = BTreeMap::new();
+        for addr in context.leaders(target).await? {
+            for (name, mut topic) in user_topics(admin, &addr, self.special).await?.topic_config_table {
+                if let Some(existing) = topics.get(&name) {
+                    topic.read_queue_nums += existing.read_queue_nums;
+                    topic.write_queue_nums += existing.write_queue_nums;
+                }
+                topics.insert(name, topic);
+            }
+            for (name, mut group) in user_groups(admin, &addr).await?.subscription_group_table {
+                if let Some(existing) = groups.get(&name) {
+                    group.retry_queue_nums += existing.retry_queue_nums;
+                }
+                groups.insert(name, group);
+            }
+        }
+        let mut content = json!({"exportTime": context.now_ms()});
+        if self.topics || !self.groups {
+            content["topicConfigTable"] = serde_json::to_value(topics)?;
+        }
+        if !self.topics {
+            content["subscriptionGroupTable"] = serde_json::to_value(groups)?;
+        }
+        write(context, &self.dir, self.file_name(), &content)
+    }
+
+    fn file_name(&self) -> &'static str {
+        match (self.topics, self.groups) {
+            (true, _) => "topic.json",
+            (false, true) => "subscriptionGroup.json",
+            (false, false) => "metadata.json",
+        }
+    }
+}

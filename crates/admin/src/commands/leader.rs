@@ -1,0 +1,256 @@
+//! `leader` and `transferLeader`, and the helpers that find and query nodes over HTTP.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::client::protocol::signature::HttpProof;
+use anyhow::{Context as _, bail};
+use platform::Net;
+use serde_json::json;
+use web::client::{self, HttpError, HttpResponse};
+use web::views::{self, Consistency, ErrorBody, Status, ViewError};
+
+use crate::command::AdminCommand;
+use crate::context::Context;
+use crate::report::{Report, Table};
+
+/// The timeout for one HTTP request. `/leader` itself waits up to a second for a quorum.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout for fetching a node's configuration, which names its HTTP port.
+const CONFIG_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for a leadership transfer.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
+/// A node's default HTTP port, relative to its client port.
+const HTTP_PORT_OFFSET: u16 = 2;
+
+/// Options that select the nodes to query.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct NodeSelector {
+    /// HTTP addresses of the nodes, as host:port; by default, all nodes that the name server lists
+    #[arg(short = 'a', long = "httpAddr", value_name = "ADDR", num_args = 1..)]
+    http: Vec<String>,
+    /// Query only this cluster
+    #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
+    cluster: Option<String>,
+}
+
+/// Options of `leader`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Leader {
+    #[command(flatten)]
+    nodes: NodeSelector,
+    /// Show each node's local view, without confirming it with a quorum
+    #[arg(long)]
+    local: bool,
+}
+
+impl AdminCommand for Leader {
+    const NAME: &'static str = "leader";
+    const ABOUT: &'static str = "Show each group's leader, confirmed by a quorum";
+    const EXAMPLES: &'static [&'static str] = &["", "--local", "-a 127.0.0.1:30913 127.0.0.1:30923"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let consistency = if self.local { Consistency::Local } else { Consistency::Quorum };
+        let mut table = Table::new(&[
+            ("asked", "Queried"),
+            ("group", "Group"),
+            ("leader", "Leader"),
+            ("addr", "Address"),
+            ("term", "Term"),
+            ("confirmed", "Confirmed"),
+            ("error", "Error"),
+        ]);
+        let mut has_leader = false;
+        let nodes = self.nodes.find(context).await?;
+        let query = move |net: Arc<dyn Net>, addr: String| async move {
+            views::Leader::fetch(&*net, &addr, consistency, REQUEST_TIMEOUT).await
+        };
+        for (addr, group, response) in query_all(context, nodes, query).await {
+            let (leader, leader_addr, term, confirmed, error) = match response {
+                Ok(view) => (view.leader, view.addr, Some(view.term), Some(view.linearizable), None),
+                Err(error) => match error.downcast::<ViewError>() {
+                    Ok(ViewError::Refused { refusal, .. }) => {
+                        (refusal.believed_leader, None, refusal.term, None, Some(refusal.error))
+                    }
+                    Ok(error) => (None, None, None, None, Some(error.to_string())),
+                    Err(error) => (None, None, None, None, Some(format!("{error:#}"))),
+                },
+            };
+            has_leader |= leader.is_some() && error.is_none();
+            table.push(vec![
+                json!(addr),
+                json!(group),
+                json!(leader),
+                json!(leader_addr),
+                json!(term),
+                json!(confirmed),
+                json!(error),
+            ]);
+        }
+        if !has_leader {
+            context.print(&Report::Table(table))?;
+            bail!("no node knows a leader");
+        }
+        Ok(Report::Table(table))
+    }
+}
+
+/// Options of `transferLeader`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct TransferLeader {
+    #[command(flatten)]
+    nodes: NodeSelector,
+    /// New leader, such as n2; by default, the node with the longest log
+    #[arg(long = "to", value_name = "NODE")]
+    to: Option<String>,
+}
+
+impl AdminCommand for TransferLeader {
+    const NAME: &'static str = "transferLeader";
+    const ABOUT: &'static str = "Transfer leadership without failing any sends";
+    const EXAMPLES: &'static [&'static str] = &["--to n2", "-a 127.0.0.1:30913 --to n1"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let path = self
+            .to
+            .as_ref()
+            .map_or("/leader/transfer".to_owned(), |node| format!("/leader/transfer?to={node}"));
+        let mut last_error = None;
+        for (addr, _) in self.nodes.find(context).await? {
+            match post(context, &addr, &path, TRANSFER_TIMEOUT).await {
+                Ok(response) if response.is_ok() => {
+                    let response = response.json();
+                    let name = |key: &str| response[key].as_str().unwrap_or("?").to_owned();
+                    let (leader, from) = (name("leader"), name("from"));
+                    let is_same = leader == from;
+                    return Ok(Report::Done(if is_same {
+                        format!("{leader} is already the leader")
+                    } else {
+                        format!("transferred leadership from {from} to {leader}")
+                    }));
+                }
+                Ok(response) if response.status == 409 => {} // not the leader; try the next node
+                Ok(response) => last_error = Some(ErrorBody::from_response(&response).error),
+                Err(error) => last_error = Some(error.to_string()),
+            }
+        }
+        bail!("{}", last_error.unwrap_or_else(|| "none of the nodes is the leader".to_owned()))
+    }
+}
+
+impl NodeSelector {
+    /// The selected cluster, if one was given.
+    pub(super) fn cluster(&self) -> Option<&str> {
+        self.cluster.as_deref()
+    }
+
+    /// Returns each node's HTTP address and its broker group, which is empty if unknown.
+    pub(super) async fn find(&self, context: &Context) -> anyhow::Result<Vec<(String, String)>> {
+        if !self.http.is_empty() {
+            return Ok(self.http.iter().map(|addr| (addr.clone(), String::new())).collect());
+        }
+        let admin = context.admin().await?;
+        let clusters = match &self.cluster {
+            Some(cluster) => vec![cluster.clone()],
+            None => admin.cluster_info().await?.cluster_addr_table.into_keys().collect(),
+        };
+        let mut nodes = Vec::new();
+        for cluster in clusters {
+            for (name, _, addr) in admin.nodes_of_cluster(&cluster).await? {
+                // If the node does not respond, assume the default HTTP port.
+                let config = tokio::time::timeout(CONFIG_TIMEOUT, admin.broker_config_at(&addr)).await;
+                let config = config.ok().and_then(Result::ok).unwrap_or_default();
+                nodes.push((http_addr(&addr, &config)?, name));
+            }
+        }
+        if nodes.is_empty() {
+            bail!("no nodes are registered with the name server");
+        }
+        Ok(nodes)
+    }
+}
+
+/// A node's HTTP address, derived from its client address and its configuration.
+pub(super) fn http_addr(addr: &str, config: &str) -> anyhow::Result<String> {
+    let (host, port) =
+        addr.rsplit_once(':').with_context(|| format!("broker address {addr:?} has no port"))?;
+    let configured = config
+        .lines()
+        .find_map(|line| line.strip_prefix("httpPort="))
+        .and_then(|port| port.trim().parse::<u16>().ok());
+    let port: u16 = match configured {
+        Some(port) => port,
+        None => port
+            .parse::<u16>()
+            .with_context(|| format!("invalid port in broker address {addr:?}"))?
+            .saturating_add(HTTP_PORT_OFFSET),
+    };
+    Ok(format!("{host}:{port}"))
+}
+
+/// Queries all nodes concurrently, so that a hung node does not delay the others. Results keep the order of
+/// `nodes`.
+pub(super) async fn query_all<T, F>(
+    context: &Context,
+    nodes: Vec<(String, String)>,
+    query: impl Fn(Arc<dyn Net>, String) -> F,
+) -> Vec<(String, String, anyhow::Result<T>)>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, ViewError>> + Send + 'static,
+{
+    let net = context.config().platform.net;
+    let tasks: Vec<_> = nodes
+        .into_iter()
+        .map(|(addr, group)| {
+            let task = tokio::spawn(query(net.clone(), addr.clone()));
+            (addr, group, task)
+        })
+        .collect();
+    let mut responses = Vec::new();
+    for (addr, group, task) in tasks {
+        let response = match task.await {
+            Ok(response) => response.map_err(anyhow::Error::from),
+            Err(error) => Err(error.into()),
+        };
+        responses.push((addr, group, response));
+    }
+    responses
+}
+
+/// Fetches the status of all nodes concurrently.
+pub(super) async fn query_status(
+    context: &Context,
+    nodes: Vec<(String, String)>,
+) -> Vec<(String, String, anyhow::Result<Status>)> {
+    query_all(context, nodes, |net, addr| async move { Status::fetch(&*net, &addr, REQUEST_TIMEOUT).await })
+        .await
+}
+
+pub(super) async fn post(
+    context: &Context,
+    addr: &str,
+    path: &str,
+    timeout: Duration,
+) -> Result<HttpResponse, HttpError> {
+    let net = context.config().platform.net;
+    match context.credentials() {
+        None => client::post(&*net, addr, path, timeout).await,
+        Some(user) => {
+            let signature = HttpProof::new(&user, "POST", path, context.now_ms() as u64).to_string();
+            client::post_authorized(&*net, addr, path, &signature, timeout).await
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn http_port_is_configured_or_two_above_the_client_port() {
+        assert_eq!(http_addr("10.0.0.1:30911", "").unwrap(), "10.0.0.1:30913");
+        assert_eq!(http_addr("10.0.0.1:30911", "brokerName=x\nhttpPort=8080\n").unwrap(), "10.0.0.1:8080");
+        assert!(http_addr("nowhere", "").is_err());
+    }
+}

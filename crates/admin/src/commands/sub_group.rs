@@ -1,0 +1,180 @@
+//! Consumer group management: `updateSubGroup`, `deleteSubGroup` and `getConsumerConfig`.
+
+use anyhow::{Context as _, bail};
+use client::protocol::command::admin::SubscriptionGroupConfig;
+use client::protocol::names;
+use serde_json::{Value, json};
+
+use super::update_topic::attributes;
+use crate::command::{AdminCommand, JavaBool};
+use crate::context::{Context, EitherTarget, Target};
+use crate::report::{Report, plain};
+
+/// Options of `updateSubGroup`. The defaults match RocketMQ's tool.
+#[derive(Debug, clap::Args)]
+pub(crate) struct UpdateSubGroup {
+    #[command(flatten)]
+    target: EitherTarget,
+    /// Consumer group
+    #[arg(short = 'g', long = "groupName", value_name = "GROUP")]
+    group: String,
+    /// Allow the group to consume
+    #[arg(short = 's', long = "consumeEnable", value_name = "true|false", default_value = "true")]
+    consume: JavaBool,
+    /// Stored for compatibility with RocketMQ
+    #[arg(short = 'm', long = "consumeFromMinEnable", value_name = "true|false", default_value = "false")]
+    from_min: JavaBool,
+    /// Allow broadcasting mode
+    #[arg(short = 'd', long = "consumeBroadcastEnable", value_name = "true|false", default_value = "false")]
+    broadcast: JavaBool,
+    /// Consume in order
+    #[arg(short = 'o', long = "consumeMessageOrderly", value_name = "true|false", default_value = "false")]
+    orderly: JavaBool,
+    /// Number of queues in the retry topic
+    #[arg(short = 'q', long = "retryQueueNums", value_name = "N", default_value_t = 1)]
+    retry_queues: i32,
+    /// Retries before a message goes to the dead-letter queue
+    #[arg(short = 'r', long = "retryMaxTimes", value_name = "N", default_value_t = 16)]
+    retries_max: i32,
+    /// Retry policy for gRPC clients, as JSON
+    #[arg(short = 'p', long = "groupRetryPolicy", value_name = "JSON")]
+    retry_policy: Option<String>,
+    /// Broker id that consumers read from
+    #[arg(short = 'i', long = "brokerId", value_name = "ID", default_value_t = 0)]
+    broker_id: i64,
+    /// Broker id that consumers read from when they are far behind
+    #[arg(short = 'w', long = "whichBrokerWhenConsumeSlowly", value_name = "ID", default_value_t = 1)]
+    slow_broker_id: i64,
+    /// Notify members immediately when one joins or leaves
+    #[arg(short = 'a', long = "notifyConsumerIdsChanged", value_name = "true|false", default_value = "true")]
+    notify: JavaBool,
+    /// Attribute changes, separated by commas: +key=value sets, -key removes
+    #[arg(long = "attributes", value_name = "ATTRIBUTES", allow_hyphen_values = true)]
+    attributes: Option<String>,
+}
+
+impl AdminCommand for UpdateSubGroup {
+    const NAME: &'static str = "updateSubGroup";
+    const ABOUT: &'static str = "Create or update a consumer group";
+    const EXAMPLES: &'static [&'static str] = &[
+        "-c RaftCluster -g my_consumers",
+        "-c RaftCluster -g my_consumers -r 5",
+        "-b 127.0.0.1:30911 -g my_consumers -s false",
+    ];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let policy = self.retry_policy.as_deref().map(serde_json::from_str).transpose();
+        let policy = policy.context("-p is not valid JSON")?;
+        let defaults = SubscriptionGroupConfig::default();
+        let config = SubscriptionGroupConfig {
+            group_name: self.group.clone(),
+            consume_enable: self.consume.0,
+            consume_from_min_enable: self.from_min.0,
+            consume_broadcast_enable: self.broadcast.0,
+            consume_message_orderly: self.orderly.0,
+            retry_queue_nums: self.retry_queues,
+            retry_max_times: self.retries_max,
+            group_retry_policy: policy.unwrap_or_else(|| defaults.group_retry_policy.clone()),
+            broker_id: self.broker_id,
+            which_broker_when_consume_slowly: self.slow_broker_id,
+            notify_consumer_ids_changed_enable: self.notify.0,
+            attributes: attributes(self.attributes.as_deref().unwrap_or_default())?,
+            ..defaults
+        };
+        let admin = context.admin().await?;
+        let addrs = context.leaders(&self.target.into()).await?;
+        for addr in &addrs {
+            admin.create_group_at(addr, &config).await?;
+        }
+        let mut classic: Vec<_> =
+            addrs.iter().map(|addr| format!("create subscription group to {addr} success.")).collect();
+        classic.push(java_string(&config)?);
+        Ok(Report::done(format!("updated group {} on {}", self.group, addrs.join(", ")), classic.join("\n")))
+    }
+}
+
+/// A group's configuration, as RocketMQ's `toString` prints it.
+fn java_string(config: &SubscriptionGroupConfig) -> anyhow::Result<String> {
+    let config = serde_json::to_value(config)?;
+    let fields = config.as_object().into_iter().flatten();
+    let fields: Vec<_> = fields.map(|(name, value)| format!("{name}={}", plain(value))).collect();
+    Ok(format!("SubscriptionGroupConfig{{{}}}", fields.join(", ")))
+}
+
+/// Options of `deleteSubGroup`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DeleteSubGroup {
+    #[command(flatten)]
+    target: EitherTarget,
+    /// Consumer group; with -c, its retry and dead-letter topics are deleted too
+    #[arg(short = 'g', long = "groupName", value_name = "GROUP")]
+    group: String,
+    /// Also delete its offsets, so that a new group with this name starts afresh
+    #[arg(short = 'r', long = "removeOffset", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
+    remove_offset: JavaBool,
+}
+
+impl AdminCommand for DeleteSubGroup {
+    const NAME: &'static str = "deleteSubGroup";
+    const ABOUT: &'static str = "Delete a consumer group";
+    const EXAMPLES: &'static [&'static str] =
+        &["-c RaftCluster -g my_consumers", "-c RaftCluster -g my_consumers -r true"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        let target = Target::from(self.target);
+        let addrs = context.leaders(&target).await?;
+        for addr in &addrs {
+            admin.delete_group_at(addr, &self.group, self.remove_offset.0).await?;
+        }
+        if let Some(cluster) = &target.cluster {
+            for topic in [names::retry_topic(&self.group), names::dlq_topic(&self.group)] {
+                admin.delete_topic(cluster, &topic).await?;
+            }
+        }
+        let in_cluster =
+            target.cluster.as_ref().map_or_else(String::new, |cluster| format!(" in cluster [{cluster}]"));
+        let group = &self.group;
+        let line = |addr: &String| {
+            format!("delete subscription group [{group}] from broker [{addr}]{in_cluster} success.")
+        };
+        let classic: Vec<_> = addrs.iter().map(line).collect();
+        Ok(Report::done(format!("deleted group {group} from {}", addrs.join(", ")), classic.join("\n")))
+    }
+}
+
+/// Options of `getConsumerConfig`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GetConsumerConfig {
+    /// Consumer group
+    #[arg(short = 'g', long = "groupName", value_name = "GROUP")]
+    group: String,
+}
+
+impl AdminCommand for GetConsumerConfig {
+    const NAME: &'static str = "getConsumerConfig";
+    const ABOUT: &'static str = "Show a consumer group's settings";
+    const EXAMPLES: &'static [&'static str] = &["-g my_consumers"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        let info = admin.cluster_info().await?;
+        let mut group_configs = Vec::new();
+        for data in info.broker_addr_table.values() {
+            let Some(addr) = data.leader_addr() else { continue };
+            let mut configs = admin.group_configs_at(addr).await?.subscription_group_table;
+            if let Some(config) = configs.remove(&self.group) {
+                let mut config = serde_json::to_value(config)?;
+                config["cluster"] = json!(data.cluster);
+                config["brokerName"] = json!(data.broker_name);
+                group_configs.push(config);
+            }
+        }
+        if group_configs.is_empty() {
+            bail!("consumer group {} does not exist on any broker", self.group);
+        }
+        let texts: Vec<_> =
+            group_configs.iter().map(|config| Report::fields(config.clone()).to_text()).collect();
+        Ok(Report::WithJson(Box::new(Report::Done(texts.join("\n\n"))), Value::Array(group_configs)))
+    }
+}

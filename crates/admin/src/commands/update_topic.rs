@@ -1,0 +1,176 @@
+//! `updateTopic` and `updateTopicPerm`: create and update topics.
+
+use std::collections::BTreeMap;
+
+use anyhow::bail;
+use client::protocol::names;
+use client::protocol::perm;
+use client::protocol::route::TopicConfig;
+
+use crate::command::{AdminCommand, JavaBool};
+use crate::context::{Context, EitherTarget, Target};
+use crate::report::Report;
+
+/// Options of `updateTopic`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct UpdateTopic {
+    #[command(flatten)]
+    target: Target,
+    /// Topic name
+    #[arg(short = 't', long = "topic", value_name = "TOPIC")]
+    topic: String,
+    /// Number of read queues
+    #[arg(short = 'r', long = "readQueueNums", value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(i32).range(1..=65_536))]
+    read_queues: i32,
+    /// Number of write queues
+    #[arg(short = 'w', long = "writeQueueNums", value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(i32).range(1..=65_536))]
+    write_queues: i32,
+    /// Permission: 2 for write, 4 for read, 6 for both
+    #[arg(short = 'p', long = "perm", value_name = "PERM", default_value_t = perm::READ_WRITE, value_parser = clap::value_parser!(i32).range(0..=i64::from(perm::ALL)))]
+    perm: i32,
+    /// Make it an ordered topic, whose queue layout is fixed on the name servers
+    #[arg(short = 'o', long = "order", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
+    order: JavaBool,
+    /// Set RocketMQ's unit flag
+    #[arg(short = 'u', long = "unit", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
+    unit: JavaBool,
+    /// Set RocketMQ's unit subscription flag
+    #[arg(short = 's', long = "hasUnitSub", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
+    has_unit_sub: JavaBool,
+    /// Attribute changes, separated by commas: +key=value sets, -key removes
+    #[arg(short = 'a', long = "attributes", value_name = "ATTRIBUTES", allow_hyphen_values = true)]
+    attributes: Option<String>,
+}
+
+impl AdminCommand for UpdateTopic {
+    const NAME: &'static str = "updateTopic";
+    const ABOUT: &'static str = "Create or update a topic";
+    const EXAMPLES: &'static [&'static str] = &[
+        "-c RaftCluster -t TopicTest",
+        "-c RaftCluster -t TopicTest -r 16 -w 16",
+        "-b 127.0.0.1:30911 -t Orders -w 1 -r 1 -a +message.type=FIFO",
+    ];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        let config = TopicConfig {
+            topic_name: self.topic.clone(),
+            read_queue_nums: self.read_queues,
+            write_queue_nums: self.write_queues,
+            perm: self.perm,
+            order: self.order.0,
+            topic_sys_flag: i32::from(self.unit.0) | i32::from(self.has_unit_sub.0) << 1,
+            attributes: attributes(self.attributes.as_deref().unwrap_or_default())?,
+            ..TopicConfig::default()
+        };
+        let addrs = context.leaders(&self.target).await?;
+        let mut classic = Vec::new();
+        for addr in &addrs {
+            admin.create_topic_at(addr, &config).await?;
+            classic.push(format!("create topic to {addr} success."));
+        }
+        if self.order.0 {
+            let broker_names =
+                admin.topic_route(&self.topic).await?.queue_datas.into_iter().map(|data| data.broker_name);
+            let conf: Vec<String> =
+                broker_names.map(|name| format!("{name}:{}", self.write_queues)).collect();
+            let conf = conf.join(";");
+            admin.put_kv(names::ORDER_TOPIC_NAMESPACE, &self.topic, &conf).await?;
+            let scope = if self.target.broker.is_some() { "broker" } else { "cluster" };
+            classic.push(format!("set {scope} orderConf. isOrder=true, orderConf=[{conf}]"));
+        }
+        classic.push(java_string(&config));
+        let message = format!(
+            "topic {} now has {} read queues, {} write queues and permission {} on {}",
+            self.topic,
+            self.read_queues,
+            self.write_queues,
+            perm::text(self.perm),
+            addrs.join(", ")
+        );
+        Ok(Report::done(message, classic.join("\n")))
+    }
+}
+
+/// A topic's configuration, as RocketMQ's `toString` prints it.
+fn java_string(config: &TopicConfig) -> String {
+    let attributes: Vec<_> =
+        config.attributes.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    format!(
+        "TopicConfig [topicName={}, readQueueNums={}, writeQueueNums={}, perm={}, topicFilterType=SINGLE_TAG, topicSysFlag={}, \
+         order={}, attributes={{{}}}]",
+        config.topic_name,
+        config.read_queue_nums,
+        config.write_queue_nums,
+        perm::text(config.perm),
+        config.topic_sys_flag,
+        config.order,
+        attributes.join(", ")
+    )
+}
+
+/// Parses `+a=b,-c`. The sign remains part of the key.
+pub(super) fn attributes(text: &str) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut attributes = BTreeMap::new();
+    for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+        match (part.split_once('='), part.starts_with('-')) {
+            (Some((key, value)), false) => attributes.insert(key.to_owned(), value.to_owned()),
+            (None, true) => attributes.insert(part.to_owned(), String::new()),
+            _ => bail!("invalid attribute {part:?}; expected +key=value or -key"),
+        };
+    }
+    Ok(attributes)
+}
+
+/// Options of `updateTopicPerm`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct UpdateTopicPerm {
+    #[command(flatten)]
+    target: EitherTarget,
+    /// Topic name
+    #[arg(short = 't', long = "topic", value_name = "TOPIC")]
+    topic: String,
+    /// Permission: 2 for write, 4 for read, 6 for both
+    #[arg(short = 'p', long = "perm", value_name = "PERM", value_parser = clap::value_parser!(i32).range(0..=i64::from(perm::ALL)))]
+    perm: i32,
+}
+
+impl AdminCommand for UpdateTopicPerm {
+    const NAME: &'static str = "updateTopicPerm";
+    const ABOUT: &'static str = "Set a topic's read and write permission";
+    const EXAMPLES: &'static [&'static str] = &["-c RaftCluster -t TopicTest -p 4"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        let (mut changes, mut classic) = (Vec::new(), Vec::new());
+        for addr in context.leaders(&self.target.into()).await? {
+            let config = admin.topic_config_at(&addr, &self.topic).await?;
+            let before = config.perm;
+            classic.push(format!("update topic perm from {before} to {} in {addr} success.", self.perm));
+            // An empty map leaves the attributes unchanged.
+            let config = TopicConfig { perm: self.perm, attributes: BTreeMap::new(), ..config };
+            admin.create_topic_at(&addr, &config).await?;
+            changes.push(format!(
+                "{addr}: the permission of {} is now {} (was {})",
+                self.topic,
+                perm::text(self.perm),
+                perm::text(before)
+            ));
+        }
+        Ok(Report::done(changes.join("\n"), classic.join("\n")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attributes_are_set_or_removed() {
+        let read = attributes("+message.type=FIFO, -reserve.time").unwrap();
+        assert_eq!(read["+message.type"], "FIFO");
+        assert!(read.contains_key("-reserve.time"));
+        assert!(attributes("message.type").is_err());
+        assert!(attributes("").unwrap().is_empty());
+    }
+}
