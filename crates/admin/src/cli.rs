@@ -19,12 +19,17 @@ const SIMILARITY_MIN: f64 = 0.8;
 /// A command's help template, without its examples.
 const COMMAND_TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}\n\n";
 
+/// The maximum width of an example line in the help.
+const EXAMPLE_COLUMNS: usize = 80;
+
 /// The clap definition of all commands, for a binary invoked as `program`.
 pub(crate) fn command(program: &str) -> Command {
     let with_template = |subcommand: Command| {
         let help = subcommand.get_after_help().map(ToString::to_string).unwrap_or_default();
+        let lines: Vec<_> =
+            help.lines().map(|line| wrap_example(&line.replace("mqadmin", program))).collect();
         // clap wraps `after_help`, which breaks commands, but never a template's own text.
-        subcommand.help_template([COMMAND_TEMPLATE, &help.replace("mqadmin", program)].concat())
+        subcommand.help_template([COMMAND_TEMPLATE, &lines.join("\n")].concat())
     };
     Command::new("mqadmin")
         .bin_name(program)
@@ -69,6 +74,21 @@ pub(crate) fn command(program: &str) -> Command {
              success, 1 on failure, 2 on a usage error.",
         ))
         .subcommands(commands::all().into_iter().map(with_template))
+}
+
+/// Breaks a long example before an option, and continues it with a backslash so that it can still be pasted.
+fn wrap_example(example: &str) -> String {
+    const CONTINUATION: &str = " \\";
+    if example.len() <= EXAMPLE_COLUMNS {
+        return example.to_owned();
+    }
+    let options = example.match_indices(" -").map(|(index, _)| index).filter(|index| {
+        example[index + 2..].starts_with(|next: char| !next.is_ascii_digit()) // not a negative number
+    });
+    match options.take_while(|index| index + CONTINUATION.len() <= EXAMPLE_COLUMNS).last() {
+        Some(index) => format!("{}{CONTINUATION}\n   {}", &example[..index], &example[index..]),
+        None => example.to_owned(),
+    }
 }
 
 /// The top-level help template. It groups commands under headings, which clap cannot do.

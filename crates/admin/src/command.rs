@@ -22,11 +22,8 @@ pub(crate) trait AdminCommand: clap::Args {
     /// The command's clap definition.
     fn command() -> Command {
         let mut examples = String::from("Examples:");
-        for example in Self::EXAMPLES {
-            examples.push_str("\n  mqadmin ");
-            examples.push_str(Self::NAME);
-            examples.push(' ');
-            examples.push_str(example);
+        for args in Self::EXAMPLES {
+            examples.push_str(format!("\n  mqadmin {} {args}", Self::NAME).trim_end());
         }
         // Set `about` last, or the type's doc comment would replace it.
         Self::augment_args(Command::new(Self::NAME))

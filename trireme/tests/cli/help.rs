@@ -56,6 +56,9 @@ fn every_example_survives_wrapping() {
                 );
             }
         }
+        for line in help(&command, 80).lines().filter(|line| !line.starts_with("Usage:")) {
+            assert!(line.chars().count() <= 80, "a line in the help of {command:?} is too wide: {line}");
+        }
         checked.extend(examples);
     }
     for example in &checked {

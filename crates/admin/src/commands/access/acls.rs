@@ -82,7 +82,7 @@ pub(crate) struct UpdateAcl {
 
 impl AdminCommand for UpdateAcl {
     const NAME: &'static str = "updateAcl";
-    const ABOUT: &'static str = "Replace a user's rule for a resource (same as createAcl)";
+    const ABOUT: &'static str = "Replace a user's rule (same as createAcl)";
     const EXAMPLES: &'static [&'static str] =
         &["-c RaftCluster -s User:reports -r Topic:orders -a Pub,Sub -d Allow"];
 
