@@ -115,6 +115,9 @@ pub(crate) struct Options {
     /// Send one-way, counting what was written to the sockets
     #[arg(long, conflicts_with = "batch")]
     pub oneway: bool,
+    /// Send timer messages with this delay; read latency is then measured from their due time
+    #[arg(long, value_name = "SECONDS", conflicts_with = "batch", value_parser = clap::value_parser!(u32).range(1..))]
+    pub delay: Option<u32>,
     /// Number of consumer connections per group
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=10_000))]
     pub readers: u32,

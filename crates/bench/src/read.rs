@@ -46,6 +46,8 @@ pub(crate) struct Reader {
     group: String,
     target: Target,
     is_cold: bool,
+    /// How long after its send a message becomes due.
+    delay_ms: i64,
     queues: Vec<QueueCursor>,
     platform: Platform,
     phases: Phases,
@@ -94,6 +96,7 @@ impl Reader {
             },
             target: target.clone(),
             is_cold: options.cold,
+            delay_ms: i64::from(options.delay.unwrap_or(0)) * 1_000,
             queues: assigned.cloned().collect(),
             platform: platform.clone(),
             phases: phases.clone(),
@@ -211,8 +214,8 @@ impl Reader {
             let message = parse(unit?)?;
             self.progress.read(1);
             if self.phases.is_measured(now) {
-                let latency_ms =
-                    u64::try_from(wall_ms.saturating_sub(message.born_timestamp_ms)).unwrap_or(0);
+                let due_ms = message.born_timestamp_ms.saturating_add(self.delay_ms);
+                let latency_ms = u64::try_from(wall_ms.saturating_sub(due_ms)).unwrap_or(0);
                 self.stats.record_success(Duration::from_millis(latency_ms), 1, message.body.len() as u64);
             }
         }

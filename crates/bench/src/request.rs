@@ -5,6 +5,7 @@
 
 use bytes::BytesMut;
 use protocol::message::batch::{self, BatchItem};
+use protocol::message::properties::TIMER_DELAY_SEC;
 use protocol::signature::{Credentials, Key};
 
 use crate::cli::{GROUP, Options};
@@ -15,6 +16,9 @@ pub(crate) struct SendEncoder {
     body: Vec<u8>,
     batch: u32,
     oneway: bool,
+    /// The property that makes each send a timer message, raw and JSON-escaped. Empty without `--delay`.
+    timer: String,
+    timer_json: String,
     /// The last unique key: run, connection, and `number` as 16 hex digits.
     key: String,
     number: u64,
@@ -26,7 +30,11 @@ pub(crate) struct SendEncoder {
 impl SendEncoder {
     /// `run` distinguishes the keys of different runs.
     pub fn new(options: &Options, run: u64, connection: u32) -> Self {
+        let timer =
+            options.delay.map(|seconds| format!("\u{2}{TIMER_DELAY_SEC}\u{1}{seconds}")).unwrap_or_default();
         Self {
+            timer_json: timer.replace('\u{1}', r"\u0001").replace('\u{2}', r"\u0002"),
+            timer,
             topic: options.topic.clone(),
             body: (0..options.load.size).map(|index| b'a' + (index % 26) as u8).collect(),
             batch: options.batch,
@@ -83,13 +91,14 @@ impl SendEncoder {
                 now_ms,
                 "0UNIQ_KEY\u{1}",
                 key,
+                &self.timer,
                 "\u{2}WAIT\u{1}true0false",
                 is_batch,
             ];
             put(&[r#""AccessKey":"#, name, r#","Signature":""#, &secret.signature_of(values, body), r#"","#]);
         }
         put(&[r#""a":""#, GROUP, r#"","b":""#, topic, r#"","c":"TBW102","d":"8","e":""#, queue]);
-        put(&[r#"","f":"0","g":""#, now_ms, r#"","h":"0","i":"UNIQ_KEY\u0001"#, key]);
+        put(&[r#"","f":"0","g":""#, now_ms, r#"","h":"0","i":"UNIQ_KEY\u0001"#, key, &self.timer_json]);
         put(&[r#"\u0002WAIT\u0001true","j":"0","k":"false","m":""#, is_batch, r#""},"flag":"#, flag]);
         put(&[
             r#","language":"JAVA","opaque":"#,
@@ -140,8 +149,8 @@ mod tests {
 
     #[test]
     fn a_user_signs_each_send() {
-        for args in ["bench --user ann --password secret", "bench --user ann --password secret -b 3"] {
-            let command = written(args).0;
+        for args in ["", " -b 3", " --delay 5"] {
+            let command = written(&format!("bench --user ann --password secret{args}")).0;
             assert!(is_signed_with(&command, "secret") && !is_signed_with(&command, "other"), "{args}");
         }
     }

@@ -49,6 +49,15 @@ fn every_kind_of_load_is_counted() {
 }
 
 #[test]
+fn timer_messages_are_held_back_until_they_are_due() {
+    let group = Group::start();
+    let report = bench("bench -d 4 -c 1 --rate 100 --delay 2 --readers 1", &group.namesrv);
+    let [sent, read] = ["sends", "reads"].map(|part| report[part]["messages"].as_u64().unwrap());
+    // Only those sent in the first 2.1 seconds are due before the run ends.
+    assert!((1..=211).contains(&read) && read < sent, "{report}");
+}
+
+#[test]
 fn the_baseline_needs_no_broker_and_cleans_up() {
     let dir = tempfile::tempdir().unwrap();
     let report = bench(&format!("bench floor -d 0.5 -c 2 -f 8 --dir {}", dir.path().display()), "");

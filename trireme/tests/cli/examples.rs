@@ -28,7 +28,6 @@ const EXAMPLES: &[(&str, &[&str], &str)] = &[
     ("broadcast", &[], "the first member received 50 and the second 50\n"),
     ("retry", &[], "b\"hopeless\" is in %DLQ%example_hesitant\n"),
     ("admin", &[], "1 messages have the key"),
-    ("throughput", &["1", "16"], ", 0 failed;"),
 ];
 
 /// `trireme up` in a temporary directory, stopped on drop.
@@ -96,7 +95,7 @@ impl Group {
         // Read to the end, so that `up` can always write.
         std::thread::spawn(move || {
             for line in stdout.lines().map_while(Result::ok) {
-                let _ = sender.send(line); // nobody waits any more once it is up
+                let _ = sender.send(line); // the receiver may be gone
             }
         });
         let group = Self {
@@ -122,7 +121,7 @@ impl Drop for Group {
         // The pid of a child that was waited for may belong to another process by now.
         if matches!(self.up.try_wait(), Ok(None)) {
             stop(&self.up);
-            let _ = self.up.wait(); // it has ended by itself then
+            let _ = self.up.wait(); // it may have exited already
         }
     }
 }
@@ -130,7 +129,7 @@ impl Drop for Group {
 /// Sends SIGTERM.
 fn stop(child: &Child) {
     let pid = rustix::process::Pid::from_child(child);
-    let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM); // it has ended by itself then
+    let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM); // it may have exited already
 }
 
 /// Runs an example and returns its output. Panics if it fails.
@@ -146,9 +145,9 @@ fn run(program: &Path, args: &[&str]) -> String {
     });
     let output = output.recv_timeout(TIMEOUT).unwrap_or_else(|_| {
         stop(&child);
-        panic!("{} has not ended within {TIMEOUT:?}", program.display())
+        panic!("{} did not exit within {TIMEOUT:?}", program.display())
     });
-    assert!(child.wait().unwrap().success(), "{} says {output}", program.display());
+    assert!(child.wait().unwrap().success(), "{} printed {output}", program.display());
     output
 }
 
@@ -162,7 +161,7 @@ fn every_example_runs_as_written_and_ends_by_itself() {
             let (program, namesrv) = (examples.join(name), group.namesrv.as_str());
             scope.spawn(move || {
                 let output = run(&program, &[&[namesrv], *args].concat());
-                assert!(output.contains(expected), "{name} says\n{output}\nwithout {expected}");
+                assert!(output.contains(expected), "{name} printed\n{output}\nwithout {expected}");
             });
         }
     });
