@@ -10,11 +10,11 @@ use protocol::{Command, RequestCode as code};
 
 use crate::request::permissions::Resource::{Cluster, Group, Groups, Topic, Topics};
 use crate::request::permissions::{Permission, RequiredPermissions};
-use crate::request::{HandlerFn, HandlerSpec, Request, RetryPolicy, ServedBy, success};
+use crate::request::{BatchHandler, HandlerFn, HandlerSpec, Request, RetryPolicy, ServedBy, success};
 use crate::state::Action::{Create, Delete, Get, List, Pub, Sub, Update};
 use crate::{
-    access, admin, assignment, clients, consumer, locks, lookup, pop, pull, reply, send, timer, topics,
-    transaction,
+    access, admin, assignment, clients, compat, consumer, locks, lookup, pop, pull, reply, retry, send,
+    timer, topics, transaction,
 };
 
 /// Wraps a handler that responds immediately.
@@ -60,6 +60,11 @@ const fn leader_only(
     HandlerSpec { served_by: ServedBy::Leader, retry, is_replayable: false, ..any_node(permissions, handler) }
 }
 
+/// Requests that are handled in batches. The handler takes care of failover, so the row has no retry policy.
+const fn batched(permissions: RequiredPermissions, handler: BatchHandler) -> HandlerSpec {
+    leader_only(RetryPolicy::Never, permissions, HandlerFn::Batch(handler))
+}
+
 /// Marks a handler that may read cold data from disk.
 const fn reads_disk(spec: HandlerSpec) -> HandlerSpec {
     HandlerSpec { reads_disk: true, ..spec }
@@ -98,12 +103,13 @@ const UPDATE_TOPIC_AND_GROUP: RequiredPermissions =
 pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
     use RetryPolicy::{BySequence, Idempotent, IfNotApplied, Never, SearchLog};
     Some(match request_code {
-        // Used only while the group's feature level predates sequence numbers.
-        code::SEND_MESSAGE | code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE => send::unsequenced::SPEC,
+        code::SEND_MESSAGE | code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE => {
+            batched(PRODUCE, BatchHandler { run: send::requests::send, fallback: compat::send::accept })
+        }
         code::CONSUMER_SEND_MSG_BACK => leader_only(
-            BySequence(success_response, &SearchLog(send::send_back_search::resolve)),
+            BySequence(success_response, &SearchLog(compat::send_back_search::resolve)),
             &[Permission(Group, &[Sub])],
-            async_handler!(send::requests::send_back),
+            async_handler!(retry::requests::send_back),
         ),
         code::SEND_REPLY_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => {
             at_most_once(any_node(PRODUCE, async_handler!(reply::requests::reply)))
@@ -126,7 +132,7 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         // If a pop response is lost, its messages reappear when their invisible time expires.
         code::POP_MESSAGE => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::pop)),
         code::ACK_MESSAGE => {
-            let retry = BySequence(pop::requests::acked, &SearchLog(pop::resolve::resolve));
+            let retry = BySequence(pop::requests::acked, &SearchLog(compat::ack_search::resolve));
             leader_only(retry, CONSUME, async_handler!(pop::requests::ack))
         }
         // The response to a batch does not report expired receipts, so a retry looks the same.

@@ -4,7 +4,7 @@
 //! and its indexes) and `raft` (leadership and commit). Its modules are layered, from `state/` at the bottom
 //! to `frontend/` at the top; ARCHITECTURE.md has the map.
 //!
-//! To follow a message through the code, start at `frontend/remoting.rs`, which receives the request. `send/`
+//! To follow a message through the code, start at `frontend/dispatch.rs`, which receives the request. `send/`
 //! sequences and proposes it, `state/apply.rs` makes the committed entry visible, and `pull/` serves it to
 //! consumers.
 
@@ -12,6 +12,7 @@ mod access;
 mod admin;
 mod assignment;
 mod clients;
+mod compat;
 pub mod config;
 mod consumer;
 mod delay;
@@ -29,6 +30,7 @@ mod pop;
 mod pull;
 mod reply;
 mod request;
+mod retry;
 mod run;
 mod send;
 mod session;

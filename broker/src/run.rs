@@ -33,7 +33,7 @@ use crate::node::submit::{self, Ticket};
 use crate::open::{OpenedNode, RunError, open, open_here};
 use crate::pop::revive;
 use crate::pull::wake;
-use crate::send::{forward, settle};
+use crate::send::ingress::{forward, settle};
 use crate::session::Sessions;
 use crate::timer;
 use crate::transaction;

@@ -11,7 +11,7 @@ use tracing::info;
 
 use crate::access::authorize::{authenticate, printable};
 use crate::access::requests::acl_subject;
-use crate::access::resources::requested;
+use crate::access::resources::requested_access;
 use crate::node::Node;
 use crate::request::Request;
 use crate::request::permissions::RequiredPermissions;
@@ -33,7 +33,8 @@ pub fn log_change(node: &Node, permissions: RequiredPermissions, request: &Reque
     }
     let user = authenticate(node, request).ok().map(|user| printable(&user.name));
     let claimed = request.ext.get(ACCESS_KEY).filter(|_| user.is_none()).map(printable);
-    let resources = requested(permissions, &with_resource_fields(request), &node.config.identity.cluster);
+    let resources =
+        requested_access(permissions, &with_resource_fields(request), &node.config.identity.cluster);
     let what = list(resources.ok().flatten().iter().flatten().map(ToString::to_string));
     let subject = subject(request).as_deref().map(printable);
     let change = Some(list(details(request))).filter(|change| !change.is_empty());

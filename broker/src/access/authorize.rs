@@ -7,7 +7,7 @@ use protocol::Command;
 use protocol::signature::{ACCESS_KEY, is_signed_with};
 
 use crate::access::policy::{Decision, decide};
-use crate::access::resources::requested;
+use crate::access::resources::requested_access;
 use crate::config::Access;
 use crate::node::Node;
 use crate::node::services::access::denied::{AccessDenied, ResourceAccess};
@@ -36,7 +36,7 @@ pub fn authorize_request(
     if user.is_super || !access.checks_rules(request.code) {
         return Ok(Some(user));
     }
-    let requested = requested(permissions, request, &node.config.identity.cluster)
+    let requested = requested_access(permissions, request, &node.config.identity.cluster)
         .map_err(|_| AccessDenied::Malformed)?;
     let requested = requested.ok_or(AccessDenied::NoResource)?;
     requested.iter().try_for_each(|requested| authorize(&user, requested, from))?;

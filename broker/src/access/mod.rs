@@ -42,7 +42,7 @@ use crate::request::{Origin, PermissionGuard, Rejection, Request};
 use crate::state::{Action, User};
 use authorize::{authenticate, authorize, authorize_request, enabled_user};
 use report::Caller;
-use resources::requested;
+use resources::requested_access;
 
 pub use audit::log_change;
 
@@ -124,8 +124,10 @@ fn collect_denials(
     request: &Request,
     first: &AccessDenied,
 ) -> Vec<(Option<ResourceAccess>, AccessDenied)> {
-    let requested =
-        requested(permissions, request, &node.config.identity.cluster).ok().flatten().unwrap_or_default();
+    let requested = requested_access(permissions, request, &node.config.identity.cluster)
+        .ok()
+        .flatten()
+        .unwrap_or_default();
     if let AccessDenied::Rules { user, from, .. } = first
         && let Ok(user) = enabled_user(node, user)
     {

@@ -33,12 +33,12 @@ struct NamedResources {
 ///
 /// # Errors
 /// Returns an error if the request's body is malformed.
-pub fn requested(
+pub fn requested_access(
     permissions: RequiredPermissions,
     request: &Command,
     cluster: &str,
 ) -> Result<Option<Vec<ResourceAccess>>, JsonError> {
-    let resources = resources(request)?;
+    let resources = named_resources(request)?;
     let is_valid_name = |name: &String| name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control);
     if !resources.topics.iter().chain(&resources.groups).all(is_valid_name) {
         return Ok(None);
@@ -72,7 +72,7 @@ pub fn requested(
     Ok(is_complete.then_some(requested))
 }
 
-fn resources(request: &Command) -> Result<NamedResources, JsonError> {
+fn named_resources(request: &Command) -> Result<NamedResources, JsonError> {
     let body = &request.body;
     let mut resources = NamedResources::default();
     let NamedResources { topics, groups } = &mut resources;
@@ -158,7 +158,7 @@ mod tests {
         &[Permission(Resource::Topic, &[Action::Sub]), Permission(Resource::Group, &[Action::Sub])];
 
     fn describe(permissions: RequiredPermissions, request: &Command) -> Option<Vec<String>> {
-        let access = requested(permissions, request, "C").unwrap()?;
+        let access = requested_access(permissions, request, "C").unwrap()?;
         Some(access.iter().map(|access| format!("{} {:?}", access, access.actions)).collect())
     }
 
@@ -201,6 +201,6 @@ mod tests {
             let expected = expected.map(|expected| expected.into_iter().map(str::to_owned).collect());
             assert_eq!(describe(permissions, &request), expected, "{request:?}");
         }
-        assert!(requested(SUB, &request(code::HEART_BEAT).with_body("{"), "C").is_err());
+        assert!(requested_access(SUB, &request(code::HEART_BEAT).with_body("{"), "C").is_err());
     }
 }

@@ -91,7 +91,7 @@ pub async fn create(node: &Node, request: &Request, name: &str, update: UserUpda
     let mut user = User::new(name, password.ok_or(UserError::NoPassword)?);
     user.is_super = update.is_super.unwrap_or(false);
     user.is_enabled = update.is_enabled.unwrap_or(true);
-    if let Some(existing) = existing(node, name) {
+    if let Some(existing) = find_user(node, name) {
         let is_same = (&existing.password, existing.is_super) == (&user.password, user.is_super);
         return if is_same { Ok(()) } else { Err(UserError::Exists) };
     }
@@ -107,7 +107,7 @@ pub async fn create(node: &Node, request: &Request, name: &str, update: UserUpda
 /// See [`UserError`].
 pub async fn update(node: &Node, request: &Request, name: &str, update: UserUpdate) -> Result<(), UserError> {
     let _guard = lock_users(node).await;
-    let existing = existing(node, name).ok_or(UserError::NotFound)?;
+    let existing = find_user(node, name).ok_or(UserError::NotFound)?;
     let mut user = User::clone(&existing);
     if let Some(password) = update.password.filter(|password| !password.trim().is_empty()) {
         user.password.0 = password;
@@ -133,7 +133,7 @@ pub async fn update(node: &Node, request: &Request, name: &str, update: UserUpda
 /// See [`UserError`].
 pub async fn delete(node: &Node, request: &Request, name: &str) -> Result<(), UserError> {
     let _guard = lock_users(node).await;
-    let Some(existing) = existing(node, name) else { return Ok(()) };
+    let Some(existing) = find_user(node, name) else { return Ok(()) };
     check_super(node, request, &existing)?;
     check_not_last_super_user(node, &existing)?;
     put(node, request.ticket(), name, None).await
@@ -150,7 +150,7 @@ pub async fn set_rules(
     rules: Vec<(PolicyType, ResourcePattern, Rule)>,
 ) -> Result<(), UserError> {
     let _guard = lock_users(node).await;
-    let existing = existing(node, name).ok_or_else(|| UserError::NoSubject(name.to_owned()))?;
+    let existing = find_user(node, name).ok_or_else(|| UserError::NoSubject(name.to_owned()))?;
     let mut user = User::clone(&existing);
     for (policy_type, pattern, rule) in rules {
         rules_of(&mut user, policy_type).insert(pattern, rule);
@@ -174,9 +174,9 @@ pub async fn delete_rules(
     pattern: Option<&ResourcePattern>,
 ) -> Result<(), UserError> {
     let _guard = lock_users(node).await;
-    let Some(existing) = existing(node, name).filter(|user| has_rules(user)) else {
+    let Some(existing) = find_user(node, name).filter(|user| has_rules(user)) else {
         // Tools send the request to every node, so the rules may already be gone.
-        return if existing(node, name).is_some() { Ok(()) } else { Err(UserError::NoAcl) };
+        return if find_user(node, name).is_some() { Ok(()) } else { Err(UserError::NoAcl) };
     };
     let mut user = User::clone(&existing);
     match pattern {
@@ -202,13 +202,13 @@ pub fn has_rules(user: &User) -> bool {
 pub async fn ensure_super_user(node: &Node, term: u64, name: &str, password: &str) -> Result<(), UserError> {
     let _guard = lock_users(node).await;
     let mut user =
-        existing(node, name).map_or_else(|| User::new(name, password), |existing| User::clone(&existing));
+        find_user(node, name).map_or_else(|| User::new(name, password), |existing| User::clone(&existing));
     password.clone_into(&mut user.password.0);
     (user.is_super, user.is_enabled) = (true, true);
     put(node, Ticket::in_term(term), name, Some(user)).await
 }
 
-fn existing(node: &Node, name: &str) -> Option<Arc<User>> {
+fn find_user(node: &Node, name: &str) -> Option<Arc<User>> {
     node.group.tables().user(name).map(Arc::clone)
 }
 

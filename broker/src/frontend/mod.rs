@@ -1,6 +1,7 @@
 //! The network frontends. They decode requests, dispatch them to the feature modules and encode the results.
 
 pub mod admission;
+mod dispatch;
 pub mod http;
 pub mod peer;
 pub mod remoting;

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use crate::clients::{push, sync};
-use crate::frontend::remoting;
+use crate::frontend::dispatch::unsupported;
 use crate::housekeeping::pause_detector;
 use crate::housekeeping::{repair, retention, second_name};
 use crate::node::Node;
@@ -20,8 +20,9 @@ use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::submit::{self, LocalSubmitError, SubmitError, Ticket};
+use crate::request::execute::execute;
 use crate::request::{HandlerTable, Origin, Request, ResponseSink};
-use crate::send::forwarded::ForwardedSends;
+use crate::send::leader::forwarded::ForwardedSends;
 use crate::send::wire::FrameHeader;
 use crate::state::{Change, Outcome, PendingChange};
 
@@ -162,7 +163,12 @@ async fn execute_forwarded(
         change: ticket.sequence.map(|sequence| Arc::new(PendingChange::from_peer(sequence))),
         ..Request::new(request, Origin::Peer(client), node.monotonic())
     };
-    remoting::dispatch(node, table, request, ResponseSink::to_task(sender));
+    // The forwarding node has already authorized the request.
+    let sink = ResponseSink::to_task(sender);
+    match table(request.code) {
+        Some(spec) => execute(node, spec, request, sink),
+        None => sink.send(unsupported(&request)),
+    }
     if oneway {
         return PeerResponse::Accepted;
     }

@@ -21,9 +21,10 @@ use remoting::{Connection, Handler, Responder};
 use tokio::time::sleep;
 
 use crate::admin::runtime;
+use crate::frontend::dispatch::{DefaultExecutor, Executor, dispatch};
 use crate::frontend::remoting::RemotingService;
 use crate::node::Node;
-use crate::request::{error_response, success};
+use crate::request::{HandlerSpec, Request, ResponseSink, error_response, success};
 
 /// How long a pull is held here. It matches a regular long poll that finds no messages.
 const LONG_POLL_DELAY: Duration = Duration::from_secs(15);
@@ -39,28 +40,9 @@ impl Handler for SecondNameService {
     }
 
     fn on_requests(&self, connection: &Arc<Connection>, requests: Vec<(Command, Responder)>) {
-        if self.0.close_if_stale(connection) {
-            return;
+        if !self.0.close_if_stale(connection) {
+            dispatch(&self.0.node, self.0.table, connection, requests, self);
         }
-        let mut passed = Vec::with_capacity(requests.len());
-        for (request, responder) in requests {
-            let intercepted = intercept(&self.0.node, &request);
-            if intercepted.is_some()
-                && let Err(rejection) = self.0.permit(connection, &request)
-            {
-                responder.send(error_response(&request, rejection.code, rejection.remark));
-                continue;
-            }
-            match intercepted {
-                None => passed.push((request, responder)),
-                Some(Intercepted::Immediate(reply)) => responder.send(reply),
-                Some(Intercepted::Delayed(reply)) => drop(platform::spawn(async move {
-                    sleep(LONG_POLL_DELAY).await;
-                    responder.send(reply);
-                })),
-            }
-        }
-        self.0.on_requests(connection, passed);
     }
 
     fn on_open(&self, connection: &Arc<Connection>) {
@@ -72,6 +54,24 @@ impl Handler for SecondNameService {
     }
 }
 
+impl Executor for SecondNameService {
+    fn execute(&self, node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
+        let Some(intercepted) = intercept(node, &request) else {
+            return DefaultExecutor.execute(node, spec, request, sink);
+        };
+        // These responses are placeholders, so they stay out of the request metrics.
+        let sink = sink.without_timer();
+        match intercepted {
+            Intercepted::Immediate(reply) => sink.send(reply),
+            Intercepted::Delayed(reply) => drop(platform::spawn(async move {
+                sleep(LONG_POLL_DELAY).await;
+                sink.send(reply);
+            })),
+        }
+    }
+}
+
+/// A response that the second name gives in place of the handler's.
 enum Intercepted {
     Immediate(Command),
     Delayed(Command),
@@ -79,14 +79,13 @@ enum Intercepted {
 
 /// Returns the response to a request that the second name treats specially, or `None` to handle it as usual.
 fn intercept(node: &Arc<Node>, request: &Command) -> Option<Intercepted> {
-    use RequestCode as asked;
     let with_body = |body: Bytes| Some(Intercepted::Immediate(success(request).with_body(body)));
     match request.code {
-        asked::PULL_MESSAGE | asked::LITE_PULL_MESSAGE => {
+        RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE => {
             let header = PullRequest::read(request).ok()?;
             // Allow one-off lookups, such as of the queue and offset in a send result. Consumers always
             // long-poll or commit offsets.
-            if request.code == asked::PULL_MESSAGE
+            if request.code == RequestCode::PULL_MESSAGE
                 && header.sys_flag & (sys_flag::SUSPEND | sys_flag::COMMIT_OFFSET) == 0
             {
                 return None;
@@ -97,36 +96,40 @@ fn intercept(node: &Arc<Node>, request: &Command) -> Option<Intercepted> {
             let not_found = error_response(request, code::PULL_NOT_FOUND, "the second name is write-only");
             Some(Intercepted::Delayed(not_found.with_header(&response)))
         }
-        asked::POP_MESSAGE | asked::NOTIFICATION | asked::PEEK_MESSAGE => Some(Intercepted::Delayed(
-            error_response(request, code::POLLING_TIMEOUT, "the second name is write-only"),
-        )),
+        RequestCode::POP_MESSAGE | RequestCode::NOTIFICATION | RequestCode::PEEK_MESSAGE => {
+            Some(Intercepted::Delayed(error_response(
+                request,
+                code::POLLING_TIMEOUT,
+                "the second name is write-only",
+            )))
+        }
         // Consumers make no progress here, so their offsets would overwrite those stored under the primary
         // name.
-        asked::UPDATE_CONSUMER_OFFSET => Some(Intercepted::Immediate(success(request))),
+        RequestCode::UPDATE_CONSUMER_OFFSET => Some(Intercepted::Immediate(success(request))),
         // Tools send each change to both names. A change without read permission may be this name's own route
         // entry being written back.
-        asked::UPDATE_AND_CREATE_TOPIC => {
+        RequestCode::UPDATE_AND_CREATE_TOPIC => {
             let topic = CreateTopic::read(request).ok()?;
             (!perm::is_readable(topic.perm)).then(|| Intercepted::Immediate(success(request)))
         }
-        asked::UPDATE_AND_CREATE_TOPIC_LIST => {
+        RequestCode::UPDATE_AND_CREATE_TOPIC_LIST => {
             let topics = CreateTopics::read(&request.body).ok()?.topic_config_list;
             topics
                 .iter()
                 .all(|topic| !perm::is_readable(topic.perm))
                 .then(|| Intercepted::Immediate(success(request)))
         }
-        asked::QUERY_MESSAGE => Some(Intercepted::Immediate(error_response(
+        RequestCode::QUERY_MESSAGE => Some(Intercepted::Immediate(error_response(
             request,
             code::QUERY_NOT_FOUND,
             "query the group's primary name instead",
         ))),
-        asked::INVOKE_BROKER_TO_RESET_OFFSET => with_body(ResetOffsetBody::default().to_bytes()),
-        asked::GET_CONSUME_STATS => with_body(ConsumeStats::default().to_bytes()),
-        asked::GET_BROKER_CONSUME_STATS => with_body(BrokerConsumeStats::default().to_bytes()),
-        asked::QUERY_CONSUME_TIME_SPAN => with_body(ConsumeTimeSpan::default().to_bytes()),
-        asked::VIEW_BROKER_STATS_DATA => with_body(BrokerStatsData::default().to_bytes()),
-        asked::GET_BROKER_RUNTIME_INFO => {
+        RequestCode::INVOKE_BROKER_TO_RESET_OFFSET => with_body(ResetOffsetBody::default().to_bytes()),
+        RequestCode::GET_CONSUME_STATS => with_body(ConsumeStats::default().to_bytes()),
+        RequestCode::GET_BROKER_CONSUME_STATS => with_body(BrokerConsumeStats::default().to_bytes()),
+        RequestCode::QUERY_CONSUME_TIME_SPAN => with_body(ConsumeTimeSpan::default().to_bytes()),
+        RequestCode::VIEW_BROKER_STATS_DATA => with_body(BrokerStatsData::default().to_bytes()),
+        RequestCode::GET_BROKER_RUNTIME_INFO => {
             let mut table = runtime::table(node);
             for (name, value) in &mut table {
                 if SUMMED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) {

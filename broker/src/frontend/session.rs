@@ -1,7 +1,7 @@
 //! The frontend for `trireme proxy`. It handles session control requests and all traffic within a session;
 //! other connections pass through.
 
-use std::collections::VecDeque;
+use std::iter;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -9,15 +9,17 @@ use protocol::Command;
 use protocol::command::session::{CLOSE_SESSION, OPEN_SESSION, RESOLVE_REQUESTS, WATCH_LEADER};
 use remoting::{Connection, Handler, Responder};
 
-use crate::access;
 use crate::frontend::admission::Admission;
-use crate::frontend::remoting::{BUNDLE_BYTES_MAX, BUNDLE_SENDS_MAX, RemotingService, dispatch};
+use crate::frontend::dispatch::{DefaultExecutor, Executor, dispatch};
+use crate::frontend::remoting::RemotingService;
 use crate::node::Node;
-use crate::reply;
-use crate::request::{Origin, Rejection, Request, ResponseSink, RetryPolicy, ServedBy, error_response};
-use crate::send::session_sends::SessionBundle;
-use crate::send::{PendingSend, is_send, unsequenced};
-use crate::session::resolve::{resolve, sequence_of};
+use crate::request::{
+    Batch, BatchHandler, HandlerSpec, Origin, Rejection, Request, ResponseSink, RetryPolicy, ServedBy,
+    error_response,
+};
+use crate::send::leader::session::sequence_of;
+use crate::send::requests::send_in_session;
+use crate::session::resolve::resolve;
 use crate::session::{self, Session, Sessions};
 use crate::state::{ChangeId, PendingChange};
 
@@ -86,100 +88,62 @@ impl SessionService {
         let is_serving =
             !self.remoting.close_if_stale(connection) && self.sessions.is_current(node, session.term);
         let Some(token) = session.enter().filter(|_| is_serving) else { return connection.displace() };
-        let mut bundler = Bundler { node, session, token: &token, bundle: None, bytes: 0 };
-        let (mut send_access, now) = (access::SendAuthCache::default(), node.monotonic());
-        for (command, responder) in requests {
-            let sequence = sequence_of(&command);
-            let mut request = Request::new(command, Origin::Client(Arc::clone(connection)), now);
-            if !is_send(request.code) {
-                // The request may depend on the sends before it.
-                bundler.flush();
-            }
-            if request.code == CLOSE_SESSION {
+        let executor = SessionExecutor { session, token };
+        let is_regular =
+            |(command, _): &(Command, Responder)| !matches!(command.code, CLOSE_SESSION | RESOLVE_REQUESTS);
+        let mut requests = requests.into_iter().peekable();
+        loop {
+            dispatch(node, *table, connection, iter::from_fn(|| requests.next_if(is_regular)), &executor);
+
+            // Control requests are not in the handler table, and need no permission.
+            let Some((command, responder)) = requests.next() else { return };
+            if command.code == CLOSE_SESSION {
                 session.has_client_left.store(true, Ordering::Release);
                 return connection.close();
             }
-            if request.code == RESOLVE_REQUESTS {
-                let (node, table, session) = (Arc::clone(node), *table, Arc::clone(session));
-                let sessions = Arc::clone(&self.sessions);
-                platform::spawn(async move {
-                    let command = request.command.clone();
-                    respond(responder, &command, resolve(&node, table, &sessions, &session, request).await);
-                });
-                continue;
+            let request =
+                Request::new(command.clone(), Origin::Client(Arc::clone(connection)), node.monotonic());
+            let (node, table) = (Arc::clone(node), *table);
+            let (sessions, session) = (Arc::clone(&self.sessions), Arc::clone(session));
+            platform::spawn(async move {
+                respond(responder, &command, resolve(&node, table, &sessions, &session, request).await);
+            });
+        }
+    }
+}
+
+/// Pins requests to a session's term, and numbers them with the proxy's sequence numbers.
+struct SessionExecutor<'a> {
+    session: &'a Session,
+    /// Keeps the session from being fenced. Every request that may still propose something holds a clone.
+    token: Arc<()>,
+}
+
+impl Executor for SessionExecutor<'_> {
+    fn execute(&self, node: &Arc<Node>, spec: HandlerSpec, mut request: Request, mut sink: ResponseSink) {
+        if spec.served_by == ServedBy::Leader {
+            (request.term, request.is_pinned) = (Some(self.session.term), true);
+            if matches!(spec.retry, RetryPolicy::BySequence(..)) {
+                let id = ChangeId { run_id: self.session.id, sequence: sequence_of(&request) };
+                request.change = Some(Arc::new(PendingChange::from_peer(id)));
+                self.session.has_written.store(true, Ordering::Release);
             }
-            let mut sink =
-                ResponseSink::to_client(responder, node.rpc_times.start(request.code, request.is_oneway()));
-            if is_send(request.code) {
-                if let Err(rejection) = send_access.permit(node, unsequenced::SPEC.permissions, &request) {
-                    sink.send(error_response(&request, rejection.code, rejection.remark));
-                    continue;
-                }
-                session.has_written.store(true, Ordering::Release);
-                reply::register_requester(node, connection.id(), &request);
-                if let Some(send) = PendingSend::decode(request, sink) {
-                    bundler.add(sequence, send);
-                }
-                continue;
-            }
-            if let Some(spec) = table(request.code).filter(|spec| spec.served_by == ServedBy::Leader) {
-                (request.term, request.is_pinned) = (Some(session.term), true);
-                if matches!(spec.retry, RetryPolicy::BySequence(..)) {
-                    let number = ChangeId { run_id: session.id, sequence };
-                    request.change = Some(Arc::new(PendingChange::from_peer(number)));
-                }
-                // Long polls are idempotent, so fencing never waits for one.
-                if !matches!(spec.retry, RetryPolicy::Idempotent) {
-                    sink = sink.with_token(Arc::clone(&token));
-                }
-            }
-            let is_change = request.change.is_some();
-            if dispatch(node, *table, request, sink) && is_change {
-                session.has_written.store(true, Ordering::Release);
+            // Long polls are idempotent, so fencing never waits for one.
+            if !matches!(spec.retry, RetryPolicy::Idempotent) {
+                sink = sink.with_token(Arc::clone(&self.token));
             }
         }
-        bundler.flush();
+        DefaultExecutor.execute(node, spec, request, sink);
+    }
+
+    /// Sends are the only batched requests, and a session has its own handler for them.
+    fn execute_batch(&self, node: &Arc<Node>, _: BatchHandler, batch: Batch<'_>) {
+        let mut batch = batch.inspect(|_| self.session.has_written.store(true, Ordering::Release));
+        send_in_session(node, &self.session.sends, &self.token, &mut batch);
     }
 }
 
 fn respond(responder: Responder, request: &Command, response: Result<Command, Rejection>) {
     responder
         .send(response.unwrap_or_else(|rejection| error_response(request, rejection.code, rejection.remark)));
-}
-
-/// Groups the sends of one read into bundles.
-struct Bundler<'a> {
-    node: &'a Arc<Node>,
-    session: &'a Session,
-    token: &'a Arc<()>,
-    bundle: Option<SessionBundle>,
-    bytes: usize,
-}
-
-impl Bundler<'_> {
-    fn add(&mut self, sequence: u64, send: PendingSend) {
-        let bytes = send.payload.estimated_bytes();
-        let fits = |bundle: &SessionBundle| {
-            bundle.first_sequence + bundle.sends.len() as u64 == sequence
-                && bundle.sends.len() < BUNDLE_SENDS_MAX
-                && self.bytes + bytes <= BUNDLE_BYTES_MAX
-        };
-        if !self.bundle.as_ref().is_some_and(fits) {
-            self.flush();
-        }
-        self.bytes += bytes;
-        let empty = || SessionBundle {
-            first_sequence: sequence,
-            sends: VecDeque::new(),
-            token: Arc::clone(self.token),
-        };
-        self.bundle.get_or_insert_with(empty).sends.push_back(send);
-    }
-
-    fn flush(&mut self) {
-        self.bytes = 0;
-        if let Some(bundle) = self.bundle.take() {
-            self.session.sends.submit(self.node, bundle);
-        }
-    }
 }

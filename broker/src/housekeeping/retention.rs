@@ -112,7 +112,7 @@ pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
 async fn request_deletion(node: &Node, request: DeletionRequest) -> Result<DeletionResponse, ExpireError> {
     let failed = |error: &dyn std::fmt::Display| ExpireError::Advance(error.to_string());
     let leader = match locate_leader(&node.group, LEADER_TIMEOUT).await {
-        LeaderLocation::Local => return decide(node, node.group.node_id(), request).await,
+        LeaderLocation::Local { .. } => return decide(node, node.group.node_id(), request).await,
         LeaderLocation::Remote(leader) => leader.node,
         LeaderLocation::Unknown => return Err(ExpireError::NoLeader),
     };

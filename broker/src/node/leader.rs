@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft::{NodeId, Role};
+use raft::{NodeId, Role, View};
 
 use crate::node::group::Group;
 
@@ -21,28 +21,39 @@ pub struct Leader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderLocation {
     /// This node is the leader and is ready to serve.
-    Local,
+    Local { term: u64 },
     /// Another node is the leader.
     Remote(Leader),
     /// No leader is known.
     Unknown,
 }
 
+impl LeaderLocation {
+    /// Where the leader is according to this node's latest view.
+    pub fn current(group: &Group) -> Self {
+        Self::from_view(&group.views.borrow(), group.node_id())
+    }
+
+    fn from_view(view: &View, self_id: NodeId) -> Self {
+        match (view.serving_term(), view.leader) {
+            (Some(term), _) => Self::Local { term },
+            (None, Some(node)) if node != self_id => Self::Remote(Leader { node, term: view.term }),
+            (None, _) => Self::Unknown,
+        }
+    }
+}
+
 /// Locates the leader, waiting up to `timeout` if there is none.
 pub async fn locate_leader(group: &Group, timeout: Duration) -> LeaderLocation {
     let mut views = group.raft.views();
-    let has_leader =
-        |view: &raft::View| view.is_ready() || view.leader.is_some_and(|leader| leader != group.node_id());
-    let result = tokio::time::timeout(timeout, views.wait_for(has_leader)).await;
-    match result {
-        Ok(Ok(view)) if view.is_ready() => LeaderLocation::Local,
-        Ok(Ok(view)) => {
-            let remote = |node| LeaderLocation::Remote(Leader { node, term: view.term });
-            view.leader.map_or(LeaderLocation::Unknown, remote)
-        }
-        // Timed out, or the node is shutting down.
-        Ok(Err(_)) | Err(_) => LeaderLocation::Unknown,
-    }
+    let mut location = LeaderLocation::Unknown;
+    let has_leader = |view: &View| {
+        location = LeaderLocation::from_view(view, group.node_id());
+        location != LeaderLocation::Unknown
+    };
+    // The location stays unknown if this times out or the node shuts down.
+    let _ = tokio::time::timeout(timeout, views.wait_for(has_leader)).await;
+    location
 }
 
 /// The lowercase name of a Raft role.

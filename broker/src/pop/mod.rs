@@ -12,7 +12,6 @@ pub mod error;
 mod expiry;
 pub mod propose;
 pub mod requests;
-pub mod resolve;
 mod response;
 pub mod revive;
 mod scan;

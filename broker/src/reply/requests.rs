@@ -11,7 +11,9 @@ use tokio::sync::oneshot;
 use crate::node::Node;
 use crate::reply::{self, ReplyError};
 use crate::request::{HandlerResult, Origin, Request, RequestError, ResponseSink, error_response, success};
-use crate::send::{check, response, submit};
+use crate::send::leader::check;
+use crate::send::response;
+use crate::{compat, send};
 
 /// Handles `SEND_REPLY_MESSAGE` (324 and 325). Delivers the reply to its requester and stores it
 /// concurrently. The response reports only whether it was delivered.
@@ -71,7 +73,12 @@ async fn store(node: &Arc<Node>, request: &Request) -> Option<Command> {
     let code = if is_v1 { RequestCode::SEND_MESSAGE } else { RequestCode::SEND_MESSAGE_V2 };
     let (sender, stored) = oneshot::channel();
     let command = Command { code, ..request.command.clone() };
-    submit::accept_one(node, Request { command, ..request.clone() }, ResponseSink::to_task(sender));
+    let (request, sink) = (Request { command, ..request.clone() }, ResponseSink::to_task(sender));
+    if node.group.supports_sequences() {
+        send::requests::send(node, &mut std::iter::once((request, sink)));
+    } else {
+        compat::send::accept(node, request, sink);
+    }
     let response = stored.await.ok()?.head;
     (response.code == protocol::ResponseCode::SUCCESS).then_some(response)
 }

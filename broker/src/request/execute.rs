@@ -71,6 +71,8 @@ fn run_handler(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: Resp
     let (request, attempt) = bind_to_term(node, spec, request);
     match spec.handler {
         HandlerFn::Deferred(handler) => handler(node, request, sink),
+        // A peer only forwards these individually if it has no sequence numbers for them.
+        HandlerFn::Batch(handler) => (handler.fallback)(node, request, sink),
         HandlerFn::Sync(handler) => {
             let result = handler(node, &request);
             finish(node, spec, &Arc::new(request), attempt, result, sink);
@@ -255,7 +257,7 @@ async fn forward_until_resolved(
         let remaining = deadline.saturating_sub(node.monotonic());
         let applied_index = node.group.views.borrow().applied_index;
         match locate_leader(&node.group, remaining).await {
-            LeaderLocation::Local => return Ok(None),
+            LeaderLocation::Local { .. } => return Ok(None),
             LeaderLocation::Remote(_) if request.is_pinned || matches!(request.origin, Origin::Peer(_)) => {
                 return Err(RequestError::NotLeader);
             }
@@ -330,7 +332,7 @@ pub async fn query_leader(
     loop {
         let remaining = deadline.saturating_sub(node.monotonic());
         match (locate_leader(&node.group, remaining).await, origin) {
-            (LeaderLocation::Local, _) => return LeaderQuery::Local,
+            (LeaderLocation::Local { .. }, _) => return LeaderQuery::Local,
             // A request is never forwarded twice.
             (_, Origin::Peer(_)) => return LeaderQuery::Unavailable,
             (LeaderLocation::Remote(leader), Origin::Client(connection)) => {

@@ -25,7 +25,7 @@ pub enum ServedBy {
 }
 
 /// Searches the log for the effect of a request, once the attempt's term has ended.
-pub type SearchLog = fn(Arc<Node>, Arc<Request>, Attempt) -> BoxFuture<'static, Resolution>;
+pub type SearchFn = fn(Arc<Node>, Arc<Request>, Attempt) -> BoxFuture<'static, Resolution>;
 
 /// One attempt to have a leader execute a request.
 #[derive(Clone, Copy, Debug)]
@@ -67,7 +67,7 @@ pub enum RetryPolicy {
     /// The second field is the policy to use while the group's feature level predates sequence numbers.
     BySequence(RebuildResponse, &'static RetryPolicy),
     /// Search the log for the request's effect, and retry if it is absent.
-    SearchLog(SearchLog),
+    SearchLog(SearchFn),
 }
 
 /// A request handler.
@@ -81,6 +81,21 @@ pub enum HandlerFn {
     /// Takes the sink and responds later. Pulls use this, because hundreds of thousands of them may be
     /// waiting at once.
     Deferred(fn(&Arc<Node>, Request, ResponseSink)),
+    /// Takes consecutive requests from one connection together, and does its own forwarding and retrying. Sends
+    /// use this, so that they can share a log entry.
+    Batch(BatchHandler),
+}
+
+/// Consecutive, authorized requests from one socket read, each with the sink for its response.
+pub type Batch<'a> = &'a mut dyn Iterator<Item = (Request, ResponseSink)>;
+
+/// The functions behind a [`HandlerFn::Batch`] row.
+#[derive(Clone, Copy)]
+pub struct BatchHandler {
+    /// Handles a batch. It must consume every request.
+    pub run: fn(&Arc<Node>, Batch<'_>),
+    /// Handles requests one at a time while the group's feature level predates sequence numbers.
+    pub fallback: fn(&Arc<Node>, Request, ResponseSink),
 }
 
 /// One row of the handler table.

@@ -2,7 +2,7 @@
 //!
 //! | step | where |
 //! |---|---|
-//! | The frontend decodes a request and looks up its handler | `frontend/`, `handlers.rs` |
+//! | The frontend decodes a request and looks up its handler | `frontend/dispatch.rs`, `handlers.rs` |
 //! | The caller is authorized | `access/` |
 //! | The request runs locally or is forwarded to the leader, and is retried if the leader fails | `execute.rs`, `forward.rs` |
 //! | The handler does the work, unaware of failover | the feature's `requests.rs` |
@@ -16,7 +16,8 @@ mod handler;
 pub mod permissions;
 
 pub use handler::{
-    Attempt, HandlerFn, HandlerSpec, HandlerTable, RebuildResponse, Resolution, RetryPolicy, ServedBy,
+    Attempt, Batch, BatchHandler, HandlerFn, HandlerSpec, HandlerTable, RebuildResponse, Resolution,
+    RetryPolicy, ServedBy,
 };
 
 pub use crate::node::rpc::{

@@ -1,34 +1,29 @@
 //! The send path, from a producer's request to a committed message.
 //!
 //! The sends of a connection are stored in the order they were sent, and each at most once, even across a
-//! leader change.
+//! leader change. Any node accepts sends, so the path has two halves, which run on the same node only if that
+//! node is the leader:
+//!
+//! | module | role |
+//! |---|---|
+//! | [`requests`] | the entry point: decodes sends and groups them into bundles |
+//! | [`ingress`] | on the accepting node: assigns sequence numbers, forwards, and settles after a failover |
+//! | [`leader`] | on the leader: validates, deduplicates, encodes and proposes |
+//! | [`wire`] | the frames that pass between the two |
+//! | [`outcome`], [`response`], [`stored`] | the result of a send, and the response that reports it |
+//!
+//! The per-node state, such as the sequencer, is in `node/services/send/`. `docs/internals/send-path.md`
+//! describes the protocol.
 
-pub mod back;
-mod batch;
-pub mod check;
-mod dedup;
-pub mod forward;
-pub mod forwarded;
-mod outcome;
-mod pending;
-mod priority;
-mod probe;
-mod propose;
+pub mod ingress;
+pub mod leader;
+pub mod outcome;
 pub mod requests;
 pub mod response;
-pub mod send_back_search;
-pub mod send_search;
-pub mod session_sends;
-pub mod settle;
 pub mod stored;
-pub mod submit;
-mod unit;
-pub mod unsequenced;
 pub mod wire;
 
-pub use dedup::stored_original;
-pub use outcome::{SendAck, SendError};
-pub use pending::is_send;
+pub use outcome::SendError;
 
 pub use crate::node::services::send::in_flight::out_of_order;
 pub use crate::node::services::send::pending::{PendingSend, SendPayload};

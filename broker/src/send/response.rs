@@ -1,13 +1,50 @@
-//! Send responses.
+//! Send responses: acknowledgments, rejections and unknown outcomes.
 
 use protocol::command::send as send_header;
 use protocol::{Command, ExtFields, ResponseCode as code, message};
 
 use crate::node::Node;
-use crate::send::SendAck;
+use crate::request::{Rejection, RequestError, ResponseSink, error_response, unknown_outcome};
+use crate::send::PendingSend;
+use crate::send::outcome::{SendAck, SendError, no_leader};
 
 /// Initial capacity for the response's header fields, excluding the message ids. This is usually enough.
 const FIELDS_BYTES: usize = 224;
+
+impl PendingSend {
+    /// Reports that the message is stored.
+    pub fn acknowledge(self, node: &Node, ack: &SendAck) {
+        let (sink, reply) = self.into_ack(node, ack);
+        sink.send(reply);
+    }
+
+    /// Builds the acknowledgment without sending it, so that several can be written together.
+    pub fn into_ack(self, node: &Node, ack: &SendAck) -> (ResponseSink, Command) {
+        let reply = ack_response(node, &self.request, ack);
+        (self.sink, reply)
+    }
+
+    /// Reports that the message was not stored.
+    pub fn reject(self, node: &Node, rejection: Rejection) {
+        let response =
+            error_response(&self.request, rejection.code, rejection.remark).with("outcome", "none");
+        self.sink.send(with_region(node, response));
+    }
+
+    /// Reports that the message may or may not have been stored.
+    pub fn report_unknown(self, node: &Node, reason: &str) {
+        self.sink.send(with_region(node, unknown_outcome(&self.request, reason)));
+    }
+
+    /// Reports `error` as a rejection or an unknown outcome.
+    pub fn fail(self, node: &Node, error: SendError) {
+        match RequestError::from(error) {
+            RequestError::Rejected(rejection) => self.reject(node, rejection),
+            RequestError::Unknown(reason) => self.report_unknown(node, &reason),
+            _ => self.reject(node, no_leader()),
+        }
+    }
+}
 
 /// Builds the response to a send that has been stored.
 pub fn ack_response(node: &Node, request: &Command, ack: &SendAck) -> Command {

@@ -10,9 +10,8 @@ use store::ReadError;
 
 use crate::lookup;
 use crate::node::Node;
-use crate::node::services::send::pending::SendPayload;
+use crate::send::SendPayload;
 use crate::send::outcome::SendAck;
-use crate::send::unit::client_key;
 use crate::state::Tables;
 use crate::timer;
 
@@ -26,7 +25,7 @@ pub fn read_ack(node: &Node, send: &SendPayload, receipt: Receipt) -> Option<Sen
 
 /// Builds the acknowledgment of a stored send from its first message.
 pub fn build_ack(node: &Node, send: &SendPayload, receipt: Receipt, first: &MessageView<'_>) -> SendAck {
-    let client_key = client_key(send);
+    let client_key = send.client_key();
     let generated_key =
         || first.property(properties::UNIQ_KEY).filter(|_| !send.header.batch).map(str::to_owned);
     SendAck {

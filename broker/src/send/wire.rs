@@ -11,10 +11,9 @@ use raft::{Receipt, Reply};
 use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, NUMBERED_SINCE, Record};
 
-use crate::node::services::send::pending::SendPayload;
 use crate::request::{Rejection, RequestError};
+use crate::send::SendPayload;
 use crate::send::outcome::{SendAck, SendError, no_leader};
-use crate::send::unit::client_key;
 
 /// Size limit for one record, comfortably above the largest message with its properties.
 const BYTES_MAX: usize = 32 << 20;
@@ -143,7 +142,7 @@ impl SendOutcome {
     pub fn stored(send: &SendPayload, ack: SendAck) -> Self {
         let SendAck { receipt, queue_id, unique_key, recall_handle, store_host } = ack;
         let Receipt { term, log_index, reply } = receipt;
-        let unique_key = unique_key.filter(|key| client_key(send).as_ref() != Some(key));
+        let unique_key = unique_key.filter(|key| send.client_key().as_ref() != Some(key));
         Self::Stored {
             term,
             log_index,
@@ -169,7 +168,7 @@ impl SendOutcome {
             Self::Stored { term, log_index, offsets, queue_id, unique_key, recall_handle, store_host } => {
                 let reply = Reply { units: offsets, ..Reply::default() };
                 let receipt = Receipt { term, log_index, reply };
-                let unique_key = unique_key.or_else(|| client_key(send));
+                let unique_key = unique_key.or_else(|| send.client_key());
                 Ok(SendAck { receipt, queue_id, unique_key, recall_handle, store_host })
             }
             Self::Rejected(code, remark) => Err(SendError::Rejected(Rejection::new(code, remark))),

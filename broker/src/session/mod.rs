@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::node::Node;
 use crate::request::{Rejection, success};
-use crate::send::session_sends::SessionSends;
+use crate::send::leader::session::SessionSends;
 use crate::state::SESSION_BIT;
 
 /// How long a new session waits for its predecessor's requests to finish proposing.

@@ -23,8 +23,11 @@ use crate::node::Node;
 use crate::request::{
     HandlerTable, Origin, Rejection, Request, RetryPolicy, error_response, success, unknown_outcome,
 };
+use crate::send::leader::dedup::stored_original;
+use crate::send::leader::session::sequence_of;
+use crate::send::requests::is_send;
 use crate::send::stored::read_ack;
-use crate::send::{SendPayload, is_send, out_of_order, response, stored_original};
+use crate::send::{SendPayload, out_of_order, response};
 use crate::state::{SendRange, SessionWrites};
 
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -155,9 +158,4 @@ fn response_to_send(
     }
     let Rejection { code, remark } = out_of_order();
     Some(error_response(command, code, remark).with("outcome", "none"))
-}
-
-/// A relayed request's sequence number in its session.
-pub fn sequence_of(command: &Command) -> u64 {
-    u64::from(command.opaque as u32)
 }

@@ -57,6 +57,12 @@ impl ResponseSink {
         Self { _token: Some(token), ..self }
     }
 
+    /// Excludes the request from the latency metrics.
+    #[must_use]
+    pub fn without_timer(self) -> Self {
+        Self { timer: None, ..self }
+    }
+
     /// Marks the request as a long poll that had to wait, whose latency is recorded separately.
     pub fn mark_held(&mut self) {
         if let Some(timer) = &mut self.timer {

@@ -1,4 +1,5 @@
-//! Lanes, which hold a connection's sends in order while a duplicate probe is in flight. See `send/probe.rs`.
+//! Lanes, which hold a connection's sends in order while a duplicate probe is in flight. See
+//! `send/ingress/probe.rs`.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::command::send::SendRequest;
-use protocol::message::batch;
+use protocol::message::{batch, properties};
 use protocol::{Command, ExtFields, ResponseCode as code};
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,11 @@ pub struct SendPayload {
 }
 
 impl SendPayload {
+    /// The unique key that the client set on the message or batch, which the response echoes.
+    pub fn client_key(&self) -> Option<String> {
+        properties::get(&self.header.properties, properties::UNIQ_KEY).map(str::to_owned)
+    }
+
     /// Estimates the send's size in a log entry. Every member of a batch is stored with the topic and the
     /// batch's properties.
     pub fn estimated_bytes(&self) -> usize {

@@ -101,7 +101,7 @@ pub struct SequencerState {
     last_stored: u64,
     /// Admitted bundles that have no response yet, in sequence order.
     in_flight: VecDeque<Bundle>,
-    bundle: VecDeque<QueuedBundle>,
+    queue: VecDeque<QueuedBundle>,
     /// For each client, its latest send that completed while an older send from this node was still in
     /// flight.
     completed_early: HashMap<SocketAddr, u64>,
@@ -181,7 +181,7 @@ impl SequencerState {
 
     /// Whether new sends have to queue behind older ones.
     fn has_backlog(&self) -> bool {
-        self.is_draining_queue || !self.bundle.is_empty()
+        self.is_draining_queue || !self.queue.is_empty()
     }
 
     pub fn next_sequence(&self) -> u64 {
@@ -232,20 +232,20 @@ impl SequencerState {
 
     /// Adds a bundle to the back of the queue.
     pub fn enqueue(&mut self, bundle: QueuedBundle) {
-        self.bundle.push_back(bundle);
+        self.queue.push_back(bundle);
     }
 
     /// Takes the bundle at the head of the queue. Once the queue is empty, new sends are admitted directly
     /// again.
     pub fn dequeue(&mut self) -> Option<QueuedBundle> {
-        let next = self.bundle.pop_front();
+        let next = self.queue.pop_front();
         self.is_draining_queue = next.is_some();
         next
     }
 
     /// Puts a bundle back at the head of the queue.
     pub fn requeue_front(&mut self, bundle: QueuedBundle) {
-        self.bundle.push_front(bundle);
+        self.queue.push_front(bundle);
         self.is_draining_queue = false;
     }
 
@@ -276,7 +276,7 @@ impl SequencerState {
     /// Takes the in-flight and queued bundles whose deadlines have passed.
     pub fn take_expired(&mut self, now: Duration) -> (Vec<Bundle>, Vec<QueuedBundle>) {
         let in_flight = extract_if(&mut self.in_flight, |bundle| bundle.deadline <= now);
-        (in_flight, extract_if(&mut self.bundle, |bundle| bundle.deadline <= now))
+        (in_flight, extract_if(&mut self.queue, |bundle| bundle.deadline <= now))
     }
 }
 

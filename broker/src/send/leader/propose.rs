@@ -11,18 +11,21 @@ use store::codec;
 
 use crate::node::Node;
 use crate::node::services::send::in_flight::{Claim, ClaimOutcome};
-use crate::node::services::send::pending::SendPayload;
 use crate::node::submit::SubmitError;
 use crate::request::Rejection;
-use crate::send::check::{self, Destination};
-use crate::send::dedup::{self, DedupCheck, Duplicate};
-use crate::send::out_of_order;
+use crate::send::leader::check::{self, Destination};
+use crate::send::leader::dedup::{self, DedupCheck, Duplicate};
+use crate::send::leader::unit::{self, PreparedSend};
 use crate::send::outcome::{SendAck, SendError};
-use crate::send::unit::{self, PreparedSend};
+use crate::send::{SendPayload, out_of_order};
 use crate::state::{GroupConfig, SendRange, TopicConfig};
 use crate::stats::name as stat;
 use crate::topics::create;
 
+/// How long a send may wait for an overloaded leader before it is rejected.
+pub const CAPACITY_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often to retry a proposal while Raft is overloaded.
+pub const CAPACITY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// How long the Raft view may lag behind a rejected proposal.
 const VIEW_LAG_MAX: Duration = Duration::from_millis(50);
 
@@ -53,7 +56,7 @@ pub struct ProposalBuilder {
     effects: Vec<Bytes>,
     creates_topics: bool,
     /// The plan for each send, in order.
-    pub plan: Vec<SendPlan>,
+    pub plans: Vec<SendPlan>,
 }
 
 /// Validates `sends` in order and encodes the units of those that will be stored. This node must be the
@@ -69,11 +72,11 @@ pub fn build<'a>(
         unit_count: 0,
         effects: Vec::new(),
         creates_topics: false,
-        plan: Vec::new(),
+        plans: Vec::new(),
     };
     for send in sends {
         let plan = builder.add(node, term, send).unwrap_or_else(SendPlan::Reject);
-        builder.plan.push(plan);
+        builder.plans.push(plan);
     }
     builder
 }
@@ -169,7 +172,7 @@ impl ProposalBuilder {
         let mut proposal = Proposal::units(std::mem::take(&mut self.units), self.unit_count);
         proposal.effects = std::mem::take(&mut self.effects);
         if let Some((run_id, first)) = origin {
-            let units = self.plan.iter().map(|plan| match plan {
+            let units = self.plans.iter().map(|plan| match plan {
                 SendPlan::Store(staged) => staged.prepared.count,
                 SendPlan::Reject(_) | SendPlan::Duplicate(_) => 0,
             });
@@ -182,7 +185,7 @@ impl ProposalBuilder {
         if let Poll::Ready(result) = outcome.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             outcome = Box::pin(std::future::ready(Ok(result?)));
         }
-        for plan in &mut self.plan {
+        for plan in &mut self.plans {
             if let SendPlan::Store(staged) = plan
                 && let Some(claim) = &mut staged.claim
             {
@@ -317,7 +320,8 @@ pub fn overloaded() -> Rejection {
     Rejection::new(code::SYSTEM_BUSY, remark)
 }
 
-pub(super) fn disk_full() -> Rejection {
+/// The rejection for when the group has no disk space for new messages.
+pub fn disk_full() -> Rejection {
     let remark = "the disk is full: service not available now, maybe disk full, store path has no room left";
     Rejection::new(code::SERVICE_NOT_AVAILABLE, remark)
 }

@@ -17,10 +17,11 @@ use tokio::sync::mpsc;
 use tracing::debug;
 
 use crate::node::Node;
+use crate::node::leader::LeaderLocation;
 use crate::node::services::send::sequencer::FrameContents;
-use crate::request;
+use crate::request::ResponseSink;
 use crate::request::forward::FORWARD_TIMEOUT;
-use crate::send::submit::{SendTarget, resubmit, send_target};
+use crate::send::ingress::submit::resubmit;
 use crate::send::wire::{FrameHeader, FrameResponse, SendOutcome};
 
 /// Maximum number of frames in flight. Sends that arrive while the window is full are batched into the next
@@ -66,7 +67,8 @@ struct CallResult {
 /// Background task that forwards sends to the leader until the node shuts down.
 pub async fn run(node: Arc<Node>) {
     let sequencer = &&node.services.sequencer;
-    let (results_tx, mut results_rx) = mpsc::unbounded_channel::<CallResult>(); // bounded by `FRAMES_IN_FLIGHT_MAX`
+    // Bounded by `FRAMES_IN_FLIGHT_MAX`.
+    let (results_tx, mut results_rx) = mpsc::unbounded_channel::<CallResult>();
     let mut stream = ForwardStream::default();
     loop {
         if stream.is_broken && stream.in_flight == 0 {
@@ -87,7 +89,7 @@ pub async fn run(node: Arc<Node>) {
 
 impl ForwardStream {
     fn send(&mut self, node: &Arc<Node>, results_tx: &mpsc::UnboundedSender<CallResult>) {
-        let SendTarget::Remote(leader) = send_target(&node.group) else { return };
+        let LeaderLocation::Remote(leader) = LeaderLocation::current(&node.group) else { return };
         let sequencer = &&node.services.sequencer;
         // Reset before checking the window, which calls to a hung leader would otherwise fill until they time
         // out.
@@ -110,7 +112,7 @@ impl ForwardStream {
             };
             let Frame { previous, contents } = &self.frames[self.in_flight];
             let first = contents.first_sequence();
-            // The clients have already been told that the outcome is unknown. The header must still be sent,
+            // Expired sends have already been reported as unknown. Their header must still be sent,
             // or the leader would see a gap and decline all later frames.
             let is_expired = contents.deadline <= node.monotonic();
             let header = FrameHeader {
@@ -122,7 +124,8 @@ impl ForwardStream {
                 resolved_below: resolved_below.min(first),
                 is_expired,
             };
-            let Ok(header) = codec::encode(&header) else { return }; // cannot fail: the header has a fixed size
+            // Cannot fail: the header has a fixed size.
+            let Ok(header) = codec::encode(&header) else { return };
             let sends = if is_expired { &[] } else { &contents.bytes[..] };
             let parts = [Bytes::from(header)].into_iter().chain(sends.iter().cloned()).collect();
             self.in_flight += 1;
@@ -170,7 +173,7 @@ fn complete_frame(node: &Arc<Node>, frame: &FrameContents, outcomes: Vec<SendOut
             }
         }
     }
-    request::ResponseSink::send_all(acks.into_iter());
+    ResponseSink::send_all(acks.into_iter());
 }
 
 /// Sends a frame to the leader. Its position on the connection is fixed before this returns.
@@ -188,6 +191,7 @@ fn send_frame(
         let response = call.await.map_err(|error| error.to_string()).and_then(decode);
         let response =
             response.inspect_err(|reason| debug!(term, first, reason, "failed to forward sends; retrying"));
-        let _ = results_tx.send(CallResult { term, first, response: response.ok() }); // the node may be shutting down
+        // The node may be shutting down.
+        let _ = results_tx.send(CallResult { term, first, response: response.ok() });
     });
 }

@@ -18,7 +18,8 @@ use crate::lookup;
 use crate::node::Node;
 use crate::node::submit::SubmitError;
 use crate::request::{Rejection, Request};
-use crate::send::{SendError, propose};
+use crate::send::SendError;
+use crate::send::leader::propose;
 use crate::state::{Action, GroupConfig, TopicConfig};
 use crate::stats::name as stat;
 use crate::topics::create;
@@ -33,7 +34,7 @@ const FIRST_RETRY_LEVEL: i32 = 3;
 ///
 /// # Errors
 /// See [`SendError`].
-pub async fn send_back(
+pub async fn store_retry(
     node: &Arc<Node>,
     request: &Request,
     header: &SendBackRequest,

@@ -12,15 +12,14 @@ use tracing::debug;
 
 use crate::node::Node;
 use crate::node::group::Group;
+use crate::node::leader::LeaderLocation;
 use crate::node::services::send::sequencer::{Bundle, QueuedBundle, WaitReason};
 use crate::request::forward::FORWARD_TIMEOUT;
-use crate::send::PendingSend;
-use crate::send::forwarded::CAPACITY_POLL_INTERVAL;
-use crate::send::out_of_order;
+use crate::send::ingress::submit::try_submit;
+use crate::send::leader::propose::{CAPACITY_POLL_INTERVAL, overloaded};
 use crate::send::outcome::no_leader;
-use crate::send::propose::overloaded;
 use crate::send::stored::read_ack;
-use crate::send::submit::{SendTarget, send_target, try_submit};
+use crate::send::{PendingSend, out_of_order};
 
 /// How often to check for expired sends.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -179,7 +178,7 @@ async fn acknowledge_applied(node: Arc<Node>, applied: Vec<(PendingSend, raft::R
 /// Submits queued sends in order. If it has to stop before the queue is empty, returns the reason.
 fn drain_queue(node: &Arc<Node>) -> Option<WaitReason> {
     let sequencer = &&node.services.sequencer;
-    while send_target(&node.group) != SendTarget::Unknown {
+    while LeaderLocation::current(&node.group) != LeaderLocation::Unknown {
         let QueuedBundle { sends, deadline, .. } = sequencer.lock().dequeue()?;
         if let Err((sends, reason)) = try_submit(node, sends, true) {
             sequencer.lock().requeue_front(QueuedBundle { sends, reason, deadline });

@@ -11,23 +11,23 @@ use protocol::command::send::SendRequest;
 use raft::ProposeError;
 use store::codec::EFFECTS_SINCE;
 
+use crate::compat::send_search;
 use crate::node::Node;
-use crate::node::services::send::pending::SendPayload;
-use crate::request::permissions::{Permission, Resource};
+use crate::request::execute::execute;
 use crate::request::{
-    HandlerFn, HandlerResult, HandlerSpec, Request, RequestError, RetryPolicy, ServedBy, error_response,
+    HandlerFn, HandlerResult, HandlerSpec, Request, RequestError, ResponseSink, RetryPolicy, ServedBy,
+    error_response,
 };
-use crate::send::out_of_order;
+use crate::send::leader::check;
+use crate::send::leader::propose::{self, InFlightProposal, SendPlan};
 use crate::send::outcome::{SendAck, SendError};
-use crate::send::propose::{self, InFlightProposal, SendPlan};
-use crate::send::{check, response, send_search};
-use crate::state::Action;
+use crate::send::{SendPayload, out_of_order, response};
 use crate::topics::create;
 
-/// The handler table row for an unsequenced send.
-pub const SPEC: HandlerSpec = HandlerSpec {
+/// Treats a send as an ordinary leader-only request. It has already been authorized under its own row.
+const SPEC: HandlerSpec = HandlerSpec {
     served_by: ServedBy::Leader,
-    permissions: &[Permission(Resource::Topic, &[Action::Pub])],
+    permissions: &[],
     reads_disk: false,
     forwards_client_id: false,
     is_replayable: false,
@@ -35,8 +35,17 @@ pub const SPEC: HandlerSpec = HandlerSpec {
     handler: HandlerFn::Async(|node, request| Box::pin(send(node, request))),
 };
 
-/// Handles one send. Its position in the log is fixed when the future is first polled.
-pub async fn send(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+/// Accepts one send from a client, or from a peer that forwarded it.
+pub fn accept(node: &Arc<Node>, request: Request, mut sink: ResponseSink) {
+    if request.origin.connection().is_some() {
+        // The feature level may rise at any moment. The token keeps sequenced sends from overtaking this one.
+        sink = sink.with_token(Arc::clone(&node.services.sequencer.legacy_sends));
+    }
+    execute(node, SPEC, request, sink);
+}
+
+/// Handles one send on the leader. Its position in the log is fixed when the future is first polled.
+async fn send(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = SendRequest::read(&request)?;
     let client = request.origin.client();
     let send = SendPayload { header, body: request.body.clone(), client, is_probe: false };
@@ -76,7 +85,7 @@ type Started = Result<(Option<SendPlan>, Option<InFlightProposal>), ProposeError
 fn propose(node: &Node, term: u64, send: &SendPayload) -> Started {
     let mut builder = propose::build(node, term, std::iter::once(send));
     let proposed = builder.propose(node, term, None)?;
-    Ok((builder.plan.pop(), proposed))
+    Ok((builder.plans.pop(), proposed))
 }
 
 async fn finish(node: &Arc<Node>, send: SendPayload, started: Started) -> Result<SendAck, SendError> {

@@ -18,8 +18,8 @@ use store::{CommitlogOffset, ReadError};
 
 use crate::node::Node;
 use crate::node::services::send::in_flight::{Claim, ClaimOutcome, ClaimResult, Mismatches};
-use crate::node::services::send::pending::SendPayload;
 use crate::request::Rejection;
+use crate::send::SendPayload;
 use crate::send::outcome::{SendAck, SendError};
 use crate::send::stored::{LookupError, build_ack, is_deliverable, read_ack, real_topic};
 use crate::state::{Tables, TopicConfig, sent_key_hash, window_of};
@@ -49,8 +49,8 @@ pub fn check(
     topic: &str,
     new_topics: &[TopicConfig],
 ) -> DedupCheck {
-    let created = new_topics.iter().find(|created| created.name == topic).and_then(window_of);
-    let window_s = created.or_else(|| node.group.tables().dedup_keys().window_s(topic));
+    let new_window_s = new_topics.iter().find(|new| new.name == topic).and_then(window_of);
+    let window_s = new_window_s.or_else(|| node.group.tables().dedup_keys().window_s(topic));
     let Some(window_s) = window_s else { return DedupCheck::New(None) };
     let Some(unique_key) = unique_key_of(send) else { return DedupCheck::New(None) };
     let hash = sent_key_hash(topic, &unique_key);

@@ -9,11 +9,12 @@ use protocol::message::{self, MessageView, properties};
 use protocol::names;
 use remoting::Reply;
 
+use crate::compat::send_search;
 use crate::lookup;
 use crate::node::Node;
 use crate::request::execute::wait_for_later_term;
 use crate::request::{Attempt, Request, Resolution, success};
-use crate::send::{back, send_search};
+use crate::retry::send_back;
 
 /// The fields that identify the retry copy of a message.
 struct RetryIdentity {
@@ -56,7 +57,7 @@ impl RetryIdentity {
         let view = message::parse(&record).ok()?;
         Some(Self {
             group: header.group.clone(),
-            origin_id: back::origin_message_id(&view),
+            origin_id: send_back::origin_message_id(&view),
             reconsume_times: view.reconsume_times.saturating_add(1),
         })
     }

@@ -24,11 +24,10 @@ use remoting::Reply;
 use store::{LogReader, ReadError, StoredEntry};
 
 use crate::node::Node;
-use crate::node::services::send::pending::SendPayload;
 use crate::request::execute::wait_for_later_term;
 use crate::request::{Attempt, Request, Resolution};
-use crate::send::response;
 use crate::send::stored::{read_ack, real_topic};
+use crate::send::{SendPayload, response};
 
 /// Bytes to read from the log at a time.
 const READ_BYTES: u64 = 4 << 20;

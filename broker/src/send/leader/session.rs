@@ -10,18 +10,24 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use protocol::Command;
 use raft::ProposeError;
 use remoting::Connection;
 
 use crate::node::Node;
-use crate::node::services::send::pending::SendPayload;
 use crate::request::{Rejection, ResponseSink};
-use crate::send::PendingSend;
-use crate::send::dedup::{Duplicate, is_key_known};
-use crate::send::forwarded::CAPACITY_POLL_INTERVAL;
+use crate::send::leader::dedup::{Duplicate, is_key_known};
+use crate::send::leader::propose::{
+    self, CAPACITY_POLL_INTERVAL, CAPACITY_TIMEOUT, InFlightProposal, SendPlan, StagedSend, overloaded,
+    to_rejection,
+};
 use crate::send::outcome::{SendAck, overtaken};
-use crate::send::propose::{self, InFlightProposal, SendPlan, StagedSend, overloaded, to_rejection};
-use crate::send::submit::CAPACITY_TIMEOUT;
+use crate::send::{PendingSend, SendPayload};
+
+/// The sequence number of a request within its session. The proxy passes it as the request id.
+pub fn sequence_of(command: &Command) -> u64 {
+    u64::from(command.opaque as u32)
+}
 
 /// Sends with consecutive sequence numbers, which go into one log entry.
 pub struct SessionBundle {
@@ -100,7 +106,7 @@ impl SessionSends {
     /// Finds the original of a duplicate send, without storing anything.
     async fn find_original(&self, node: &Arc<Node>, send: &SendPayload) -> Option<SendAck> {
         let probe = SendPayload { is_probe: true, ..send.clone() };
-        let plan = propose::build(node, self.term, std::iter::once(&probe)).plan.pop();
+        let plan = propose::build(node, self.term, std::iter::once(&probe)).plans.pop();
         let Some(SendPlan::Duplicate(duplicate)) = plan else { return None };
         // If the probe failed for another reason, the send will hit the same error and report it.
         duplicate.resolve(node, send).await.ok().flatten()
@@ -148,7 +154,7 @@ impl SessionSends {
             }
         };
         let mut proposed_sends = Vec::with_capacity(sends.len());
-        for (send, plan) in sends.into_iter().zip(builder.plan) {
+        for (send, plan) in sends.into_iter().zip(builder.plans) {
             match plan {
                 SendPlan::Store(staged) => proposed_sends.push((send, *staged)),
                 SendPlan::Reject(rejection) => send.reject(node, rejection),

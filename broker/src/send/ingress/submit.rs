@@ -11,53 +11,18 @@ use protocol::ResponseCode as code;
 use raft::ProposeError;
 
 use crate::node::Node;
-use crate::node::group::Group;
-use crate::node::leader::{LEADER_TIMEOUT, Leader};
+use crate::node::leader::{LEADER_TIMEOUT, LeaderLocation};
 use crate::node::services::send::lanes::LaneAction;
 use crate::node::services::send::sequencer::{EncodedBundle, QueuedBundle, WaitReason};
-use crate::request::execute::execute;
 use crate::request::forward::FORWARD_TIMEOUT;
-use crate::request::{Rejection, Request, ResponseSink};
-use crate::send::PendingSend;
-use crate::send::dedup::Duplicate;
+use crate::request::{Rejection, ResponseSink};
+use crate::send::ingress::probe;
+use crate::send::leader::dedup::Duplicate;
+use crate::send::leader::propose::{
+    self, CAPACITY_TIMEOUT, InFlightProposal, SendPlan, StagedSend, to_rejection,
+};
 use crate::send::outcome::overtaken;
-use crate::send::probe;
-use crate::send::propose::{self, InFlightProposal, SendPlan, StagedSend, to_rejection};
-use crate::send::{unsequenced, wire};
-
-/// How long a send may wait for an overloaded leader before it is rejected.
-pub const CAPACITY_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Where sends go now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SendTarget {
-    /// Into the log of this node, which leads that term.
-    Local(u64),
-    /// To another node.
-    Remote(Leader),
-    /// Nobody is known who takes them.
-    Unknown,
-}
-
-/// Where sends go now.
-pub fn send_target(group: &Group) -> SendTarget {
-    let view = group.views.borrow();
-    if let Some(term) = view.serving_term() {
-        return SendTarget::Local(term);
-    }
-    let other = view.leader.filter(|leader| *leader != group.node_id());
-    other.map_or(SendTarget::Unknown, |node| SendTarget::Remote(Leader { node, term: view.term }))
-}
-
-/// Accepts a single send.
-pub fn accept_one(node: &Arc<Node>, request: Request, sink: ResponseSink) {
-    if node.group.supports_sequences() {
-        accept(node, PendingSend::decode(request, sink).into_iter().collect());
-    } else {
-        let token = Arc::clone(&node.services.sequencer.legacy_sends);
-        execute(node, unsequenced::SPEC, request, sink.with_token(token));
-    }
-}
+use crate::send::{PendingSend, wire};
 
 /// Accepts consecutive sends from one connection. Each gets its response once its outcome is known.
 pub fn accept(node: &Arc<Node>, sends: Vec<PendingSend>) {
@@ -115,10 +80,10 @@ pub fn try_submit(
     sends: Vec<PendingSend>,
     is_dequeued: bool,
 ) -> Result<(), (Vec<PendingSend>, WaitReason)> {
-    match send_target(&node.group) {
-        SendTarget::Local(term) => submit_local(node, term, sends, is_dequeued),
-        SendTarget::Remote(leader) => submit_remote(node, leader.term, sends, is_dequeued),
-        SendTarget::Unknown => Err((sends, WaitReason::Closed)),
+    match LeaderLocation::current(&node.group) {
+        LeaderLocation::Local { term } => submit_local(node, term, sends, is_dequeued),
+        LeaderLocation::Remote(leader) => submit_remote(node, leader.term, sends, is_dequeued),
+        LeaderLocation::Unknown => Err((sends, WaitReason::Closed)),
     }
 }
 
@@ -159,7 +124,7 @@ fn submit_local(
     is_dequeued: bool,
 ) -> Result<(), (Vec<PendingSend>, WaitReason)> {
     let mut builder = propose::build(node, term, sends.iter().map(|send| &send.payload));
-    let staged = respond_to_unstaged(node, sends, &mut builder.plan);
+    let staged = respond_to_unstaged(node, sends, &mut builder.plans);
     let sequencer = &&node.services.sequencer;
     let mut state = sequencer.lock();
     if !staged.is_empty() && !sequencer.admits(&mut state, term, is_dequeued) {
@@ -183,7 +148,7 @@ fn submit_local(
     let first = state.assign(staged, None, node.monotonic() + timeout);
     drop(state);
     let node = Arc::clone(node);
-    platform::spawn(async move { await_commit(&node, term, first, proposed, builder.plan).await });
+    platform::spawn(async move { await_commit(&node, term, first, proposed, builder.plans).await });
     Ok(())
 }
 
@@ -191,17 +156,17 @@ fn submit_local(
 fn respond_to_unstaged(
     node: &Arc<Node>,
     sends: Vec<PendingSend>,
-    each: &mut Vec<SendPlan>,
+    plans: &mut Vec<SendPlan>,
 ) -> Vec<PendingSend> {
-    if each.iter().all(|plan| matches!(plan, SendPlan::Store(_))) {
+    if plans.iter().all(|plan| matches!(plan, SendPlan::Store(_))) {
         return sends;
     }
     let mut staged = Vec::with_capacity(sends.len());
-    for (send, one) in sends.into_iter().zip(std::mem::take(each)) {
-        match one {
+    for (send, plan) in sends.into_iter().zip(std::mem::take(plans)) {
+        match plan {
             SendPlan::Store(_) => {
                 staged.push(send);
-                each.push(one);
+                plans.push(plan);
             }
             SendPlan::Reject(rejection) => send.reject(node, rejection),
             SendPlan::Duplicate(duplicate) => {
@@ -227,7 +192,7 @@ async fn await_commit(
             let last = first + plans.len() as u64 - 1;
             let mut sends = sequencer.complete(first, Some(last)).unwrap_or_default().into_iter();
             // Complete every staged send, including those whose client has already timed out.
-            let responses = staged(plans).filter_map(|staged| {
+            let responses = staged_sends(plans).filter_map(|staged| {
                 let ack = staged.commit(node, &mut committed);
                 Some(sends.next()?.into_ack(node, &ack))
             });
@@ -236,7 +201,7 @@ async fn await_commit(
         Err(error) => {
             let rejection = propose::to_rejection_in_term(node, term, &error).await;
             let Some(rejection) = rejection else { return sequencer.settle_wakeup.notify_one() };
-            staged(plans).for_each(|staged| staged.reject(&rejection));
+            staged_sends(plans).for_each(|staged| staged.reject(&rejection));
             let sends = sequencer.complete(first, None).unwrap_or_default();
             for send in sends {
                 send.reject(node, rejection.clone());
@@ -245,8 +210,8 @@ async fn await_commit(
     }
 }
 
-fn staged(plan: Vec<SendPlan>) -> impl Iterator<Item = Box<StagedSend>> {
-    plan.into_iter().filter_map(|plan| if let SendPlan::Store(staged) = plan { Some(staged) } else { None })
+fn staged_sends(plans: Vec<SendPlan>) -> impl Iterator<Item = Box<StagedSend>> {
+    plans.into_iter().filter_map(|plan| if let SendPlan::Store(staged) = plan { Some(staged) } else { None })
 }
 
 /// Responds to a suspected duplicate, or resubmits it if it turns out to be new.

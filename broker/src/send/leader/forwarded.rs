@@ -9,7 +9,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -22,16 +21,14 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
 use crate::node::Node;
-use crate::node::services::send::pending::SendPayload;
 use crate::request::Rejection;
-use crate::send::dedup::Duplicate;
+use crate::send::SendPayload;
+use crate::send::leader::dedup::Duplicate;
+use crate::send::leader::propose::{
+    self, CAPACITY_POLL_INTERVAL, CAPACITY_TIMEOUT, InFlightProposal, SendPlan, overloaded, to_rejection,
+};
 use crate::send::outcome::no_leader;
-use crate::send::propose::{self, InFlightProposal, SendPlan, overloaded, to_rejection};
-use crate::send::submit::CAPACITY_TIMEOUT;
 use crate::send::wire::{self, FrameHeader, FrameResponse, SendOutcome};
-
-/// How often to retry a proposal while Raft is overloaded.
-pub const CAPACITY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A frame and the channel for its response.
 struct IncomingFrame {
@@ -51,7 +48,8 @@ impl ForwardedSends {
         {
             let mut tasks = self.0.lock();
             let task = tasks.entry(from).or_insert_with(|| {
-                let (frames, receiver) = mpsc::unbounded_channel(); // bounded by the connection's limit on calls in flight
+                // Bounded by the connection's limit on calls in flight.
+                let (frames, receiver) = mpsc::unbounded_channel();
                 platform::spawn(serve_peer(Arc::downgrade(node), from, receiver));
                 frames
             });
@@ -68,18 +66,19 @@ fn encode(response: &FrameResponse) -> Bytes {
 }
 
 async fn serve_peer(node: Weak<Node>, from: NodeId, mut receiver: mpsc::UnboundedReceiver<IncomingFrame>) {
-    let mut log = AcceptedFrames::default();
+    let mut accepted = AcceptedFrames::default();
     while let Some(IncomingFrame { frame, reply }) = receiver.recv().await {
         let Some(node) = node.upgrade() else { return };
         let response = match wire::decode_frame(&frame) {
-            Ok((head, sends)) => log.accept(&node, &head, sends).await,
+            Ok((header, sends)) => accepted.accept(&node, &header, sends).await,
             Err(error) => {
                 warn!(from = node_name(from), %error, "failed to decode forwarded sends");
                 FrameReply::Ready(FrameResponse::NotAccepted)
             }
         };
         match response {
-            FrameReply::Ready(response) => drop(reply.send(encode(&response))), // the peer may have disconnected
+            // The peer may have disconnected.
+            FrameReply::Ready(response) => drop(reply.send(encode(&response))),
             FrameReply::Pending(mut response) => drop(platform::spawn(async move {
                 let response =
                     response.wait_for(Option::is_some).await.ok().and_then(|response| response.clone());
@@ -89,11 +88,12 @@ async fn serve_peer(node: Weak<Node>, from: NodeId, mut receiver: mpsc::Unbounde
     }
 }
 
-type Pending = watch::Receiver<Option<Bytes>>;
+/// The encoded response to a frame, once it is known. Retransmissions share it.
+type SharedResponse = watch::Receiver<Option<Bytes>>;
 
 enum FrameReply {
     Ready(FrameResponse),
-    Pending(Pending),
+    Pending(SharedResponse),
 }
 
 /// The frames accepted from one peer in one term.
@@ -108,43 +108,51 @@ struct RunState {
     /// Sequence number of the last send accepted.
     last_sequence: u64,
     /// Responses kept for retransmissions, keyed by the frame's first sequence number.
-    responses: VecDeque<(u64, Pending)>,
+    responses: VecDeque<(u64, SharedResponse)>,
 }
 
 impl AcceptedFrames {
-    async fn accept(&mut self, node: &Arc<Node>, head: &FrameHeader, sends: Vec<SendPayload>) -> FrameReply {
-        if head.term > self.term {
-            *self = Self { term: head.term, runs: BTreeMap::new() };
+    async fn accept(
+        &mut self,
+        node: &Arc<Node>,
+        header: &FrameHeader,
+        sends: Vec<SendPayload>,
+    ) -> FrameReply {
+        if header.term > self.term {
+            *self = Self { term: header.term, runs: BTreeMap::new() };
         }
-        if head.term < self.term {
+        if header.term < self.term {
             return FrameReply::Ready(FrameResponse::NotAccepted);
         }
         let run = self
             .runs
-            .entry(head.run_id)
+            .entry(header.run_id)
             .or_insert_with(|| RunState { last_sequence: 0, responses: VecDeque::new() });
-        run.responses.retain(|(first, _)| *first >= head.resolved_below);
-        if head.first <= run.last_sequence && !is_active("sent-again-in-term") {
-            let response = run.responses.iter().find(|(first, _)| *first == head.first);
+        run.responses.retain(|(first, _)| *first >= header.resolved_below);
+        if header.first <= run.last_sequence && !is_active("sent-again-in-term") {
+            let response = run.responses.iter().find(|(first, _)| *first == header.first);
             return response.map_or(FrameReply::Ready(FrameResponse::Unresolved), |(_, response)| {
                 FrameReply::Pending(response.clone())
             });
         }
-        if head.previous != run.last_sequence && !is_active("sent-again-in-term") {
+        if header.previous != run.last_sequence && !is_active("sent-again-in-term") {
             return FrameReply::Ready(FrameResponse::NotAccepted);
         }
-        let proposed =
-            if head.is_expired { Some((Vec::new(), None)) } else { propose_all(node, head, &sends).await };
+        let proposed = if header.is_expired {
+            Some((Vec::new(), None))
+        } else {
+            propose_all(node, header, &sends).await
+        };
         let Some((plans, proposed)) = proposed else { return FrameReply::Ready(FrameResponse::NotAccepted) };
-        run.last_sequence = head.last;
+        run.last_sequence = header.last;
         let (sender, receiver) = watch::channel(None);
-        run.responses.push_back((head.first, receiver.clone()));
-        if head.is_expired {
-            let rejected = (head.first..=head.last).map(|_| no_leader().into()).collect();
+        run.responses.push_back((header.first, receiver.clone()));
+        if header.is_expired {
+            let rejected = (header.first..=header.last).map(|_| no_leader().into()).collect();
             sender.send_replace(Some(encode(&FrameResponse::Completed(rejected))));
             return FrameReply::Pending(receiver);
         }
-        let (node, term) = (Arc::clone(node), head.term);
+        let (node, term) = (Arc::clone(node), header.term);
         platform::spawn(async move {
             let response = await_outcomes(&node, term, sends, plans, proposed).await;
             sender.send_replace(Some(encode(&response)));
@@ -156,17 +164,17 @@ impl AcceptedFrames {
 /// Proposes a frame's sends. Returns `None` if this node is not the serving leader of the frame's term.
 async fn propose_all(
     node: &Arc<Node>,
-    head: &FrameHeader,
+    header: &FrameHeader,
     sends: &[SendPayload],
 ) -> Option<(Vec<SendPlan>, Option<InFlightProposal>)> {
     let deadline = node.monotonic() + CAPACITY_TIMEOUT;
     loop {
-        if node.group.serving_term() != Some(head.term) || !node.group.supports_sequences() {
+        if node.group.serving_term() != Some(header.term) || !node.group.supports_sequences() {
             return None;
         }
-        let mut builder = propose::build(node, head.term, sends.iter());
-        let rejection = match builder.propose(node, head.term, Some((head.run_id, head.first))) {
-            Ok(proposed) => return Some((builder.plan, proposed)),
+        let mut builder = propose::build(node, header.term, sends.iter());
+        let rejection = match builder.propose(node, header.term, Some((header.run_id, header.first))) {
+            Ok(proposed) => return Some((builder.plans, proposed)),
             // Waiting here preserves order, because this task handles all of the peer's frames.
             Err(ProposeError::Overloaded) if node.monotonic() < deadline => {
                 tokio::time::sleep(CAPACITY_POLL_INTERVAL).await;
@@ -198,8 +206,8 @@ async fn await_outcomes(
         },
     };
     let mut outcomes = Vec::with_capacity(sends.len());
-    for (send, plans) in sends.iter().zip(plans) {
-        outcomes.push(match plans {
+    for (send, plan) in sends.iter().zip(plans) {
+        outcomes.push(match plan {
             SendPlan::Store(staged) => match &mut committed {
                 Some(committed) => SendOutcome::stored(send, staged.commit(node, committed)),
                 None => reject(*staged, &rejection),

@@ -9,11 +9,11 @@ use rand::Rng;
 
 use crate::delay;
 use crate::node::Node;
-use crate::node::services::send::pending::SendPayload;
 use crate::request::Rejection;
-use crate::send::batch::{InheritedProperties, check_expansion};
-use crate::send::check::{self, Destination, TopicLayout};
-use crate::send::priority;
+use crate::send::SendPayload;
+use crate::send::leader::batch::{InheritedProperties, check_expansion};
+use crate::send::leader::check::{self, Destination, TopicLayout};
+use crate::send::leader::priority;
 use crate::state::FilterType;
 use crate::stats::MessageType;
 use crate::timer::{self, accept};
@@ -108,7 +108,7 @@ pub fn prepare(
         if transaction::is_half(&header.properties, 0) {
             return Err(Rejection::new(code::MESSAGE_ILLEGAL, "a batch cannot be part of a transaction"));
         }
-        let unique_key = client_key(send);
+        let unique_key = send.client_key();
         (pack_batch(node, &fields, body_bytes_max, units)?, unique_key)
     } else {
         let (mut properties, unique_key) = stored_properties(node, &header.properties);
@@ -152,11 +152,6 @@ pub fn prepare(
     let bytes = (units.len() - start) as u64;
     let kind = MessageType::from_properties(&header.properties);
     Ok(PreparedSend { count, bytes, kind, topic, queue_id, unique_key, recall_handle })
-}
-
-/// The unique key that the client set on the message or batch, which the response echoes.
-pub fn client_key(send: &SendPayload) -> Option<String> {
-    properties::get(&send.header.properties, properties::UNIQ_KEY).map(str::to_owned)
 }
 
 /// Encodes one unit per batch member and returns their number. Each unit gets the member's properties, then

@@ -15,7 +15,7 @@ use crate::node::Node;
 use crate::request::ResponseSink;
 use crate::request::forward::FORWARD_TIMEOUT;
 use crate::send::PendingSend;
-use crate::send::dedup::is_key_known;
+use crate::send::leader::dedup::is_key_known;
 
 /// Whether any of `sends` may be a duplicate.
 pub fn needs_probe(node: &Node, sends: &[PendingSend]) -> bool {

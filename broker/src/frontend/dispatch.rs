@@ -1,0 +1,143 @@
+//! Request dispatch, shared by all client frontends.
+//!
+//! [`dispatch`] looks up each request in the handler table, authorizes it, and passes it to the frontend's
+//! [`Executor`]. This is the only place where client requests are admitted to a handler, so a frontend cannot
+//! skip the permission check.
+
+use std::sync::Arc;
+use std::time::Duration;
+use std::{iter, ptr};
+
+use protocol::{Command, ResponseCode};
+use remoting::{Connection, Responder};
+use tracing::debug;
+
+use crate::access::{self, SendAuthCache};
+use crate::node::Node;
+use crate::request::execute::execute;
+use crate::request::{
+    Batch, BatchHandler, HandlerFn, HandlerSpec, HandlerTable, Origin, Request, ResponseSink, error_response,
+};
+use crate::{clients, reply};
+
+/// Runs requests once they are authorized. A frontend overrides these methods to treat some of them specially.
+pub trait Executor {
+    /// Runs a single request.
+    fn execute(&self, node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
+        access::log_change(node, spec.permissions, &request);
+        if let Some(connection) = request.origin.connection() {
+            clients::heartbeat::record_activity(node, connection, &request);
+        }
+        execute(node, spec, request, sink);
+    }
+
+    /// Runs consecutive requests that share a [`HandlerFn::Batch`] handler. It must consume all of them.
+    fn execute_batch(&self, node: &Arc<Node>, handler: BatchHandler, batch: Batch<'_>) {
+        if node.group.supports_sequences() {
+            (handler.run)(node, batch);
+        } else {
+            batch.for_each(|(request, sink)| (handler.fallback)(node, request, sink));
+        }
+    }
+}
+
+/// The executor for a regular client connection.
+pub struct DefaultExecutor;
+
+impl Executor for DefaultExecutor {}
+
+/// Authorizes and executes the requests from one read of `connection`, in order.
+///
+/// A batch is submitted before the request after it is looked at, since that request may depend on it.
+pub fn dispatch(
+    node: &Arc<Node>,
+    table: HandlerTable,
+    connection: &Arc<Connection>,
+    requests: impl IntoIterator<Item = (Command, Responder)>,
+    executor: &impl Executor,
+) {
+    let mut authorizer =
+        Authorizer { node, connection, received_at: node.monotonic(), cache: SendAuthCache::default() };
+    let mut requests = requests
+        .into_iter()
+        .map(|(command, responder)| Incoming { spec: table(command.code), command, responder })
+        .peekable();
+
+    while let Some(first) = requests.next() {
+        if let Some(handler) = first.batch_handler() {
+            // The batch is a lazy iterator, so that grouping costs no allocation.
+            let rest = iter::from_fn(|| requests.next_if(|next| next.is_handled_by(handler)));
+            let mut batch = iter::once(first)
+                .chain(rest)
+                .filter_map(|incoming| authorizer.authorize(incoming))
+                .map(|(_, request, sink)| (request, sink))
+                .inspect(|(request, _)| reply::register_requester(node, connection.id(), request));
+            executor.execute_batch(node, handler, &mut batch);
+        } else if let Some((spec, request, sink)) = authorizer.authorize(first) {
+            executor.execute(node, spec, request, sink);
+        }
+    }
+}
+
+/// Builds the response to a request whose code is not in the handler table.
+pub fn unsupported(request: &Request) -> Command {
+    debug!(code = request.code, client = %request.origin.client(), "request code not supported");
+    // The leading space is RocketMQ's.
+    let remark = format!(" request type {} not supported", request.code);
+    error_response(request, ResponseCode::REQUEST_CODE_NOT_SUPPORTED, remark)
+}
+
+/// A request that has been looked up in the handler table, but not authorized yet.
+struct Incoming {
+    spec: Option<HandlerSpec>,
+    command: Command,
+    responder: Responder,
+}
+
+impl Incoming {
+    fn batch_handler(&self) -> Option<BatchHandler> {
+        match self.spec?.handler {
+            HandlerFn::Batch(handler) => Some(handler),
+            HandlerFn::Sync(_) | HandlerFn::Async(_) | HandlerFn::Deferred(_) => None,
+        }
+    }
+
+    fn is_handled_by(&self, handler: BatchHandler) -> bool {
+        self.batch_handler().is_some_and(|own| ptr::fn_addr_eq(own.run, handler.run))
+    }
+}
+
+/// Authorizes the requests from one socket read.
+struct Authorizer<'a> {
+    node: &'a Arc<Node>,
+    connection: &'a Arc<Connection>,
+    received_at: Duration,
+    cache: SendAuthCache,
+}
+
+impl Authorizer<'_> {
+    /// Returns the request if it may be executed. Otherwise responds to it with an error.
+    fn authorize(&mut self, incoming: Incoming) -> Option<(HandlerSpec, Request, ResponseSink)> {
+        let Incoming { spec, command, responder } = incoming;
+        let timer = self.node.rpc_times.start(command.code, command.is_oneway());
+        let sink = ResponseSink::to_client(responder, timer);
+        let request = Request::new(command, Origin::Client(Arc::clone(self.connection)), self.received_at);
+
+        let Some(spec) = spec else {
+            sink.send(unsupported(&request));
+            return None;
+        };
+        let decision = if matches!(spec.handler, HandlerFn::Batch(_)) {
+            self.cache.permit(self.node, spec.permissions, &request).map(|()| None)
+        } else {
+            access::permit(self.node, spec.permissions, &request)
+        };
+        match decision {
+            Ok(guard) => Some((spec, request, sink.with_guard(guard))),
+            Err(rejection) => {
+                sink.send(error_response(&request, rejection.code, rejection.remark));
+                None
+            }
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! The half of the send path that runs on the leader.
+//!
+//! [`propose`] turns a bundle into one Raft proposal: it validates each send with [`check`], looks for an earlier
+//! copy with [`dedup`], and encodes it with [`unit`](mod@unit). Bundles come from the local sequencer, from a
+//! follower ([`forwarded`]), or from a proxy ([`session`]).
+
+mod batch;
+pub mod check;
+pub mod dedup;
+pub mod forwarded;
+mod priority;
+pub mod propose;
+pub mod session;
+mod unit;
