@@ -250,7 +250,7 @@ pub enum ReadError {
         log_index: u64,
     },
     /// There is no such entry.
-    #[error("there is no entry {log_index}")]
+    #[error("entry {log_index} does not exist")]
     Missing {
         /// The entry.
         log_index: u64,
