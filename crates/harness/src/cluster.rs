@@ -3,24 +3,25 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use parking_lot::{Mutex as StdMutex, MutexGuard};
-use platform::{Disk, OsDisk, OsRng, RngSource};
+use parking_lot::{Mutex as SyncMutex, MutexGuard};
+use platform::{Disk, OsDisk, OsRng, PortBlock, RngSource};
 use rand::Rng;
 use rustix::process::Signal;
 use tokio::sync::Mutex;
 use tokio::time::{interval, timeout};
 
 mod client_proxy;
+mod config;
 mod faults;
 mod http;
 mod network;
 
 pub use client_proxy::{ClientProxy, ClientProxyOptions};
+pub use config::{CLUSTER_NAME, ClusterOptions, GROUP_NAME, PeerNetwork};
 pub use http::{events, transfer_leadership};
 
 use crate::files;
@@ -28,11 +29,14 @@ use crate::hang::Hang;
 use crate::hosts::Hosts;
 use crate::links::Links;
 use crate::process::{Environment, Process};
-use crate::rig::{Rig, StoreDisk};
+use crate::rig::Rig;
 use crate::slow_reads::SlowReads;
 use crate::view::{ClusterView, NodeView, ProcessState, StatusError, node_name};
 use crate::wait::{self, WaitError};
-use platform::{BLOCK_PORTS, PortBlock};
+use config::{
+    NAMESRV_HTTP_PORT, NAMESRV_PORT, NODES_MAX, Port, host, link_port, namesrv_properties, node_port,
+    node_properties, own_host, store_dir,
+};
 
 /// The default timeout of a wait, far above what a healthy group needs.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -41,73 +45,6 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a process may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The `brokerClusterName` of every test cluster.
-pub const CLUSTER_NAME: &str = "RaftCluster";
-/// The `brokerName` of every test cluster.
-pub const GROUP_NAME: &str = "RaftNode00";
-
-/// The configuration of a [`Cluster`].
-#[derive(Clone, Debug)]
-pub struct ClusterOptions {
-    /// The test's name, which becomes part of the directory name.
-    pub name: String,
-    /// The number of nodes.
-    pub nodes: usize,
-    /// How the nodes reach each other.
-    pub network: PeerNetwork,
-    /// Broker properties that add to or override those of the harness.
-    pub properties: Vec<(String, String)>,
-    /// Nodes that emulate an older build, each with its feature level.
-    pub old_nodes: Vec<(usize, u16)>,
-    /// The binary to run, or `None` for this workspace's.
-    pub binary: Option<PathBuf>,
-    /// The parent of the cluster's directory, or `None` for the system's temporary directory.
-    pub parent: Option<PathBuf>,
-    /// The kind of disk under each store.
-    pub disk: StoreDisk,
-    /// Whether to preload the shim that shifts clocks and injects sync faults.
-    pub has_clock_shim: bool,
-    /// Whether each node logs to a pipe, whose reader can be paused.
-    pub has_log_pipes: bool,
-}
-
-impl ClusterOptions {
-    /// Three nodes behind proxies.
-    pub fn new(name: &str) -> Self {
-        Self {
-            name: name.to_owned(),
-            nodes: 3,
-            network: PeerNetwork::Proxies,
-            properties: Vec::new(),
-            old_nodes: Vec::new(),
-            binary: None,
-            parent: None,
-            disk: StoreDisk::Dir,
-            has_clock_shim: false,
-            has_log_pipes: false,
-        }
-    }
-
-    /// Adds a broker property.
-    #[must_use]
-    #[expect(clippy::needless_pass_by_value, reason = "accepts both numbers and strings")]
-    pub fn with(mut self, property: &str, value: impl ToString) -> Self {
-        self.properties.push((property.to_owned(), value.to_string()));
-        self
-    }
-}
-
-/// How the nodes of a cluster reach each other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeerNetwork {
-    /// Directly, so links cannot be cut.
-    Direct,
-    /// Through TCP relays, which buffer data while a link is cut.
-    Proxies,
-    /// Through a router between network namespaces, which drops packets while a link is cut. Needs root.
-    Namespaces,
-}
-
 /// A managed process, across its restarts.
 struct Member {
     name: String,
@@ -115,7 +52,7 @@ struct Member {
     config: PathBuf,
     /// Held while the process is started, signaled or awaited.
     process: Mutex<Option<Process>>,
-    state: StdMutex<MemberState>,
+    state: SyncMutex<MemberState>,
 }
 
 struct MemberState {
@@ -138,7 +75,7 @@ impl Member {
             pid: None,
             exit_status: None,
         };
-        Self { name, subcommand, config, process: Mutex::new(None), state: StdMutex::new(state) }
+        Self { name, subcommand, config, process: Mutex::new(None), state: SyncMutex::new(state) }
     }
 
     fn state(&self) -> MutexGuard<'_, MemberState> {
@@ -189,29 +126,11 @@ pub struct Cluster {
     links: Option<Links>,
     hosts: Option<Hosts>,
     rig: Rig,
-    slow: StdMutex<BTreeMap<usize, SlowReads>>,
-    hangs: StdMutex<BTreeMap<usize, Hang>>,
+    slow: SyncMutex<BTreeMap<usize, SlowReads>>,
+    hangs: SyncMutex<BTreeMap<usize, Hang>>,
     has_log_pipes: bool,
     finished: bool,
 }
-
-/// The offsets of a node's ports.
-#[derive(Clone, Copy)]
-enum Port {
-    /// The VIP channel uses `Remoting - 2`.
-    Remoting = 2,
-    Http = 4,
-    Raft = 5,
-}
-
-const PORTS_PER_NODE: u16 = 8;
-const NAMESRV_PORT: u16 = 1;
-const NAMESRV_HTTP_PORT: u16 = 2;
-const FIRST_NODE_PORT: u16 = 8;
-const FIRST_LINK_PORT: u16 = 80;
-const NODES_MAX: usize = 6;
-const _: () = assert!(FIRST_NODE_PORT + NODES_MAX as u16 * PORTS_PER_NODE <= FIRST_LINK_PORT);
-const _: () = assert!(FIRST_LINK_PORT as usize + NODES_MAX * NODES_MAX < BLOCK_PORTS as usize);
 
 impl Cluster {
     /// Starts all processes, and waits until every node follows a leader that is ready.
@@ -273,7 +192,7 @@ impl Cluster {
         let stores: Vec<_> = (0..options.nodes).map(|id| store_dir(&dir, id)).collect();
         let rig = Rig::new(&dir, &stores, options.disk, options.has_clock_shim).await;
         let has_log_pipes = options.has_log_pipes;
-        let (slow, hangs) = (StdMutex::default(), StdMutex::default());
+        let (slow, hangs) = (SyncMutex::default(), SyncMutex::default());
         Ok(Self {
             dir,
             binary,
@@ -595,117 +514,4 @@ async fn terminate(member: &Member, signal: Signal) -> Result<()> {
     let mut state = member.state();
     (state.status, state.pid) = (ProcessState::Down, None);
     Ok(())
-}
-
-fn store_dir(dir: &Path, id: usize) -> PathBuf {
-    dir.join(format!("store-{}", node_name(id)))
-}
-
-fn node_port(id: usize, port: Port) -> u16 {
-    FIRST_NODE_PORT + id as u16 * PORTS_PER_NODE + port as u16
-}
-
-fn link_port(nodes: usize, from: usize, to: usize) -> u16 {
-    FIRST_LINK_PORT + (from * nodes + to) as u16
-}
-
-/// The IP address of a node.
-fn host(hosts: Option<&Hosts>, id: usize) -> String {
-    hosts.map_or_else(|| "127.0.0.1".to_owned(), |hosts| hosts.addr(id))
-}
-
-/// The IP address of the name server and of this process.
-fn own_host(hosts: Option<&Hosts>) -> String {
-    hosts.map_or_else(|| "127.0.0.1".to_owned(), Hosts::own_addr)
-}
-
-fn properties_text(properties: &[(String, String)]) -> String {
-    properties.iter().fold(String::new(), |mut text, (name, value)| {
-        let _ = writeln!(text, "{name} = {value}");
-        text
-    })
-}
-
-fn namesrv_properties(dir: &Path, ports: &PortBlock, hosts: Option<&Hosts>) -> String {
-    properties_text(&[
-        ("bindAddress".to_owned(), own_host(hosts)),
-        ("listenPort".to_owned(), ports.port(NAMESRV_PORT).to_string()),
-        ("httpPort".to_owned(), ports.port(NAMESRV_HTTP_PORT).to_string()),
-        ("kvConfigPath".to_owned(), dir.join("namesrv").join("kvConfig.json").display().to_string()),
-    ])
-}
-
-/// A node's configuration file. Its peer list has its own real address, and the relays' addresses for the
-/// other nodes.
-fn node_properties(
-    options: &ClusterOptions,
-    dir: &Path,
-    ports: &PortBlock,
-    hosts: Option<&Hosts>,
-    id: usize,
-) -> String {
-    let nodes = options.nodes;
-    let raft_port = |to: usize| {
-        let direct = to == id || options.network != PeerNetwork::Proxies;
-        ports.port(if direct { node_port(to, Port::Raft) } else { link_port(nodes, id, to) })
-    };
-    let peers: Vec<String> =
-        (0..nodes).map(|to| format!("n{to}-{}:{}", host(hosts, to), raft_port(to))).collect();
-    let defaults = [
-        ("brokerClusterName", CLUSTER_NAME.to_owned()),
-        ("brokerName", GROUP_NAME.to_owned()),
-        ("brokerIP1", host(hosts, id)),
-        // On a nearly full disk, the nodes would otherwise delete messages that a test still needs.
-        ("cleanFileForciblyEnable", "false".to_owned()),
-        ("bindAddress", host(hosts, id)),
-        ("listenPort", ports.port(node_port(id, Port::Remoting)).to_string()),
-        ("httpPort", ports.port(node_port(id, Port::Http)).to_string()),
-        ("namesrvAddr", format!("{}:{}", own_host(hosts), ports.port(NAMESRV_PORT))),
-        ("storePathRootDir", store_dir(dir, id).display().to_string()),
-        ("enableDLegerCommitLog", "true".to_owned()),
-        ("dLegerGroup", GROUP_NAME.to_owned()),
-        ("dLegerPeers", peers.join(";")),
-        ("dLegerSelfId", node_name(id)),
-        // Tests write little, and small segments are quick to create and delete.
-        ("mappedFileSizeCommitLog", (64 << 20).to_string()),
-    ];
-    let defaults = defaults.map(|(name, value)| (name.to_owned(), value));
-    properties_text(&defaults.into_iter().chain(options.properties.iter().cloned()).collect::<Vec<_>>())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_node_reaches_itself_directly_and_the_others_by_its_own_proxies() {
-        let ports = PortBlock::claim().unwrap();
-        let options = ClusterOptions::new("x").with("flushDiskType", "ASYNC_FLUSH");
-        let properties = node_properties(&options, Path::new("d"), &ports, None, 1);
-        let (n0, n1, n2) = (
-            ports.port(link_port(3, 1, 0)),
-            ports.port(node_port(1, Port::Raft)),
-            ports.port(link_port(3, 1, 2)),
-        );
-        let peers = format!("dLegerPeers = n0-127.0.0.1:{n0};n1-127.0.0.1:{n1};n2-127.0.0.1:{n2}\n");
-        assert!(properties.contains(&peers), "{properties}");
-        assert!(
-            properties.ends_with("flushDiskType = ASYNC_FLUSH\n"),
-            "the test's properties come last and override the defaults"
-        );
-    }
-
-    #[test]
-    fn all_ports_are_distinct() {
-        let mut ports = vec![NAMESRV_PORT, NAMESRV_HTTP_PORT];
-        for id in 0..NODES_MAX {
-            let remoting = node_port(id, Port::Remoting);
-            ports.extend([remoting - 2, remoting, node_port(id, Port::Http), node_port(id, Port::Raft)]);
-            ports.extend((0..NODES_MAX).map(|to| link_port(NODES_MAX, id, to)));
-        }
-        let all = ports.len();
-        ports.sort_unstable();
-        ports.dedup();
-        assert_eq!(ports.len(), all);
-    }
 }

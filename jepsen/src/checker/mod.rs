@@ -5,7 +5,7 @@
 //! by C3 and not by C4, for example. Each file states where its responsibility ends.
 //!
 //! The table maps Raft's safety properties (figure 3 of "In Search of an Understandable Consensus Algorithm")
-//! to checkers. The model of voting is in `raft/tests/it`.
+//! to checkers. The model of voting is in `raft/tests/it/model.rs`.
 //!
 //! | property | section | checked by |
 //! |---|---|---|
@@ -107,6 +107,8 @@ pub fn overall<'a>(verdicts: impl IntoIterator<Item = &'a Verdict>) -> Validity 
     verdicts.into_iter().map(|verdict| verdict.validity).max().unwrap_or(Validity::Unknown)
 }
 
+#[cfg(test)]
+mod generator;
 #[cfg(test)]
 mod mutation;
 #[cfg(test)]

@@ -7,7 +7,8 @@ use anyhow::{Context, Result, bail, ensure};
 use platform::{Disk, OsDisk, PortBlock, TokioNet};
 use rustix::process::Signal;
 
-use super::{Cluster, GROUP_NAME, Member, WAIT_TIMEOUT, own_host, properties_text, terminate};
+use super::config::{GROUP_NAME, own_host, properties_text};
+use super::{Cluster, Member, WAIT_TIMEOUT, terminate};
 use crate::process::Environment;
 use crate::view::ProcessState;
 use crate::{files, wait};
