@@ -8,7 +8,7 @@
 //! The crate uses only the wire protocol and HTTP, and does not depend on the broker's internals.
 
 /// Like `println!`, but ignores a closed stdout. A panic could leave nodes paused or down.
-macro_rules! say {
+macro_rules! outln {
     ($($text:tt)*) => {{
         use std::io::Write as _;
         let _ = writeln!(std::io::stdout(), $($text)*);
@@ -17,6 +17,7 @@ macro_rules! say {
 
 pub mod checker;
 mod cli;
+pub mod fault;
 pub mod group;
 pub mod history;
 pub mod logs;

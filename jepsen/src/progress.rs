@@ -59,7 +59,7 @@ impl Console {
             return;
         }
         if state.status.is_empty() {
-            say!("{text}");
+            outln!("{text}");
         } else {
             // The run continues even if stdout is closed.
             let _ = write!(stdout(), "\r\x1b[K{text}\n{}", state.status).and_then(|()| stdout().flush());
@@ -243,6 +243,6 @@ mod tests {
         assert_eq!(outage.observe(true, 6, at(990), at(1_100)), None);
         assert_eq!(outage.observe(false, 6, at(990), at(1_200)), None);
         assert_eq!(outage.observe(true, 6, at(990), at(9_000)), None);
-        assert_eq!(outage.observe(true, 7, at(9_050), at(9_100)), None, "nobody sent in between");
+        assert_eq!(outage.observe(true, 7, at(9_050), at(9_100)), None, "no sends ran in between");
     }
 }

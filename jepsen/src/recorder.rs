@@ -68,14 +68,7 @@ impl Recorder {
             log.acked += 1;
             log.last_acked = at;
         }
-        log.events.push(Event {
-            index,
-            time_ns: at.as_nanos() as u64,
-            process,
-            kind,
-            function,
-            facts: fields,
-        });
+        log.events.push(Event { index, time_ns: at.as_nanos() as u64, process, kind, function, fields });
         if log.events.len() - log.written >= EVENTS_PER_WRITE {
             log.write();
         }

@@ -13,7 +13,8 @@ use std::ops::Range;
 
 use super::deliveries::{deliveries, drained_at};
 use super::verdict::{Verdict, events_of_read, events_of_send};
-use crate::history::{EventTime, Function, History, Outcome, Send};
+use crate::fault::FaultKind;
+use crate::history::{EventTime, History, Outcome, Send};
 
 /// Tolerance for early delivery. Store timestamps are truncated to milliseconds, and the broker's timer may
 /// fire within one.
@@ -60,7 +61,7 @@ pub fn check(history: &History) -> Verdict {
 
 /// The periods that excuse a late delivery, in nanoseconds and ordered by their start.
 fn disruptions(history: &History) -> Vec<Range<u64>> {
-    let faults = history.fault_spans().into_iter().filter(|span| span.fault.function != Function::ClockJump);
+    let faults = history.fault_spans().into_iter().filter(|span| span.fault.kind != FaultKind::ClockJump);
     let mut spans: Vec<_> = faults.map(|span| span.from..span.to).collect();
     if history.start.retention {
         let mut refused_since = None;
@@ -97,7 +98,7 @@ fn check_missing(
 }
 
 fn clock_jumped(history: &History, send: &Send, seen: EventTime) -> bool {
-    let mut jumps = history.faults.iter().filter(|fault| fault.function == Function::ClockJump);
+    let mut jumps = history.faults.iter().filter(|fault| fault.kind == FaultKind::ClockJump);
     jumps.any(|fault| fault.at > send.invoked && fault.at < seen)
 }
 
@@ -140,11 +141,11 @@ mod tests {
         let late = |fault: bool, ms| {
             let mut script = script();
             if fault {
-                script.fault(Function::Pause, "n0", "installed");
+                script.fault(FaultKind::Pause, "n0", "installed");
             }
             script.later(9_000);
             if fault {
-                script.fault(Function::Pause, "n0", "healed");
+                script.fault(FaultKind::Pause, "n0", "healed");
             }
             script.later(ms).delay_poll(9, &[("x", 0)], true);
             script.history()
@@ -173,8 +174,8 @@ mod tests {
     fn a_clock_jump_excuses_early_but_not_late_delivery() {
         let jumped = |wait_ms| {
             let mut script = script();
-            script.fault(Function::ClockJump, "n0", "installed").later(wait_ms);
-            script.delay_poll(9, &[("x", 0)], true).fault(Function::ClockJump, "n0", "healed");
+            script.fault(FaultKind::ClockJump, "n0", "installed").later(wait_ms);
+            script.delay_poll(9, &[("x", 0)], true).fault(FaultKind::ClockJump, "n0", "healed");
             script.history()
         };
         assert_valid(&jumped(100));

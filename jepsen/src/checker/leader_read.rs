@@ -27,7 +27,7 @@ pub fn check(history: &History) -> Verdict {
         let later = reads.iter().filter(is_later).max_by_key(|read| read.term);
         let leader = later.and_then(|read| read.leader.as_deref()).unwrap_or(&newest.node);
         if route.leader.as_deref() != Some(leader) {
-            let named = route.leader.as_deref().unwrap_or("nobody");
+            let named = route.leader.as_deref().unwrap_or("no node");
             let message =
                 format!("{leader} is the leader, but the name server's final route points to {named}");
             verdict

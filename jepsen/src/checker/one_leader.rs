@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 
 use super::verdict::Verdict;
+use crate::fault::FaultKind;
 use crate::history::{EventTime, Function, History, StatusSample};
 
 /// Checks the status that the nodes reported.
@@ -50,9 +51,9 @@ pub fn check(history: &History) -> Verdict {
 const SAMPLE_DELAY_NS: u64 = 2_000_000_000;
 
 fn lost_its_disk(history: &History, node: &str, from: EventTime, to: EventTime) -> bool {
-    let loses_data = |function| matches!(function, Function::Wipe | Function::DiskRollback);
+    let loses_data = |kind| matches!(kind, FaultKind::Wipe | FaultKind::DiskRollback);
     history.faults.iter().any(|fault| {
-        loses_data(fault.function)
+        loses_data(fault.kind)
             && fault.at.ns + SAMPLE_DELAY_NS > from.ns
             && fault.at < to
             && fault.nodes.iter().any(|hit| **hit == *node)
@@ -94,14 +95,14 @@ mod tests {
         let mut script = Script::new();
         script
             .status("n0", 3, "follower")
-            .fault(Function::Wipe, "n0", "installed")
+            .fault(FaultKind::Wipe, "n0", "installed")
             .status("n0", 0, "learner");
         script.acked(1, "a", 0).drain_all(&["a"]);
         assert_valid(&script.history());
         let mut script = Script::new();
         script
             .status("n0", 3, "follower")
-            .fault(Function::Wipe, "n1", "installed")
+            .fault(FaultKind::Wipe, "n1", "installed")
             .status("n0", 0, "learner");
         script.acked(1, "a", 0).drain_all(&["a"]);
         assert_only(&script.history(), &["C14"]);

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use super::verdict::{Verdict, events};
+use crate::fault::FaultKind;
 use crate::history::{EventTime, Function, History, Op, Outcome};
 
 /// Brokers truncate times to milliseconds.
@@ -34,7 +35,7 @@ impl Lease<'_> {
 /// Checks every queue that was locked.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C10", "owner");
-    if history.faults.iter().any(|fault| fault.function == Function::ClockJump) {
+    if history.faults.iter().any(|fault| fault.kind == FaultKind::ClockJump) {
         return verdict.skip("the run has clock jumps, and locks depend on wall clocks");
     }
     let mut queues: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::verdict::{Verdict, events, events_of_read, events_of_send};
+use crate::fault::FaultKind;
 use crate::history::{EventTime, Function, History, Op, Outcome, Read, Send};
 
 /// Brokers truncate times to milliseconds.
@@ -25,7 +26,7 @@ struct Lifecycle<'a> {
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C23", "popped");
     let lifecycles = lifecycles(history, &mut verdict);
-    let has_clock_jump = history.faults.iter().any(|fault| fault.function == Function::ClockJump);
+    let has_clock_jump = history.faults.iter().any(|fault| fault.kind == FaultKind::ClockJump);
     let last_pop = last_pops(&history.popped.reads);
     for send in &history.popped.sends {
         let lifecycle = lifecycles.get(&*send.attempt);

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use super::{Validity, Verdict, check_all};
+use crate::fault::FaultKind;
 use crate::history::{Actor, Event, Fields, Function, History, Kind, Process, Record, Start};
 
 pub(crate) const QUEUE: &str = "t/0";
@@ -61,10 +62,10 @@ impl Script {
         History::new(&self.events).unwrap()
     }
 
-    fn push(&mut self, process: Process, kind: Kind, function: Function, facts: Fields) -> &mut Self {
+    fn push(&mut self, process: Process, kind: Kind, function: Function, fields: Fields) -> &mut Self {
         let index = self.events.len() as u64;
         let time_ns = index * 1_000_000 + self.waited_ns;
-        self.events.push(Event { index, time_ns, process, kind, function, facts });
+        self.events.push(Event { index, time_ns, process, kind, function, fields });
         self
     }
 
@@ -97,13 +98,13 @@ impl Script {
         &self.events
     }
 
-    pub(crate) fn fault(&mut self, function: Function, node: &str, state: &str) -> &mut Self {
-        let facts = Fields {
+    pub(crate) fn fault(&mut self, kind: FaultKind, node: &str, state: &str) -> &mut Self {
+        let fields = Fields {
             value: Some(serde_json::json!({ "nodes": [node] })),
             state: Some(serde_json::from_value(state.into()).unwrap()),
             ..Fields::default()
         };
-        self.push(Process::Named(Actor::Nemesis), Kind::Info, function, facts)
+        self.push(Process::Named(Actor::Nemesis), Kind::Info, Function::Fault(kind), fields)
     }
 
     fn op(&mut self, process: u64, function: Function, request: Fields, response: Fields) -> &mut Self {
@@ -254,12 +255,12 @@ impl Script {
         self.worker(process, if succeeds { Kind::Ok } else { Kind::Fail }, function, Fields::default())
     }
 
-    fn worker(&mut self, process: u64, kind: Kind, function: Function, facts: Fields) -> &mut Self {
-        self.push(Process::Worker(process), kind, function, facts)
+    fn worker(&mut self, process: u64, kind: Kind, function: Function, fields: Fields) -> &mut Self {
+        self.push(Process::Worker(process), kind, function, fields)
     }
 
     fn invoke_attempt(&mut self, process: u64, value: &str, attempt: &str) -> &mut Self {
-        let facts = Fields {
+        let fields = Fields {
             queue: Some(self.queue.clone()),
             value: Some(value.into()),
             attempt: Some(attempt.into()),
@@ -268,7 +269,7 @@ impl Script {
             sentinel: value == SENTINEL,
             ..Fields::default()
         };
-        self.worker(process, Kind::Invoke, Function::Send, facts)
+        self.worker(process, Kind::Invoke, Function::Send, fields)
     }
 
     pub(crate) fn invoke(&mut self, process: u64, value: &str) -> &mut Self {
@@ -276,24 +277,24 @@ impl Script {
     }
 
     pub(crate) fn ack(&mut self, process: u64, _value: &str, at: u64) -> &mut Self {
-        let facts = Fields {
+        let fields = Fields {
             queue_offset: Some(at),
             commitlog_offset: Some(commitlog_offset(at)),
             ..Fields::default()
         };
-        self.worker(process, Kind::Ok, Function::Send, facts)
+        self.worker(process, Kind::Ok, Function::Send, fields)
     }
 
     /// An acknowledgement that carries the term and the log index.
     pub(crate) fn ack_in(&mut self, process: u64, at: u64, term: u64, log_index: u64) -> &mut Self {
-        let facts = Fields {
+        let fields = Fields {
             queue_offset: Some(at),
             commitlog_offset: Some(commitlog_offset(at)),
             term: Some(term),
             log_index: Some(log_index),
             ..Fields::default()
         };
-        self.worker(process, Kind::Ok, Function::Send, facts)
+        self.worker(process, Kind::Ok, Function::Send, fields)
     }
 
     pub(crate) fn acked(&mut self, process: u64, value: &str, at: u64) -> &mut Self {
@@ -312,13 +313,13 @@ impl Script {
     pub(crate) fn unknown_attempt(&mut self, process: u64, value: &str, attempt: &str) -> &mut Self {
         let own = process * 100 + self.events.len() as u64 + 10_000;
         self.invoke_attempt(own, value, attempt);
-        let facts = Fields { error: Some("timeout".to_owned()), ..Fields::default() };
-        self.worker(own, Kind::Info, Function::Send, facts)
+        let fields = Fields { error: Some("timeout".to_owned()), ..Fields::default() };
+        self.worker(own, Kind::Info, Function::Send, fields)
     }
 
     pub(crate) fn failed(&mut self, process: u64, value: &str) -> &mut Self {
-        let facts = Fields { error: Some("refused".to_owned()), ..Fields::default() };
-        self.invoke(process, value).worker(process, Kind::Fail, Function::Send, facts)
+        let fields = Fields { error: Some("refused".to_owned()), ..Fields::default() };
+        self.invoke(process, value).worker(process, Kind::Fail, Function::Send, fields)
     }
 
     pub(crate) fn sentinel(&mut self, at: u64) -> &mut Self {
@@ -327,18 +328,18 @@ impl Script {
     }
 
     pub(crate) fn seek(&mut self, process: u64, to: u64) -> &mut Self {
-        let facts = Fields { queue: Some(QUEUE.into()), from: Some(to), ..Fields::default() };
-        self.worker(process, Kind::Info, Function::Seek, facts)
+        let fields = Fields { queue: Some(QUEUE.into()), from: Some(to), ..Fields::default() };
+        self.worker(process, Kind::Info, Function::Seek, fields)
     }
 
     pub(crate) fn status(&mut self, node: &str, term: u64, role: &str) -> &mut Self {
-        let facts = Fields {
+        let fields = Fields {
             node: Some(node.into()),
             term: Some(term),
             role: Some(role.to_owned()),
             ..Fields::default()
         };
-        self.push(Process::Named(Actor::Watch), Kind::Info, Function::Status, facts)
+        self.push(Process::Named(Actor::Watch), Kind::Info, Function::Status, fields)
     }
 
     /// All faults have ended, and the group has `limit_ms` to recover.
@@ -359,8 +360,8 @@ impl Script {
     }
 
     pub(crate) fn exit(&mut self, node: &str, status: &str) -> &mut Self {
-        let facts = Fields { node: Some(node.into()), error: Some(status.to_owned()), ..Fields::default() };
-        self.push(Process::Named(Actor::Harness), Kind::Info, Function::Exit, facts)
+        let fields = Fields { node: Some(node.into()), error: Some(status.to_owned()), ..Fields::default() };
+        self.push(Process::Named(Actor::Harness), Kind::Info, Function::Exit, fields)
     }
 
     pub(crate) fn poll(&mut self, process: u64, records: &[(&str, u64)]) -> &mut Self {
@@ -392,8 +393,8 @@ impl Script {
         records: &[(&str, u64)],
         next: u64,
     ) -> &mut Self {
-        let facts = Fields { next: Some(next), min: Some(0), max: Some(4), ..Fields::default() };
-        self.read(Function::Poll, process, "n0", from, records_at(records), facts)
+        let fields = Fields { next: Some(next), min: Some(0), max: Some(4), ..Fields::default() };
+        self.read(Function::Poll, process, "n0", from, records_at(records), fields)
     }
 
     pub(crate) fn poll_of_leader(
@@ -404,9 +405,9 @@ impl Script {
         records: &[(&str, u64)],
         max: u64,
     ) -> &mut Self {
-        let facts = Fields { term: Some(term), min: Some(0), max: Some(max), ..Fields::default() };
+        let fields = Fields { term: Some(term), min: Some(0), max: Some(max), ..Fields::default() };
         let from = records.first().map_or(0, |record| record.1);
-        self.read(Function::Poll, process, node, from, records_at(records), facts)
+        self.read(Function::Poll, process, node, from, records_at(records), fields)
     }
 
     /// Appends the sentinel after `values`, and drains every node.
@@ -443,16 +444,16 @@ impl Script {
         }
         let max = records.len() as u64;
         self.readers += 1;
-        let facts = Fields { min: Some(0), max: Some(max), done: true, ..Fields::default() };
-        self.read(Function::Drain, self.readers, node, 0, records, facts)
+        let fields = Fields { min: Some(0), max: Some(max), done: true, ..Fields::default() };
+        self.read(Function::Drain, self.readers, node, 0, records, fields)
     }
 
     /// One page of a drain, with explicit offsets.
     pub(crate) fn drain_page(&mut self, node: &str, records: &[(&str, u64)], done: bool) -> &mut Self {
         self.readers += 1;
         let max = records.last().map(|record| record.1 + 1);
-        let facts = Fields { min: Some(0), max, done, ..Fields::default() };
-        self.read(Function::Drain, self.readers, node, 0, records_at(records), facts)
+        let fields = Fields { min: Some(0), max, done, ..Fields::default() };
+        self.read(Function::Drain, self.readers, node, 0, records_at(records), fields)
     }
 
     fn read(
@@ -464,13 +465,13 @@ impl Script {
         records: Vec<Record>,
         response: Fields,
     ) -> &mut Self {
-        let facts = Fields {
+        let fields = Fields {
             queue: Some(self.queue.clone()),
             node: Some(node.into()),
             from: Some(from),
             ..Fields::default()
         };
-        self.worker(process, Kind::Invoke, function, facts);
+        self.worker(process, Kind::Invoke, function, fields);
         self.worker(process, Kind::Ok, function, Fields { records: Some(records), ..response })
     }
 }

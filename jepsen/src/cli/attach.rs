@@ -10,9 +10,10 @@ use clap::Args;
 use super::scenarios;
 use super::session::{self, Session};
 use crate::checker::Validity;
+use crate::fault::FaultKind;
 use crate::group::AttachedGroup;
 use crate::runner::{self, GroupSource};
-use crate::scenario::{AttachSpec, ClientPath, Connect, FaultKind, Scenario, Target, WorkloadKind};
+use crate::scenario::{AttachSpec, ClientPath, Connect, Scenario, Target, WorkloadKind};
 
 /// The scenario to run if none is given.
 const DEFAULT_SCENARIO: &str = "attach-kill-leader";
@@ -56,7 +57,7 @@ pub(super) fn attach(args: AttachArgs) -> Result<Validity> {
     check_supported(&scenario, &group)?;
     print_plan(&scenario, &group);
     if args.dry_run {
-        say!("dry run: nothing was changed");
+        outln!("dry run: nothing was changed");
         return Ok(Validity::Valid);
     }
     let undo = Some(undo_script(&group));
@@ -65,9 +66,9 @@ pub(super) fn attach(args: AttachArgs) -> Result<Validity> {
     // A second Ctrl-C skips the checks, but still restores the nodes.
     let on_abort = async move {
         match tokio::time::timeout(UNDO_TIMEOUT, healing.heal()).await {
-            Ok(Ok(())) => say!("all nodes are restored"),
-            Ok(Err(error)) => say!("{error:#}"),
-            Err(_) => say!(
+            Ok(Ok(())) => outln!("all nodes are restored"),
+            Ok(Err(error)) => outln!("{error:#}"),
+            Err(_) => outln!(
                 "failed to restore all nodes within {UNDO_TIMEOUT:?}; run {} in the output directory",
                 runner::UNDO_FILE
             ),
@@ -135,7 +136,12 @@ fn check_supported(scenario: &Scenario, group: &AttachedGroup) -> Result<()> {
 
 fn print_plan(scenario: &Scenario, group: &AttachedGroup) {
     let product = if group.is_trireme() { "Trireme" } else { "RocketMQ" };
-    say!("group {} at {}: {} {product} nodes", group.name(), group.namesrv().join(";"), group.nodes().size());
+    outln!(
+        "group {} at {}: {} {product} nodes",
+        group.name(),
+        group.namesrv().join(";"),
+        group.nodes().size()
+    );
     let commands = group.commands();
     let used = |kinds: &[FaultKind]| scenario.faults().any(|fault| kinds.contains(&fault.kind));
     let stops_nodes = used(&[FaultKind::Kill, FaultKind::KillAll, FaultKind::RollingRestart]);
@@ -147,15 +153,15 @@ fn print_plan(scenario: &Scenario, group: &AttachedGroup) {
         ("resume", &commands.resume, used(&[FaultKind::Pause])),
     ];
     for node in 0..group.nodes().size() {
-        say!("  {} at {}", group.nodes().name(node), group.nodes().addr(node));
+        outln!("  {} at {}", group.nodes().name(node), group.nodes().addr(node));
         for (name, template, is_used) in &all {
             if let Some(template) = template.as_ref().filter(|_| *is_used) {
-                say!("    {name:<7} {}", group.expand_command(node, template));
+                outln!("    {name:<7} {}", group.expand_command(node, template));
             }
         }
     }
     if stops_nodes && commands.start.is_none() {
-        say!("  no --start command: nodes are expected to restart on their own");
+        outln!("  no --start command: nodes are expected to restart on their own");
     }
 }
 

@@ -61,10 +61,10 @@ pub(super) fn check(args: &CheckArgs) -> Result<Validity> {
         harness_failure: field("harness_failure"),
     };
     let (results, page) = evaluation.run()?;
-    say!("{}", render(&results).trim_end());
+    outln!("{}", render(&results).trim_end());
     if let Some(html) = &args.html {
         files::write(html, &page).with_context(|| format!("failed to write {}", html.display()))?;
-        say!("wrote {}", html.display());
+        outln!("wrote {}", html.display());
     }
     Ok(results.validity)
 }
@@ -73,7 +73,7 @@ pub(super) fn check(args: &CheckArgs) -> Result<Validity> {
 fn nodes(events: &[Event]) -> Vec<String> {
     let statuses = events.iter().filter(|event| event.function == Function::Status);
     let mut nodes: Vec<String> =
-        statuses.filter_map(|event| event.facts.node.as_deref()).map(str::to_owned).collect();
+        statuses.filter_map(|event| event.fields.node.as_deref()).map(str::to_owned).collect();
     nodes.sort_by_key(|node| (node.len(), node.clone()));
     nodes.dedup();
     nodes

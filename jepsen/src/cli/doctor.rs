@@ -17,15 +17,15 @@ pub(super) fn doctor() -> Result<()> {
         let dir = dir.join(format!("{need:?}"));
         OsDisk.create_dir_all(&dir)?;
         match runtime.block_on(need.probe(&dir)) {
-            Ok(()) => say!("yes  {need}"),
+            Ok(()) => outln!("yes  {need}"),
             Err(error) => {
-                say!("no   {need}\n     {}", format!("{error:#}").replace('\n', "\n     "));
+                outln!("no   {need}\n     {}", format!("{error:#}").replace('\n', "\n     "));
                 missing.push(need);
             }
         }
     }
     OsDisk.remove_dir_all(&dir)?;
-    say!();
+    outln!();
     for shipped in BUILTIN_SCENARIOS {
         let unmet: Vec<_> = Scenario::parse(shipped.text, shipped.name)?
             .needs()
@@ -33,8 +33,8 @@ pub(super) fn doctor() -> Result<()> {
             .filter(|need| missing.contains(need))
             .collect();
         match unmet.first() {
-            None => say!("can run     {}", shipped.name),
-            Some(need) => say!("cannot run  {}: it needs {need}", shipped.name),
+            None => outln!("can run     {}", shipped.name),
+            Some(need) => outln!("cannot run  {}: it needs {need}", shipped.name),
         }
     }
     Ok(())

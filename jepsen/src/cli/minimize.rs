@@ -62,11 +62,15 @@ pub(super) fn minimize(args: &MinimizeArgs) -> Result<Validity> {
         "{} has no failed check, so there is nothing to minimize",
         args.run.display()
     );
-    let is_fault = |event: &&Event| event.facts.state == Some(FaultState::Installed);
+    let is_fault = |event: &&Event| event.fields.state == Some(FaultState::Installed);
     let faults: Vec<Event> = previous.events.iter().filter(is_fault).cloned().collect();
     let phases: Vec<Event> =
         previous.events.iter().filter(|event| event.function == Function::Phase).cloned().collect();
-    say!("{} faults; failed checks: {}", faults.len(), failed.iter().cloned().collect::<Vec<_>>().join(", "));
+    outln!(
+        "{} faults; failed checks: {}",
+        faults.len(),
+        failed.iter().cloned().collect::<Vec<_>>().join(", ")
+    );
     let runtime = session::runtime()?;
     let schedule = |faults: &[Event]| {
         let mut events = [&phases[..], faults].concat();
@@ -80,7 +84,7 @@ pub(super) fn minimize(args: &MinimizeArgs) -> Result<Validity> {
             tried += 1;
             seen += usize::from(try_once(args, &previous, &schedule(faults), &failed).await?);
         }
-        say!("{} faults: reproduced in {seen} of {tried} runs", faults.len());
+        outln!("{} faults: reproduced in {seen} of {tried} runs", faults.len());
         Ok(2 * seen > args.tries)
     };
     let minimal = runtime.block_on(async {
@@ -96,12 +100,12 @@ pub(super) fn minimize(args: &MinimizeArgs) -> Result<Validity> {
     for name in ["scenario.toml", "seed", "results.json"] {
         files::write(&dir.join(name), &files::read(&args.run.join(name))?)?;
     }
-    say!("\n{} of {} faults are enough:", minimal.len(), faults.len());
+    outln!("\n{} of {} faults are enough:", minimal.len(), faults.len());
     for fault in &minimal {
-        let value = fault.facts.value.clone().unwrap_or_default();
-        say!("  {:7.1} s  {} {value}", fault.time_ns as f64 / 1e9, fault.function.as_str());
+        let value = fault.fields.value.clone().unwrap_or_default();
+        outln!("  {:7.1} s  {} {value}", fault.time_ns as f64 / 1e9, fault.function.as_str());
     }
-    say!("to replay them: trireme chaos replay {}", dir.display());
+    outln!("to replay them: trireme chaos replay {}", dir.display());
     Ok(Validity::Invalid)
 }
 

@@ -185,7 +185,7 @@ fn export_edn(path: &std::path::Path) -> Result<()> {
     let text = files::read(path).with_context(|| format!("failed to read {}", path.display()))?;
     let edn = path.with_extension("edn");
     files::write(&edn, &to_edn(&from_jsonl(&text)?))?;
-    say!("wrote {}", edn.display());
+    outln!("wrote {}", edn.display());
     Ok(())
 }
 

@@ -15,27 +15,27 @@ pub(super) fn list() {
     for shipped in BUILTIN_SCENARIOS {
         if shipped.category != group {
             group = shipped.category;
-            say!("{group}");
+            outln!("{group}");
         }
         match Scenario::parse(shipped.text, shipped.name) {
             Ok(scenario) => {
-                say!("  {} (about {} s)", shipped.name, runner::estimated_secs(&scenario));
-                say!("      {}", scenario.about);
+                outln!("  {} (about {} s)", shipped.name, runner::estimated_secs(&scenario));
+                outln!("      {}", scenario.about);
                 for need in scenario.needs() {
-                    say!("      needs {need}");
+                    outln!("      needs {need}");
                 }
             }
-            Err(error) => say!("  {}: {error}", shipped.name),
+            Err(error) => outln!("  {}: {error}", shipped.name),
         }
     }
-    say!(
+    outln!(
         "\nRun a scenario with `trireme chaos run NAME`. Those in the first section also work with \
          `trireme chaos attach NAME`."
     );
 }
 
 pub(super) fn show(name: &str) -> Result<()> {
-    say!("{}", builtin_text(name).with_context(|| unknown_name(name))?.trim_end());
+    outln!("{}", builtin_text(name).with_context(|| unknown_name(name))?.trim_end());
     Ok(())
 }
 
@@ -45,7 +45,7 @@ pub(super) fn new(name: &str) -> Result<()> {
     ensure!(!OsDisk.exists(&path), "{} already exists", path.display());
     let stem = path.file_stem().and_then(|stem| stem.to_str()).context("the scenario name is empty")?;
     files::write(&path, &TEMPLATE.replace("my-scenario", stem))?;
-    say!("wrote {}; edit it, then run: trireme chaos run {}", path.display(), path.display());
+    outln!("wrote {}; edit it, then run: trireme chaos run {}", path.display(), path.display());
     Ok(())
 }
 

@@ -42,10 +42,10 @@ impl Session {
         let Self { scenario, text, seed, dir, keep, replay, undo } = self;
         let seed = runner::pick_seed(seed, &scenario);
         let dir = dir.unwrap_or_else(|| runner::default_dir(&scenario, seed));
-        say!("{}: {} (about {} s)", scenario.name, scenario.about, runner::estimated_secs(&scenario));
-        say!("seed {seed} (run again with --seed {seed})");
+        outln!("{}: {} (about {} s)", scenario.name, scenario.about, runner::estimated_secs(&scenario));
+        outln!("seed {seed} (run again with --seed {seed})");
         if undo.is_some() {
-            say!(
+            outln!(
                 "if this process is killed, restore the group with: sh {}",
                 dir.join(runner::UNDO_FILE).display()
             );
@@ -87,8 +87,8 @@ impl Session {
             });
             runner::run(options).await
         })?;
-        say!("\n{}", render(&results).trim_end());
-        say!("full report: {}", dir.join(runner::REPORT_FILE).display());
+        outln!("\n{}", render(&results).trim_end());
+        outln!("full report: {}", dir.join(runner::REPORT_FILE).display());
         Ok(results.validity)
     }
 }

@@ -46,19 +46,19 @@ pub fn to_edn(events: &[Event]) -> String {
 }
 
 fn operation(event: &Event, invocation: &Event) -> Option<(String, String)> {
-    let key = || invocation.facts.queue.as_deref().map(quoted);
+    let key = || invocation.fields.queue.as_deref().map(quoted);
     let is_ok = event.kind == Kind::Ok;
     Some(match event.function {
         Function::Send => {
-            let value = quoted(invocation.facts.value.as_ref()?.as_str()?);
-            let sent = match event.facts.queue_offset.filter(|_| is_ok) {
+            let value = quoted(invocation.fields.value.as_ref()?.as_str()?);
+            let sent = match event.fields.queue_offset.filter(|_| is_ok) {
                 Some(offset) => format!("[{offset} {value}]"),
                 None => value,
             };
             (":f :send".to_owned(), format!("[[:send {} {sent}]]", key()?))
         }
         Function::Poll | Function::Drain => {
-            let read = match event.facts.records.as_ref().filter(|_| is_ok) {
+            let read = match event.fields.records.as_ref().filter(|_| is_ok) {
                 Some(records) => {
                     let records: Vec<_> = records
                         .iter()
@@ -72,14 +72,14 @@ fn operation(event: &Event, invocation: &Event) -> Option<(String, String)> {
         }
         Function::Commit | Function::Reset | Function::Query => {
             let register =
-                format!("{} {}", invocation.facts.group.as_deref()?, invocation.facts.queue.as_deref()?);
-            let number = invocation.facts.number.or(event.facts.number);
+                format!("{} {}", invocation.fields.group.as_deref()?, invocation.fields.queue.as_deref()?);
+            let number = invocation.fields.number.or(event.fields.number);
             let function = if event.function == Function::Query { "read" } else { "write" };
             let value = number.map_or_else(|| "nil".to_owned(), |number| number.to_string());
             (format!(":f :{function}, :key {}", quoted(&register)), value)
         }
-        function if event.facts.state.is_some() => {
-            let nodes = event.facts.value.as_ref().map_or_else(Vec::new, |value| {
+        function if event.fields.state.is_some() => {
+            let nodes = event.fields.value.as_ref().map_or_else(Vec::new, |value| {
                 let nodes = value["nodes"].as_array().cloned().unwrap_or_default();
                 nodes.iter().filter_map(|node| node.as_str()).map(quoted).collect()
             });
@@ -97,11 +97,16 @@ fn quoted(text: &str) -> String {
 mod tests {
     use super::*;
     use crate::checker::script::Script;
+    use crate::fault::FaultKind;
 
     #[test]
     fn operations_are_written_in_jepsens_format() {
         let mut script = Script::new();
-        script.acked(1, "a", 0).poll(9, &[("a", 0)]).fault(Function::Kill, "n1", "installed").unknown(1, "b");
+        script
+            .acked(1, "a", 0)
+            .poll(9, &[("a", 0)])
+            .fault(FaultKind::Kill, "n1", "installed")
+            .unknown(1, "b");
         let text = to_edn(script.events());
         let lines: Vec<&str> = text.lines().map(|line| line.split_once(":process ").unwrap().1).collect();
         assert_eq!(lines[0], r#"1, :type :invoke, :f :send, :value [[:send "t/0" "a"]]}"#);

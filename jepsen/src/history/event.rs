@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::error::HistoryError;
+use crate::fault::FaultKind;
 
 /// The source of an event. Workers are numbered, and a number is retired after an operation with an unknown
 /// outcome.
@@ -112,91 +113,12 @@ pub enum Function {
     Exit,
     /// The start of a phase. `v` is its name.
     Phase,
-    /// SIGKILL of one or some nodes, and their restart.
-    Kill,
-    /// SIGKILL of all nodes at once, and their restart.
-    KillAll,
-    /// SIGSTOP and SIGCONT.
-    Pause,
-    /// SIGTERM and restart, one node after the other.
-    RollingRestart,
-    /// The lead handed over by the operator, again and again.
-    TransferStorm,
-    /// A node's store deleted while it is down.
-    Wipe,
-    /// A node's store put back to an older copy while it is down.
-    DiskRollback,
-    /// One bit changed in a node's log while it is down.
-    BitFlip,
-    /// A node's wall clock set forward or back.
-    ClockJump,
-    /// Nobody reads what a node logs.
-    StuckLog,
-    /// No space left on a node's disk.
-    FullDisk,
-    /// A node's reads take long.
-    SlowRead,
-    /// Everything that a node had not synced is gone, and the node with it.
-    PowerCut,
-    /// Links between the nodes cut.
-    Partition,
-    /// A node cut off and back again, several times a second.
-    Flap,
-    /// All links cut one after the other, and back in another order.
-    Swizzle,
-    /// A node's links take longer, and carry little.
-    SlowLink,
-    /// SIGKILL of the name server, and its restart.
-    KillNamesrv,
-    /// SIGKILL of the proxy, and its restart.
-    KillProxy,
-    /// SIGTERM of the proxy, and its restart.
-    StopProxy,
-}
-
-/// The class of a fault, which determines its color in the report.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FaultCategory {
-    /// Processes and leadership.
-    Process,
-    /// Links between the nodes.
-    Network,
-    /// Disks and stored data.
-    Disk,
-    /// Clocks and log output.
-    Environment,
+    /// A change in the state of a fault. `f` is the fault's name.
+    #[serde(untagged)]
+    Fault(FaultKind),
 }
 
 impl Function {
-    /// The category of this fault.
-    pub fn category(self) -> FaultCategory {
-        match self {
-            Self::Partition | Self::Flap | Self::Swizzle | Self::SlowLink => FaultCategory::Network,
-            Self::Wipe
-            | Self::DiskRollback
-            | Self::BitFlip
-            | Self::FullDisk
-            | Self::SlowRead
-            | Self::PowerCut => FaultCategory::Disk,
-            Self::ClockJump | Self::StuckLog => FaultCategory::Environment,
-            _ => FaultCategory::Process,
-        }
-    }
-
-    /// Whether this fault starts by killing the node.
-    pub fn kills_process(self) -> bool {
-        matches!(
-            self,
-            Self::Kill
-                | Self::KillAll
-                | Self::Wipe
-                | Self::DiskRollback
-                | Self::BitFlip
-                | Self::PowerCut
-                | Self::SlowRead
-        )
-    }
-
     /// The function's name in the history.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -231,26 +153,7 @@ impl Function {
             Self::Status => "status",
             Self::Exit => "exit",
             Self::Phase => "phase",
-            Self::Kill => "kill",
-            Self::KillAll => "kill-all",
-            Self::Pause => "pause",
-            Self::RollingRestart => "rolling-restart",
-            Self::TransferStorm => "transfer-storm",
-            Self::Wipe => "wipe",
-            Self::DiskRollback => "disk-rollback",
-            Self::BitFlip => "bit-flip",
-            Self::ClockJump => "clock-jump",
-            Self::StuckLog => "stuck-log",
-            Self::FullDisk => "full-disk",
-            Self::SlowRead => "slow-read",
-            Self::PowerCut => "power-cut",
-            Self::Partition => "partition",
-            Self::Flap => "flap",
-            Self::Swizzle => "swizzle",
-            Self::SlowLink => "slow-link",
-            Self::KillNamesrv => "kill-namesrv",
-            Self::KillProxy => "kill-proxy",
-            Self::StopProxy => "stop-proxy",
+            Self::Fault(kind) => kind.as_str(),
         }
     }
 }
@@ -360,7 +263,7 @@ pub struct Event {
     pub function: Function,
     /// The remaining fields.
     #[serde(flatten)]
-    pub facts: Fields,
+    pub fields: Fields,
 }
 
 /// The optional fields of an event.
@@ -490,8 +393,8 @@ mod tests {
         let events = from_jsonl(LINES).unwrap();
         assert_eq!(events[0].process, Process::Worker(3));
         assert_eq!(events[2].process, Process::Named(Actor::Nemesis));
-        assert_eq!(events[2].facts.state, Some(FaultState::Installed));
-        let records = events[3].facts.records.as_ref().unwrap();
+        assert_eq!(events[2].fields.state, Some(FaultState::Installed));
+        let records = events[3].fields.records.as_ref().unwrap();
         assert_eq!(records[0].damage, None);
         assert_eq!(records[1].damage.as_deref(), Some("crc"));
         assert_eq!(to_jsonl(&events).unwrap(), LINES);
@@ -499,7 +402,9 @@ mod tests {
 
     #[test]
     fn a_function_is_serialized_as_its_name() {
-        for function in [Function::Start, Function::LocalLeader, Function::TxnHalf, Function::PowerCut] {
+        for function in
+            [Function::Start, Function::LocalLeader, Function::TxnHalf, Function::Fault(FaultKind::PowerCut)]
+        {
             assert_eq!(serde_json::to_value(function).unwrap(), function.as_str());
         }
     }

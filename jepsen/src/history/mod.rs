@@ -12,11 +12,12 @@ mod event;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use crate::fault::FaultKind;
+
 pub use edn::to_edn;
 pub use error::HistoryError;
 pub use event::{
-    Actor, Event, FaultCategory, FaultState, Fields, Function, Kind, Process, Record, Start, from_jsonl,
-    to_jsonl,
+    Actor, Event, FaultState, Fields, Function, Kind, Process, Record, Start, from_jsonl, to_jsonl,
 };
 
 /// The time of an event, as an index and as a clock reading.
@@ -219,7 +220,7 @@ pub struct Fault {
     /// When the state changed.
     pub at: EventTime,
     /// The kind of fault.
-    pub function: Function,
+    pub kind: FaultKind,
     /// The new state.
     pub state: FaultState,
     /// The affected nodes.
@@ -303,7 +304,7 @@ impl History {
     /// Reports the first inconsistency.
     pub fn new(events: &[Event]) -> Result<Self, HistoryError> {
         let first = events.first().filter(|event| event.function == Function::Start);
-        let start = first.and_then(|event| event.facts.value.clone()).ok_or(HistoryError::NoStart)?;
+        let start = first.and_then(|event| event.fields.value.clone()).ok_or(HistoryError::NoStart)?;
         let start = serde_json::from_value(start).map_err(|source| HistoryError::Line { line: 1, source })?;
         let mut history = Self {
             start,
@@ -364,7 +365,7 @@ impl History {
             .map(|(index, fault)| {
                 let healed = self.faults[index..].iter().find(|later| {
                     later.state == FaultState::Healed
-                        && later.function == fault.function
+                        && later.kind == fault.kind
                         && later.nodes == fault.nodes
                 });
                 FaultSpan { from: fault.at.ns, to: healed.map_or(self.end_ns, |healed| healed.at.ns), fault }
@@ -379,7 +380,7 @@ impl History {
         pairing: &mut Pairing,
     ) -> Result<(), HistoryError> {
         if event.function == Function::Seek {
-            let queue = required(event, event.facts.queue.as_ref(), "k")?.clone();
+            let queue = required(event, event.fields.queue.as_ref(), "k")?.clone();
             self.seeks.push(Seek { at: time_of(event), process, queue });
             return Ok(());
         }
@@ -395,7 +396,7 @@ impl History {
                 Function::TxnPoll => self.invoke_read(Workload::Txn, event, process)?,
                 Function::Pop => self.invoke_read(Workload::Pop, event, process)?,
                 Function::TxnEnd | Function::TxnCheck => {
-                    let attempt = required(event, event.facts.attempt.as_ref(), "a")?.clone();
+                    let attempt = required(event, event.fields.attempt.as_ref(), "a")?.clone();
                     self.txn_ended.entry(attempt).or_insert_with(|| time_of(event));
                     self.ops.push(invoked_op(event, process));
                     Slot::Op(self.ops.len() - 1)
@@ -463,7 +464,7 @@ impl History {
     }
 
     fn add_actor_event(&mut self, event: &Event) -> Result<(), HistoryError> {
-        let fields = &event.facts;
+        let fields = &event.fields;
         match event.function {
             Function::Status => {
                 let node = required(event, fields.node.as_ref(), "node")?.clone();
@@ -476,32 +477,13 @@ impl History {
                     None => {}
                 }
             }
-            Function::Kill
-            | Function::KillAll
-            | Function::Pause
-            | Function::RollingRestart
-            | Function::TransferStorm
-            | Function::Wipe
-            | Function::DiskRollback
-            | Function::BitFlip
-            | Function::ClockJump
-            | Function::StuckLog
-            | Function::FullDisk
-            | Function::SlowRead
-            | Function::PowerCut
-            | Function::Partition
-            | Function::Flap
-            | Function::Swizzle
-            | Function::SlowLink
-            | Function::KillNamesrv
-            | Function::KillProxy
-            | Function::StopProxy => {
+            Function::Fault(kind) => {
                 let state = *required(event, fields.state.as_ref(), "st")?;
                 let nodes = fields.value.as_ref().and_then(|value| value.get("nodes"));
                 let nodes = nodes.and_then(|nodes| serde_json::from_value(nodes.clone()).ok());
                 self.faults.push(Fault {
                     at: time_of(event),
-                    function: event.function,
+                    kind,
                     state,
                     nodes: nodes.unwrap_or_default(),
                     reason: fields.error.clone(),
@@ -553,7 +535,7 @@ fn required<'a, T>(event: &Event, value: Option<&'a T>, field: &'static str) -> 
 }
 
 fn invoked_send(event: &Event, process: u64) -> Result<Send, HistoryError> {
-    let fields = &event.facts;
+    let fields = &event.fields;
     let value = fields.value.as_ref().and_then(|value| value.as_str());
     Ok(Send {
         invoked: time_of(event),
@@ -579,18 +561,18 @@ fn invoked_send(event: &Event, process: u64) -> Result<Send, HistoryError> {
 fn complete_send(send: &mut Send, event: &Event) -> Result<(), HistoryError> {
     send.completed = Some(time_of(event));
     send.outcome = outcome(event.kind);
-    send.cause.clone_from(&event.facts.error);
-    (send.term, send.log_index) = (event.facts.term, event.facts.log_index);
+    send.cause.clone_from(&event.fields.error);
+    (send.term, send.log_index) = (event.fields.term, event.fields.log_index);
     if send.outcome == Outcome::Acked && event.function == Function::Send {
-        let queue_offset = *required(event, event.facts.queue_offset.as_ref(), "Q")?;
-        let commitlog_offset = *required(event, event.facts.commitlog_offset.as_ref(), "P")?;
+        let queue_offset = *required(event, event.fields.queue_offset.as_ref(), "Q")?;
+        let commitlog_offset = *required(event, event.fields.commitlog_offset.as_ref(), "P")?;
         send.position = Some(Position { queue_offset, commitlog_offset });
     }
     Ok(())
 }
 
 fn invoked_read(event: &Event, process: u64) -> Result<Read, HistoryError> {
-    let fields = &event.facts;
+    let fields = &event.fields;
     Ok(Read {
         invoked: time_of(event),
         completed: None,
@@ -612,7 +594,7 @@ fn invoked_read(event: &Event, process: u64) -> Result<Read, HistoryError> {
 }
 
 fn invoked_op(event: &Event, process: u64) -> Op {
-    let fields = &event.facts;
+    let fields = &event.fields;
     Op {
         invoked: time_of(event),
         completed: None,
@@ -633,7 +615,7 @@ fn invoked_op(event: &Event, process: u64) -> Op {
 
 /// An operation's number is either an argument or a result, so the completion never overwrites it.
 fn complete_op(op: &mut Op, event: &Event) {
-    let fields = &event.facts;
+    let fields = &event.fields;
     op.completed = Some(time_of(event));
     op.outcome = outcome(event.kind);
     op.number = op.number.or(fields.number);
@@ -642,7 +624,7 @@ fn complete_op(op: &mut Op, event: &Event) {
 }
 
 fn complete_read(read: &mut Read, event: &Event) -> Result<(), HistoryError> {
-    let fields = &event.facts;
+    let fields = &event.fields;
     read.completed = Some(time_of(event));
     read.outcome = outcome(event.kind);
     read.cause.clone_from(&fields.error);

@@ -13,7 +13,8 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::Nemesis;
-use crate::history::{FaultState, Function};
+use crate::fault::FaultKind;
+use crate::history::FaultState;
 
 /// The read rate of a slow disk. At this rate, a test segment takes 17 s to read.
 const SLOW_BYTES_PER_SECOND: u64 = 1 << 20;
@@ -27,12 +28,12 @@ impl Nemesis {
             self.wait_for_convergence().await?;
             self.group.started()?.kill(*node).await?;
             self.group.started()?.wipe(*node).await?;
-            self.record(Function::Wipe, nodes, FaultState::Installed, None);
+            self.record(FaultKind::Wipe, nodes, FaultState::Installed, None);
             sleep(down).await;
             self.group.started()?.start_node(*node).await?;
             self.wait_for_convergence().await?;
         }
-        self.record(Function::Wipe, nodes, FaultState::Healed, None);
+        self.record(FaultKind::Wipe, nodes, FaultState::Healed, None);
         Ok(())
     }
 
@@ -48,11 +49,11 @@ impl Nemesis {
             sleep(age).await;
             self.group.started()?.kill(*node).await?;
             self.group.started()?.restore_store(*node, &copy).await?;
-            self.record(Function::DiskRollback, nodes, FaultState::Installed, None);
+            self.record(FaultKind::DiskRollback, nodes, FaultState::Installed, None);
             self.group.started()?.start_node(*node).await?;
             self.wait_for_convergence().await?;
         }
-        self.record(Function::DiskRollback, nodes, FaultState::Healed, None);
+        self.record(FaultKind::DiskRollback, nodes, FaultState::Healed, None);
         Ok(())
     }
 
@@ -65,7 +66,7 @@ impl Nemesis {
             let flipped = tokio::task::spawn_blocking(move || cluster.flip_bit(node, choice)).await?;
             let state = if flipped.is_ok() { FaultState::Installed } else { FaultState::Skipped };
             self.record(
-                Function::BitFlip,
+                FaultKind::BitFlip,
                 nodes,
                 state,
                 Some(flipped.unwrap_or_else(|error| format!("{error:#}"))),
@@ -74,18 +75,18 @@ impl Nemesis {
             self.group.started()?.start_node(node).await?;
             self.wait_for_convergence().await?;
         }
-        self.record(Function::BitFlip, nodes, FaultState::Healed, None);
+        self.record(FaultKind::BitFlip, nodes, FaultState::Healed, None);
         Ok(())
     }
 
     pub(super) async fn cut_power(&self, nodes: &[usize], down: Duration) -> Result<()> {
         self.group.started()?.cut_power(nodes).await?;
-        self.record(Function::PowerCut, nodes, FaultState::Installed, None);
+        self.record(FaultKind::PowerCut, nodes, FaultState::Installed, None);
         sleep(down).await;
         for node in nodes {
             self.group.started()?.start_node(*node).await?;
         }
-        self.record(Function::PowerCut, nodes, FaultState::Healed, None);
+        self.record(FaultKind::PowerCut, nodes, FaultState::Healed, None);
         Ok(())
     }
 
@@ -98,16 +99,16 @@ impl Nemesis {
             tokio::task::spawn_blocking(move || cluster.evict_store(node)).await??;
             self.group.started()?.start_node(node).await?;
             if let Err(error) = self.group.started()?.slow_reads(node, SLOW_BYTES_PER_SECOND) {
-                self.record(Function::SlowRead, nodes, FaultState::Skipped, Some(format!("{error:#}")));
+                self.record(FaultKind::SlowRead, nodes, FaultState::Skipped, Some(format!("{error:#}")));
                 return Ok(());
             }
         }
-        self.record(Function::SlowRead, nodes, FaultState::Installed, None);
+        self.record(FaultKind::SlowRead, nodes, FaultState::Installed, None);
         sleep(duration).await;
         for node in nodes {
             self.group.started()?.end_slow_reads(*node);
         }
-        self.record(Function::SlowRead, nodes, FaultState::Healed, None);
+        self.record(FaultKind::SlowRead, nodes, FaultState::Healed, None);
         Ok(())
     }
 
@@ -185,11 +186,11 @@ impl Nemesis {
             let (cluster, node) = (self.group.started()?.clone(), *node);
             let filled = tokio::task::spawn_blocking(move || cluster.fill_disk(node)).await?;
             if let Err(error) = filled {
-                self.record(Function::FullDisk, nodes, FaultState::Skipped, Some(format!("{error:#}")));
+                self.record(FaultKind::FullDisk, nodes, FaultState::Skipped, Some(format!("{error:#}")));
                 return Ok(());
             }
         }
-        self.record(Function::FullDisk, nodes, FaultState::Installed, None);
+        self.record(FaultKind::FullDisk, nodes, FaultState::Installed, None);
         sleep(duration).await;
         for node in nodes {
             self.group
@@ -197,7 +198,7 @@ impl Nemesis {
                 .unfill_disk(*node)
                 .with_context(|| format!("failed to free the disk of {}", node_name(*node)))?;
         }
-        self.record(Function::FullDisk, nodes, FaultState::Healed, None);
+        self.record(FaultKind::FullDisk, nodes, FaultState::Healed, None);
         Ok(())
     }
 }

@@ -17,12 +17,13 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::fault::FaultKind;
 use crate::group::{Group, Nodes};
 use crate::history::{Actor, FaultState, Fields, Function, Kind, Process};
 use crate::progress::Progress;
 use crate::recorder::Recorder;
+use crate::scenario::Target;
 use crate::scenario::plan::{FaultParams, PlannedFault};
-use crate::scenario::{FaultKind, Target};
 
 /// How long a fault that targets the leader waits for there to be one.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -80,11 +81,11 @@ impl Nemesis {
     }
 
     async fn fault(&self, fault: PlannedFault, rng: StdRng) {
-        let function = fault.kind.function();
+        let kind = fault.kind;
         let nodes = match self.resolve(&fault, rng.clone()).await {
             Ok(nodes) => nodes,
             Err(error) => {
-                self.record(function, &[], FaultState::Skipped, Some(format!("{error:#}")));
+                self.record(kind, &[], FaultState::Skipped, Some(format!("{error:#}")));
                 return;
             }
         };
@@ -93,9 +94,9 @@ impl Nemesis {
     }
 
     async fn install(&self, fault: PlannedFault, nodes: Vec<usize>, rng: StdRng) {
-        let function = fault.kind.function();
-        let result = match fault.kind {
-            FaultKind::Kill | FaultKind::KillAll => self.kill(function, &nodes, fault.duration).await,
+        let kind = fault.kind;
+        let result = match kind {
+            FaultKind::Kill | FaultKind::KillAll => self.kill(kind, &nodes, fault.duration).await,
             FaultKind::Pause => self.pause(&nodes, fault.duration).await,
             FaultKind::RollingRestart => self.rolling_restart(&nodes, fault.duration).await,
             FaultKind::TransferStorm => self.transfer_storm(&nodes, fault.duration, rng).await,
@@ -112,24 +113,24 @@ impl Nemesis {
             FaultKind::Swizzle => self.swizzle(&nodes, fault.duration, rng).await,
             FaultKind::SlowLink => self.slow_links(&nodes, fault.duration, fault.by_ms).await,
             FaultKind::KillNamesrv => self.kill_namesrv(fault.duration).await,
-            FaultKind::KillProxy | FaultKind::StopProxy => self.restart_proxy(function, fault.duration).await,
+            FaultKind::KillProxy | FaultKind::StopProxy => self.restart_proxy(kind, fault.duration).await,
         };
         if let Err(error) = result {
-            self.record(function, &nodes, FaultState::Indeterminate, Some(format!("{error:#}")));
+            self.record(kind, &nodes, FaultState::Indeterminate, Some(format!("{error:#}")));
         }
     }
 
-    async fn kill(&self, function: Function, nodes: &[usize], down: Duration) -> Result<()> {
+    async fn kill(&self, kind: FaultKind, nodes: &[usize], down: Duration) -> Result<()> {
         if let Err(error) = self.group.kill_together(nodes).await {
             self.group.undo(nodes).await?;
             return Err(error);
         }
-        self.record(function, nodes, FaultState::Installed, None);
+        self.record(kind, nodes, FaultState::Installed, None);
         sleep(down).await;
         for node in nodes {
             self.group.start_node(*node).await?;
         }
-        self.record(function, nodes, FaultState::Healed, None);
+        self.record(kind, nodes, FaultState::Healed, None);
         Ok(())
     }
 
@@ -140,12 +141,12 @@ impl Nemesis {
                 return Err(error);
             }
         }
-        self.record(Function::Pause, nodes, FaultState::Installed, None);
+        self.record(FaultKind::Pause, nodes, FaultState::Installed, None);
         sleep(duration).await;
         for node in nodes {
             self.group.resume(*node).await?;
         }
-        self.record(Function::Pause, nodes, FaultState::Healed, None);
+        self.record(FaultKind::Pause, nodes, FaultState::Healed, None);
         Ok(())
     }
 
@@ -153,7 +154,7 @@ impl Nemesis {
         let end = Instant::now() + duration;
         let mut views = self.views.clone();
         let mut transfers = 0_u32;
-        self.record(Function::TransferStorm, nodes, FaultState::Installed, None);
+        self.record(FaultKind::TransferStorm, nodes, FaultState::Installed, None);
         while Instant::now() < end {
             let leader = views.borrow_and_update().as_ref().and_then(running_leader);
             let to = rng.random_range(0..self.group.size());
@@ -166,45 +167,45 @@ impl Nemesis {
             let _ = timeout(TRANSFER_INTERVAL, views.changed()).await; // a timeout is expected
         }
         let detail = Some(format!("{transfers} times"));
-        self.record(Function::TransferStorm, nodes, FaultState::Healed, detail);
+        self.record(FaultKind::TransferStorm, nodes, FaultState::Healed, detail);
         Ok(())
     }
 
     async fn jump_clock(&self, nodes: &[usize], duration: Duration, by_ms: i64) -> Result<()> {
         for node in nodes {
             if let Err(error) = self.group.started()?.shift_clock(*node, by_ms) {
-                self.record(Function::ClockJump, nodes, FaultState::Skipped, Some(format!("{error:#}")));
+                self.record(FaultKind::ClockJump, nodes, FaultState::Skipped, Some(format!("{error:#}")));
                 return Ok(());
             }
         }
-        self.record(Function::ClockJump, nodes, FaultState::Installed, Some(format!("by {by_ms} ms")));
+        self.record(FaultKind::ClockJump, nodes, FaultState::Installed, Some(format!("by {by_ms} ms")));
         // The clock keeps running from the shifted time, so the jump excuses nothing once it is undone.
         sleep(duration).await;
         for node in nodes {
             self.group.started()?.shift_clock(*node, 0)?;
         }
-        self.record(Function::ClockJump, nodes, FaultState::Healed, None);
+        self.record(FaultKind::ClockJump, nodes, FaultState::Healed, None);
         Ok(())
     }
 
     async fn block_log(&self, nodes: &[usize], duration: Duration) -> Result<()> {
         for node in nodes {
             if let Err(error) = self.group.started()?.block_log(*node).await {
-                self.record(Function::StuckLog, nodes, FaultState::Skipped, Some(format!("{error:#}")));
+                self.record(FaultKind::StuckLog, nodes, FaultState::Skipped, Some(format!("{error:#}")));
                 return Ok(());
             }
         }
-        self.record(Function::StuckLog, nodes, FaultState::Installed, None);
+        self.record(FaultKind::StuckLog, nodes, FaultState::Installed, None);
         sleep(duration).await;
         for node in nodes {
             self.group.started()?.unblock_log(*node).await?;
         }
-        self.record(Function::StuckLog, nodes, FaultState::Healed, None);
+        self.record(FaultKind::StuckLog, nodes, FaultState::Healed, None);
         Ok(())
     }
 
     async fn rolling_restart(&self, nodes: &[usize], down: Duration) -> Result<()> {
-        self.record(Function::RollingRestart, nodes, FaultState::Installed, None);
+        self.record(FaultKind::RollingRestart, nodes, FaultState::Installed, None);
         for node in nodes {
             self.group.stop(*node).await?;
             sleep(down).await;
@@ -212,7 +213,7 @@ impl Nemesis {
             let what = format!("all nodes to be serving after {} restarted", self.nodes.name(*node));
             self.group.try_wait_for(&what, REJOIN_TIMEOUT, ClusterView::converged).await?;
         }
-        self.record(Function::RollingRestart, nodes, FaultState::Healed, None);
+        self.record(FaultKind::RollingRestart, nodes, FaultState::Healed, None);
         Ok(())
     }
 
@@ -246,10 +247,10 @@ impl Nemesis {
         Ok(nodes)
     }
 
-    fn record(&self, function: Function, nodes: &[usize], state: FaultState, error: Option<String>) {
+    fn record(&self, kind: FaultKind, nodes: &[usize], state: FaultState, error: Option<String>) {
         let names: Vec<_> = nodes.iter().map(|node| self.nodes.name(*node)).collect();
         self.show_progress(
-            &format!("{} {}", function.as_str(), names.join(", ")),
+            &format!("{} {}", kind.as_str(), names.join(", ")),
             nodes,
             state,
             error.as_deref(),
@@ -258,8 +259,8 @@ impl Nemesis {
             FaultState::Installed => json!(FaultParams { nodes: names, ..self.params.clone() }),
             _ => json!({ "nodes": names }),
         };
-        let facts = Fields { value: Some(value), state: Some(state), error, ..Fields::default() };
-        self.recorder.record(Process::Named(Actor::Nemesis), Kind::Info, function, facts);
+        let fields = Fields { value: Some(value), state: Some(state), error, ..Fields::default() };
+        self.recorder.record(Process::Named(Actor::Nemesis), Kind::Info, Function::Fault(kind), fields);
     }
 
     fn show_progress(&self, label: &str, nodes: &[usize], state: FaultState, error: Option<&str>) {

@@ -13,7 +13,8 @@ use rand::seq::SliceRandom;
 use tokio::time::{Instant, sleep};
 
 use super::Nemesis;
-use crate::history::{FaultState, Function};
+use crate::fault::FaultKind;
+use crate::history::FaultState;
 use crate::scenario::Shape;
 
 /// How long a flapping link stays up or down.
@@ -44,17 +45,17 @@ impl Nemesis {
         let links =
             cuts.iter().map(|(from, to)| format!("{}→{}", self.nodes.name(*from), self.nodes.name(*to)));
         let links = links.collect::<Vec<_>>().join(" ");
-        self.record(Function::Partition, nodes, FaultState::Installed, Some(format!("cut {links}")));
+        self.record(FaultKind::Partition, nodes, FaultState::Installed, Some(format!("cut {links}")));
         sleep(duration).await;
         cluster.restore_links(&cuts).await?;
-        self.record(Function::Partition, nodes, FaultState::Healed, None);
+        self.record(FaultKind::Partition, nodes, FaultState::Healed, None);
         Ok(())
     }
 
     pub(super) async fn flap(&self, nodes: &[usize], duration: Duration, mut rng: StdRng) -> Result<()> {
         let cluster = self.group.started()?;
         let cuts = cuts(Shape::Isolate, nodes, self.nodes.size());
-        self.record(Function::Flap, nodes, FaultState::Installed, None);
+        self.record(FaultKind::Flap, nodes, FaultState::Installed, None);
         let end = Instant::now() + duration;
         let mut times = 0;
         while Instant::now() < end {
@@ -64,7 +65,7 @@ impl Nemesis {
             times += 1;
             sleep(Duration::from_millis(rng.random_range(FLAP_MS))).await;
         }
-        self.record(Function::Flap, nodes, FaultState::Healed, Some(format!("{times} times")));
+        self.record(FaultKind::Flap, nodes, FaultState::Healed, Some(format!("{times} times")));
         Ok(())
     }
 
@@ -74,7 +75,7 @@ impl Nemesis {
         let mut pairs: Vec<_> =
             (0..size).flat_map(|one| (one + 1..size).map(move |other| (one, other))).collect();
         let step = duration / (2 * pairs.len() as u32).max(1);
-        self.record(Function::Swizzle, nodes, FaultState::Installed, None);
+        self.record(FaultKind::Swizzle, nodes, FaultState::Installed, None);
         pairs.shuffle(&mut rng);
         for (one, other) in &pairs {
             cluster.cut_links(&[(*one, *other), (*other, *one)]).await?;
@@ -85,7 +86,7 @@ impl Nemesis {
             cluster.restore_links(&[(*one, *other), (*other, *one)]).await?;
             sleep(step).await;
         }
-        self.record(Function::Swizzle, nodes, FaultState::Healed, None);
+        self.record(FaultKind::Swizzle, nodes, FaultState::Healed, None);
         Ok(())
     }
 
@@ -94,20 +95,20 @@ impl Nemesis {
         let slow = cuts(Shape::Isolate, nodes, self.nodes.size());
         let delay = Duration::from_millis(by_ms.max(0) as u64);
         cluster.delay_links(&slow, delay)?;
-        self.record(Function::SlowLink, nodes, FaultState::Installed, Some(format!("by {by_ms} ms")));
+        self.record(FaultKind::SlowLink, nodes, FaultState::Installed, Some(format!("by {by_ms} ms")));
         sleep(duration).await;
         cluster.delay_links(&slow, Duration::ZERO)?;
-        self.record(Function::SlowLink, nodes, FaultState::Healed, None);
+        self.record(FaultKind::SlowLink, nodes, FaultState::Healed, None);
         Ok(())
     }
 
     pub(super) async fn kill_namesrv(&self, down: Duration) -> Result<()> {
         let cluster = self.group.started()?;
         cluster.kill_namesrv().await?;
-        self.record(Function::KillNamesrv, &[], FaultState::Installed, None);
+        self.record(FaultKind::KillNamesrv, &[], FaultState::Installed, None);
         sleep(down).await;
         cluster.start_namesrv().await?;
-        self.record(Function::KillNamesrv, &[], FaultState::Healed, None);
+        self.record(FaultKind::KillNamesrv, &[], FaultState::Healed, None);
         Ok(())
     }
 }

@@ -6,22 +6,23 @@ use anyhow::{Context, Result};
 use tokio::time::sleep;
 
 use super::Nemesis;
-use crate::history::{FaultState, Function};
+use crate::fault::FaultKind;
+use crate::history::FaultState;
 
 impl Nemesis {
-    /// Kills the proxy or, for [`Function::StopProxy`], shuts it down cleanly, and starts it again after
+    /// Kills the proxy or, for [`FaultKind::StopProxy`], shuts it down cleanly, and starts it again after
     /// `down`.
-    pub(super) async fn restart_proxy(&self, function: Function, down: Duration) -> Result<()> {
+    pub(super) async fn restart_proxy(&self, kind: FaultKind, down: Duration) -> Result<()> {
         let proxy = self.proxy.as_ref().context("this run has no proxy")?;
-        if function == Function::StopProxy {
+        if kind == FaultKind::StopProxy {
             proxy.stop().await?;
         } else {
             proxy.kill().await?;
         }
-        self.record(function, &[], FaultState::Installed, None);
+        self.record(kind, &[], FaultState::Installed, None);
         sleep(down).await;
         proxy.start().await?;
-        self.record(function, &[], FaultState::Healed, None);
+        self.record(kind, &[], FaultState::Healed, None);
         Ok(())
     }
 }

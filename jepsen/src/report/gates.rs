@@ -41,7 +41,7 @@ pub fn coverage(scenario: &Scenario, history: &History, stats: &Stats) -> Verdic
         let installed = stats.faults.get(kind.as_str()).map_or(0, |fault| fault.installed);
         require(&mut verdict, &format!("fault `{}` installed", kind.as_str()), *required, installed);
         if installed < *required {
-            let skipped = history.faults.iter().filter(|fault| fault.function == kind.function());
+            let skipped = history.faults.iter().filter(|fault| fault.kind == *kind);
             let mut reasons: Vec<_> = skipped.filter_map(|fault| fault.reason.as_deref()).collect();
             reasons.sort_unstable();
             reasons.dedup();

@@ -37,3 +37,10 @@ pub struct Results {
     /// The statistics.
     pub stats: Stats,
 }
+
+impl Results {
+    /// The number of checks that passed, which excludes those that did not apply.
+    fn passed_checks(&self) -> usize {
+        self.verdicts.iter().filter(|verdict| verdict.validity == Validity::Valid).count()
+    }
+}

@@ -276,7 +276,7 @@ fn gaps(history: &History, spans: &[FaultSpan<'_>]) -> Gaps {
 }
 
 fn describe(fault: &Fault) -> String {
-    format!("{} {}", fault.function.as_str(), fault.nodes.join(" "))
+    format!("{} {}", fault.kind.as_str(), fault.nodes.join(" "))
 }
 
 /// For each acknowledged send, in order: when it began, and the earliest acknowledgement of it or of any
@@ -306,7 +306,7 @@ fn faults(history: &History) -> BTreeMap<&'static str, FaultStats> {
     let next_acks = NextAcks::new(history);
     let mut faults: BTreeMap<_, (FaultStats, Vec<u64>)> = BTreeMap::new();
     for fault in &history.faults {
-        let (stats, recoveries) = faults.entry(fault.function.as_str()).or_default();
+        let (stats, recoveries) = faults.entry(fault.kind.as_str()).or_default();
         match fault.state {
             FaultState::Installed => {
                 stats.installed += 1;
@@ -349,7 +349,8 @@ mod tests {
     const REFUSED: &str = r#""p":1,"type":"fail","f":"send","error":"no node at port 12345 after 30 ms""#;
     const KILL: &str = r#""p":"nemesis","type":"info","f":"kill","v":{"nodes":["n0"]},"st":"installed""#;
     const HEALED: &str = r#""p":"nemesis","type":"info","f":"kill","v":{"nodes":["n0"]},"st":"healed""#;
-    const SKIPPED: &str = r#""p":"nemesis","type":"info","f":"kill","st":"skipped","error":"nobody leads""#;
+    const SKIPPED: &str =
+        r#""p":"nemesis","type":"info","f":"kill","st":"skipped","error":"there is no leader""#;
 
     #[test]
     fn a_kill_shows_as_a_window_and_as_the_time_to_the_next_ack() {

@@ -17,9 +17,10 @@ pub fn render(results: &Results) -> String {
     if let Some(failure) = &results.harness_failure {
         let _ = writeln!(text, "\nthe run did not finish: {failure}");
     }
+    let all_passed = format!("valid: all {} checks passed", results.passed_checks());
     let summary = match results.validity {
         Validity::Unjudged => "not checked",
-        Validity::Valid => "valid: all checks passed",
+        Validity::Valid => all_passed.as_str(),
         Validity::Unknown => "unknown: no check failed, but coverage was insufficient",
         Validity::Invalid => "INVALID: a check failed",
     };

@@ -14,10 +14,9 @@ use protocol::{Command, RequestCode};
 use rand::Rng;
 
 use super::access;
+use crate::fault::FaultKind;
 use crate::group::{AttachedGroup, Group, NodeAddrs, Nodes};
-use crate::scenario::{
-    AccessMode, Backend, ClientPath, DiskKind, FaultKind, Scenario, Workload, WorkloadKind,
-};
+use crate::scenario::{AccessMode, Backend, ClientPath, DiskKind, Scenario, Workload, WorkloadKind};
 
 /// The timeout for creating or deleting a topic or a consumer group.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);

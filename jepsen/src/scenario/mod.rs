@@ -19,9 +19,11 @@ use harness::Capability;
 use serde::Deserialize;
 use thiserror::Error;
 
+use crate::fault::FaultKind;
+
 pub use attach::AttachSpec;
 pub use builtin::{BUILTIN_SCENARIOS, BuiltinScenario, TEMPLATE};
-pub use fault::{FaultKind, FaultSpec, Shape};
+pub use fault::{FaultSpec, Shape};
 pub use spans::{Jump, Span};
 pub use target::Target;
 

@@ -12,7 +12,8 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use serde::{Deserialize, Serialize};
 
-use super::{FaultKind, Phase, Shape, Target};
+use super::{Phase, Shape, Target};
+use crate::fault::FaultKind;
 use crate::history::{Event, FaultState, Function};
 
 /// A fault that is scheduled to be injected.
@@ -113,12 +114,14 @@ pub fn recorded(events: &[Event]) -> Schedule {
     let mut phase = (String::new(), 0);
     for event in events {
         if event.function == Function::Phase {
-            let name = event.facts.value.as_ref().and_then(|value| value.as_str());
+            let name = event.fields.value.as_ref().and_then(|value| value.as_str());
             phase = (name.unwrap_or_default().to_owned(), event.time_ns);
         }
-        let kind = serde_json::from_value::<FaultKind>(event.function.as_str().into());
-        let (Ok(kind), Some(FaultState::Installed)) = (kind, event.facts.state) else { continue };
-        let params = event.facts.value.clone().and_then(|value| serde_json::from_value(value).ok());
+        let (Function::Fault(kind), Some(FaultState::Installed)) = (event.function, event.fields.state)
+        else {
+            continue;
+        };
+        let params = event.fields.value.clone().and_then(|value| serde_json::from_value(value).ok());
         let params: FaultParams = params.unwrap_or_default();
         schedule.entry(phase.0.clone()).or_default().push(PlannedFault {
             at: Duration::from_nanos(event.time_ns - phase.1),

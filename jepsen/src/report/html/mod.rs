@@ -76,8 +76,9 @@ pub fn render_html(input: &ReportInput<'_>) -> Result<String, HistoryError> {
 }
 
 fn summary(page: &mut String, results: &Results, history: &History) {
+    let all_passed = format!("All {} checks passed", results.passed_checks());
     let (class, label) = match results.validity {
-        Validity::Valid => ("valid", "All checks passed"),
+        Validity::Valid => ("valid", all_passed.as_str()),
         Validity::Unknown | Validity::Unjudged => {
             ("unknown", "Inconclusive: no check failed, but coverage was insufficient")
         }
@@ -328,12 +329,8 @@ fn faults(page: &mut String, results: &Results, spans: &[FaultSpan<'_>]) {
     }
     page.push_str("</table>\n<details><summary>All faults</summary><ol class=\"faults\">\n");
     for span in spans {
-        let _ = writeln!(
-            page,
-            "<li class=\"{}\">{}</li>",
-            color_class(span.fault.function),
-            text(&describe(span))
-        );
+        let _ =
+            writeln!(page, "<li class=\"{}\">{}</li>", color_class(span.fault.kind), text(&describe(span)));
     }
     page.push_str("</ol></details>\n");
 }

@@ -87,7 +87,7 @@ pub fn tenures<'a>(history: &'a History, faults: &[FaultSpan<'_>]) -> Vec<Tenure
     for tenure in &mut tenures {
         tenure.to = tenure.to.min(history.end_ns);
         let ends = faults.iter().filter(|span| {
-            span.fault.function.kills_process() && span.fault.nodes.iter().any(|node| **node == *tenure.node)
+            span.fault.kind.kills_process() && span.fault.nodes.iter().any(|node| **node == *tenure.node)
         });
         let ended = ends.map(|span| span.from).filter(|end| (tenure.from + 1..tenure.to).contains(end)).min();
         tenure.to = ended.unwrap_or(tenure.to);
@@ -99,12 +99,16 @@ pub fn tenures<'a>(history: &'a History, faults: &[FaultSpan<'_>]) -> Vec<Tenure
 mod tests {
     use super::*;
     use crate::checker::script::Script;
-    use crate::history::Function;
+    use crate::fault::FaultKind;
 
     #[test]
     fn a_leader_leads_until_another_does_or_until_it_was_killed() {
         let mut script = Script::new();
-        script.status("n0", 1, "leader").status("n1", 1, "follower").fault(Function::Kill, "n0", "installed");
+        script.status("n0", 1, "leader").status("n1", 1, "follower").fault(
+            FaultKind::Kill,
+            "n0",
+            "installed",
+        );
         script.status("n1", 2, "leader").status("n1", 3, "follower").status("n2", 3, "leader");
         let history = script.history();
         let tenures = tenures(&history, &history.fault_spans());

@@ -3,7 +3,7 @@
 use super::*;
 use crate::checker::script::Script;
 use crate::checker::{check_all, overall};
-use crate::history::Function;
+use crate::fault::FaultKind;
 use crate::report::stats;
 
 fn page(script: &Script, notes: &[NodeEvent]) -> String {
@@ -33,7 +33,7 @@ fn page(script: &Script, notes: &[NodeEvent]) -> String {
 #[test]
 fn a_lost_message_is_shown_with_its_events_and_node_context() {
     let mut script = Script::new();
-    script.fault(Function::Kill, "n0", "installed").acked(1, "a", 0).acked(1, "b", 1);
+    script.fault(FaultKind::Kill, "n0", "installed").acked(1, "a", 0).acked(1, "b", 1);
     script.drain("n0", &["a", "b"]).drain("n1", &["a", "b"]).drain("n2", &["a"]);
     let event = serde_json::json!({"kind": "boot", "text": "started <again>"});
     let note = NodeEvent { time_ns: 1, node: "n1".into(), event };

@@ -4,7 +4,8 @@ use std::fmt::Write as _;
 
 use super::escape::text;
 use super::series::{Series, Tenure, tenures};
-use crate::history::{FaultCategory, FaultSpan, Function, History};
+use crate::fault::{FaultCategory, FaultKind};
+use crate::history::{FaultSpan, History};
 
 const WIDTH: f64 = 1160.0;
 const LEFT: f64 = 74.0;
@@ -62,8 +63,8 @@ impl Canvas {
 }
 
 /// The CSS class for a fault's color.
-pub fn color_class(function: Function) -> &'static str {
-    match function.category() {
+pub fn color_class(kind: FaultKind) -> &'static str {
+    match kind.category() {
         FaultCategory::Process => "process",
         FaultCategory::Network => "network",
         FaultCategory::Disk => "disk",
@@ -118,7 +119,7 @@ fn phases(canvas: &mut Canvas, history: &History, bottom: f64) {
 fn bands(canvas: &mut Canvas, spans: &[FaultSpan<'_>], bottom: f64) {
     for span in spans {
         let (x, to) = (canvas.x(span.from), canvas.x(span.to));
-        let class = format!("band {}", color_class(span.fault.function));
+        let class = format!("band {}", color_class(span.fault.kind));
         canvas.rect(&class, [x, PHASES, to - x, bottom - PHASES], &describe(span));
     }
 }
@@ -197,20 +198,20 @@ fn lane(canvas: &mut Canvas, name: &str, top: f64, spans: &[FaultSpan<'_>], tenu
 fn bar(canvas: &mut Canvas, span: &FaultSpan<'_>, top: f64) {
     let (x, to) = (canvas.x(span.from), canvas.x(span.to));
     canvas.rect(
-        &format!("fault {}", color_class(span.fault.function)),
+        &format!("fault {}", color_class(span.fault.kind)),
         [x, top + 3.0, to - x, LANE - 6.0],
         &describe(span),
     );
-    canvas.label_within("on", [x, top + 15.5, to - x], span.fault.function.as_str());
+    canvas.label_within("on", [x, top + 15.5, to - x], span.fault.kind.as_str());
 }
 
 /// A one-line description of a fault.
 pub fn describe(span: &FaultSpan<'_>) -> String {
     let nodes = span.fault.nodes.join(", ");
-    let why = span.fault.reason.as_deref().map_or_else(String::new, |why| format!(" ({why})"));
+    let reason = span.fault.reason.as_deref().map_or_else(String::new, |reason| format!(" ({reason})"));
     format!(
-        "{} {nodes}{why}: {:.2} s to {:.2} s",
-        span.fault.function.as_str(),
+        "{} {nodes}{reason}: {:.2} s to {:.2} s",
+        span.fault.kind.as_str(),
         secs(span.from),
         secs(span.to)
     )
