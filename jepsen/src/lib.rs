@@ -29,6 +29,7 @@ pub mod recorder;
 pub mod report;
 pub mod runner;
 pub mod scenario;
+pub mod scripted;
 pub mod workload;
 
 pub use cli::run;

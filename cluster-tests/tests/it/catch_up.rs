@@ -43,7 +43,7 @@ fn pull(queue_offset: i64, hold: Duration) -> Command {
 
 #[tokio::test]
 async fn a_wiped_node_rejects_clients_until_it_knows_the_users() {
-    let mut group = TestGroup::start("wiped-enforce").await;
+    let group = TestGroup::start("wiped-enforce").await;
     let leader = group.wait_for_convergence().await;
     let [wiped, _] = group.followers(leader);
     let (cluster, at_leader) = (&group.cluster, group.cluster.broker_addr(leader));
@@ -91,8 +91,8 @@ async fn a_wiped_node_rejects_clients_until_it_knows_the_users() {
 
 #[tokio::test]
 async fn a_follower_that_is_cut_off_sends_its_consumers_away() {
-    let mut group = TestGroup::start("cut-off-pulls").await;
-    group.send_some("before").await;
+    let group = TestGroup::start("cut-off-pulls").await;
+    group.send_some().await;
     let leader = group.cluster.wait_until_idle().await;
     let [follower, other] = group.followers(leader);
     let (cluster, addr) = (&group.cluster, group.cluster.broker_addr(follower));
@@ -119,8 +119,8 @@ async fn a_follower_that_is_cut_off_sends_its_consumers_away() {
 
 #[tokio::test]
 async fn a_follower_that_lags_does_not_hand_out_an_old_reset() {
-    let mut group = TestGroup::start("stale-reset").await;
-    group.send_some("reset").await;
+    let group = TestGroup::start("stale-reset").await;
+    group.send_some().await;
     let leader = group.wait_for_convergence().await;
     let [follower, _] = group.followers(leader);
     let (cluster, queue) = (&group.cluster, &TestGroup::queues()[0]);
@@ -142,7 +142,7 @@ async fn a_follower_that_lags_does_not_hand_out_an_old_reset() {
 
 #[tokio::test]
 async fn sends_that_reach_a_wiped_node_at_its_start_keep_their_order() {
-    let mut group = TestGroup::start("wiped-order").await;
+    let group = TestGroup::start("wiped-order").await;
     let leader = group.wait_for_convergence().await;
     let [wiped, _] = group.followers(leader);
     let (cluster, queue) = (&group.cluster, &TestGroup::queues()[0]);
@@ -176,7 +176,7 @@ async fn sends_that_reach_a_wiped_node_at_its_start_keep_their_order() {
 
 #[tokio::test]
 async fn a_restarted_follower_is_ready_and_healthy_only_once_it_has_the_log() {
-    let mut group = TestGroup::start("ready-late").await;
+    let group = TestGroup::start("ready-late").await;
     let leader = group.wait_for_convergence().await;
     let [follower, _] = group.followers(leader);
     let (cluster, queue) = (&group.cluster, &TestGroup::queues()[0]);
@@ -209,7 +209,7 @@ async fn a_restarted_follower_is_ready_and_healthy_only_once_it_has_the_log() {
 
 #[tokio::test]
 async fn a_drain_that_loses_the_majority_is_refused_unless_forced() {
-    let mut group = TestGroup::start("drain-majority").await;
+    let group = TestGroup::start("drain-majority").await;
     let leader = group.cluster.wait_until_idle().await;
     let [one, other] = group.followers(leader);
     let cluster = &group.cluster;
@@ -254,7 +254,7 @@ async fn draining_a_build_without_drain_says_what_to_do_instead() {
 #[tokio::test]
 async fn a_follower_reports_wrong_addresses_in_its_own_peer_list() {
     let options = ClusterOptions::new("wrong-peers").with("peerSecret", "three banks of oars");
-    let mut group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_with(options).await;
     let leader = group.cluster.wait_until_idle().await;
     let [follower, other] = group.followers(leader);
     let cluster = &group.cluster;
@@ -289,7 +289,7 @@ async fn a_follower_reports_wrong_addresses_in_its_own_peer_list() {
 
 #[tokio::test]
 async fn a_wiped_node_that_its_peers_refuse_is_not_ready() {
-    let mut group = TestGroup::start("wiped-refused").await;
+    let group = TestGroup::start("wiped-refused").await;
     let leader = group.wait_for_convergence().await;
     let [wiped, _] = group.followers(leader);
     let cluster = &group.cluster;

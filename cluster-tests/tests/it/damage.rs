@@ -45,12 +45,12 @@ fn is_damaged_everywhere(status: &Status) -> bool {
 /// checkpoint covers the range.
 #[tokio::test]
 async fn nodes_with_different_damage_repair_each_other() {
-    let mut group = TestGroup::start("damaged-each").await;
+    let group = TestGroup::start("damaged-each").await;
     group.wait_for_convergence().await;
     // More entries than are damaged, however many messages each has.
-    let load = group.load("a");
+    let load = group.load();
     load.wait_for_acks(400).await;
-    group.stop(load).await;
+    load.stop().await;
     group.cluster.wait_until_idle().await;
     group.cluster.kill_together(&[0, 1, 2]).await.unwrap();
     let entries = group.cluster.count_entries(0).unwrap();
@@ -67,19 +67,19 @@ async fn nodes_with_different_damage_repair_each_other() {
     }
     group.wait_for_convergence().await;
     wait_for_all(&group, "all damage to be repaired", is_intact).await;
-    group.send_some("b").await;
+    group.send_some().await;
     group.verify().await;
 }
 
 #[tokio::test]
 async fn running_nodes_repair_damage_while_they_serve() {
-    let mut group = TestGroup::start("damaged-running").await;
+    let group = TestGroup::start("damaged-running").await;
     let leader = group.wait_for_convergence().await;
     let [absent, _] = group.followers(leader);
-    group.send_some("a").await;
+    group.send_some().await;
     group.cluster.kill(absent).await.unwrap();
     let before = group.cluster.count_entries(leader).unwrap();
-    group.send_some("b").await;
+    group.send_some().await;
     // Damage the entries that the absent follower will need.
     for (n, at) in ENTRY_OFFSETS.iter().enumerate() {
         group.cluster.damage_entry(leader, before + 3 * n, *at).unwrap();
@@ -88,7 +88,7 @@ async fn running_nodes_repair_damage_while_they_serve() {
     group.wait_for_convergence().await;
     group.cluster.wait_until_idle().await;
     wait_for_all(&group, "all damage to be repaired", is_intact).await;
-    group.send_some("c").await;
+    group.send_some().await;
     group.verify().await;
 }
 
@@ -116,9 +116,9 @@ async fn a_corrupt_property_is_never_served() {
 /// then rebuilds.
 #[tokio::test]
 async fn queues_are_rebuilt_once_the_damage_is_repaired() {
-    let mut group = TestGroup::start("damaged-rebuild").await;
+    let group = TestGroup::start("damaged-rebuild").await;
     group.wait_for_convergence().await;
-    group.send_some("a").await;
+    group.send_some().await;
     let leader = group.cluster.wait_until_idle().await;
     let others: Vec<_> = (0..3).filter(|node| *node != leader).collect();
     group.cluster.stop(leader).await.unwrap();
@@ -146,16 +146,16 @@ async fn queues_are_rebuilt_once_the_damage_is_repaired() {
     }
     group.wait_for_convergence().await;
     wait_for_all(&group, "all damage to be repaired", is_intact).await;
-    group.send_some("b").await;
+    group.send_some().await;
     group.verify().await;
 }
 
 /// One entry is damaged on every node, and the queues are deleted. Everything else is still served.
 #[tokio::test]
 async fn an_entry_damaged_on_every_node_does_not_block_the_rest() {
-    let mut group = TestGroup::start("damaged-everywhere").await;
+    let group = TestGroup::start("damaged-everywhere").await;
     group.wait_for_convergence().await;
-    group.send_some("a").await;
+    group.send_some().await;
     group.cluster.wait_until_idle().await;
     for node in 0..3 {
         group.cluster.stop(node).await.unwrap();
@@ -173,16 +173,16 @@ async fn an_entry_damaged_on_every_node_does_not_block_the_rest() {
     })
     .await;
     group.wait_for_convergence().await;
-    group.send_some("b").await;
+    group.send_some().await;
     group.cluster.finish().await.unwrap();
 }
 
 /// The same near the end of the log, after every checkpoint, where the entry has yet to be applied.
 #[tokio::test]
 async fn an_unapplied_entry_damaged_on_every_node_does_not_halt_the_group() {
-    let mut group = TestGroup::start("damaged-before-applied").await;
+    let group = TestGroup::start("damaged-before-applied").await;
     group.wait_for_convergence().await;
-    group.send_some("a").await;
+    group.send_some().await;
     group.cluster.wait_until_idle().await;
     group.cluster.kill_together(&[0, 1, 2]).await.unwrap();
     let entries = group.cluster.count_entries(0).unwrap();
@@ -196,7 +196,7 @@ async fn an_unapplied_entry_damaged_on_every_node_does_not_halt_the_group() {
     })
     .await;
     group.wait_for_convergence().await;
-    group.send_some("b").await;
+    group.send_some().await;
     group.cluster.finish().await.unwrap();
 }
 
@@ -204,16 +204,16 @@ async fn an_unapplied_entry_damaged_on_every_node_does_not_halt_the_group() {
 /// page cache.
 #[tokio::test]
 async fn a_failed_sync_stops_the_node_and_loses_nothing() {
-    let mut group =
+    let group =
         TestGroup::start_with(ClusterOptions { has_clock_shim: true, ..ClusterOptions::new("failed-sync") })
             .await;
     let leader = group.wait_for_convergence().await;
-    group.send_some("a").await;
-    let load = group.load("b");
+    group.send_some().await;
+    let load = group.load();
     load.wait_for_acks(100).await;
     if let Err(error) = group.cluster.set_sync_fault(leader, SyncFault::Fails, true) {
         println!("not tried: {error:#}");
-        group.stop(load).await;
+        load.stop().await;
         return group.verify().await;
     }
     group
@@ -232,6 +232,6 @@ async fn a_failed_sync_stops_the_node_and_loses_nothing() {
     group.cluster.start_node(leader).await.unwrap();
     group.wait_for_convergence().await;
     load.wait_for_acks(50).await;
-    group.stop(load).await;
+    load.stop().await;
     group.verify().await;
 }

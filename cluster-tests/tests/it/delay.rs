@@ -3,112 +3,92 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use harness::load::{Delay, Ledger, Load, LoadSpec};
-use harness::outcome::Outcome;
 use harness::raw_client::{PulledMessage, Queue};
 use harness::views::Status;
 use harness::{ClusterOptions, eventually};
+use jepsen::history::Outcome;
+use jepsen::scripted::Senders;
+use jepsen::workload::Delay;
 
 use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
-const QUEUES: u32 = 2;
-/// What messages ask for, and how much later that is in milliseconds.
-const DELAYS: [(Delay, i64); 4] = [
-    (Delay::Level(1), 1_000),
-    (Delay::Level(2), 5_000),
-    (Delay::Ms(1_700), 1_700),
-    (Delay::Ms(6_300), 6_300),
-];
-/// How long the last message may take to come, once the group is well.
-const COMES_WITHIN: Duration = Duration::from_secs(60);
+const DELAYS: [Delay; 4] = [Delay::Level(1), Delay::Level(2), Delay::Timer(1_700), Delay::Timer(6_300)];
+/// How long a healthy group may take to deliver the last message.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Senders of delayed messages, one a delay.
-pub struct Later {
-    topic: String,
-    loads: Vec<(i64, Load)>,
-}
+/// One set of senders for each of [`DELAYS`].
+pub struct DelayedLoad([Senders; DELAYS.len()]);
 
-impl Later {
-    /// Starts them, into a topic of their own.
-    pub async fn start(group: &TestGroup, name: &str) -> Self {
-        let topic = format!("later-{name}");
-        group.client.create_topic(&group.leader_addr().await, &topic, QUEUES, REQUEST_TIMEOUT).await.unwrap();
-        let loads = DELAYS.map(|(delay, delay_ms)| {
-            let spec = spec(format!("{name}-{delay_ms}"), &topic, 2, delay);
-            (delay_ms, Load::start(&group.client, group.cluster.broker_addrs(), spec))
-        });
-        Self { topic, loads: loads.into() }
+impl DelayedLoad {
+    pub async fn start(group: &TestGroup) -> Self {
+        create_topic(group).await;
+        Self(DELAYS.map(|delay| group.run.start_delayed_senders(group.cluster.broker_addrs(), delay)))
     }
 
-    /// Waits until this many more are acknowledged of every delay.
+    /// Waits for `more` further acknowledgements of each delay.
     async fn wait_for_acks(&self, more: u64) {
-        for (_, load) in &self.loads {
-            load.wait_for_acks(more).await;
+        for senders in &self.0 {
+            senders.wait_for_acks(more).await;
         }
     }
 
-    /// Ends them, and waits for what they sent: each acknowledged message comes once, no other one twice,
-    /// none early.
-    pub async fn end(self, group: &TestGroup) {
-        let Self { topic, loads } = self;
-        let mut attempts = BTreeMap::new();
-        for (delay_ms, load) in loads {
-            let Ledger { attempts: own } = load.stop().await;
-            attempts.extend(own.into_iter().map(|attempt| (attempt.value.clone(), (delay_ms, attempt))));
+    /// Stops the senders, and asserts that every acknowledged message is delivered, and none twice or early.
+    ///
+    /// This compares the broker's own timestamps, so unlike the chaos checker it needs no tolerance.
+    pub async fn verify(self, group: &TestGroup) {
+        let mut sends = Vec::new();
+        for senders in self.0 {
+            sends.extend(senders.stop().await.all);
         }
-        let acked = attempts.values().filter(|(_, attempt)| attempt.outcome == Outcome::Acked).count();
-        // Messages of one delay come in order: whatever was sent before these has come when they have.
-        for (delay, delay_ms) in DELAYS {
-            let spec = spec(format!("last-{delay_ms}"), &topic, 1, delay);
-            let load = Load::start(&group.client, vec![group.leader_addr().await], spec);
-            load.wait_for_acks(1).await;
-            attempts.extend(
-                load.stop().await.attempts.into_iter().map(|last| (last.value.clone(), (delay_ms, last))),
-            );
+        assert!(
+            sends.iter().any(|send| send.outcome == Outcome::Acked),
+            "no delayed message was acknowledged"
+        );
+        // Messages with the same delay are delivered in order, so these mark the end of the earlier ones.
+        for delay in DELAYS {
+            let senders = group.run.start_delayed_senders(vec![group.leader_addr().await], delay);
+            senders.wait_for_acks(1).await;
+            sends.extend(senders.stop().await.all);
         }
-        assert!(acked > 0, "no delayed message was acknowledged");
-        let mut reader = Reader::new(&topic);
-        eventually(&format!("{acked} delayed messages to come"), COMES_WITHIN, async || {
-            reader.read_on(group).await;
-            let mut acked = attempts.iter().filter(|(_, (_, attempt))| attempt.outcome == Outcome::Acked);
-            acked.all(|(value, _)| reader.came.contains_key(value)).then_some(())
+
+        let queues = group.run.delay_queues().into_iter().map(|queue| (queue, 0)).collect();
+        let mut reader = Reader { queues, delivered: BTreeMap::new() };
+        eventually("all delayed messages to be delivered", DELIVERY_TIMEOUT, async || {
+            reader.read_to_end(group).await;
+            let mut acked = sends.iter().filter(|send| send.outcome == Outcome::Acked);
+            acked.all(|send| reader.delivered.contains_key(&*send.value)).then_some(())
         })
         .await;
-        // In the queues that were read before the one in which the last of them was found.
-        reader.read_on(group).await;
-        let came = reader.came;
-        for (value, times) in &came {
-            assert_eq!(times.len(), 1, "{value} came {} times: {times:?}", times.len());
-            let (delay_ms, attempt) = attempts.get(value).unwrap_or_else(|| panic!("nobody sent {value}"));
-            let after_ms = times[0].stored_ms - times[0].born_ms;
-            assert!(after_ms >= *delay_ms, "{value} came after {after_ms} of {delay_ms} ms");
-            assert!(!matches!(attempt.outcome, Outcome::Failed(_)), "{value} was refused, and came");
+        // More messages may have arrived in the queues that were read first.
+        reader.read_to_end(group).await;
+        let sends: BTreeMap<_, _> = sends.iter().map(|send| (&*send.value, send)).collect();
+        for (value, copies) in &reader.delivered {
+            assert_eq!(copies.len(), 1, "{value} was delivered more than once: {copies:?}");
+            let send = sends.get(value.as_str()).unwrap_or_else(|| panic!("{value} was never sent"));
+            let elapsed_ms = copies[0].stored_ms - copies[0].born_ms;
+            assert!(elapsed_ms >= send.delay_ms as i64, "delivered after {elapsed_ms} ms: {send:?}");
+            assert_ne!(send.outcome, Outcome::Failed, "{value} was rejected, but delivered");
         }
-        println!("{acked} delayed messages were acknowledged, {} came", came.len());
     }
 }
 
-/// Reads what has come.
+/// Collects the delivered messages.
 struct Reader {
-    /// Queues, and where to go on in each.
-    next: Vec<(Queue, u64)>,
-    /// By value.
-    came: BTreeMap<String, Vec<PulledMessage>>,
+    /// Each queue, with the next offset to read.
+    queues: Vec<(Queue, u64)>,
+    /// The copies of each message, by value.
+    delivered: BTreeMap<String, Vec<PulledMessage>>,
 }
 
 impl Reader {
-    fn new(topic: &str) -> Self {
-        Self { next: queues(topic).into_iter().map(|queue| (queue, 0)).collect(), came: BTreeMap::new() }
-    }
-
-    async fn read_on(&mut self, group: &TestGroup) {
+    async fn read_to_end(&mut self, group: &TestGroup) {
         let addr = group.leader_addr().await;
-        for (queue, next) in &mut self.next {
+        for (queue, next) in &mut self.queues {
             loop {
                 let page = group.client.pull(&addr, queue, *next, 32, REQUEST_TIMEOUT).await.unwrap();
                 for message in page.messages {
                     let value = message.body.clone().unwrap().value;
-                    self.came.entry(value).or_default().push(message);
+                    self.delivered.entry(value).or_default().push(message);
                 }
                 *next = page.next;
                 if *next >= page.max {
@@ -119,23 +99,19 @@ impl Reader {
     }
 }
 
-fn spec(name: String, topic: &str, workers: usize, delay: Delay) -> LoadSpec {
-    let every = Duration::from_millis(10);
-    LoadSpec { name, queues: queues(topic), workers, every, delay: Some(delay), has_keys: false }
-}
-
-fn queues(topic: &str) -> Vec<Queue> {
-    (0..QUEUES).map(|queue_id| Queue { topic: topic.into(), queue_id }).collect()
+async fn create_topic(group: &TestGroup) {
+    let (leader, queues) = (group.leader_addr().await, group.run.delay_queues());
+    group.client.create_topic(&leader, &queues[0].topic, queues.len() as u32, REQUEST_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn delayed_messages_are_delivered_once_and_on_time_across_twenty_failovers() {
-    let mut group = TestGroup::start("delay").await;
-    let later = Later::start(&group, "story").await;
+    let group = TestGroup::start("delay").await;
+    let delayed = DelayedLoad::start(&group).await;
     for round in 0..20 {
         let old = group.wait_for_convergence().await;
-        // As many as take a third of a second at least, in another place of their levels' delays each time.
-        later.wait_for_acks(60 + 14 * (round % 7)).await;
+        // At least a third of a second, varied so that the faults fall at different points of the delays.
+        delayed.wait_for_acks(60 + 14 * (round % 7)).await;
         match round % 3 {
             0 => {
                 group.cluster.kill(old).await.unwrap();
@@ -154,7 +130,7 @@ async fn delayed_messages_are_delivered_once_and_on_time_across_twenty_failovers
         }
     }
     group.wait_for_convergence().await;
-    later.end(&group).await;
+    delayed.verify(&group).await;
     group.verify().await;
 }
 
@@ -164,13 +140,11 @@ async fn delayed_messages_are_delivered_once_and_on_time_across_twenty_failovers
 async fn a_delayed_message_is_not_early_when_all_wall_clocks_jump() {
     let options = ClusterOptions { has_clock_shim: true, ..ClusterOptions::new("clocks-set") };
     let group = TestGroup::start_with(options).await;
-    let topic = "not-yet";
     let leader = group.leader_addr().await;
-    group.client.create_topic(&leader, topic, QUEUES, REQUEST_TIMEOUT).await.unwrap();
+    create_topic(&group).await;
     // Level 5 is a minute. A node that has just joined relies on wall clocks for a second.
-    let load =
-        Load::start(&group.client, vec![leader.clone()], spec("a".to_owned(), topic, 1, Delay::Level(5)));
-    load.wait_for_acks(200).await;
+    let load = group.run.start_delayed_senders(vec![leader.clone()], Delay::Level(5));
+    load.wait_for_acks(400).await;
     load.stop().await;
     for id in 0..3 {
         group.cluster.shift_clock(id, 1_200_000).unwrap();
@@ -182,7 +156,7 @@ async fn a_delayed_message_is_not_early_when_all_wall_clocks_jump() {
             (0..3).all(|id| view.status(id).is_some_and(jumped)).then_some(())
         })
         .await;
-    for queue in queues(topic) {
+    for queue in group.run.delay_queues() {
         assert_eq!(group.client.max_offset(&leader, &queue, REQUEST_TIMEOUT).await.unwrap(), 0, "{queue}");
     }
     group.verify().await;

@@ -30,9 +30,9 @@ async fn next_nodes(group: &TestGroup, node: usize) -> Vec<u64> {
 #[tokio::test]
 async fn a_draining_node_transfers_leadership_and_keeps_serving() {
     let options = ClusterOptions::new("drain").with("pullFromFollowers", true);
-    let mut group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_with(options).await;
     let old = group.wait_for_convergence().await;
-    let load = group.load_to("drained", vec![group.cluster.broker_addr(old)]);
+    let load = group.load_to(vec![group.cluster.broker_addr(old)]);
     load.wait_for_acks(100).await;
     assert_eq!(group.cluster.status(old).await.unwrap().drained_in_ms, None);
     let mut followers: Vec<_> = (0..3).filter(|node| *node != old).map(follower_broker_id).collect();
@@ -74,8 +74,7 @@ async fn a_draining_node_transfers_leadership_and_keeps_serving() {
         tick.tick().await;
     }
     load.wait_for_acks(100).await;
-    let ledger = group.stop(load).await;
-    assert_eq!(ledger.not_acked().len(), 0, "{:?}", ledger.not_acked());
+    load.stop().await.assert_all_acked();
     group.verify().await;
 }
 

@@ -7,7 +7,7 @@ use crate::fixture::TestGroup;
 
 #[tokio::test]
 async fn the_first_election_has_one_leader_that_all_nodes_name() {
-    let mut group = TestGroup::start("first-election").await;
+    let group = TestGroup::start("first-election").await;
     let leader = group.wait_for_convergence().await;
     let view = group.cluster.view().await;
     let leading: Vec<_> = view.statuses().filter(|(_, status)| status.role == Role::Leader).collect();
@@ -21,8 +21,7 @@ async fn the_first_election_has_one_leader_that_all_nodes_name() {
             assert_eq!(response.addr, Some(group.cluster.broker_addr(leader)), "{response:?}");
         }
     }
-    group.send_some("a").await;
-    assert_eq!(group.ledger().not_acked().len(), 0, "nothing was wrong");
+    group.send_some().await.assert_all_acked();
     group.verify().await;
 }
 
@@ -30,11 +29,11 @@ async fn the_first_election_has_one_leader_that_all_nodes_name() {
 async fn a_group_of_one_serves_by_itself_and_again_after_a_kill() {
     let mut options = ClusterOptions::new("one-node");
     options.nodes = 1;
-    let mut group = TestGroup::start_with(options).await;
-    group.send_some("a").await;
+    let group = TestGroup::start_with(options).await;
+    group.send_some().await;
     group.cluster.kill(0).await.unwrap();
     group.cluster.start_node(0).await.unwrap();
     group.cluster.wait_for("the node to lead itself again", ClusterView::leader).await;
-    group.send_some("b").await;
+    group.send_some().await;
     group.verify().await;
 }

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use harness::audit::audit;
-use harness::load::{Ledger, Load, LoadSpec};
 use harness::raw_client::{Queue, RawClient};
 use harness::{Cluster, ClusterOptions, ClusterView, seed};
+use jepsen::scripted::{ScriptedRun, Senders, Sends};
+use parking_lot::Mutex;
 use platform::{RngSource, SeededRng};
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -14,9 +14,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The topic that every test group has.
-pub const TOPIC: &str = "story";
+pub const TOPIC: &str = "test_topic";
 /// The producer and consumer group of the test's client.
-pub const GROUP: &str = "story";
+pub const GROUP: &str = "test_group";
 const QUEUES: u32 = 3;
 
 static SERIAL: Semaphore = Semaphore::const_new(1);
@@ -30,8 +30,8 @@ pub async fn permit() -> SemaphorePermit<'static> {
 pub struct TestGroup {
     pub cluster: Cluster,
     pub client: RawClient,
-    ledger: Ledger,
-    rng: StdRng,
+    pub run: ScriptedRun,
+    rng: Mutex<StdRng>,
     _permit: SemaphorePermit<'static>,
 }
 
@@ -45,10 +45,12 @@ impl TestGroup {
     pub async fn start_with(options: ClusterOptions) -> Self {
         let permit = permit().await;
         println!("test group {}", options.name);
-        let rng = SeededRng(seed::pick()).rng("story");
+        let seed = seed::pick();
+        let rng = Mutex::new(SeededRng(seed).rng("followers"));
         let cluster = Cluster::start(options).await.unwrap();
         let client = RawClient::new(GROUP);
-        let group = Self { cluster, client, ledger: Ledger::default(), rng, _permit: permit };
+        let run = ScriptedRun::new(&cluster, client.clone(), Self::queues(), seed).unwrap();
+        let group = Self { cluster, client, run, rng, _permit: permit };
         group.client.create_topic(&group.leader_addr().await, TOPIC, QUEUES, REQUEST_TIMEOUT).await.unwrap();
         group
     }
@@ -69,9 +71,9 @@ impl TestGroup {
     }
 
     /// The followers of `leader`, in an order that the seed decides.
-    pub fn followers(&mut self, leader: usize) -> [usize; 2] {
+    pub fn followers(&self, leader: usize) -> [usize; 2] {
         let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
-        if self.rng.random() { [one, other] } else { [other, one] }
+        if self.rng.lock().random() { [one, other] } else { [other, one] }
     }
 
     /// Waits until a node other than `old` is the leader.
@@ -84,54 +86,31 @@ impl TestGroup {
         self.cluster.wait_for("all nodes to follow one leader", ClusterView::converged).await
     }
 
-    /// Sends to all nodes, from four workers.
-    pub fn load(&self, name: &str) -> Load {
-        self.load_to(name, self.cluster.broker_addrs())
+    /// Starts senders that use all nodes.
+    pub fn load(&self) -> Senders {
+        self.load_to(self.cluster.broker_addrs())
     }
 
-    /// Sends to some nodes only.
-    pub fn load_to(&self, name: &str, addrs: Vec<String>) -> Load {
-        Load::start(&self.client, addrs, Self::spec(name))
+    /// Starts senders that use only `addrs`.
+    pub fn load_to(&self, addrs: Vec<String>) -> Senders {
+        self.run.start_senders(addrs, false)
     }
 
-    /// The same with unique keys, as RocketMQ's clients send.
-    pub fn keyed_load_to(&self, name: &str, addrs: Vec<String>) -> Load {
-        Load::start(&self.client, addrs, LoadSpec { has_keys: true, ..Self::spec(name) })
+    /// Like [`Self::load_to`], with unique keys as RocketMQ's clients set.
+    pub fn keyed_load_to(&self, addrs: Vec<String>) -> Senders {
+        self.run.start_senders(addrs, true)
     }
 
-    fn spec(name: &str) -> LoadSpec {
-        LoadSpec {
-            name: name.to_owned(),
-            queues: Self::queues(),
-            workers: 4,
-            every: Duration::from_millis(5),
-            delay: None,
-            has_keys: false,
-        }
-    }
-
-    /// Ends a load; what it did counts in the audit.
-    pub async fn stop(&mut self, load: Load) -> Ledger {
-        let ledger = load.stop().await;
-        self.ledger.append(ledger.clone());
-        ledger
-    }
-
-    /// A little load, to see that the group takes messages and to have some.
-    pub async fn send_some(&mut self, name: &str) {
-        let load = self.load(name);
+    /// Sends until a few dozen messages are acknowledged.
+    pub async fn send_some(&self) -> Sends {
+        let load = self.load();
         load.wait_for_acks(60).await;
-        self.stop(load).await;
+        load.stop().await
     }
 
-    /// Everything that was attempted so far.
-    pub fn ledger(&self) -> &Ledger {
-        &self.ledger
-    }
-
-    /// Counts everything, and ends the group.
+    /// Checks all sends against every node with the chaos checkers, and shuts the group down.
     pub async fn verify(self) {
-        audit(&self.cluster, &self.client, &self.ledger).await.unwrap();
+        self.run.check(&self.cluster).await.unwrap();
         self.cluster.finish().await.unwrap();
     }
 }

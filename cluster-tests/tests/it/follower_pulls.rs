@@ -9,10 +9,10 @@ use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 /// A follower may apply an entry a moment before the leader does.
 #[tokio::test]
 async fn the_leader_moves_no_consumer_back_that_a_follower_has_served() {
-    let mut group = TestGroup::start_with(ClusterOptions::new("pull-ahead")).await;
+    let group = TestGroup::start_with(ClusterOptions::new("pull-ahead")).await;
     let leader = group.wait_for_convergence().await;
     let [leader, follower] = [leader, (leader + 1) % 3].map(|node| group.cluster.broker_addr(node));
-    let (load, queue) = (group.load_to("ahead", vec![leader.clone()]), &TestGroup::queues()[0]);
+    let (load, queue) = (group.load_to(vec![leader.clone()]), &TestGroup::queues()[0]);
     load.wait_for_acks(100).await;
     for _ in 0..2_000 {
         // A busy machine may hold an election, during which a pull is refused.
@@ -22,17 +22,17 @@ async fn the_leader_moves_no_consumer_back_that_a_follower_has_served() {
         };
         assert!(page.next >= served.max, "moved from {} to {}", served.max, page.next);
     }
-    group.stop(load).await;
+    load.stop().await;
     let beyond = group.client.pull(&leader, queue, 1 << 40, 1, REQUEST_TIMEOUT).await.unwrap();
     assert_eq!(beyond.next, beyond.max);
     group.verify().await;
 }
 
 #[tokio::test]
-async fn a_follower_serves_a_consumer_that_only_the_leader_has_heard_of() {
-    let mut group =
+async fn a_follower_serves_a_consumer_that_registered_at_the_leader() {
+    let group =
         TestGroup::start_with(ClusterOptions::new("pull-unheard").with("pullFromFollowers", true)).await;
-    group.send_some("unheard").await;
+    group.send_some().await;
     let leader = group.wait_for_convergence().await;
     let [leader, follower] = [leader, (leader + 1) % 3].map(|node| group.cluster.broker_addr(node));
     let heartbeat = json!({"clientID": "one", "consumerDataSet": [{

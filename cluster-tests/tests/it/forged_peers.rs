@@ -119,11 +119,11 @@ async fn a_replayed_handshake_is_rejected() {
         }
     };
     // Only a leader writes enough data.
-    let lead = eventually("n1 to lead", WAIT_TIMEOUT, async || {
+    let transfer = eventually("n1 to lead", WAIT_TIMEOUT, async || {
         let leader = attacker.group.wait_for_convergence().await;
         (leader == 1 || cluster.transfer_leader(leader, 1).await.is_ok()).then_some(())
     });
-    let (recorded, ()) = tokio::join!(tokio::time::timeout(2 * WAIT_TIMEOUT, relay), lead);
+    let (recorded, ()) = tokio::join!(tokio::time::timeout(2 * WAIT_TIMEOUT, relay), transfer);
     let mut n0 = attacker.connect().await;
     n0.writer.write_all(&recorded.unwrap()).await.unwrap();
     attacker.wait_for_log("no TLS: cannot decrypt").await;

@@ -18,7 +18,7 @@ use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 #[tokio::test]
 async fn sends_forwarded_to_a_dead_or_hung_leader_are_stored_once() {
     let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("forward") };
-    let mut group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_with(options).await;
     let leader = group.wait_for_convergence().await;
     eventually("the group to have risen to the level of its builds", WAIT_TIMEOUT, async || {
         let level = group.cluster.status(leader).await.ok()?.feature_level;
@@ -28,7 +28,7 @@ async fn sends_forwarded_to_a_dead_or_hung_leader_are_stored_once() {
     for round in 0..9 {
         let old = group.wait_for_convergence().await;
         let followers = group.followers(old).map(|id| group.cluster.broker_addr(id));
-        let load = group.keyed_load_to(&format!("r{round}"), followers.to_vec());
+        let load = group.keyed_load_to(followers.to_vec());
         load.wait_for_acks(30).await;
         let is_kill = round % 3 != 2;
         if is_kill {
@@ -38,8 +38,7 @@ async fn sends_forwarded_to_a_dead_or_hung_leader_are_stored_once() {
         }
         group.wait_for_new_leader(old).await;
         load.wait_for_acks(50).await;
-        let ledger = group.stop(load).await;
-        assert_eq!(ledger.not_acked().len(), 0, "round {round}: {:?}", ledger.not_acked());
+        load.stop().await.assert_all_acked();
         if is_kill {
             group.cluster.start_node(old).await.unwrap();
         } else {
@@ -53,7 +52,7 @@ async fn sends_forwarded_to_a_dead_or_hung_leader_are_stored_once() {
 /// A tool that changes topics at a follower must not get an unknown outcome when the leader dies.
 #[tokio::test]
 async fn topic_changes_forwarded_to_a_dead_leader_succeed() {
-    let mut group = TestGroup::start("forward-changes").await;
+    let group = TestGroup::start("forward-changes").await;
     for round in 0..4 {
         let old = group.wait_for_convergence().await;
         let [at, _] = group.followers(old).map(|id| group.cluster.broker_addr(id));
@@ -101,7 +100,7 @@ async fn at_full_level(name: &str) -> (TestGroup, usize) {
 
 #[tokio::test]
 async fn a_full_window_of_frames_to_a_hung_leader_does_not_delay_the_next_term() {
-    let (mut group, old) = at_full_level("forward-window").await;
+    let (group, old) = at_full_level("forward-window").await;
     let [addr, other] = group.followers(old).map(|id| group.cluster.broker_addr(id));
     let queue = &TestGroup::queues()[0];
     // Both followers, because one of them becomes the leader and stops forwarding.
@@ -170,14 +169,14 @@ async fn sends_with_expired_keys_keep_their_order_at_every_node() {
 
 #[tokio::test]
 async fn a_batch_that_expands_too_far_is_refused_alone() {
-    let (mut group, leader) = at_full_level("forward-batch").await;
+    let (group, leader) = at_full_level("forward-batch").await;
     let term = group.cluster.view().await.term();
     let [addr, _] = group.followers(leader).map(|id| group.cluster.broker_addr(id));
     let mut body = BytesMut::new();
     for _ in 0..20_000 {
         batch::encode(&BatchItem { flag: 0, body: b"x", properties: "".into() }, &mut body).unwrap();
     }
-    let load = group.load_to("a", vec![addr.clone()]);
+    let load = group.load_to(vec![addr.clone()]);
     load.wait_for_acks(20).await;
     let properties = format!("trace\u{1}{}\u{2}", "v".repeat(30_000));
     let request =
@@ -186,8 +185,7 @@ async fn a_batch_that_expands_too_far_is_refused_alone() {
     assert_eq!(response.code, ResponseCode::MESSAGE_ILLEGAL, "{:?}", response.remark);
     assert!(response.remark.unwrap().contains("batch of 20000 messages expands to 600140000 bytes"));
     load.wait_for_acks(20).await;
-    let ledger = group.stop(load).await;
-    assert!(ledger.not_acked().is_empty(), "{:?}", ledger.not_acked());
+    load.stop().await.assert_all_acked();
     assert_eq!(group.cluster.view().await.term(), term);
     group.verify().await;
 }

@@ -39,7 +39,7 @@ async fn is_leader(cluster: &Cluster, node: usize) -> u16 {
 #[tokio::test]
 async fn routes_show_the_address_through_an_election_and_cluster_views_show_the_nodes() {
     let options = ClusterOptions::new("address").with("secondName", true);
-    let mut group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_with(options).await;
     let leader = group.wait_for_convergence().await;
     let [follower, last] = group.followers(leader);
     let cluster = &group.cluster;
@@ -107,8 +107,7 @@ async fn a_test_container_sets_its_mapped_port_and_host_one_at_a_time() {
 
 #[tokio::test]
 async fn a_node_that_is_cut_off_rejects_pulls_and_closes_connections_but_an_election_closes_none() {
-    let mut group =
-        TestGroup::start_with(ClusterOptions::new("displace").with("groupAddress", ADDRESS)).await;
+    let group = TestGroup::start_with(ClusterOptions::new("displace").with("groupAddress", ADDRESS)).await;
     let old = group.wait_for_convergence().await;
     let [node, _] = group.followers(old);
     let (cluster, addr) = (&group.cluster, group.cluster.broker_addr(node));

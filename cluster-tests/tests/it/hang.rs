@@ -7,9 +7,9 @@ use crate::fixture::TestGroup;
 /// No follower would start an election, so the leader has to step down on its own.
 #[tokio::test]
 async fn a_leader_whose_broker_hangs_steps_down_and_later_follows() {
-    let mut group = TestGroup::start("hang-leader").await;
+    let group = TestGroup::start("hang-leader").await;
     let old = group.wait_for_convergence().await;
-    let load = group.load("a");
+    let load = group.load();
     load.wait_for_acks(50).await;
     group.cluster.hang_broker(old).unwrap();
     let new = group.wait_for_new_leader(old).await;
@@ -26,23 +26,22 @@ async fn a_leader_whose_broker_hangs_steps_down_and_later_follows() {
         })
         .await;
     load.wait_for_acks(50).await;
-    group.stop(load).await;
+    load.stop().await;
     group.wait_for_convergence().await;
     group.verify().await;
 }
 
 #[tokio::test]
 async fn a_follower_whose_broker_hangs_fails_no_send() {
-    let mut group = TestGroup::start("hang-follower").await;
+    let group = TestGroup::start("hang-follower").await;
     let leader = group.wait_for_convergence().await;
     let [follower, _] = group.followers(leader);
-    let load = group.load_to("a", vec![group.cluster.broker_addr(leader)]);
+    let load = group.load_to(vec![group.cluster.broker_addr(leader)]);
     load.wait_for_acks(50).await;
     group.cluster.hang_broker(follower).unwrap();
     load.wait_for_acks(400).await;
     group.cluster.end_hang(follower);
     assert_eq!(group.wait_for_convergence().await, leader);
-    let ledger = group.stop(load).await;
-    assert_eq!(ledger.not_acked().len(), 0, "{:?}", ledger.not_acked());
+    load.stop().await.assert_all_acked();
     group.verify().await;
 }

@@ -60,7 +60,7 @@ async fn clients_keep_their_address_and_survive_a_killed_and_a_paused_leader() {
     let (port, address) = (ports.port(3), format!("127.0.0.1:{}", ports.port(3)));
     let options =
         ClusterOptions::new("haproxy").with("groupAddress", &address).with("trustedProxies", "127.0.0.1");
-    let mut group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_with(options).await;
     let mut haproxy = start_haproxy(&group.cluster, port);
 
     let net = Arc::new(RecordingNet::default());
@@ -82,7 +82,7 @@ async fn clients_keep_their_address_and_survive_a_killed_and_a_paused_leader() {
     send().await;
     assert_eq!(admin.leaders_of_topic(TOPIC).await.unwrap()[0].1, address);
 
-    let load = group.load_to("haproxy", vec![address]);
+    let load = group.load_to(vec![address]);
     load.wait_for_acks(50).await;
     let killed = group.wait_for_convergence().await;
     group.cluster.kill(killed).await.unwrap();
@@ -103,7 +103,7 @@ async fn clients_keep_their_address_and_survive_a_killed_and_a_paused_leader() {
     let progress = admin.consume_stats(GROUP, Some(TOPIC)).await.unwrap();
     assert_eq!(progress.offset_table.len(), TestGroup::queues().len());
 
-    group.stop(load).await;
+    load.stop().await;
     producer.shutdown().await;
     haproxy.kill().await.unwrap();
     group.verify().await;

@@ -14,21 +14,21 @@ const KILLS: usize = 20;
 async fn the_leader_is_killed_again_and_again_under_load() {
     // No relays, because they would accept connections for a dead node.
     let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("kill-leader") };
-    let mut group = TestGroup::start_with(options).await;
-    let load = group.load("a");
+    let group = TestGroup::start_with(options).await;
+    let load = group.load();
     let mut kills = Vec::new();
     for _ in 0..KILLS {
         let old = group.wait_for_convergence().await;
         load.wait_for_acks(40).await;
-        kills.push(load.now());
+        kills.push(group.run.now_ns());
         group.cluster.kill(old).await.unwrap();
         group.wait_for_new_leader(old).await;
         load.wait_for_acks(20).await;
         group.cluster.start_node(old).await.unwrap();
     }
     group.wait_for_convergence().await;
-    let ledger = group.stop(load).await;
-    let mut gaps: Vec<Duration> = kills.iter().map(|at| ledger.next_ack(*at).unwrap()).collect();
+    let sends = load.stop().await;
+    let mut gaps: Vec<Duration> = kills.iter().map(|at| sends.time_to_next_ack(*at).unwrap()).collect();
     gaps.sort();
     println!(
         "kill -9 of the leader to the next acknowledged send, {KILLS} rounds: p50 {} ms, max {} ms; {gaps:?}",
@@ -42,8 +42,8 @@ async fn the_leader_is_killed_again_and_again_under_load() {
 #[tokio::test]
 async fn a_leader_that_is_killed_and_restarted_immediately_loses_nothing() {
     let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("kill-start") };
-    let mut group = TestGroup::start_with(options).await;
-    let load = group.load("a");
+    let group = TestGroup::start_with(options).await;
+    let load = group.load();
     for _ in 0..8 {
         let old = group.wait_for_convergence().await;
         let term = group.cluster.view().await.term();
@@ -56,7 +56,7 @@ async fn a_leader_that_is_killed_and_restarted_immediately_loses_nothing() {
             .await;
     }
     group.wait_for_convergence().await;
-    group.stop(load).await;
+    load.stop().await;
     group.verify().await;
 }
 
@@ -65,15 +65,15 @@ async fn a_leader_that_is_killed_and_restarted_immediately_loses_nothing() {
 async fn stalled_syncs_cause_no_election() {
     let mut options = ClusterOptions::new("sync-stall");
     options.has_clock_shim = true;
-    let mut group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_with(options).await;
     let leader = group.wait_for_convergence().await;
     let term = group.cluster.view().await.term();
-    let load = group.load("a");
+    let load = group.load();
     load.wait_for_acks(50).await;
     for id in 0..3 {
         if let Err(error) = group.cluster.set_sync_fault(id, SyncFault::Stalls, true) {
             println!("not run: {error:#}");
-            group.stop(load).await;
+            load.stop().await;
             return group.verify().await;
         }
     }
@@ -83,7 +83,7 @@ async fn stalled_syncs_cause_no_election() {
     }
     load.wait_for_acks(50).await;
     assert_eq!((group.wait_for_convergence().await, group.cluster.view().await.term()), (leader, term));
-    group.stop(load).await;
+    load.stop().await;
     group.verify().await;
 }
 
@@ -93,57 +93,56 @@ async fn stalled_syncs_cause_no_election() {
 async fn a_leader_that_dies_while_syncs_stall_is_replaced() {
     let mut options = ClusterOptions::new("sync-stall-kill");
     (options.has_clock_shim, options.network) = (true, PeerNetwork::Direct);
-    let mut group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_with(options).await;
     let leader = group.wait_for_convergence().await;
-    let load = group.load("a");
+    let load = group.load();
     load.wait_for_acks(50).await;
     for id in 0..3 {
         if let Err(error) = group.cluster.set_sync_fault(id, SyncFault::Stalls, true) {
             println!("not run: {error:#}");
-            group.stop(load).await;
+            load.stop().await;
             return group.verify().await;
         }
     }
-    let killed_at = load.now();
+    let killed_at = group.run.now_ns();
     group.cluster.kill(leader).await.unwrap();
     let next = group.wait_for_new_leader(leader).await;
-    println!("n{next} leads {} ms after the kill", load.now().saturating_sub(killed_at).as_millis());
+    println!("n{next} leads {} ms after the kill", (group.run.now_ns() - killed_at) / 1_000_000);
     load.wait_for_acks(8).await;
     for id in 0..3 {
         group.cluster.set_sync_fault(id, SyncFault::Stalls, false).unwrap();
     }
     group.cluster.start_node(leader).await.unwrap();
     group.wait_for_convergence().await;
-    group.stop(load).await;
+    load.stop().await;
     group.verify().await;
 }
 
 #[tokio::test]
 async fn a_killed_follower_costs_no_message_and_catches_up() {
-    let mut group = TestGroup::start("kill-follower").await;
+    let group = TestGroup::start("kill-follower").await;
     let leader = group.wait_for_convergence().await;
     let [follower, _] = group.followers(leader);
     let term = group.cluster.view().await.term();
-    let load = group.load_to("a", vec![group.cluster.broker_addr(leader)]);
+    let load = group.load_to(vec![group.cluster.broker_addr(leader)]);
     load.wait_for_acks(50).await;
     group.cluster.kill(follower).await.unwrap();
     load.wait_for_acks(300).await;
     group.cluster.start_node(follower).await.unwrap();
     assert_eq!(group.wait_for_convergence().await, leader, "a follower's death changes nothing");
-    let ledger = group.stop(load).await;
-    assert_eq!(ledger.not_acked().len(), 0, "{:?}", ledger.not_acked());
+    load.stop().await.assert_all_acked();
     assert_eq!(group.cluster.view().await.term(), term);
     group.verify().await;
 }
 
 #[tokio::test]
 async fn with_two_nodes_dead_nothing_is_acknowledged_and_one_back_is_enough() {
-    let mut group = TestGroup::start("kill-two").await;
+    let group = TestGroup::start("kill-two").await;
     let leader = group.wait_for_convergence().await;
-    group.send_some("a").await;
+    group.send_some().await;
     let [one, other] = group.followers(leader);
     group.cluster.kill_together(&[one, other]).await.unwrap();
-    let alone = group.load_to("b", vec![group.cluster.broker_addr(leader)]);
+    let alone = group.load_to(vec![group.cluster.broker_addr(leader)]);
     eventually("the leader without a majority to answer 503", WAIT_TIMEOUT, async || {
         let result = group.cluster.query_leader(leader, Consistency::Quorum).await;
         matches!(result, Err(ViewError::Refused { status: 503, .. })).then_some(())
@@ -151,26 +150,9 @@ async fn with_two_nodes_dead_nothing_is_acknowledged_and_one_back_is_enough() {
     .await;
     group.cluster.start_node(one).await.unwrap();
     alone.wait_for_acks(30).await;
-    group.stop(alone).await;
+    alone.stop().await;
     group.cluster.start_node(other).await.unwrap();
     group.wait_for_convergence().await;
-    group.send_some("c").await;
-    group.verify().await;
-}
-
-#[tokio::test]
-async fn all_nodes_killed_together_come_back_with_everything() {
-    let mut group = TestGroup::start("kill-all").await;
-    let load = group.load("a");
-    for _ in 0..2 {
-        load.wait_for_acks(100).await;
-        group.cluster.kill_together(&[0, 1, 2]).await.unwrap();
-        for node in 0..3 {
-            group.cluster.start_node(node).await.unwrap();
-        }
-        group.wait_for_convergence().await;
-    }
-    load.wait_for_acks(50).await;
-    group.stop(load).await;
+    group.send_some().await;
     group.verify().await;
 }

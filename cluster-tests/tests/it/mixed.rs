@@ -2,7 +2,7 @@
 
 use harness::ClusterOptions;
 
-use crate::delay::Later;
+use crate::delay::DelayedLoad;
 use crate::fixture::TestGroup;
 
 /// The feature level of this build.
@@ -51,9 +51,9 @@ async fn wait_for_group_level(group: &TestGroup, expected: u16) {
 async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
     let mut options = ClusterOptions::new("mixed");
     options.old_nodes = vec![(2, 1)];
-    let mut group = TestGroup::start_with(options).await;
-    let load = group.load("mixed");
-    let later = Later::start(&group, "mixed").await;
+    let group = TestGroup::start_with(options).await;
+    let load = group.load();
+    let delayed = DelayedLoad::start(&group).await;
     load.wait_for_acks(100).await;
     assert_eq!(level(&group, 0, LevelKind::Build).await, Some(NEWEST));
     assert_eq!(level(&group, 2, LevelKind::Build).await, Some(1));
@@ -74,7 +74,7 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
     wait_for_group_level(&group, NEWEST).await;
     load.wait_for_acks(50).await;
     // Covers delivery in both the old and the new format.
-    later.end(&group).await;
+    delayed.verify(&group).await;
     // From now on the members' addresses are in the log.
     group.cluster.wait_for("every node to apply everything", harness::ClusterView::converged).await;
     let mut tick = tokio::time::interval(std::time::Duration::from_millis(100));
@@ -101,7 +101,7 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
     group.cluster.start_node(2).await.unwrap();
     group.wait_for_convergence().await;
     load.wait_for_acks(50).await;
-    group.stop(load).await;
+    load.stop().await;
     group.verify().await;
 }
 
@@ -126,9 +126,9 @@ async fn an_upgrade_from_the_released_program_loses_and_doubles_nothing() {
 
 /// Starts old nodes, and upgrades them one by one while clients send to all of them.
 async fn upgrade(options: ClusterOptions, old_level: u16, upgrade_node: impl Fn(&TestGroup, usize)) {
-    let mut group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_with(options).await;
     let nodes = (0..3).map(|node| group.cluster.broker_addr(node)).collect();
-    let load = group.keyed_load_to("upgrade", nodes);
+    let load = group.keyed_load_to(nodes);
     load.wait_for_acks(100).await;
     wait_for_group_level(&group, old_level).await;
     for node in 0..3 {
@@ -140,6 +140,6 @@ async fn upgrade(options: ClusterOptions, old_level: u16, upgrade_node: impl Fn(
     }
     wait_for_group_level(&group, NEWEST).await;
     load.wait_for_acks(100).await;
-    group.stop(load).await;
+    load.stop().await;
     group.verify().await;
 }

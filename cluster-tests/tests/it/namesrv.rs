@@ -6,24 +6,23 @@ use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 #[tokio::test]
 async fn a_name_server_that_comes_back_empty_learns_the_route_again() {
-    let mut group = TestGroup::start("namesrv").await;
+    let group = TestGroup::start("namesrv").await;
     let leader = group.wait_for_convergence().await;
     wait_for_route(&group, leader).await;
-    let load = group.load_to("a", vec![group.cluster.broker_addr(leader)]);
+    let load = group.load_to(vec![group.cluster.broker_addr(leader)]);
     load.wait_for_acks(30).await;
     group.cluster.kill_namesrv().await.unwrap();
     load.wait_for_acks(100).await;
     group.cluster.start_namesrv().await.unwrap();
     wait_for_route(&group, leader).await;
-    let ledger = group.stop(load).await;
-    assert_eq!(ledger.not_acked().len(), 0, "sending needs no name server: {:?}", ledger.not_acked());
+    load.stop().await.assert_all_acked();
     group.cluster.kill(leader).await.unwrap();
     let new = group.wait_for_new_leader(leader).await;
     wait_for_route(&group, new).await;
     group.cluster.start_node(leader).await.unwrap();
     group.wait_for_convergence().await;
     wait_for_route(&group, new).await;
-    group.send_some("b").await;
+    group.send_some().await;
     group.verify().await;
 }
 

@@ -6,8 +6,8 @@ use crate::fixture::{GROUP, REQUEST_TIMEOUT, TestGroup};
 
 #[tokio::test]
 async fn consumer_offsets_survive_an_immediate_failover() {
-    let mut group = TestGroup::start("offsets").await;
-    group.send_some("a").await;
+    let group = TestGroup::start("offsets").await;
+    group.send_some().await;
     group.client.create_group(&group.leader_addr().await, GROUP, REQUEST_TIMEOUT).await.unwrap();
     for round in 0..3 {
         let leader = group.wait_for_convergence().await;
@@ -31,26 +31,26 @@ async fn consumer_offsets_survive_an_immediate_failover() {
 
 #[tokio::test]
 async fn new_topics_and_groups_survive_an_immediate_failover() {
-    let mut story = TestGroup::start("made-before-kill").await;
+    let group = TestGroup::start("made-before-kill").await;
     for round in 0..3 {
-        let leader = story.wait_for_convergence().await;
-        let addr = story.cluster.broker_addr(leader);
-        let (topic, group) = (format!("topic-{round}"), format!("group-{round}"));
-        story.client.create_topic(&addr, &topic, 2, REQUEST_TIMEOUT).await.unwrap();
-        story.client.create_group(&addr, &group, REQUEST_TIMEOUT).await.unwrap();
-        story.cluster.kill(leader).await.unwrap();
-        let new = story.cluster.broker_addr(story.wait_for_new_leader(leader).await);
+        let leader = group.wait_for_convergence().await;
+        let addr = group.cluster.broker_addr(leader);
+        let (topic, consumer_group) = (format!("topic-{round}"), format!("group-{round}"));
+        group.client.create_topic(&addr, &topic, 2, REQUEST_TIMEOUT).await.unwrap();
+        group.client.create_group(&addr, &consumer_group, REQUEST_TIMEOUT).await.unwrap();
+        group.cluster.kill(leader).await.unwrap();
+        let new = group.cluster.broker_addr(group.wait_for_new_leader(leader).await);
         let queue = Queue { topic: topic.as_str().into(), queue_id: 1 };
-        let max = story.client.max_offset(&new, &queue, REQUEST_TIMEOUT).await.unwrap();
+        let max = group.client.max_offset(&new, &queue, REQUEST_TIMEOUT).await.unwrap();
         assert_eq!(max, 0, "{queue} is new");
         let body = harness::body::encode("x-0-0", "x-0-0.0", 64);
-        let (outcome, sent) = story.client.send(&new, &queue, body, REQUEST_TIMEOUT).await;
+        let (outcome, sent) = group.client.send(&new, &queue, body, REQUEST_TIMEOUT).await;
         assert_eq!(sent.map(|sent| sent.queue_offset), Some(0), "{queue}: {outcome:?}");
-        let groups = story.client.groups(&new, REQUEST_TIMEOUT).await.unwrap().to_string();
-        assert!(groups.contains(&format!("\"{group}\"")), "{group} is not in {groups}");
-        story.cluster.start_node(leader).await.unwrap();
+        let groups = group.client.groups(&new, REQUEST_TIMEOUT).await.unwrap().to_string();
+        assert!(groups.contains(&format!("\"{consumer_group}\"")), "{consumer_group} is not in {groups}");
+        group.cluster.start_node(leader).await.unwrap();
     }
-    story.wait_for_convergence().await;
-    story.send_some("a").await;
-    story.verify().await;
+    group.wait_for_convergence().await;
+    group.send_some().await;
+    group.verify().await;
 }

@@ -1,33 +1,31 @@
 //! Network partitions between the nodes. Clients can still reach every node.
 
-use harness::outcome::Outcome;
 use harness::{ClusterView, ProcessState};
+use jepsen::history::Outcome;
 
 use crate::fixture::TestGroup;
 
 #[tokio::test]
 async fn an_isolated_leader_acknowledges_nothing_and_is_replaced() {
-    let mut group = TestGroup::start("leader-alone").await;
+    let group = TestGroup::start("leader-alone").await;
     let old = group.wait_for_convergence().await;
-    group.send_some("a").await;
+    group.send_some().await;
     group.cluster.links().isolate(old);
-    let to_old = group.load_to("b", vec![group.cluster.broker_addr(old)]);
+    let to_old = group.load_to(vec![group.cluster.broker_addr(old)]);
     let new = group.wait_for_new_leader(old).await;
-    let to_others = group.load_to(
-        "c",
-        (0..3).filter(|node| *node != old).map(|node| group.cluster.broker_addr(node)).collect(),
-    );
+    let to_others = group
+        .load_to((0..3).filter(|node| *node != old).map(|node| group.cluster.broker_addr(node)).collect());
     to_others.wait_for_acks(100).await;
-    let partitioned_at = to_old.now();
+    let partitioned_at = group.run.now_ns();
     to_others.wait_for_acks(100).await;
     group.cluster.links().heal();
-    let healed = to_old.now();
+    let healed = group.run.now_ns();
     assert_ne!(group.wait_for_convergence().await, old);
     to_old.wait_for_acks(20).await;
-    group.stop(to_others).await;
-    let ledger = group.stop(to_old).await;
+    to_others.stop().await;
+    let sends = to_old.stop().await;
     let acked_in_partition =
-        ledger.acked().filter(|(attempt, _)| attempt.begun >= partitioned_at && attempt.ended < healed);
+        sends.ack_times().filter(|(invoked, acked)| *invoked >= partitioned_at && *acked < healed);
     assert_eq!(acked_in_partition.count(), 0, "the old leader has no majority to acknowledge with");
     assert_ne!(new, old);
     group.verify().await;
@@ -36,12 +34,12 @@ async fn an_isolated_leader_acknowledges_nothing_and_is_replaced() {
 /// Entries that only the isolated leader has are truncated when it rejoins.
 #[tokio::test]
 async fn a_conflicting_tail_is_truncated() {
-    let mut group = TestGroup::start("conflict").await;
+    let group = TestGroup::start("conflict").await;
     let old = group.wait_for_convergence().await;
-    group.send_some("a").await;
+    group.send_some().await;
     let before = group.cluster.view().await.status(old).unwrap().last_log_index;
     group.cluster.links().isolate(old);
-    let to_old = group.load_to("lonely", vec![group.cluster.broker_addr(old)]);
+    let to_old = group.load_to(vec![group.cluster.broker_addr(old)]);
     group
         .cluster
         .wait_for("the cut-off leader to take entries that it cannot commit", |view| {
@@ -54,15 +52,15 @@ async fn a_conflicting_tail_is_truncated() {
         .await;
     group.wait_for_new_leader(old).await;
     let others = (0..3).filter(|node| *node != old).map(|node| group.cluster.broker_addr(node)).collect();
-    let to_others = group.load_to("majority", others);
+    let to_others = group.load_to(others);
     to_others.wait_for_acks(200).await;
-    group.stop(to_others).await;
-    let isolated = group.stop(to_old).await;
+    to_others.stop().await;
+    let isolated = to_old.stop().await;
     group.cluster.links().heal();
     group.wait_for_convergence().await;
-    let unknown = isolated.attempts.iter().filter(|attempt| matches!(attempt.outcome, Outcome::Unknown(_)));
-    assert!(unknown.count() > 0, "the lonely leader's clients cannot know: {:?}", isolated.attempts);
-    group.send_some("b").await;
+    let unknown = isolated.all.iter().filter(|send| send.outcome == Outcome::Unknown);
+    assert!(unknown.count() > 0, "sends to the isolated leader must have an unknown outcome: {isolated:?}");
+    group.send_some().await;
     group.verify().await;
 }
 
@@ -79,9 +77,9 @@ async fn a_leader_that_cannot_receive_is_replaced() {
 }
 
 async fn one_way(name: &str, cut: impl Fn(&TestGroup, usize, usize)) {
-    let mut group = TestGroup::start(name).await;
+    let group = TestGroup::start(name).await;
     let old = group.wait_for_convergence().await;
-    let load = group.load("a");
+    let load = group.load();
     load.wait_for_acks(50).await;
     for other in (0..3).filter(|node| *node != old) {
         cut(&group, old, other);
@@ -97,17 +95,17 @@ async fn one_way(name: &str, cut: impl Fn(&TestGroup, usize, usize)) {
     group.cluster.links().heal();
     group.wait_for_convergence().await;
     load.wait_for_acks(50).await;
-    group.stop(load).await;
+    load.stop().await;
     group.verify().await;
 }
 
 #[tokio::test]
 async fn an_isolated_follower_rejoins_without_an_election() {
-    let mut group = TestGroup::start("follower-alone").await;
+    let group = TestGroup::start("follower-alone").await;
     let leader = group.wait_for_convergence().await;
     let term = group.cluster.view().await.term();
     let [follower, _] = group.followers(leader);
-    let load = group.load_to("a", vec![group.cluster.broker_addr(leader)]);
+    let load = group.load_to(vec![group.cluster.broker_addr(leader)]);
     load.wait_for_acks(50).await;
     group.cluster.links().isolate(follower);
     group
@@ -119,8 +117,7 @@ async fn an_isolated_follower_rejoins_without_an_election() {
     load.wait_for_acks(200).await;
     group.cluster.links().heal();
     assert_eq!(group.wait_for_convergence().await, leader, "it must not unseat a leader that works");
-    let ledger = group.stop(load).await;
-    assert_eq!(ledger.not_acked().len(), 0, "{:?}", ledger.not_acked());
+    load.stop().await.assert_all_acked();
     assert_eq!(group.cluster.view().await.term(), term, "and must not have raised the term");
     group.verify().await;
 }
@@ -128,9 +125,9 @@ async fn an_isolated_follower_rejoins_without_an_election() {
 /// Connections are reset, but no link is cut.
 #[tokio::test]
 async fn broken_connections_are_reestablished() {
-    let mut group = TestGroup::start("resets").await;
+    let group = TestGroup::start("resets").await;
     let leader = group.wait_for_convergence().await;
-    let load = group.load("a");
+    let load = group.load();
     for _ in 0..5 {
         load.wait_for_acks(30).await;
         for other in (0..3).filter(|node| *node != leader) {
@@ -138,7 +135,7 @@ async fn broken_connections_are_reestablished() {
         }
     }
     load.wait_for_acks(50).await;
-    group.stop(load).await;
+    load.stop().await;
     let view: ClusterView = group.cluster.view().await;
     assert!(view.nodes.iter().all(|node| node.state == ProcessState::Up), "{view}");
     group.wait_for_convergence().await;

@@ -11,20 +11,20 @@ use crate::fixture::{GROUP, REQUEST_TIMEOUT, TestGroup};
 
 #[tokio::test]
 async fn a_leader_paused_past_its_lease_resumes_as_a_follower() {
-    let mut group = TestGroup::start("pause-leader").await;
+    let group = TestGroup::start("pause-leader").await;
     let old = group.wait_for_convergence().await;
     let term = group.cluster.view().await.term().unwrap();
-    let load = group.load("a");
+    let load = group.load();
     load.wait_for_acks(50).await;
     group.cluster.pause(old).await.unwrap();
     let new = group.wait_for_new_leader(old).await;
     load.wait_for_acks(50).await;
     group.cluster.resume(old).await.unwrap();
-    // What was on its way to the sleeper arrives now. None of it may be acknowledged in the old term; the
-    // audit finds what was and is not there.
+    // The old leader now reads the sends in its sockets. It must not acknowledge them in its old term; the
+    // final check would find them missing.
     let woken = group
         .cluster
-        .wait_for("the sleeper to follow", |view| {
+        .wait_for("the old leader to follow", |view| {
             view.status(old)
                 .filter(|status| status.role == Role::Follower && status.leader.is_some())
                 .cloned()
@@ -32,8 +32,8 @@ async fn a_leader_paused_past_its_lease_resumes_as_a_follower() {
         .await;
     assert!(woken.term > term, "term {} after {term}", woken.term);
     load.wait_for_acks(50).await;
-    let ledger = group.stop(load).await;
-    assert!(ledger.acked().count() >= 150);
+    let sends = load.stop().await;
+    assert!(sends.ack_times().count() >= 150);
     assert_ne!(new, old);
     group.wait_for_convergence().await;
     group.verify().await;
@@ -41,37 +41,36 @@ async fn a_leader_paused_past_its_lease_resumes_as_a_follower() {
 
 #[tokio::test]
 async fn a_paused_follower_catches_up_without_an_election() {
-    let mut group = TestGroup::start("pause-follower").await;
+    let group = TestGroup::start("pause-follower").await;
     let leader = group.wait_for_convergence().await;
     let term = group.cluster.view().await.term();
     let [follower, _] = group.followers(leader);
-    let load = group.load_to("a", vec![group.cluster.broker_addr(leader)]);
+    let load = group.load_to(vec![group.cluster.broker_addr(leader)]);
     load.wait_for_acks(50).await;
     group.cluster.pause(follower).await.unwrap();
     load.wait_for_acks(400).await;
     group.cluster.resume(follower).await.unwrap();
     assert_eq!(group.wait_for_convergence().await, leader);
-    let ledger = group.stop(load).await;
-    assert_eq!(ledger.not_acked().len(), 0, "{:?}", ledger.not_acked());
+    load.stop().await.assert_all_acked();
     assert_eq!(group.cluster.view().await.term(), term, "pre-vote keeps a late sleeper quiet");
     group.verify().await;
 }
 
 #[tokio::test]
 async fn a_follower_does_not_wait_for_a_leader_that_hangs_once_another_one_leads() {
-    let mut group = TestGroup::start("pause-forward").await;
+    let group = TestGroup::start("pause-forward").await;
     let old = group.wait_for_convergence().await;
     let followers = group.followers(old).map(|id| group.cluster.broker_addr(id));
-    let load = group.load_to("a", followers.to_vec());
+    let load = group.load_to(followers.to_vec());
     load.wait_for_acks(50).await;
     group.cluster.pause(old).await.unwrap();
     group.wait_for_new_leader(old).await;
     load.wait_for_acks(50).await;
     group.cluster.resume(old).await.unwrap();
-    let ledger = group.stop(load).await;
+    let sends = load.stop().await;
     // This includes the sends that were in flight to the paused leader: the next leader got those that had
     // not been stored.
-    assert!(ledger.not_acked().is_empty(), "{:?}", ledger.not_acked());
+    sends.assert_all_acked();
     group.wait_for_convergence().await;
     group.verify().await;
 }
@@ -91,7 +90,7 @@ async fn a_leader_whose_machine_was_suspended_serves_no_stale_read() {
     assert_no_stale_reads(TestGroup::start_with(options).await, true).await;
 }
 
-async fn assert_no_stale_reads(mut group: TestGroup, is_suspended: bool) {
+async fn assert_no_stale_reads(group: TestGroup, is_suspended: bool) {
     let mut suspended = [Duration::ZERO; 3];
     let queue = TestGroup::queues().remove(0);
     let first = group.leader_addr().await;
@@ -100,15 +99,15 @@ async fn assert_no_stale_reads(mut group: TestGroup, is_suspended: bool) {
         let old = group.wait_for_convergence().await;
         let paused_addr = group.cluster.broker_addr(old);
         // Open the connection, and give the leader state that will become stale.
-        group.send_some(&format!("a{round}")).await;
+        group.send_some().await;
         let end = group.client.max_offset(&paused_addr, &queue, REQUEST_TIMEOUT).await.unwrap();
         group.client.store_offset(&paused_addr, &queue, end, REQUEST_TIMEOUT).await.unwrap();
         group.cluster.pause(old).await.unwrap();
         let paused = Instant::now();
         let live_addr = group.cluster.broker_addr(group.wait_for_new_leader(old).await);
-        let load = group.load_to(&format!("b{round}"), vec![live_addr.clone()]);
+        let load = group.load_to(vec![live_addr.clone()]);
         load.wait_for_acks(60).await;
-        group.stop(load).await;
+        load.stop().await;
         let current = group.client.max_offset(&live_addr, &queue, REQUEST_TIMEOUT).await.unwrap();
         group.client.store_offset(&live_addr, &queue, current, REQUEST_TIMEOUT).await.unwrap();
         assert!(current > end, "round {round}: the queue still ends at {end}");
@@ -152,7 +151,7 @@ async fn assert_no_stale_reads(mut group: TestGroup, is_suspended: bool) {
 #[tokio::test]
 async fn requests_left_in_the_sockets_of_a_paused_node_are_dropped() {
     let options = ClusterOptions::new("pause-old-request").with("secondName", true);
-    let mut group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_with(options).await;
     let leader = group.wait_for_convergence().await;
     let [follower, _] = group.followers(leader);
     let (paused_addr, live_addr) = (group.cluster.broker_addr(follower), group.cluster.broker_addr(leader));

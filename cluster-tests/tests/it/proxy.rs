@@ -78,50 +78,50 @@ async fn metric(proxy: &ClientProxy, name: &str) -> u64 {
 
 #[tokio::test]
 async fn each_group_gets_its_own_port_and_keeps_it_across_a_restart() {
-    let story = TestGroup::start_with(single("proxy-groups")).await;
+    let group = TestGroup::start_with(single("proxy-groups")).await;
     let ports = platform::PortBlock::claim().unwrap();
     let range = format!("{}-{}", ports.port(1), ports.port(platform::BLOCK_PORTS - 1));
     let proxy =
-        story.cluster.start_proxy(ClientProxyOptions::default().with("groupPortRange", range)).await.unwrap();
+        group.cluster.start_proxy(ClientProxyOptions::default().with("groupPortRange", range)).await.unwrap();
     let options =
-        single("proxy-second").with("brokerName", "other").with("namesrvAddr", story.cluster.namesrv_addr());
+        single("proxy-second").with("brokerName", "other").with("namesrvAddr", group.cluster.namesrv_addr());
     let other = Cluster::start(options).await.unwrap();
     other.wait_for("the second group's leader", ClusterView::leader).await;
-    story.client.create_topic(&other.broker_addr(0), TOPIC, 1, REQUEST_TIMEOUT).await.unwrap();
+    group.client.create_topic(&other.broker_addr(0), TOPIC, 1, REQUEST_TIMEOUT).await.unwrap();
 
-    let both = async || route(&story.client, &proxy).await.filter(|route| route.broker_datas.len() == 2);
+    let both = async || route(&group.client, &proxy).await.filter(|route| route.broker_datas.len() == 2);
     let first_route = eventually("both groups in the route", WAIT_TIMEOUT, both).await;
     proxy.kill().await.unwrap();
     proxy.start().await.unwrap();
     proxy.wait_until_ready().await.unwrap();
     assert_eq!(eventually("the route after the restart", WAIT_TIMEOUT, both).await, first_route);
 
-    for (group, node, count) in
-        [(GROUP_NAME, story.cluster.broker_addr(0), 2), ("other", other.broker_addr(0), 3)]
+    for (broker_name, node, count) in
+        [(GROUP_NAME, group.cluster.broker_addr(0), 2), ("other", other.broker_addr(0), 3)]
     {
-        let data = first_route.broker_datas.iter().find(|data| data.broker_name == group).unwrap();
+        let data = first_route.broker_datas.iter().find(|data| data.broker_name == broker_name).unwrap();
         let addr: SocketAddr = data.leader_addr().unwrap().parse().unwrap();
         assert!(data.broker_addrs.len() == 1 && addr.to_string() != node, "{data:?}");
         for n in 0..count {
             // Every other message takes the VIP channel.
             let addr = SocketAddr::new(addr.ip(), addr.port() - n % 2 * 2).to_string();
-            story
+            group
                 .client
-                .call_ok(&addr, story.client.send_request(&queue(), b"oars".into(), ""), REQUEST_TIMEOUT)
+                .call_ok(&addr, group.client.send_request(&queue(), b"oars".into(), ""), REQUEST_TIMEOUT)
                 .await
                 .unwrap();
         }
         assert_eq!(
-            story.client.max_offset(&node, &queue(), REQUEST_TIMEOUT).await.unwrap(),
+            group.client.max_offset(&node, &queue(), REQUEST_TIMEOUT).await.unwrap(),
             u64::from(count)
         );
     }
 
     let register = Command::request(RequestCode::REGISTER_BROKER);
-    let rejection = story.client.call(&proxy.namesrv_addr(), register, REQUEST_TIMEOUT).await.unwrap();
+    let rejection = group.client.call(&proxy.namesrv_addr(), register, REQUEST_TIMEOUT).await.unwrap();
     assert!(rejection.remark.unwrap().contains("not at a proxy"));
     other.finish().await.unwrap();
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
@@ -342,7 +342,7 @@ async fn one_way_sends_are_stored_although_their_client_disconnects_at_once() {
 async fn an_undecided_transaction_does_not_stay_open_in_the_proxy() {
     let group = TestGroup::start_with(single("proxy-undecided")).await;
     let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
-    let header = EndTransaction { producer_group: "story".to_owned(), ..EndTransaction::default() };
+    let header = EndTransaction { producer_group: "test_group".to_owned(), ..EndTransaction::default() };
     let undecided = Command::request(RequestCode::END_TRANSACTION).with_header(&header);
     assert_eq!(Socket::connect(&proxy.broker_addr()).await.call(&undecided).await.code, code::SUCCESS);
     group.cluster.finish().await.unwrap();

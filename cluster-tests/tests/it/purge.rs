@@ -23,10 +23,10 @@ fn options(name: &str) -> ClusterOptions {
 /// If only one node deleted, it would move consumers past messages that the other two still have.
 #[tokio::test]
 async fn deleting_at_one_node_moves_the_min_offset_on_all_nodes() {
-    let mut group = TestGroup::start_with(options("delete-at-one")).await;
+    let group = TestGroup::start_with(options("delete-at-one")).await;
     let leader = group.wait_for_convergence().await;
     let [follower, _] = group.followers(leader);
-    let load = group.load_to("a", vec![group.cluster.broker_addr(leader)]);
+    let load = group.load_to(vec![group.cluster.broker_addr(leader)]);
     load.wait_for_acks(1_500).await;
     load.stop().await;
     let request = Command::request(RequestCode::DELETE_EXPIRED_COMMITLOG);
@@ -56,15 +56,15 @@ async fn deleting_at_one_node_moves_the_min_offset_on_all_nodes() {
 #[tokio::test]
 async fn a_follower_that_lags_past_the_purge_boundary_gets_the_rest() {
     let options = options("lag-past-purge");
-    let mut group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_with(options).await;
     let leader = group.wait_for_convergence().await;
     let [follower, _] = group.followers(leader);
-    group.send_some("a").await;
+    group.send_some().await;
     group.cluster.kill(follower).await.unwrap();
     let missed = group.cluster.view().await.status(leader).unwrap().last_log_index;
-    let load = group.load_to("b", vec![group.cluster.broker_addr(leader)]);
+    let load = group.load_to(vec![group.cluster.broker_addr(leader)]);
     load.wait_for_acks(1_500).await;
-    group.stop(load).await;
+    load.stop().await;
     for node in (0..3).filter(|node| *node != follower) {
         let request = Command::request(RequestCode::DELETE_EXPIRED_COMMITLOG);
         group.client.call_ok(&group.cluster.broker_addr(node), request, REQUEST_TIMEOUT).await.unwrap();
@@ -79,6 +79,6 @@ async fn a_follower_that_lags_past_the_purge_boundary_gets_the_rest() {
         .await;
     group.cluster.start_node(follower).await.unwrap();
     group.wait_for_convergence().await;
-    group.send_some("c").await;
+    group.send_some().await;
     group.verify().await;
 }

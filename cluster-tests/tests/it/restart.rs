@@ -9,8 +9,8 @@ use crate::fixture::TestGroup;
 
 #[tokio::test]
 async fn a_rolling_restart_under_load_loses_nothing() {
-    let mut group = TestGroup::start("rolling").await;
-    let load = group.load("a");
+    let group = TestGroup::start("rolling").await;
+    let load = group.load();
     for node in 0..3 {
         load.wait_for_acks(50).await;
         group.cluster.stop(node).await.unwrap();
@@ -19,7 +19,7 @@ async fn a_rolling_restart_under_load_loses_nothing() {
         group.wait_for_convergence().await;
     }
     load.wait_for_acks(50).await;
-    group.stop(load).await;
+    load.stop().await;
     group.verify().await;
 }
 
@@ -27,18 +27,18 @@ async fn a_rolling_restart_under_load_loses_nothing() {
 /// it, so recovery truncates it.
 #[tokio::test]
 async fn a_torn_entry_at_the_end_of_the_log_is_truncated() {
-    let mut group = TestGroup::start("torn-tail").await;
+    let group = TestGroup::start("torn-tail").await;
     let leader = group.wait_for_convergence().await;
     let [victim, _] = group.followers(leader);
-    group.send_some("a").await;
+    group.send_some().await;
     group.cluster.wait_until_idle().await;
-    for (round, torn_bytes) in [40_usize, 100, 1_000].into_iter().enumerate() {
+    for torn_bytes in [40, 100, 1_000] {
         let end = group.cluster.status(victim).await.unwrap().commitlog.appended;
         group.cluster.kill(victim).await.unwrap();
         tear(&group, victim, end, torn_bytes);
         group.cluster.start_node(victim).await.unwrap();
         group.wait_for_convergence().await;
-        group.send_some(&format!("round{round}")).await;
+        group.send_some().await;
         group.cluster.wait_until_idle().await;
     }
     group.verify().await;

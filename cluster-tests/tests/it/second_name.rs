@@ -66,9 +66,9 @@ async fn wait_for_move(group: &TestGroup, old: &str) -> (String, Value) {
 
 #[tokio::test]
 async fn the_second_name_is_at_a_follower_and_moves_when_that_dies_or_leads() {
-    let mut group = TestGroup::start_with(ClusterOptions::new("second").with("secondName", true)).await;
+    let group = TestGroup::start_with(ClusterOptions::new("second").with("secondName", true)).await;
     let leader = group.wait_for_convergence().await;
-    group.send_some("first").await;
+    group.send_some().await;
     let (addr, queues) = wait_for_move(&group, "").await;
     let seconds: Vec<_> = (0..3).map(|node| group.cluster.second_addr(node)).collect();
     let node_at = |addr: &str| seconds.iter().position(|second| second == addr);
@@ -100,7 +100,7 @@ async fn the_second_name_is_at_a_follower_and_moves_when_that_dies_or_leads() {
     }
 
     // The holder of the second name accepts sends while the leader is dead, even if it is elected itself.
-    let load = group.load_to("second", vec![addr.clone()]);
+    let load = group.load_to(vec![addr.clone()]);
     load.wait_for_acks(50).await;
     group.cluster.kill(leader).await.unwrap();
     group.wait_for_new_leader(leader).await;
@@ -111,8 +111,7 @@ async fn the_second_name_is_at_a_follower_and_moves_when_that_dies_or_leads() {
         if now == holder { wait_for_move(&group, &addr).await } else { wait_for_move(&group, "").await };
     let holder = node_at(&addr).unwrap();
     assert_ne!(holder, now);
-    let ledger = group.stop(load).await;
-    assert_eq!(ledger.not_acked().len(), 0, "{:?}", ledger.not_acked());
+    load.stop().await.assert_all_acked();
 
     group.cluster.kill(holder).await.unwrap();
     let (next, _) = wait_for_move(&group, &addr).await;
@@ -151,9 +150,9 @@ async fn wait_for_permission(group: &TestGroup, permission: i32) {
 
 #[tokio::test]
 async fn the_second_name_follows_permissions_and_overwrites_nothing() {
-    let mut group = TestGroup::start_with(ClusterOptions::new("second-perm").with("secondName", true)).await;
+    let group = TestGroup::start_with(ClusterOptions::new("second-perm").with("secondName", true)).await;
     group.wait_for_convergence().await;
-    group.send_some("a").await;
+    group.send_some().await;
     let (first, (addr, _)) = (group.leader_addr().await, wait_for_move(&group, "").await);
     let (client, queue) = (&group.client, &TestGroup::queues()[0]);
 
@@ -189,9 +188,9 @@ async fn the_second_name_follows_permissions_and_overwrites_nothing() {
 
 #[tokio::test]
 async fn the_leader_reports_what_consumers_pull_from_followers() {
-    let mut group = TestGroup::start("group-rates").await;
+    let group = TestGroup::start("group-rates").await;
     let leader = group.wait_for_convergence().await;
-    group.send_some("a").await;
+    group.send_some().await;
     let followers = group.followers(leader).map(|id| group.cluster.broker_addr(id));
     let (client, leader) = (&group.client, group.cluster.broker_addr(leader));
     client.create_group(&leader, GROUP, REQUEST_TIMEOUT).await.unwrap();

@@ -98,7 +98,7 @@ async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
         let _ = connection.writer.write_all(&[0; 64]).await; // it may hang up first
         let mut response = Vec::new();
         let _ = connection.reader.read_to_end(&mut response).await;
-        (response.is_empty() && logged(cluster.dir(), "n0", "it does not use TLS") > 0).then_some(())
+        (response.is_empty() && logged(cluster.dir(), "n0", "it uses plaintext") > 0).then_some(())
     })
     .await;
 

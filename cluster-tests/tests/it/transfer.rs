@@ -1,11 +1,13 @@
 //! Planned leadership transfers.
 
+use std::time::Duration;
+
 use crate::fixture::TestGroup;
 
 #[tokio::test]
 async fn a_planned_change_of_leader_fails_no_send() {
-    let mut group = TestGroup::start("transfer").await;
-    let load = group.load("a");
+    let group = TestGroup::start("transfer").await;
+    let load = group.load();
     for _ in 0..6 {
         let from = group.wait_for_convergence().await;
         let [to, _] = group.followers(from);
@@ -17,9 +19,9 @@ async fn a_planned_change_of_leader_fails_no_send() {
             .await;
     }
     load.wait_for_acks(40).await;
-    let ledger = group.stop(load).await;
-    assert_eq!(ledger.not_acked().len(), 0, "{:?}", ledger.not_acked());
-    let longest = ledger.acked().map(|(attempt, _)| attempt.ended.saturating_sub(attempt.begun)).max();
+    let sends = load.stop().await;
+    sends.assert_all_acked();
+    let longest = sends.ack_times().map(|(invoked, acked)| Duration::from_nanos(acked - invoked)).max();
     println!("six planned changes of leader; the longest send took {longest:?}");
     group.verify().await;
 }

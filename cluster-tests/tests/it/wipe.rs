@@ -9,10 +9,10 @@ use crate::fixture::TestGroup;
 /// may not vote until it has caught up.
 #[tokio::test]
 async fn a_node_with_a_new_disk_rejoins_and_recovers_everything() {
-    let mut group = TestGroup::start("new-disk").await;
+    let group = TestGroup::start("new-disk").await;
     let leader = group.wait_for_convergence().await;
     let [victim, other] = group.followers(leader);
-    let load = group.load("a");
+    let load = group.load();
     load.wait_for_acks(200).await;
     group.cluster.kill(victim).await.unwrap();
     OsDisk.remove_dir_all(&group.cluster.store_dir(victim)).unwrap();
@@ -20,11 +20,11 @@ async fn a_node_with_a_new_disk_rejoins_and_recovers_everything() {
     group.cluster.start_node(victim).await.unwrap();
     group.wait_for_convergence().await;
     load.wait_for_acks(50).await;
-    group.stop(load).await;
+    load.stop().await;
     group.cluster.wait_until_idle().await;
     // The node counts toward the quorum again, so the group survives the loss of another one.
     group.cluster.kill(other).await.unwrap();
-    group.send_some("b").await;
+    group.send_some().await;
     group.cluster.start_node(other).await.unwrap();
     group.wait_for_convergence().await;
     group.verify().await;
@@ -33,9 +33,9 @@ async fn a_node_with_a_new_disk_rejoins_and_recovers_everything() {
 /// Consume queues and the key index are derived from the log, and are rebuilt if they are missing.
 #[tokio::test]
 async fn deleted_queues_and_index_are_rebuilt() {
-    let mut group = TestGroup::start("derived-files").await;
+    let group = TestGroup::start("derived-files").await;
     let leader = group.wait_for_convergence().await;
-    group.send_some("a").await;
+    group.send_some().await;
     group.cluster.wait_until_idle().await;
     for (node, is_clean) in [(leader, true), ((leader + 1) % 3, false)] {
         if is_clean {
@@ -48,7 +48,7 @@ async fn deleted_queues_and_index_are_rebuilt() {
         }
         group.cluster.start_node(node).await.unwrap();
         group.wait_for_convergence().await;
-        group.send_some(&format!("after{node}")).await;
+        group.send_some().await;
     }
     // The final check compares the digest of every queue across the nodes.
     group.verify().await;

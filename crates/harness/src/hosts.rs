@@ -145,8 +145,7 @@ impl Hosts {
     /// Deletes the namespaces' names. A namespace lives on until its last process exits.
     pub(crate) fn tear_down(&self) {
         for name in (0..self.nodes).map(|node| self.namespace(node)).chain([self.router()]) {
-            // Usually there is nothing to delete before the first use, and nobody to report to after the
-            // last.
+            // This fails if the namespace does not exist, which is normal before the first use.
             let _ = Command::new("ip").args(["netns", "del", &name]).stderr(Stdio::null()).status();
         }
     }

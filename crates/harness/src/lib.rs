@@ -7,7 +7,6 @@
 //! [`Cluster::finish`], which removes the cluster's directory. A test that fails earlier keeps the directory
 //! and prints its path.
 
-pub mod audit;
 pub mod binary;
 pub mod body;
 mod cluster;
@@ -16,7 +15,6 @@ pub mod files;
 mod hang;
 mod hosts;
 mod links;
-pub mod load;
 pub mod outcome;
 mod process;
 pub mod raw_client;

@@ -215,18 +215,6 @@ impl RawClient {
         send_result(self.call(addr, self.send_request(queue, body, properties), timeout).await)
     }
 
-    /// One attempt to send a message with a delay level.
-    pub async fn send_delayed(
-        &self,
-        addr: &str,
-        queue: &Queue,
-        body: Vec<u8>,
-        level: u8,
-        timeout: Duration,
-    ) -> Outcome {
-        self.send_with_properties(addr, queue, body, &format!("DELAY\u{1}{level}\u{2}"), timeout).await
-    }
-
     /// One attempt to send a message with the given encoded properties.
     pub async fn send_with_properties(
         &self,

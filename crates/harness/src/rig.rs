@@ -201,7 +201,7 @@ impl Rig {
     /// Unmounts all disks lazily, so that running processes can finish.
     pub(crate) fn tear_down(&self) {
         for mount in self.mounts().drain(..) {
-            // There is nobody left to report a failure to.
+            // This is the final cleanup, so a failure cannot be handled.
             let _ = std::process::Command::new("umount").arg("-l").arg(&mount.path).status();
         }
     }

@@ -48,7 +48,8 @@ pub async fn digests(group: &Group, dir: &Path) -> Result<Replicas> {
     Ok(Replicas::Digests(digests))
 }
 
-async fn digests_of(cluster: &Cluster) -> Result<Vec<Value>> {
+/// Waits until the nodes are idle, and returns the digest of each.
+pub(crate) async fn digests_of(cluster: &Cluster) -> Result<Vec<Value>> {
     let deadline = Instant::now() + IDLE_TIMEOUT;
     loop {
         let what = "all nodes to have applied everything";
@@ -165,7 +166,7 @@ pub fn schedule(events: &[Event]) -> Result<String> {
 }
 
 /// C18, replica agreement: once idle, all nodes have the same log, queues and tables.
-fn agreement(replicas: &Replicas) -> Verdict {
+pub(crate) fn agreement(replicas: &Replicas) -> Verdict {
     let mut verdict = Verdict::new("C18", "replica-agreement");
     let digests = match replicas {
         Replicas::Digests(digests) => digests,

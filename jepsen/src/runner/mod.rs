@@ -31,10 +31,11 @@ use crate::report::Results;
 use crate::scenario::plan::{FaultParams, Schedule, plan};
 use crate::scenario::{DELAY_LEVELS_MS, Phase, Scenario, Span, WorkloadKind};
 use crate::workload::{
-    self, Clients, Outstanding, Workloads, drain, finish_delayed, finish_leader, finish_pops,
+    self, Clients, Outstanding, SendOptions, Workloads, drain, finish_delayed, finish_leader, finish_pops,
     finish_transactions, read_all_offsets, send_sentinels, wait_for_delayed,
 };
 pub use evaluate::{Evaluation, Replicas};
+pub(crate) use evaluate::{agreement, digests_of};
 pub use testbed::GroupSource;
 use testbed::Testbed;
 
@@ -113,8 +114,9 @@ pub async fn run(options: RunOptions) -> Result<Results> {
         prefix: testbed.prefix.clone(),
         rng: rng.clone(),
         spec,
+        send_options: SendOptions::default(),
     };
-    record_start(&recorder, &scenario, seed, &clients)?;
+    record_start(&clients, &scenario.name, seed)?;
     let collector = EventCollector::start(
         &dir,
         testbed.client.platform().net.clone(),
@@ -382,7 +384,9 @@ async fn into_sole_owner(mut cluster: Arc<Cluster>) -> Option<Cluster> {
     None
 }
 
-fn record_start(recorder: &Recorder, scenario: &Scenario, seed: u64, clients: &Clients) -> Result<()> {
+/// Records the first event of a history.
+pub(crate) fn record_start(clients: &Clients, scenario: &str, seed: u64) -> Result<()> {
+    let recorder = &clients.recorder;
     let nodes = clients.nodes.names().to_vec();
     let start = Start {
         nodes: if clients.only_leader_reads { vec![workload::LEADER.into()] } else { nodes },
@@ -390,7 +394,7 @@ fn record_start(recorder: &Recorder, scenario: &Scenario, seed: u64, clients: &C
         retries: false,
         retention: clients.retention,
         proxy: clients.proxy.is_some(),
-        scenario: scenario.name.clone(),
+        scenario: scenario.to_owned(),
         seed,
         started_ms: recorder.started_ms(),
     };

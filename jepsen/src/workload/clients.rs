@@ -8,12 +8,13 @@ use std::time::Duration;
 use harness::outcome::Outcome;
 use harness::raw_client::{Queue, RawClient};
 use platform::RngSource;
+use tokio::sync::watch;
 
 use super::outstanding::Outstanding;
 use crate::group::Nodes;
 use crate::history::{Fields, Function, Kind, Process};
 use crate::recorder::Recorder;
-use crate::scenario::{Workload, WorkloadKind};
+use crate::scenario::{DELAY_LEVELS_MS, Workload, WorkloadKind};
 
 /// The name under which the history records the proxy in place of a node.
 pub const PROXY: &str = "proxy";
@@ -49,6 +50,43 @@ pub struct Clients {
     pub rng: Arc<dyn RngSource>,
     /// The workload's settings.
     pub spec: Workload,
+    /// Settings for the senders that scenario files do not have.
+    pub send_options: SendOptions,
+}
+
+/// Message settings that only a [`crate::scripted::ScriptedRun`] uses.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SendOptions {
+    /// Whether each message of `log` has its own unique key, as with RocketMQ's clients.
+    pub has_unique_key: bool,
+    /// The delay of every message of `delay`, instead of a random level.
+    pub delay: Option<Delay>,
+}
+
+/// The delay of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delay {
+    /// One of the levels in [`DELAY_LEVELS_MS`], counted from 1.
+    Level(u8),
+    /// A timer, in milliseconds.
+    Timer(u64),
+}
+
+impl Delay {
+    pub(super) fn ms(self) -> u64 {
+        match self {
+            Self::Level(level) => DELAY_LEVELS_MS[usize::from(level) - 1],
+            Self::Timer(ms) => ms,
+        }
+    }
+
+    /// The encoded message property that requests this delay.
+    pub(super) fn property(self) -> String {
+        match self {
+            Self::Level(level) => format!("DELAY\u{1}{level}\u{2}"),
+            Self::Timer(ms) => format!("TIMER_DELAY_MS\u{1}{ms}\u{2}"),
+        }
+    }
 }
 
 /// Runs an operation, and records its invocation and its completion.
@@ -176,9 +214,15 @@ pub struct Switches {
     sending: AtomicBool,
     catching_up: AtomicBool,
     stopped: AtomicBool,
+    /// The number of acknowledged sends, except pipelined and transactional ones.
+    pub(super) acks: watch::Sender<u64>,
 }
 
 impl Switches {
+    pub(super) fn count_ack(&self) {
+        self.acks.send_modify(|acks| *acks += 1);
+    }
+
     /// Starts or pauses the senders.
     pub fn set_sending(&self, on: bool) {
         self.sending.store(on, Ordering::Relaxed);

@@ -34,7 +34,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::scenario::{Workload, WorkloadKind};
 
-pub use clients::{Clients, PROXY, Switches, group_name, ordered_group_name, pop_group_name, topic_name};
+pub use clients::{
+    Clients, Delay, PROXY, SendOptions, Switches, group_name, ordered_group_name, pop_group_name, topic_name,
+};
 pub use delay::{finish as finish_delayed, wait_for_all as wait_for_delayed};
 pub use drain::{LEADER, drain, send_sentinels};
 pub use leader::finish as finish_leader;
@@ -105,6 +107,11 @@ impl Workloads {
     /// Starts or pauses the senders.
     pub fn set_sending(&self, on: bool) {
         self.switches.set_sending(on);
+    }
+
+    /// Subscribes to the number of acknowledged sends, except pipelined and transactional ones.
+    pub fn acks(&self) -> watch::Receiver<u64> {
+        self.switches.acks.subscribe()
     }
 
     /// Makes the consumers read as fast as they can, so that a backlog is not their own fault.

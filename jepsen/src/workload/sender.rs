@@ -1,7 +1,6 @@
 //! A sender of the `log` workload. It sends unique messages one at a time, and never retries.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use harness::body;
 use harness::outcome::Outcome;
@@ -10,7 +9,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::clients::{Clients, Switches, error_fields};
+use super::clients::{Clients, Switches, error_fields, worker_interval};
 use crate::history::{Fields, Function, Kind, Process};
 
 /// The share of sends that go to the first queue, because contention is what exposes ordering bugs.
@@ -24,8 +23,7 @@ pub(super) async fn run(clients: Clients, switches: Arc<Switches>, number: usize
     let mut sent = 0_u64;
     let mut node = number % clients.size();
     let stray = number % STRAY_ONE_IN == STRAY_ONE_IN - 1;
-    let period = Duration::from_secs(1) * clients.spec.concurrency as u32 / clients.spec.rate;
-    let mut ticks = interval(period.max(Duration::from_micros(100)));
+    let mut ticks = interval(worker_interval(clients.spec.rate, clients.spec.concurrency));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while !switches.is_stopped() {
         ticks.tick().await;
@@ -37,7 +35,10 @@ pub(super) async fn run(clients: Clients, switches: Arc<Switches>, number: usize
         let value = format!("{process}-{sent}");
         sent += 1;
         match send_once(&clients, process, queue, &value, to, false).await.0 {
-            Outcome::Acked => node = to,
+            Outcome::Acked => {
+                node = to;
+                switches.count_ack();
+            }
             Outcome::Failed(_) => node = (to + 1) % clients.size(),
             Outcome::Unknown(_) => {
                 node = (to + 1) % clients.size();
@@ -76,8 +77,12 @@ pub(super) async fn send_once(
     };
     let worker = Process::Worker(process);
     clients.recorder.record(worker, Kind::Invoke, Function::Send, fields);
-    let (outcome, sent) =
-        clients.client.send(&clients.addr(to), queue, body, clients.spec.timeout.mean).await;
+    let (addr, timeout) = (&clients.addr(to), clients.spec.timeout.mean);
+    let (outcome, sent) = if clients.send_options.has_unique_key {
+        clients.client.send_keyed(addr, queue, body, value, timeout).await
+    } else {
+        clients.client.send(addr, queue, body, timeout).await
+    };
     let (kind, fields) = send_completion(&outcome, sent);
     clients.recorder.record(worker, kind, Function::Send, fields);
     (outcome, sent)

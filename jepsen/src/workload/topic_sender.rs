@@ -10,9 +10,9 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::clients::{Clients, Switches, completion_of, worker_interval};
+use super::clients::{Clients, Delay, Switches, completion_of, worker_interval};
 use crate::history::{Fields, Function, Kind, Process};
-use crate::scenario::{DELAY_LEVELS_MS, WorkloadKind};
+use crate::scenario::WorkloadKind;
 
 /// Sends messages to varying nodes until stopped, and records each send as `function`.
 pub(super) async fn send(clients: Clients, switches: Arc<Switches>, number: usize, function: Function) {
@@ -28,8 +28,11 @@ pub(super) async fn send(clients: Clients, switches: Arc<Switches>, number: usiz
             continue;
         }
         let Some(queue) = queues.choose(&mut rng) else { return };
-        let level = match clients.spec.kind {
-            WorkloadKind::Delay => clients.spec.levels.choose(&mut rng).copied(),
+        let delay = match clients.spec.kind {
+            WorkloadKind::Delay => clients
+                .send_options
+                .delay
+                .or_else(|| clients.spec.levels.choose(&mut rng).copied().map(Delay::Level)),
             _ => None,
         };
         if rng.random_range(0..4) == 0 {
@@ -37,8 +40,8 @@ pub(super) async fn send(clients: Clients, switches: Arc<Switches>, number: usiz
         }
         let value = format!("{process}-{sent}");
         sent += 1;
-        match send_once(&clients, function, process, queue, &value, level, node).await {
-            Outcome::Acked => {}
+        match send_once(&clients, function, process, queue, &value, delay, node).await {
+            Outcome::Acked => switches.count_ack(),
             Outcome::Failed(_) => node = (node + 1) % clients.size(),
             Outcome::Unknown(_) => {
                 node = (node + 1) % clients.size();
@@ -54,12 +57,12 @@ async fn send_once(
     process: u64,
     queue: &Queue,
     value: &str,
-    level: Option<u8>,
+    delay: Option<Delay>,
     node: usize,
 ) -> Outcome {
     let attempt = format!("{value}.0");
     let body = body::encode(value, &attempt, clients.spec.body_bytes);
-    let delay_ms = level.map(|level| DELAY_LEVELS_MS[usize::from(level) - 1]);
+    let delay_ms = delay.map(Delay::ms);
     let fields = Fields {
         queue: Some(queue.to_string().into()),
         value: Some(value.into()),
@@ -68,11 +71,13 @@ async fn send_once(
         delay_ms,
         ..Fields::default()
     };
-    let source = Process::Worker(process);
-    clients.recorder.record(source, Kind::Invoke, function, fields);
+    let worker = Process::Worker(process);
+    clients.recorder.record(worker, Kind::Invoke, function, fields);
     let (addr, timeout) = (&clients.addr(node), clients.spec.timeout.mean);
-    let outcome = match level {
-        Some(level) => clients.client.send_delayed(addr, queue, body, level, timeout).await,
+    let outcome = match delay {
+        Some(delay) => {
+            clients.client.send_with_properties(addr, queue, body, &delay.property(), timeout).await
+        }
         None => {
             // The message may be consumed before its send is acknowledged.
             clients.outstanding.insert(value);
@@ -84,7 +89,7 @@ async fn send_once(
         }
     };
     let (kind, fields) = completion_of(outcome.clone());
-    let at = clients.recorder.record(source, kind, function, fields);
+    let at = clients.recorder.record(worker, kind, function, fields);
     if let (Outcome::Acked, Some(delay_ms)) = (&outcome, delay_ms) {
         let due = at.as_nanos() as u64 + delay_ms * 1_000_000;
         clients.delayed_until.fetch_max(due, Ordering::Relaxed);

@@ -19,13 +19,31 @@ phase = [
     { do = "kill", target = "leader", at = "1s", down = "1s+-1s" },
     { do = "pause", target = "leader", at = "4s", for = "2s" },
     { do = "kill-all", at = "8s", down = "500ms" },
+    { do = "kill-all", at = "11s" },
   ] },
   { name = "quiet", secs = 1, sends = false },
   { name = "heal", recover_within = "20s" },
   { name = "drain", secs = 60 },
 ]
-require = { faults = { kill = 1, kill-all = 1, pause = 1 }, acked = 500, leaders_seen = 2 }
+require = { faults = { kill = 1, kill-all = 2, pause = 1 }, acked = 500, leaders_seen = 2 }
 "#;
+
+/// The options to run the scenario `text` with a new seed, in a temporary directory.
+async fn options(text: &str) -> anyhow::Result<RunOptions> {
+    let (scenario, seed) = (Scenario::parse(text, "test.toml")?, seed::pick());
+    Ok(RunOptions {
+        dir: std::env::temp_dir().join(format!("trireme-chaos-{}-{seed}", scenario.name)),
+        scenario,
+        scenario_text: text.to_owned(),
+        seed,
+        source: GroupSource::Spawn { binary: tokio::task::spawn_blocking(binary::built).await?? },
+        keep: false,
+        replay: None,
+        undo: None,
+        console: Console::new(),
+        stop: tokio::sync::watch::channel(false).1,
+    })
+}
 
 fn validity_of(results: &Results, id: &str) -> Option<Validity> {
     results.verdicts.iter().find(|verdict| verdict.id == id).map(|verdict| verdict.validity)
@@ -34,24 +52,10 @@ fn validity_of(results: &Results, id: &str) -> Option<Validity> {
 /// The built-in scenario, shortened.
 #[tokio::test]
 async fn a_wiped_node_serves_no_unsigned_request() {
-    let seed = seed::pick();
-    let dir = std::env::temp_dir().join(format!("trireme-chaos-enforce-{seed}"));
-    let shipped = BUILTIN_SCENARIOS.iter().find(|shipped| shipped.name == "wipe-under-enforce").unwrap();
-    let text = shipped.text.replace("secs = 20", "secs = 5").replace("at = \"10s\"", "at = \"4s\"");
-    let options = RunOptions {
-        scenario: Scenario::parse(&text, shipped.name).unwrap(),
-        scenario_text: text,
-        seed,
-        dir: dir.clone(),
-        source: GroupSource::Spawn {
-            binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap(),
-        },
-        keep: false,
-        replay: None,
-        undo: None,
-        console: Console::new(),
-        stop: tokio::sync::watch::channel(false).1,
-    };
+    let builtin = BUILTIN_SCENARIOS.iter().find(|builtin| builtin.name == "wipe-under-enforce").unwrap();
+    let text = builtin.text.replace("secs = 20", "secs = 5").replace("at = \"10s\"", "at = \"4s\"");
+    let options = options(&text).await.unwrap();
+    let dir = options.dir.clone();
     let results = run(options).await.unwrap();
     println!("{}", render(&results));
     assert_eq!(results.validity, Validity::Valid, "see {}", dir.display());
@@ -61,22 +65,8 @@ async fn a_wiped_node_serves_no_unsigned_request() {
 
 #[tokio::test]
 async fn a_short_run_with_kills_and_a_pause_is_valid() {
-    let seed = seed::pick();
-    let dir = std::env::temp_dir().join(format!("trireme-chaos-short-{seed}"));
-    let options = RunOptions {
-        scenario: Scenario::parse(SCENARIO, "short.toml").unwrap(),
-        scenario_text: SCENARIO.to_owned(),
-        seed,
-        dir: dir.clone(),
-        source: GroupSource::Spawn {
-            binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap(),
-        },
-        keep: false,
-        replay: None,
-        undo: None,
-        console: Console::new(),
-        stop: tokio::sync::watch::channel(false).1,
-    };
+    let options = options(SCENARIO).await.unwrap();
+    let (dir, seed) = (options.dir.clone(), options.seed);
     let results = run(options).await.unwrap();
     println!("{}", render(&results));
     assert_eq!(results.validity, Validity::Valid, "see {}", dir.display());
@@ -90,7 +80,7 @@ async fn a_short_run_with_kills_and_a_pause_is_valid() {
     let written: serde_json::Value = serde_json::from_str(&written).unwrap();
     assert_eq!((&written["validity"], &written["seed"]), (&"valid".into(), &seed.into()));
     let schedule = files::read(&dir.join("schedule.jsonl")).unwrap();
-    assert_eq!(schedule.matches(r#""st":"installed""#).count(), 3, "{schedule}");
+    assert_eq!(schedule.matches(r#""st":"installed""#).count(), 4, "{schedule}");
     OsDisk.remove_dir_all(&dir).unwrap();
 }
 
@@ -112,22 +102,8 @@ require = { faults = { kill = 1, kill-proxy = 1, stop-proxy = 1 }, acked = 200 }
 
 #[tokio::test]
 async fn a_short_run_through_the_proxy_is_valid() {
-    let seed = seed::pick();
-    let dir = std::env::temp_dir().join(format!("trireme-chaos-proxy-{seed}"));
-    let options = RunOptions {
-        scenario: Scenario::parse(PROXY_SCENARIO, "short-proxy.toml").unwrap(),
-        scenario_text: PROXY_SCENARIO.to_owned(),
-        seed,
-        dir: dir.clone(),
-        source: GroupSource::Spawn {
-            binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap(),
-        },
-        keep: false,
-        replay: None,
-        undo: None,
-        console: Console::new(),
-        stop: tokio::sync::watch::channel(false).1,
-    };
+    let options = options(PROXY_SCENARIO).await.unwrap();
+    let dir = options.dir.clone();
     let results = run(options).await.unwrap();
     println!("{}", render(&results));
     assert_eq!(results.validity, Validity::Valid, "see {}", dir.display());
@@ -142,24 +118,13 @@ async fn a_short_run_through_the_proxy_is_valid() {
 
 #[tokio::test]
 async fn an_interrupted_run_is_checked_and_leaves_no_stores() {
-    let seed = seed::pick();
-    let dir = std::env::temp_dir().join(format!("trireme-chaos-interrupted-{seed}"));
     let (stop, stopped) = tokio::sync::watch::channel(false);
-    let text = SCENARIO.replace("secs = 12", "secs = 600").replace("secs = 1 }", "secs = 600 }");
-    let options = RunOptions {
-        scenario: Scenario::parse(&text, "short.toml").unwrap(),
-        scenario_text: text,
-        seed,
-        dir: dir.clone(),
-        source: GroupSource::Spawn {
-            binary: tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap(),
-        },
-        keep: false,
-        replay: None,
-        undo: None,
-        console: Console::new(),
-        stop: stopped,
-    };
+    let text = SCENARIO
+        .replace("secs = 12", "secs = 600")
+        .replace("secs = 1 }", "secs = 600 }")
+        .replace("\"short\"", "\"interrupted\"");
+    let options = RunOptions { stop: stopped, ..options(&text).await.unwrap() };
+    let dir = options.dir.clone();
     let running = tokio::spawn(run(options));
     let acked = || files::read(&dir.join("history.jsonl")).is_ok_and(|text| text.lines().count() > 500);
     harness::eventually("some history", harness::WAIT_TIMEOUT, async || acked().then_some(())).await;

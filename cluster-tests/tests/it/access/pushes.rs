@@ -161,7 +161,7 @@ async fn a_consumer_gets_only_what_its_user_may_have_now() {
     .await;
     assert_eq!(consumer.received().await, [0; 0]);
 
-    // A super user's pull is admitted without a look at any rule.
+    // A super user's pull is admitted without checking any rule.
     let held = second.call(pull(CALL_TIMEOUT / 2).with("queueId", 1));
     let demote = async {
         wait_for_held(&group.cluster).await;

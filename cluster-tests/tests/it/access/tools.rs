@@ -36,16 +36,16 @@ const ROOT: &str = "accessKey: root\nsecretKey: secret\n";
 
 #[tokio::test]
 async fn each_role_is_enough_for_its_application() {
-    let (story, root, _) = start_guarded(ClusterOptions::new("access-roles"), "enforce").await;
-    let (cluster, addr) = (&story.cluster, story.leader_addr().await);
+    let (group, root, _) = start_guarded(ClusterOptions::new("access-roles"), "enforce").await;
+    let (cluster, addr) = (&group.cluster, group.leader_addr().await);
     write_tools_yml(cluster, ROOT).await;
     verb(cluster, &format!("brokerConsumeStats -b {addr}")).await;
     let reply = send("RaftCluster_REPLY_TOPIC", "", b"42");
     let max_offset = Command::request(RequestCode::GET_MAX_OFFSET).with("topic", TOPIC).with("queueId", 0);
-    let pull_as = |group| pull(Duration::ZERO).with("consumerGroup", group);
+    let pull_as = |name| pull(Duration::ZERO).with("consumerGroup", name);
     for (role, resources, allowed, refused) in [
-        ("producer", "-t story", max_offset, pull_as("app")),
-        ("consumer", "-t story -g app", reply, send(TOPIC, "", b"oars")),
+        ("producer", "-t test_topic", max_offset, pull_as("app")),
+        ("consumer", "-t test_topic -g app", reply, send(TOPIC, "", b"oars")),
         ("viewer", "", pull_as("TOOLS_CONSUMER"), pull_as("app")),
     ] {
         root.create_user_at(&addr, &user(role, "pw", "Normal")).await.unwrap();
@@ -55,7 +55,7 @@ async fn each_role_is_enough_for_its_application() {
         assert_ne!(response.code, code::NO_PERMISSION, "{role}: {response:?}");
         assert_eq!(client.ask_at(&addr, refused).await.unwrap().code, code::NO_PERMISSION, "{role}");
     }
-    story.cluster.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]
