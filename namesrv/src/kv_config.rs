@@ -38,12 +38,12 @@ pub enum KvError {
         source: io::Error,
     },
     /// The file is not a KV config. It is left untouched, because the next change would overwrite it.
-    #[error("the KV config {} is invalid: {why}", path.display())]
+    #[error("the KV config {} is invalid: {reason}", path.display())]
     Format {
         /// The file.
         path: PathBuf,
         /// What is wrong with it.
-        why: String,
+        reason: String,
     },
 }
 
@@ -97,10 +97,10 @@ impl KvConfig {
 
     /// Applies a closure that returns whether it changed anything. The file is written before readers see the
     /// change, so any value that has been read survives a crash.
-    fn mutate(&self, mutate: impl FnOnce(&mut Namespaces) -> bool) -> Result<(), KvError> {
+    fn mutate(&self, change: impl FnOnce(&mut Namespaces) -> bool) -> Result<(), KvError> {
         let _guard = self.write_lock.lock();
         let mut namespaces = Namespaces::clone(&self.snapshot());
-        if mutate(&mut namespaces) {
+        if change(&mut namespaces) {
             let text = json!({ "configTable": namespaces }).to_string();
             write(&*self.disk, &self.path, text.as_bytes())?;
             *self.namespaces.write() = Arc::new(namespaces);
@@ -115,7 +115,7 @@ impl KvConfig {
 
 fn read(disk: &dyn Disk, path: &Path) -> Result<Namespaces, KvError> {
     let io = |source| KvError::Io { action: "read", path: path.to_owned(), source };
-    let format = |why: String| KvError::Format { path: path.to_owned(), why };
+    let format = |reason: String| KvError::Format { path: path.to_owned(), reason };
     let file = disk.open(path, OpenMode::Read).map_err(io)?;
     let bytes = file.len().map_err(io)?;
     if bytes > FILE_BYTES_MAX {

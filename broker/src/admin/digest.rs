@@ -132,7 +132,7 @@ pub fn digest(node: &Node, from: Option<u64>, upto: Option<u64>) -> Result<Diges
         queues.push(QueueDigest { topic, queue_id, min, max, units });
     }
     let mut tables = Fingerprint::new();
-    node.group.tables().clone().put_into(&mut tables)?;
+    node.group.tables().clone().write_to(&mut tables)?;
     Ok(Digest {
         node: raft::node_name(node.group.node_id()),
         from,

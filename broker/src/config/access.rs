@@ -38,7 +38,7 @@ pub enum HttpAccess {
     Auto,
     /// Local clients.
     Loopback,
-    /// Nobody else. Use this for a node behind a reverse proxy on the same machine.
+    /// No one else. Use this for a node behind a reverse proxy on the same machine.
     Users,
 }
 

@@ -184,7 +184,7 @@ impl Messages {
 
 fn read_delay_levels(reader: &mut Reader) -> Vec<u64> {
     let default = DELAY_LEVELS.to_owned();
-    let allowed = "times such as 1s 5m 2h 1d, separated by blanks";
+    let allowed = "durations such as 1s 5m 2h 1d, separated by spaces";
     let is_valid =
         |text: &str| !text.is_empty() && text.split_whitespace().all(|level| level_ms(level).is_some());
     let parse = |text: &str| is_valid(text).then(|| text.to_owned());

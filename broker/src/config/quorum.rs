@@ -243,7 +243,7 @@ fn check_group(reader: &mut Reader, peers: &[Peer], self_id: &str, preferred: Op
         return; // already reported, above or by the parser
     }
     let ids: Vec<_> = peers.iter().map(|peer| peer.id.as_str()).collect();
-    let allowed = format!("an id of dLegerPeers: {}", ids.join(", "));
+    let allowed = format!("an id from dLegerPeers: {}", ids.join(", "));
     if reader.is_set("dLegerSelfId") && !ids.contains(&self_id) {
         reader.reject_value("dLegerSelfId", allowed.as_str());
     }

@@ -354,7 +354,10 @@ fn rejects_unparsable_security_settings() {
     ] {
         for value in ["true #note", "yes", "1", "\"true\"", "true;", "ture", ""] {
             let errors = read(&format!("{name}={value}")).unwrap_err().to_string();
-            assert!(errors.contains(&format!("line 1: {name} = ")), "{errors}");
+            assert!(
+                errors.contains("line 1: invalid value") && errors.contains(&format!("for {name}; expected")),
+                "{errors}"
+            );
         }
         for value in ["false #note", "no", "0", "FALSE"] {
             read(&format!("{name}={value}")).unwrap();

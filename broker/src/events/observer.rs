@@ -144,7 +144,7 @@ fn no_leader(view: &View) -> String {
     let reason = view
         .leader_gone
         .as_ref()
-        .map_or_else(String::new, |reason| format!(": the last one is gone, {reason}"));
+        .map_or_else(String::new, |reason| format!("; the previous leader is gone: {reason}"));
     format!("no leader is known in term {}{reason}", view.term)
 }
 
@@ -392,10 +392,12 @@ mod tests {
             ]
         );
         let mut gone = first.clone();
-        (gone.leader, gone.leader_gone) = (None, Some("nobody listens at 10.0.0.2:30915".to_owned()));
+        (gone.leader, gone.leader_gone) = (None, Some("connection refused at 10.0.0.2:30915".to_owned()));
         assert_eq!(
             describe(&first, &gone),
-            ["leader: no leader is known in term 3: the last one is gone, nobody listens at 10.0.0.2:30915"]
+            [
+                "leader: no leader is known in term 3; the previous leader is gone: connection refused at 10.0.0.2:30915"
+            ]
         );
     }
 }

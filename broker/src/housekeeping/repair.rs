@@ -153,6 +153,7 @@ async fn repair_range(node: &Arc<Node>, range: LogRange) -> Result<(), RepairFai
                     "repaired a damaged log range"
                 );
                 let description = format!("repaired from {}", node_name(*peer));
+                // The state is part of the events API, so it keeps its released name.
                 record_event(node, range, "mended", &description);
                 return Ok(());
             }

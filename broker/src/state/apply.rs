@@ -92,10 +92,10 @@ impl BrokerApply {
         index: Arc<KeyIndex>,
         tables: Arc<RwLock<Tables>>,
         listener: Box<dyn Listener>,
-        own: AppliedRequests,
+        applied: AppliedRequests,
         signals: Signals,
     ) -> Self {
-        Self { queues, index, tables, listener, applied: own, signals }
+        Self { queues, index, tables, listener, applied, signals }
     }
 
     /// Applies one entry. Each proposal's effects come before its units, and all effects are validated before
@@ -104,7 +104,7 @@ impl BrokerApply {
         let (legacy, effects) = (legacy_deliveries(entry)?, decode_effects(entry)?);
         self.validate(&legacy, &effects)?;
         let windows = self.tables.read().dedup_keys().windows();
-        let mut sent_keys = Vec::new();
+        let mut dedup_keys = Vec::new();
         let offsets = unit_queue_offsets(entry, &effects)?;
         let local_sends = self.local_sends(&effects);
         let numbered = numbered_changes(&effects);
@@ -123,7 +123,7 @@ impl BrokerApply {
         self.apply_deliveries(&legacy);
         let on_unit = &mut |unit: &MessageView<'_>, queue_offset: QueueOffset, offset: CommitlogOffset| {
             units.push((queue_offset.0, offset.0));
-            sent_keys.extend(windows.as_ref().and_then(|windows| windows.key_of(unit, offset)));
+            dedup_keys.extend(windows.as_ref().and_then(|windows| windows.key_of(unit, offset)));
             if unit.topic == names::HALF_TOPIC {
                 self.open_half_message(unit, queue_offset, offset);
             }
@@ -140,9 +140,9 @@ impl BrokerApply {
                 DispatchError::Io(_) | DispatchError::Log(_) => Halt::Disk(error.to_string()),
             })?;
         }
-        if !sent_keys.is_empty() && !is_active("window-forgotten") {
+        if !dedup_keys.is_empty() && !is_active("window-forgotten") {
             let mut tables = self.tables.write();
-            tables.insert_dedup_keys(&sent_keys);
+            tables.insert_dedup_keys(&dedup_keys);
         }
         let point = entry.header.point();
         for (first, range) in local_sends {
@@ -153,12 +153,12 @@ impl BrokerApply {
                 self.applied.sessions.record_sends(range, (point.term, point.log_index), offsets);
             }
         }
-        for (end, NumberedChange { id: of, effects }) in numbered {
+        for (end, NumberedChange { id, effects }) in numbered {
             let values = end.checked_sub(effects as usize).and_then(|first| values.get(first..end));
-            if of.run_id & SESSION_BIT == 0 {
-                self.applied.changes.record(of, values.unwrap_or_default());
+            if id.run_id & SESSION_BIT == 0 {
+                self.applied.changes.record(id, values.unwrap_or_default());
             } else {
-                self.applied.sessions.record_change(of, point.log_index, values.unwrap_or_default());
+                self.applied.sessions.record_change(id, point.log_index, values.unwrap_or_default());
             }
         }
         Ok(Reply { units, values })
@@ -168,10 +168,10 @@ impl BrokerApply {
     /// its first unit.
     fn local_sends(&self, effects: &[(u32, Effect)]) -> Vec<(usize, SendRange)> {
         let local = effects.iter().filter_map(|(first_unit, effect)| match effect {
-            Effect::SendRange(taken)
-                if taken.run_id == self.applied.sends.run_id() || taken.run_id & SESSION_BIT != 0 =>
+            Effect::SendRange(range)
+                if range.run_id == self.applied.sends.run_id() || range.run_id & SESSION_BIT != 0 =>
             {
-                Some((*first_unit as usize, taken.clone()))
+                Some((*first_unit as usize, range.clone()))
             }
             _ => None,
         });
@@ -184,8 +184,8 @@ impl BrokerApply {
             Effect::LevelDelivered(delivered) => Some(delivered),
             _ => None,
         });
-        let mut taken = effects.iter().filter_map(|(_, effect)| match effect {
-            Effect::TimersCompleted(taken) => Some(taken),
+        let mut completed = effects.iter().filter_map(|(_, effect)| match effect {
+            Effect::TimersCompleted(completed) => Some(completed),
             _ => None,
         });
         let ended = effects.iter().filter_map(|(_, effect)| match effect {
@@ -193,12 +193,12 @@ impl BrokerApply {
             _ => None,
         });
         let tables = self.tables.read();
-        let fits = tables.check_deliveries(legacy.iter().chain(delivered));
-        fits.map_err(|misfit| Halt::Entry(misfit.to_string()))?;
-        tables.check_ended(ended).map_err(|not_open| Halt::Entry(not_open.to_string()))?;
-        let Some(first) = taken.next() else { return Ok(()) };
-        let waits = tables.check_timers_completed([first].into_iter().chain(taken), self.timers_end());
-        waits.map_err(|not_waiting| Halt::Entry(not_waiting.to_string()))
+        let deliveries = legacy.iter().chain(delivered);
+        tables.check_deliveries(deliveries).map_err(|error| Halt::Entry(error.to_string()))?;
+        tables.check_ended(ended).map_err(|error| Halt::Entry(error.to_string()))?;
+        let Some(first) = completed.next() else { return Ok(()) };
+        let result = tables.check_timers_completed([first].into_iter().chain(completed), self.timers_end());
+        result.map_err(|error| Halt::Entry(error.to_string()))
     }
 
     /// Returns the next queue offset of the timer topic.
@@ -230,20 +230,20 @@ impl BrokerApply {
                 self.apply_deliveries(std::slice::from_ref(delivered));
                 Bytes::new()
             }
-            Effect::CancelDelayed(ended) => {
-                self.cancel_delayed(&ended.topic);
+            Effect::CancelDelayed(effect) => {
+                self.cancel_delayed(&effect.topic);
                 Bytes::new()
             }
-            Effect::TimersCompleted(taken) => {
-                self.tables.write().complete_timers(taken);
+            Effect::TimersCompleted(completed) => {
+                self.tables.write().complete_timers(completed);
                 Bytes::new()
             }
             Effect::HalfEnded(ended) => {
                 self.tables.write().end_half(ended);
                 Bytes::new()
             }
-            Effect::HalvesChecked(asked) => {
-                self.tables.write().record_half_checks(asked);
+            Effect::HalvesChecked(checked) => {
+                self.tables.write().record_half_checks(checked);
                 Bytes::new()
             }
             Effect::Relocate(effect) => {
@@ -288,28 +288,24 @@ impl BrokerApply {
         Bytes::from(value.unwrap_or_default())
     }
 
-    fn apply_change(&self, apply_change: &Change) -> Outcome {
+    fn apply_change(&self, change: &Change) -> Outcome {
         let mut tables = self.tables.write();
-        let retries = tables.retry_topics_deleted_by(apply_change);
-        let outcome = tables.apply(apply_change);
+        let retries = tables.retry_topics_deleted_by(change);
+        let outcome = tables.apply(change);
         drop(tables);
-        if let Change::Lock { now_ms, .. } = apply_change {
+        if let Change::Lock { now_ms, .. } = change {
             self.signals.lock_clock.observe(*now_ms);
         }
-        if let Change::DeleteTopic { topic, .. } = apply_change {
+        if let Change::DeleteTopic { topic, .. } = change {
             self.truncate_topic_queues(topic);
         }
         for topic in &retries {
             self.truncate_topic_queues(topic);
         }
-        if matches!(apply_change, Change::SetProperties { .. })
-            && outcome == (Outcome::Done { changed: true })
-        {
+        if matches!(change, Change::SetProperties { .. }) && outcome == (Outcome::Done { changed: true }) {
             self.refresh_properties();
         }
-        if matches!(apply_change, Change::PutTopics { .. } | Change::DeleteTopic { .. })
-            || !retries.is_empty()
-        {
+        if matches!(change, Change::PutTopics { .. } | Change::DeleteTopic { .. }) || !retries.is_empty() {
             self.signals.topics_changed.send_modify(|count| *count += 1);
         }
         outcome
@@ -469,7 +465,7 @@ impl Apply for BrokerApply {
             if let Err(error) = queues.write_out() {
                 warn!(%error, "failed to flush consume queues at a checkpoint");
             }
-            tables.put_into(sections)
+            tables.write_to(sections)
         };
         let ends = self.queues.ends();
         (Box::new(move || ends.to_seal_state()), Box::new(write))

@@ -210,11 +210,11 @@ impl HalfMessages {
     }
 
     /// Records a check-back. Half messages that have ended in the meantime are skipped.
-    pub(super) fn record_checks(&mut self, record_checks: &HalvesChecked) {
-        for half in &record_checks.halves {
+    pub(super) fn record_checks(&mut self, checked: &HalvesChecked) {
+        for half in &checked.halves {
             if let Some(row) = self.open.get_mut(half) {
                 row.checks = row.checks.saturating_add(1);
-                row.checked_ms = record_checks.now_ms as i64;
+                row.checked_ms = checked.now_ms as i64;
             }
         }
     }

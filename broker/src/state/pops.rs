@@ -350,13 +350,13 @@ impl PopQueueState {
     ///
     /// # Errors
     /// Returns the message's status if the handle is stale.
-    pub(super) fn change_lease(&mut self, change_lease: &ChangeLease) -> Result<i64, AckResult> {
-        if !self.is_leased(change_lease.handle) {
-            return Err(self.classify_stale(change_lease.handle));
+    pub(super) fn change_lease(&mut self, change: &ChangeLease) -> Result<i64, AckResult> {
+        if !self.is_leased(change.handle) {
+            return Err(self.classify_stale(change.handle));
         }
-        let pop_ms = change_lease.now_ms.max(change_lease.handle.pop_ms.saturating_add(1));
-        let lease = Lease { pop_ms, invisible_ms: change_lease.invisible_ms };
-        self.leases.insert(change_lease.handle.offset, lease);
+        let pop_ms = change.now_ms.max(change.handle.pop_ms.saturating_add(1));
+        let lease = Lease { pop_ms, invisible_ms: change.invisible_ms };
+        self.leases.insert(change.handle.offset, lease);
         self.last_ms = self.last_ms.max(pop_ms);
         Ok(pop_ms)
     }

@@ -44,8 +44,8 @@ pub(super) const ENTRY_BYTES: u64 = 16;
 pub(super) const FIXED_BYTES: u64 = 64;
 
 /// Estimates the size of a string.
-pub(super) fn string_bytes(string_bytes: &str) -> u64 {
-    ENTRY_BYTES + string_bytes.len() as u64
+pub(super) fn string_bytes(text: &str) -> u64 {
+    ENTRY_BYTES + text.len() as u64
 }
 
 /// Estimates the size of a map of strings.

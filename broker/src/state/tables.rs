@@ -55,7 +55,7 @@ macro_rules! tables {
             ///
             /// # Errors
             /// Fails if the sink does.
-            pub fn put_into(&self, sink: &mut impl SectionSink) -> io::Result<()> {
+            pub fn write_to(&self, sink: &mut impl SectionSink) -> io::Result<()> {
                 $(if <$table as Record>::SINCE < MESSAGING_SINCE || self.$field != <$table>::default() {
                     sink.put(&self.$field)?;
                 })+

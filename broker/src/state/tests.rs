@@ -157,7 +157,7 @@ fn checkpoint_round_trips_and_excludes_later_changes() {
     let checkpoints = Checkpoints::open(Arc::new(OsDisk), dir.path()).unwrap();
     let written =
         checkpoints.dir().write(LogPoint::default(), CommitlogOffset(0), &SealState::default(), |sections| {
-            copy.put_into(sections)
+            copy.write_to(sections)
         });
     let read = written.unwrap().checkpoint.sections;
     assert_eq!(Tables::read(&read).unwrap(), filled());

@@ -43,7 +43,7 @@ impl OpenRequest {
         } else if self.responder.is_oneway() {
             self.arrived + PATIENT_LEADER_TIMEOUT
         } else if self.is_idempotent() {
-            // A client that is slow to read may have waited for long, and a late response harms nobody.
+            // A client that is slow to read may have waited a long time, and a late response is harmless.
             (since.max(self.arrived) + LEADER_TIMEOUT).min(self.arrived + QUERY_AGE_MAX)
         } else {
             self.arrived + LEADER_TIMEOUT

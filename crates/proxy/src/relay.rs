@@ -174,7 +174,7 @@ impl Relay {
         self.deliver(matched);
     }
 
-    /// Fails the requests of the last upstream connection whose outcome nobody can report.
+    /// Fails the requests of the last upstream connection whose outcome cannot be determined.
     pub fn abandon_unresolved(&self, reason: &str) {
         self.abandon_sent(&mut self.lock(), reason, |open| !open.is_idempotent());
     }

@@ -385,7 +385,7 @@ fn both_names_of_a_group_are_wiped_together() {
     assert_eq!(fixture.0.add_write_perm("g"), 2);
     assert_eq!(perm(&fixture), [READ_WRITE, WRITE]);
     assert_eq!(fixture.0.add_write_perm("zz-g"), 2);
-    assert_eq!(perm(&fixture), [READ_WRITE, WRITE], "nobody reads there");
+    assert_eq!(perm(&fixture), [READ_WRITE, WRITE], "a second name is never readable");
     // A new topic has both names at once.
     fixture.register(with_topics(broker(0, 1, version(1, 3)), &[("t1", READ_WRITE), ("new", READ_WRITE)]));
     assert_eq!(fixture.0.route("new").unwrap().len(), 2);

@@ -108,7 +108,7 @@ async fn silent_broker_is_removed_and_disconnected() {
         }
     })
     .await;
-    assert!(client.route("O").await.is_some(), "whoever sends heartbeats stays");
+    assert!(client.route("O").await.is_some(), "a broker that sends heartbeats stays");
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ const DIFFERENCES: &[(&str, Part, &str)] = &[
     (
         "ns-103-compressed-flag-false",
         Part::All,
-        "the 5.3.3 broker says so of a deflated body; we look at the body",
+        "RocketMQ 5.3.3 does not flag a compressed body, so we detect it",
     ),
 ];
 // These differences apply everywhere:
@@ -237,7 +237,7 @@ async fn compressed_registrations_and_acting_slaves() {
 }
 
 #[tokio::test]
-async fn routes_that_real_clients_asked_for() {
+async fn route_requests_of_real_clients() {
     let recordings = [
         recording!("client-go-4.5.2-namesrv-5.3.3"),
         recording!("client-cpp-3.1.8-namesrv-5.3.3"),

@@ -24,10 +24,10 @@ fn pop_as(
     attempt: Option<&str>,
     now_ms: i64,
 ) -> Option<(i64, Vec<u32>)> {
-    let known = tables.consumer_offset("G", "T", 0);
+    let expected_offset = tables.consumer_offset("G", "T", 0);
     let part = QueuePop {
         queue: queue(),
-        expected_offset: known,
+        expected_offset,
         from: offsets.start,
         next: offsets.end,
         offsets: offsets.collect(),
@@ -64,8 +64,9 @@ fn expire(tables: &mut Tables, handles: &[(i64, i64)], copy_offset: Option<i64>)
         .into_iter()
         .flat_map(|copy_offset| copy_offset..copy_offset + handles.len() as i64)
         .collect();
-    let (again, over) = if copy_offset.is_some() { (handles, Vec::new()) } else { (Vec::new(), handles) };
-    let revive = Revive { queue: queue(), copied: again, uncopied: over, now_ms: NOW };
+    let (copied, uncopied) =
+        if copy_offset.is_some() { (handles, Vec::new()) } else { (Vec::new(), handles) };
+    let revive = Revive { queue: queue(), copied, uncopied, now_ms: NOW };
     let PopOutcome::Revived(count) = tables.apply_revive(&revive, &copy_offsets) else { unreachable!() };
     count
 }
