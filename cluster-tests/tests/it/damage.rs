@@ -211,11 +211,7 @@ async fn a_failed_sync_stops_the_node_and_loses_nothing() {
     group.send_some().await;
     let load = group.load();
     load.wait_for_acks(100).await;
-    if let Err(error) = group.cluster.set_sync_fault(leader, SyncFault::Fails, true) {
-        println!("not tried: {error:#}");
-        load.stop().await;
-        return group.verify().await;
-    }
+    group.cluster.set_sync_fault(leader, SyncFault::Fails, true).unwrap();
     group
         .cluster
         .wait_for("the node to exit", |view| {

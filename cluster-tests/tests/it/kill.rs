@@ -71,11 +71,7 @@ async fn stalled_syncs_cause_no_election() {
     let load = group.load();
     load.wait_for_acks(50).await;
     for id in 0..3 {
-        if let Err(error) = group.cluster.set_sync_fault(id, SyncFault::Stalls, true) {
-            println!("not run: {error:#}");
-            load.stop().await;
-            return group.verify().await;
-        }
+        group.cluster.set_sync_fault(id, SyncFault::Stalls, true).unwrap();
     }
     load.wait_for_acks(40).await;
     for id in 0..3 {
@@ -98,11 +94,7 @@ async fn a_leader_that_dies_while_syncs_stall_is_replaced() {
     let load = group.load();
     load.wait_for_acks(50).await;
     for id in 0..3 {
-        if let Err(error) = group.cluster.set_sync_fault(id, SyncFault::Stalls, true) {
-            println!("not run: {error:#}");
-            load.stop().await;
-            return group.verify().await;
-        }
+        group.cluster.set_sync_fault(id, SyncFault::Stalls, true).unwrap();
     }
     let killed_at = group.run.now_ns();
     group.cluster.kill(leader).await.unwrap();
