@@ -153,9 +153,13 @@ fn finish(
     respond_with_error(spec, request, error, sink);
 }
 
-/// Copies a request for the next leader. Only a pinned request stays bound to its term.
+/// Copies a request for the next leader.
+///
+/// A request from a proxy session or a peer stays bound to its term, because its sender retries it once that term
+/// has ended.
 fn for_retry(request: &Request) -> Request {
-    Request { term: request.term.filter(|_| request.is_pinned), ..request.clone() }
+    let is_bound = request.is_pinned || matches!(request.origin, Origin::Peer(_));
+    Request { term: request.term.filter(|_| is_bound), ..request.clone() }
 }
 
 fn respond_with_error(spec: HandlerSpec, request: &Request, error: RequestError, sink: ResponseSink) {
@@ -383,5 +387,17 @@ pub async fn wait_for_later_term(group: &Group, term: u64) -> u64 {
         if views.changed().await.is_err() {
             std::future::pending::<()>().await; // shutting down; every caller has a timeout
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forwarded_request_is_not_retried_in_a_later_term() {
+        let origin = Origin::Peer(([127, 0, 0, 1], 1).into());
+        let request = Request::new(protocol::Command::request(0), origin, Duration::ZERO);
+        assert_eq!(for_retry(&Request { term: Some(7), ..request }).term, Some(7));
     }
 }
