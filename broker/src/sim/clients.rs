@@ -1,5 +1,5 @@
-//! Clients of a simulated group: each does one thing after the other, in RocketMQ's frames, and tells the
-//! ledger what it heard.
+//! Simulated producers and pull consumers. Each runs one random operation at a time over RocketMQ's protocol,
+//! and records the responses in the ledger.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,29 +13,29 @@ use rand::rngs::StdRng;
 use remoting::{CallError, Client as Remoting};
 use tokio::time::sleep;
 
-use super::ledger::{DELAY_MS, Ledger, Place};
+use super::ledger::{DELAY_MS, Ledger, Position};
 
-/// The topic that all use, and its queues.
+/// The topic that all clients use.
 pub const TOPIC: &str = "T";
 pub const QUEUES: i32 = 2;
-/// A client gives up an answer after so long, and does not know then what became of its request.
-const PATIENCE: Duration = Duration::from_secs(4);
-/// Between two requests of a client, in milliseconds.
+/// After this timeout, the outcome of a request is unknown.
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+/// Maximum pause between a client's operations, in milliseconds.
 const PAUSE_MS_MAX: u64 = 60;
-/// Messages that are sent one right after the other.
-const MANY_MAX: u64 = 40;
-/// Between some of them, in milliseconds.
-const BREATH_MS_MAX: u64 = 15;
-/// Bytes that make some bodies large.
+/// Maximum number of messages in a pipelined burst.
+const BURST_MAX: u64 = 40;
+/// Maximum gap between the messages of a burst, in milliseconds.
+const BURST_GAP_MS_MAX: u64 = 15;
+/// Maximum padding of the occasional large body.
 const FILL_BYTES_MAX: usize = 4_000;
-/// For as long as a story lasts.
+/// A deduplication window that outlasts the run.
 const WINDOW: &str = "+idempotent.window.seconds=600";
-/// Messages with a time of delivery wait up to so long, in milliseconds.
+/// Maximum delay of a timer message, in milliseconds.
 const TIMER_MS_MAX: u64 = 4_000;
-/// A pull waits so long for a message, in milliseconds.
+/// Long-poll timeout of a pull, in milliseconds.
 const HOLD_MS: u64 = 300;
 
-/// One client.
+/// A simulated client.
 pub struct Client {
     pub name: String,
     pub remoting: Remoting,
@@ -45,16 +45,16 @@ pub struct Client {
     pub trace: Trace,
     pub rng: StdRng,
     pub stop: watch::Receiver<bool>,
-    /// Sends again what it got no answer for.
-    pub sends_again: bool,
-    /// Does not wait for each answer before it sends the next message.
-    pub sends_many: bool,
-    /// Does nothing else.
+    /// Retries sends until they are acknowledged, and sends messages back.
+    pub retries: bool,
+    /// Pipelines sends on one connection.
+    pub pipelines: bool,
+    /// Sends bursts and nothing else.
     pub only_sends: bool,
 }
 
-/// Makes the topic, whoever leads.
-pub async fn make_topic(
+/// Creates the topic, trying each broker in turn until one succeeds.
+pub async fn create_topic(
     remoting: &Remoting,
     brokers: &[String],
     stop: &watch::Receiver<bool>,
@@ -72,8 +72,8 @@ pub async fn make_topic(
             .with("topicSysFlag", 0)
             .with("order", false)
             .with("attributes", attributes);
-        let answer = remoting.call(&brokers[turn % brokers.len()], create, PATIENCE).await;
-        if answer.is_ok_and(|answer| answer.code == code::SUCCESS) {
+        let response = remoting.call(&brokers[turn % brokers.len()], create, CALL_TIMEOUT).await;
+        if response.is_ok_and(|response| response.code == code::SUCCESS) {
             return;
         }
         turn += 1;
@@ -82,97 +82,96 @@ pub async fn make_topic(
 }
 
 impl Client {
-    /// Does this and that until it is told to stop.
+    /// Runs random operations until it is stopped.
     pub async fn run(mut self) {
-        let attributes = if self.sends_again { WINDOW } else { "" };
-        make_topic(&self.remoting, &self.brokers, &self.stop, attributes).await;
-        let (mut at, mut next) = (0, [0_u64; QUEUES as usize]);
-        let mut shown = Vec::new();
+        let attributes = if self.retries { WINDOW } else { "" };
+        create_topic(&self.remoting, &self.brokers, &self.stop, attributes).await;
+        let (mut broker, mut next) = (0, [0_u64; QUEUES as usize]);
+        let mut pulled = Vec::new();
         let mut count = 0;
         while !*self.stop.borrow() {
             count += 1;
-            let gives_back = self.sends_again && !shown.is_empty() && self.rng.random_ratio(1, 8);
-            let is_well = match self.rng.random_range(0..16) {
-                _ if self.only_sends => self.send_many(at, count).await,
-                _ if gives_back => self.give_back(at, &mut shown).await,
-                0..6 if self.sends_many => self.send_many(at, count).await,
-                0..9 => self.send(at, count).await,
-                9 if self.rng.random() => self.send_delayed(at, count).await,
-                9 => self.send_timed(at, count).await,
-                10..14 => self.pull(at, &mut next, &mut shown).await,
-                _ => self.store_offset(at, &next).await,
+            let sends_back = self.retries && !pulled.is_empty() && self.rng.random_ratio(1, 8);
+            let succeeded = match self.rng.random_range(0..16) {
+                _ if self.only_sends => self.send_burst(broker, count).await,
+                _ if sends_back => self.send_back(broker, &mut pulled).await,
+                0..6 if self.pipelines => self.send_burst(broker, count).await,
+                0..9 => self.send(broker, count).await,
+                9 if self.rng.random() => self.send_delayed(broker, count).await,
+                9 => self.send_timed(broker, count).await,
+                10..14 => self.pull(broker, &mut next, &mut pulled).await,
+                _ => self.store_offset(broker, &next).await,
             };
-            if !is_well || self.only_sends || self.rng.random_ratio(1, 12) {
-                at = self.rng.random_range(0..self.brokers.len());
+            if !succeeded || self.only_sends || self.rng.random_ratio(1, 12) {
+                broker = self.rng.random_range(0..self.brokers.len());
             }
             sleep(Duration::from_millis(self.rng.random_range(0..=PAUSE_MS_MAX))).await;
         }
         self.remoting.shutdown().await;
     }
 
-    async fn ask(&mut self, at: usize, what: &str, request: Command) -> Result<Command, CallError> {
-        let answer = self.remoting.call(&self.brokers[at], request, PATIENCE).await;
-        let told = match &answer {
-            Ok(answer) => format!("{what} {} {:?} {:?}", answer.code, answer.remark, answer.ext),
+    async fn call(&mut self, broker: usize, what: &str, request: Command) -> Result<Command, CallError> {
+        let response = self.remoting.call(&self.brokers[broker], request, CALL_TIMEOUT).await;
+        let summary = match &response {
+            Ok(response) => format!("{what} {} {:?} {:?}", response.code, response.remark, response.ext),
             Err(error) => format!("{what} {error}"),
         };
-        self.trace.record(&self.name, told.as_bytes());
-        answer
+        self.trace.record(&self.name, summary.as_bytes());
+        response
     }
 
-    fn message(&mut self, value: &str, more: &str, queue: i32) -> Command {
+    fn message(&mut self, value: &str, extra: &str, queue: i32) -> Command {
         let fill = if self.rng.random_ratio(1, 8) { self.rng.random_range(0..FILL_BYTES_MAX) } else { 0 };
-        message(value, more, queue, fill, self.platform.clock.wall_ms())
+        message(value, extra, queue, fill, self.platform.clock.wall_ms())
     }
 
-    async fn send(&mut self, at: usize, count: u64) -> bool {
+    async fn send(&mut self, broker: usize, count: u64) -> bool {
         let value = format!("{}.{count}", self.name);
         let queue = self.rng.random_range(0..QUEUES);
         let send = self.message(&value, "", queue);
-        let answer = if self.sends_again {
-            match self.send_until_answered(at, &value, send).await {
-                Some(answer) => Ok(answer),
+        let response = if self.retries {
+            match self.send_until_stored(broker, &value, send).await {
+                Some(response) => Ok(response),
                 None => return false,
             }
         } else {
-            self.ask(at, &value, send).await
+            self.call(broker, &value, send).await
         };
-        match answer {
-            Ok(answer) if answer.code == code::SUCCESS => {
-                let number = |name| answer.ext.get(name).and_then(|text| text.parse::<u64>().ok());
+        match response {
+            Ok(response) if response.code == code::SUCCESS => {
+                let number = |name| response.ext.get(name).and_then(|text| text.parse::<u64>().ok());
                 match (number("queueId"), number("queueOffset")) {
                     (Some(queue), Some(offset)) => self.ledger.acknowledged(&value, (queue as i32, offset)),
-                    _ => self.ledger.violation(format!("{value}: an acknowledgement without a place")),
+                    _ => self.ledger.violation(format!("{value}: acknowledged without a queue offset")),
                 }
                 true
             }
-            answer => self.not_sent(&value, &answer),
+            response => self.record_failure(&value, &response),
         }
     }
 
-    /// Sends some messages to one queue over one connection, one right after the other: those that are stored
-    /// lie there in this order.
-    async fn send_many(&mut self, at: usize, count: u64) -> bool {
-        let Ok(connection) = self.remoting.connection(&self.brokers[at]).await else { return false };
+    /// Pipelines sends to one queue over one connection, and checks that they are stored in that order.
+    async fn send_burst(&mut self, broker: usize, count: u64) -> bool {
+        let Ok(connection) = self.remoting.connection(&self.brokers[broker]).await else { return false };
         let queue = self.rng.random_range(0..QUEUES);
         let mut sends = Vec::new();
-        for number in 0..self.rng.random_range(2..=MANY_MAX) {
+        for number in 0..self.rng.random_range(2..=BURST_MAX) {
             let value = format!("{}.{count}.{number}", self.name);
             let (connection, send) = (Arc::clone(&connection), self.message(&value, "", queue));
-            // Each is on its way before the next one begins.
-            sends.push((value, tokio::spawn(async move { connection.call(send, PATIENCE).await })));
+            // Tasks run in spawn order, so the sends are written in order.
+            sends.push((value, tokio::spawn(async move { connection.call(send, CALL_TIMEOUT).await })));
             if self.rng.random() {
-                sleep(Duration::from_millis(self.rng.random_range(0..=BREATH_MS_MAX))).await;
+                sleep(Duration::from_millis(self.rng.random_range(0..=BURST_GAP_MS_MAX))).await;
             }
         }
         let (mut last, mut are_all_stored) = (None::<(String, u64)>, true);
         for (value, sent) in sends {
-            let answer = sent.await.unwrap();
-            self.trace.record(&self.name, format!("{value} {answer:?}").as_bytes());
-            let place = answer.as_ref().ok().filter(|answer| answer.code == code::SUCCESS);
-            let place = place.and_then(|answer| answer.ext.get("queueOffset")?.parse::<u64>().ok());
-            let Some(offset) = place else {
-                are_all_stored = self.not_sent(&value, &answer);
+            let response = sent.await.unwrap();
+            self.trace.record(&self.name, format!("{value} {response:?}").as_bytes());
+            let position = response.as_ref().ok().filter(|response| response.code == code::SUCCESS);
+            let position = position.and_then(|response| response.ext.get("queueOffset")?.parse::<u64>().ok());
+            let Some(offset) = position else {
+                are_all_stored = self.record_failure(&value, &response);
                 continue;
             };
             self.ledger.acknowledged(&value, (queue, offset));
@@ -188,104 +187,104 @@ impl Client {
         are_all_stored
     }
 
-    /// Sends a message again and again until it is stored, sometimes twice at a time; `None` if it is told to
-    /// stop.
-    async fn send_until_answered(&mut self, mut at: usize, value: &str, send: Command) -> Option<Command> {
+    /// Retries a send until it is acknowledged, sometimes through two brokers at once. Returns `None` if the
+    /// client is stopped.
+    async fn send_until_stored(&mut self, mut broker: usize, value: &str, send: Command) -> Option<Command> {
         while !*self.stop.borrow() {
             let second = self.rng.random_ratio(1, 4).then(|| self.rng.random_range(0..self.brokers.len()));
             let twice = second.map(|second| {
-                let (remoting, broker) = (self.remoting.clone(), self.brokers[second].clone());
+                let (remoting, addr) = (self.remoting.clone(), self.brokers[second].clone());
                 let send = send.clone();
-                async move { remoting.call(&broker, send, PATIENCE).await.ok() }
+                async move { remoting.call(&addr, send, CALL_TIMEOUT).await.ok() }
             });
-            let once = self.ask(at, value, send.clone());
+            let once = self.call(broker, value, send.clone());
             let (first, second) = match twice {
                 Some(twice) => tokio::join!(once, twice),
                 None => (once.await, None),
             };
-            let is_stored = |answer: &Command| answer.code == code::SUCCESS;
+            let is_stored = |response: &Command| response.code == code::SUCCESS;
             let first = first.ok().filter(is_stored);
             let second = second.filter(is_stored);
             if let (Some(first), Some(second)) = (&first, &second) {
-                let place = |answer: &Command| {
-                    ["queueId", "queueOffset"].map(|name| answer.ext.get(name).map(str::to_owned))
+                let position = |response: &Command| {
+                    ["queueId", "queueOffset"].map(|name| response.ext.get(name).map(str::to_owned))
                 };
-                if place(first) != place(second) {
+                if position(first) != position(second) {
                     self.ledger.violation(format!(
-                        "{value} is at {:?} and at {:?}",
-                        place(first),
-                        place(second)
+                        "{value} is stored twice, at {:?} and at {:?}",
+                        position(first),
+                        position(second)
                     ));
                 }
             }
-            if let Some(answer) = first.or(second) {
-                return Some(answer);
+            if let Some(response) = first.or(second) {
+                return Some(response);
             }
-            at = self.rng.random_range(0..self.brokers.len());
+            broker = self.rng.random_range(0..self.brokers.len());
             sleep(Duration::from_millis(self.rng.random_range(0..=PAUSE_MS_MAX))).await;
         }
         None
     }
 
-    async fn send_delayed(&mut self, at: usize, count: u64) -> bool {
+    async fn send_delayed(&mut self, broker: usize, count: u64) -> bool {
         let value = format!("{}.{count}.later", self.name);
         let queue = self.rng.random_range(0..QUEUES);
-        let begun_ms = self.platform.clock.wall_ms();
+        let sent_at_ms = self.platform.clock.wall_ms();
         let send = self.message(&value, "DELAY\u{1}1\u{2}", queue);
-        match self.ask(at, &value, send).await {
-            Ok(answer) if answer.code == code::SUCCESS => {
-                self.ledger.delayed(&value, begun_ms + DELAY_MS);
+        match self.call(broker, &value, send).await {
+            Ok(response) if response.code == code::SUCCESS => {
+                self.ledger.delayed(&value, sent_at_ms + DELAY_MS);
                 true
             }
-            answer => self.not_sent(&value, &answer),
+            response => self.record_failure(&value, &response),
         }
     }
 
-    /// With a time of delivery; some are recalled, at once or about when they are due.
-    async fn send_timed(&mut self, at: usize, count: u64) -> bool {
+    /// Sends a timer message. Some are recalled, either immediately or around their due time.
+    async fn send_timed(&mut self, broker: usize, count: u64) -> bool {
         let value = format!("{}.{count}.timed", self.name);
         let (queue, delay_ms) = (self.rng.random_range(0..QUEUES), self.rng.random_range(1..=TIMER_MS_MAX));
         let due_ms = self.platform.clock.wall_ms() + delay_ms;
-        let asked = if self.rng.random() {
+        let property = if self.rng.random() {
             format!("TIMER_DELAY_MS\u{1}{delay_ms}\u{2}")
         } else {
             format!("TIMER_DELIVER_MS\u{1}{due_ms}\u{2}")
         };
-        let send = self.message(&value, &asked, queue);
-        let told = self.ask(at, &value, send).await;
-        let Some(answer) = told.as_ref().ok().filter(|answer| answer.code == code::SUCCESS) else {
-            return self.not_sent(&value, &told);
+        let send = self.message(&value, &property, queue);
+        let result = self.call(broker, &value, send).await;
+        let Some(response) = result.as_ref().ok().filter(|response| response.code == code::SUCCESS) else {
+            return self.record_failure(&value, &result);
         };
         self.ledger.delayed(&value, due_ms);
-        let Some(handle) = answer.ext.get("recallHandle").map(str::to_owned) else {
-            return true; // it was due when it came
+        let Some(handle) = response.ext.get("recallHandle").map(str::to_owned) else {
+            return true; // it was already due
         };
         if self.rng.random_ratio(1, 3) {
             let pause_ms = if self.rng.random() { 0 } else { delay_ms };
             sleep(Duration::from_millis(pause_ms)).await;
-            return self.recall(at, &value, &handle).await;
+            return self.recall(broker, &value, &handle).await;
         }
         true
     }
 
-    async fn recall(&mut self, at: usize, value: &str, handle: &str) -> bool {
+    async fn recall(&mut self, broker: usize, value: &str, handle: &str) -> bool {
         let recall = Command::request(request::RECALL_MESSAGE)
             .with("producerGroup", "PG")
             .with("topic", TOPIC)
             .with("recallHandle", handle);
-        let told = self.ask(at, "recall", recall).await;
-        match &told {
-            Ok(answer) if answer.code == code::SUCCESS => self.ledger.recalled(value, true),
-            // It has come, or is still to come.
-            Ok(answer) if answer.code == code::ILLEGAL_OPERATION => {}
+        let result = self.call(broker, "recall", recall).await;
+        match &result {
+            Ok(response) if response.code == code::SUCCESS => self.ledger.recalled(value, true),
+            // The recall was too late, so the message is or will be delivered.
+            Ok(response) if response.code == code::ILLEGAL_OPERATION => {}
             _ => self.ledger.recalled(value, false),
         }
-        told.is_ok_and(|answer| matches!(answer.code, code::SUCCESS | code::ILLEGAL_OPERATION))
+        result.is_ok_and(|response| matches!(response.code, code::SUCCESS | code::ILLEGAL_OPERATION))
     }
 
-    fn not_sent(&self, value: &str, answer: &Result<Command, CallError>) -> bool {
-        if is_none(answer) {
-            self.ledger.refused(value);
+    fn record_failure(&self, value: &str, response: &Result<Command, CallError>) -> bool {
+        if had_no_effect(response) {
+            self.ledger.rejected(value);
         }
         false
     }
@@ -294,33 +293,33 @@ impl Client {
         format!("G-{}", self.name)
     }
 
-    /// Gives a message back that was pulled, once: it comes again after a second, or goes to the dead
-    /// letters.
-    async fn give_back(&mut self, at: usize, shown: &mut Vec<(String, i64)>) -> bool {
-        let (value, offset) = shown.swap_remove(self.rng.random_range(0..shown.len()));
+    /// Sends a pulled message back, once, for a retry after a second or to the dead-letter queue.
+    async fn send_back(&mut self, broker: usize, pulled: &mut Vec<(String, i64)>) -> bool {
+        let (value, offset) = pulled.swap_remove(self.rng.random_range(0..pulled.len()));
         let (is_dead, group) = (self.rng.random_ratio(1, 4), self.group());
         let back = Command::request(request::CONSUMER_SEND_MSG_BACK)
             .with("offset", offset)
             .with("group", &*group)
             .with("delayLevel", if is_dead { -1 } else { 1 })
             .with("unitMode", false);
-        let answer = self.ask(at, "back", back).await;
+        let response = self.call(broker, "back", back).await;
         let topic = if is_dead { names::dlq_topic(&group) } else { names::retry_topic(&group) };
-        let came = match &answer {
-            Ok(answer) if answer.code == code::SUCCESS => Some(true),
-            Ok(answer) if answer.ext.get("outcome") == Some("none") => Some(false),
+        let is_stored = match &response {
+            Ok(response) if response.code == code::SUCCESS => Some(true),
+            Ok(response) if response.ext.get("outcome") == Some("none") => Some(false),
             Err(error) if error.is_not_sent() => Some(false),
             _ => None,
         };
-        self.ledger.given_back(&topic, &value, came);
-        came == Some(true)
+        self.ledger.sent_back(&topic, &value, is_stored);
+        is_stored == Some(true)
     }
 
-    async fn pull(&mut self, at: usize, next: &mut [u64], shown: &mut Vec<(String, i64)>) -> bool {
+    async fn pull(&mut self, broker: usize, next: &mut [u64], pulled: &mut Vec<(String, i64)>) -> bool {
         let queue = self.rng.random_range(0..QUEUES);
-        let again = self.rng.random_ratio(1, 6);
-        let from = if again { self.rng.random_range(0..=next[queue as usize]) } else { next[queue as usize] };
-        // Subscription in the request; may wait.
+        let rereads = self.rng.random_ratio(1, 6);
+        let from =
+            if rereads { self.rng.random_range(0..=next[queue as usize]) } else { next[queue as usize] };
+        // 4: the request carries the subscription. 2: the pull may be held.
         let flags = 4 | if self.rng.random() { 2 } else { 0 };
         let pull = Command::request(request::PULL_MESSAGE)
             .with("consumerGroup", self.group())
@@ -334,43 +333,45 @@ impl Client {
             .with("subscription", "*")
             .with("subVersion", 0)
             .with("expressionType", "TAG");
-        let Ok(answer) = self.ask(at, "pull", pull).await else { return false };
-        if answer.code == code::PULL_OFFSET_MOVED {
-            self.ledger
-                .violation(format!("queue {queue}: a place that was served, {from}, is said to be wrong"));
+        let Ok(response) = self.call(broker, "pull", pull).await else { return false };
+        if response.code == code::PULL_OFFSET_MOVED {
+            self.ledger.violation(format!("queue {queue}: valid offset {from} was reported as moved"));
         }
-        let told = answer.ext.get("nextBeginOffset").and_then(|text| text.parse::<u64>().ok());
-        if answer.code != code::SUCCESS {
-            if told.is_some_and(|told| told != from) {
-                self.ledger.violation(format!("queue {queue}: a consumer at {from} is sent to {told:?}"));
+        let next_begin = response.ext.get("nextBeginOffset").and_then(|text| text.parse::<u64>().ok());
+        if response.code != code::SUCCESS {
+            if next_begin.is_some_and(|next_begin| next_begin != from) {
+                self.ledger.violation(format!(
+                    "queue {queue}: an empty pull at {from} moved the consumer to {next_begin:?}"
+                ));
             }
-            return answer.code == code::PULL_NOT_FOUND || answer.code == code::PULL_RETRY_IMMEDIATELY;
+            return response.code == code::PULL_NOT_FOUND || response.code == code::PULL_RETRY_IMMEDIATELY;
         }
-        let mut at = from;
-        for unit in walk(&answer.body) {
-            let read = unit.map_err(drop).and_then(|unit| read_with_offset(unit).ok_or(()));
-            let Ok(((place, value), offset)) = read else {
-                self.ledger.violation(format!("queue {queue}: what a pull at {from} gave cannot be read"));
+        let mut expected = from;
+        for unit in walk(&response.body) {
+            let read = unit.map_err(drop).and_then(|unit| parse_unit_with_offset(unit).ok_or(()));
+            let Ok(((position, value), offset)) = read else {
+                self.ledger
+                    .violation(format!("queue {queue}: the pull at {from} returned a corrupt message"));
                 return false;
             };
-            if place != (queue, at) {
-                self.ledger.violation(format!("a pull of queue {queue} gave {place:?} where {at} is next"));
+            if position != (queue, expected) {
+                self.ledger.violation(format!("queue {queue}: pulled {position:?}, expected {expected}"));
             }
-            self.ledger.shown(place, &value);
-            if place.1 >= next[queue as usize] {
-                shown.push((value, offset));
+            self.ledger.pulled(position, &value);
+            if position.1 >= next[queue as usize] {
+                pulled.push((value, offset));
             }
-            at = place.1 + 1;
+            expected = position.1 + 1;
         }
-        if told != Some(at) {
+        if next_begin != Some(expected) {
             self.ledger
-                .violation(format!("queue {queue}: a consumer is sent to {told:?} where {at} is next"));
+                .violation(format!("queue {queue}: the next offset is {next_begin:?}, expected {expected}"));
         }
-        next[queue as usize] = next[queue as usize].max(at);
+        next[queue as usize] = next[queue as usize].max(expected);
         true
     }
 
-    async fn store_offset(&mut self, at: usize, next: &[u64]) -> bool {
+    async fn store_offset(&mut self, broker: usize, next: &[u64]) -> bool {
         let (queue, group) = (self.rng.random_range(0..QUEUES), self.group());
         let offset = next[queue as usize];
         let store = Command::request(request::UPDATE_CONSUMER_OFFSET)
@@ -378,18 +379,20 @@ impl Client {
             .with("topic", TOPIC)
             .with("queueId", queue)
             .with("commitOffset", offset);
-        let answer = self.ask(at, "offset", store).await;
-        match &answer {
-            Ok(answer) if answer.code == code::SUCCESS => self.ledger.offset_stored(&group, queue, offset),
-            answer if !is_none(answer) => self.ledger.offset_open(&group, queue, offset),
+        let response = self.call(broker, "offset", store).await;
+        match &response {
+            Ok(response) if response.code == code::SUCCESS => {
+                self.ledger.offset_stored(&group, queue, offset)
+            }
+            response if !had_no_effect(response) => self.ledger.offset_unknown(&group, queue, offset),
             _ => {}
         }
-        answer.is_ok_and(|answer| answer.code == code::SUCCESS)
+        response.is_ok_and(|response| response.code == code::SUCCESS)
     }
 }
 
-/// A send of a message with this value, and with so many bytes besides.
-pub fn message(value: &str, more: &str, queue: i32, fill_bytes: usize, born_ms: u64) -> Command {
+/// A send request whose body is `value` followed by `fill_bytes` of padding.
+pub fn message(value: &str, extra: &str, queue: i32, fill_bytes: usize, born_ms: u64) -> Command {
     Command::request(request::SEND_MESSAGE_V2)
         .with("a", "PG")
         .with("b", TOPIC)
@@ -399,27 +402,27 @@ pub fn message(value: &str, more: &str, queue: i32, fill_bytes: usize, born_ms: 
         .with("f", 0)
         .with("g", born_ms)
         .with("h", 0)
-        .with("i", format!("{}\u{1}{value}\u{2}KEYS\u{1}{value}\u{2}{more}", properties::UNIQ_KEY))
+        .with("i", format!("{}\u{1}{value}\u{2}KEYS\u{1}{value}\u{2}{extra}", properties::UNIQ_KEY))
         .with("j", 0)
         .with("k", false)
         .with("m", false)
         .with_body(format!("{value} {}", "x".repeat(fill_bytes)).into_bytes())
 }
 
-/// Whether nothing came of a request, and nothing will.
-fn is_none(answer: &Result<Command, CallError>) -> bool {
-    match answer {
-        Ok(answer) => answer.ext.get("outcome") == Some("none"),
+/// Whether the request certainly had no effect and never will.
+fn had_no_effect(response: &Result<Command, CallError>) -> bool {
+    match response {
+        Ok(response) => response.ext.get("outcome") == Some("none"),
         Err(error) => error.is_not_sent(),
     }
 }
 
-fn read_with_offset(unit: &[u8]) -> Option<((Place, String), i64)> {
-    Some((read(unit)?, parse(unit).ok()?.physical_offset))
+fn parse_unit_with_offset(unit: &[u8]) -> Option<((Position, String), i64)> {
+    Some((parse_unit(unit)?, parse(unit).ok()?.physical_offset))
 }
 
-/// The place and the value of a message.
-pub fn read(unit: &[u8]) -> Option<(Place, String)> {
+/// The queue position and the value of a stored message.
+pub fn parse_unit(unit: &[u8]) -> Option<(Position, String)> {
     let view = parse(unit).ok()?;
     view.verify_body().ok()?;
     let value = String::from_utf8_lossy(view.body).split(' ').next()?.to_owned();

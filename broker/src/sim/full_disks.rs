@@ -1,5 +1,5 @@
-//! Scenario: the disks fill up while every kind of waiting message pins the oldest segment, and nobody frees
-//! any space.
+//! Scenario: the disks fill up while every kind of waiting message pins the oldest segment, and no operator
+//! frees any space.
 
 use std::collections::BTreeMap;
 use std::convert::identity;
@@ -12,13 +12,14 @@ use protocol::message::{id, parse};
 use protocol::pop::{Handle, Origin};
 use protocol::{Command, RequestCode, ResponseCode, names};
 use remoting::Client;
+use simulator::{NODE_COUNT, SEGMENT_BYTES, Stop, WALL_MS};
 use store::{CommitlogOffset, QueueOffset};
 use tokio::time::{Instant, sleep};
 
 use super::clients::{self, QUEUES, TOPIC, message};
-use super::ledger::CLOCKS_MS;
-use super::machine::{End, SEGMENT_BYTES, WALL_MS, addr};
-use super::world::{COUNT, LOOK, RECOVERY_TIME_MAX, World};
+use super::ledger::CLOCK_SKEW_MS;
+use super::process::{POLL_INTERVAL, RECOVERY_TIMEOUT, addr};
+use super::world::World;
 use crate::node::Node;
 use crate::state::{Change, GroupConfig, OffsetRow, RELOCATION_SINCE, TopicConfig};
 
@@ -54,8 +55,8 @@ type Expected = BTreeMap<(String, String), std::ops::Range<u64>>;
 /// A message's topic and queue offset -> its value and store time.
 type Delivered = BTreeMap<(String, u64), (String, u64)>;
 
-/// Pins that a client releases later.
-struct Open {
+/// The requests that later release the half message and the popped message.
+struct Releases {
     commit: Command,
     ack: Command,
 }
@@ -66,24 +67,24 @@ impl World {
         let client = self.scenario_client();
         self.prepare_topic().await;
         let mut expected = Expected::new();
-        let open = self.pin_oldest_segment(&client, fill, &mut expected).await;
-        self.send_until_refused(&client, fill).await;
-        // Until now retention has not allowed anything to go.
+        let releases = self.pin_oldest_segment(&client, fill, &mut expected).await;
+        self.send_until_rejected(&client, fill).await;
+        // Until now retention has not been allowed to delete anything.
         let properties = [("cleanFileForciblyEnable".to_owned(), "true".to_owned())].into();
         self.submit(Change::SetProperties { properties, now_ms: 1 }).await;
 
         let (liveness, mut delivered) = (self.check_liveness(identity), Delivered::new());
-        let deadline = Instant::now() + RECOVERY_TIME_MAX;
+        let deadline = Instant::now() + RECOVERY_TIMEOUT;
         while !liveness.is_finished() || self.nodes().iter().any(|node| node.group.log.ends().min.0 == 0) {
-            if !self.ledger.violations().is_empty() {
+            if !self.ledger.is_clean() {
                 return;
             }
             assert!(Instant::now() < deadline, "the oldest segment is never dropped");
             self.collect(&expected, &mut delivered).await;
         }
-        self.restart_with_room().await;
-        self.call(&client, open.commit).await;
-        self.call(&client, open.ack).await;
+        self.restart_with_space().await;
+        self.call(&client, releases.commit).await;
+        self.call(&client, releases.ack).await;
         let end_ms = expected.values().map(|range| range.end).max().unwrap();
         expected.insert((TOPIC.into(), "half".into()), 0..end_ms);
         while self.nodes()[0].now_ms() < end_ms {
@@ -95,10 +96,10 @@ impl World {
 
     /// Waits for a leader at the newest feature level, and creates the topic and a consumer group.
     pub async fn prepare_topic(&self) {
-        let deadline = Instant::now() + RECOVERY_TIME_MAX;
+        let deadline = Instant::now() + RECOVERY_TIMEOUT;
         while self.serving().await.group.raft.view().group_feature_level < RELOCATION_SINCE {
             assert!(Instant::now() < deadline, "the feature level does not rise");
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         let (topics, groups) = (vec![TopicConfig::new(TOPIC, QUEUES, 6)], vec![GroupConfig::new(GROUP)]);
         self.submit(Change::PutTopics { topics, only_new: false, now_ms: 1 }).await;
@@ -107,7 +108,7 @@ impl World {
 
     /// Waits for a leader and returns it.
     pub async fn serving(&self) -> Arc<Node> {
-        self.wait_for_leader().await;
+        self.cluster.wait_for_leader().await;
         Arc::clone(self.leader().expect("a leader is elected"))
     }
 
@@ -126,11 +127,11 @@ impl World {
         response
     }
 
-    async fn pin_oldest_segment(&self, client: &Client, fill: Fill, expected: &mut Expected) -> Open {
+    async fn pin_oldest_segment(&self, client: &Client, fill: Fill, expected: &mut Expected) -> Releases {
         let leader = self.serving().await;
         let mut expect = |topic: &str, value: &str, after_ms: u64, late_ms: u64| {
             let due_ms = leader.now_ms() + after_ms;
-            expected.insert((topic.into(), value.into()), due_ms - CLOCKS_MS..due_ms + late_ms);
+            expected.insert((topic.into(), value.into()), due_ms - CLOCK_SKEW_MS..due_ms + late_ms);
         };
         let send = |value: &str, more: &str, queue, bytes| {
             self.call(client, message(value, more, queue, bytes, leader.now_ms()))
@@ -175,21 +176,22 @@ impl World {
             send(&value, &level, QUEUE, 500).await;
         }
         let commit = Command::request(RequestCode::END_TRANSACTION).with_header(&commit);
-        Open { commit, ack: ack_first(&popped) }
+        Releases { commit, ack: ack_first(&popped) }
     }
 
-    async fn send_until_refused(&self, client: &Client, fill: Fill) {
+    async fn send_until_rejected(&self, client: &Client, fill: Fill) {
         let leader = self.serving().await;
         let segments = if matches!(fill, Fill::SmallDisks | Fill::Followers) { 8 } else { 24 };
         let is_small = |id: u64| fill != Fill::Followers || id != leader.group.node_id();
-        for machine in self.machines.values().filter(|machine| is_small(machine.id)) {
+        for (_, machine) in self.cluster.machines.iter().filter(|(id, _)| is_small(**id)) {
             machine.disk.set_capacity(Some(segments * SEGMENT_BYTES));
         }
         for count in 0.. {
             if fill == Fill::LastByte
                 && leader.group.log.ends().appended >= CommitlogOffset(8 * SEGMENT_BYTES)
             {
-                self.machines
+                self.cluster
+                    .machines
                     .values()
                     .for_each(|machine| machine.disk.set_capacity(Some(machine.disk.used_bytes())));
             }
@@ -202,7 +204,7 @@ impl World {
                 );
                 break;
             }
-            sleep(LOOK / 2).await;
+            sleep(POLL_INTERVAL / 2).await;
         }
         if fill == Fill::LastByte {
             for queue_offset in 0.. {
@@ -217,21 +219,19 @@ impl World {
     }
 
     /// Restarts every broker, so that only what is on disk says where the pinned messages are.
-    async fn restart_with_room(&mut self) {
-        for id in 1..=COUNT {
-            self.machine(id).give_room();
-            self.machines[&id].running.as_ref().unwrap().node.group.raft.checkpoint_now().await.unwrap();
-            self.end(id, End::Kill).await;
+    async fn restart_with_space(&mut self) {
+        for id in 1..=NODE_COUNT {
+            self.cluster.machine(id).free_space();
+            self.node(id).group.raft.checkpoint_now().await.unwrap();
+            self.cluster.stop(id, Stop::Kill).await;
         }
-        for id in 1..=COUNT {
-            self.start(id).await;
-        }
+        self.cluster.start_all().await;
     }
 
     /// Reads new deliveries before retention deletes them.
     async fn collect(&mut self, expected: &Expected, delivered: &mut Delivered) {
-        sleep(5 * LOOK).await;
-        self.look().await;
+        sleep(5 * POLL_INTERVAL).await;
+        self.cluster.check_nodes().await;
         let node = self.serving().await;
         let topics: std::collections::BTreeSet<_> = expected.keys().map(|(topic, _)| topic).collect();
         for topic in topics {
@@ -241,7 +241,7 @@ impl World {
                 delivered.entry((topic.clone(), offset)).or_insert_with(|| {
                     let unit = queue.unit(QueueOffset(offset)).unwrap().unwrap();
                     let bytes = node.group.log.slice(unit.offset, unit.size).unwrap();
-                    (clients::read(&bytes).unwrap().1, parse(&bytes).unwrap().store_timestamp_ms as u64)
+                    (clients::parse_unit(&bytes).unwrap().1, parse(&bytes).unwrap().store_timestamp_ms as u64)
                 });
             }
         }

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig};
+use simulator::{NODE_COUNT, WALL_MS};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::clients::{QUEUES, TOPIC, message};
 use super::ledger::Ledger;
-use super::machine::{WALL_MS, addr};
-use super::world::{COUNT, LOOK, World};
+use super::process::{POLL_INTERVAL, addr, client_platform};
+use super::world::World;
 
 /// The time after the last fault within which both must have happened.
 pub const LIVENESS_BOUND: Duration = Duration::from_secs(60);
@@ -36,7 +37,7 @@ impl World {
     /// Starts the check. The task ends when the group has passed it, or has failed it and a violation is
     /// recorded.
     pub fn check_liveness(&self, sign: Signer) -> JoinHandle<()> {
-        let client = Client::new(self.client_platform(PROBE), ClientConfig::default(), None);
+        let client = Client::new(client_platform(&self.cluster, PROBE), ClientConfig::default(), None);
         let mut probe =
             Probe { client, ledger: self.ledger.clone(), sign, sends: 0, waiting_for: String::new() };
         let deadline = Instant::now() + LIVENESS_BOUND;
@@ -52,13 +53,13 @@ impl World {
 
     /// A client for a scenario's own requests.
     pub fn scenario_client(&self) -> Arc<Client> {
-        Arc::new(Client::new(self.client_platform(PROBE + 1), ClientConfig::default(), None))
+        Arc::new(Client::new(client_platform(&self.cluster, PROBE + 1), ClientConfig::default(), None))
     }
 }
 
 impl Probe {
     async fn run(&mut self) {
-        for broker in 1..=COUNT {
+        for broker in 1..=NODE_COUNT {
             for queue in 0..QUEUES {
                 let last = self.send(broker, queue).await;
                 self.consume(broker, queue, last).await;
@@ -78,7 +79,7 @@ impl Probe {
                 self.ledger.acknowledged(&value, (queue, offset));
                 return offset;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -91,7 +92,7 @@ impl Probe {
             let response = response.filter(|response| advances.contains(&response.code));
             match response.and_then(|response| number(&response, "nextBeginOffset")) {
                 Some(offset) if offset > next => next = offset,
-                _ => sleep(LOOK).await,
+                _ => sleep(POLL_INTERVAL).await,
             }
         }
     }

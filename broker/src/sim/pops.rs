@@ -1,5 +1,5 @@
-//! Consumers that pop in a simulated group: what they had acknowledged never comes again, nothing comes
-//! before its time, and in the end every message was acknowledged.
+//! Simulated pop consumers. An acked message must never return, an unacked one must not return early, and
+//! every message must be acked in the end.
 
 use std::time::Duration;
 
@@ -19,34 +19,33 @@ use tokio::time::{Instant, sleep};
 
 use super::clients::{self, TOPIC};
 use super::ledger::{INVISIBLE_MS, Ledger};
-use super::machine::addr;
-use super::world::{COUNT, LOOK, RECOVERY_TIME_MAX, World};
+use super::process::{POLL_INTERVAL, RECOVERY_TIMEOUT, addrs, client_platform};
+use super::world::World;
 
-/// All pop as one group.
+/// The consumer group of all pop consumers.
 const GROUP: &str = "Poppers";
-/// For which some ask instead.
-const CHANGED_MS: i64 = 4_000;
-/// A pop waits so long for a message.
+/// The invisibility time that some consumers switch to.
+const EXTENDED_INVISIBLE_MS: i64 = 4_000;
+/// Long-poll timeout of a pop.
 const POLL_MS: i64 = 400;
-/// An answer is given up after so long.
-const PATIENCE: Duration = Duration::from_secs(4);
-/// The longest time between two requests of a consumer, in milliseconds.
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+/// Maximum pause between a consumer's pops, in milliseconds.
 const PAUSE_MS_MAX: u64 = 40;
 
-/// One consumer.
-pub struct Popper {
+/// A simulated pop consumer.
+pub struct PopConsumer {
     pub name: String,
     pub remoting: Remoting,
     pub brokers: Vec<String>,
     pub ledger: Ledger,
     pub trace: Trace,
     pub rng: StdRng,
-    /// From then on it is done with every message at once, and goes on until all are.
-    pub is_over: watch::Receiver<bool>,
+    /// Once set, the consumer acks every message immediately, and stops when none is left.
+    pub is_draining: watch::Receiver<bool>,
 }
 
-/// A message that a consumer was given.
-struct Popped {
+/// A message returned by a pop.
+struct PoppedMessage {
     value: String,
     topic: String,
     queue_id: i32,
@@ -54,13 +53,13 @@ struct Popped {
     handle: Handle,
 }
 
-impl Popper {
-    /// Pops until everything that was sent is acknowledged.
+impl PopConsumer {
+    /// Pops until every message has been acked.
     pub async fn run(mut self) {
-        let mut at = 0;
-        while !*self.is_over.borrow() || self.ledger.unpopped().is_some() {
-            let begun = Instant::now();
-            match self.pop(at).await {
+        let mut broker = 0;
+        while !*self.is_draining.borrow() || self.ledger.first_unconsumed().is_some() {
+            let requested_at = Instant::now();
+            match self.pop(broker).await {
                 Some(messages) => {
                     for message in messages {
                         tracing::trace!(
@@ -70,31 +69,31 @@ impl Popper {
                             message.offset,
                             "popped"
                         );
-                        self.ledger.popped(&message.value, message.handle.pop_ms, begun);
-                        self.consume(at, message).await;
+                        self.ledger.popped(&message.value, message.handle.pop_ms, requested_at);
+                        self.consume(broker, message).await;
                     }
                 }
-                None => at = self.rng.random_range(0..self.brokers.len()),
+                None => broker = self.rng.random_range(0..self.brokers.len()),
             }
             sleep(Duration::from_millis(self.rng.random_range(0..=PAUSE_MS_MAX))).await;
         }
         self.remoting.shutdown().await;
     }
 
-    async fn ask(&mut self, at: usize, what: &str, request: Command) -> Option<Command> {
-        let answer = self.remoting.call(&self.brokers[at], request, PATIENCE).await;
-        let told = match &answer {
-            Ok(answer) => format!("{what} {} {:?} {:?}", answer.code, answer.remark, answer.ext),
+    async fn call(&mut self, broker: usize, what: &str, request: Command) -> Option<Command> {
+        let response = self.remoting.call(&self.brokers[broker], request, CALL_TIMEOUT).await;
+        let summary = match &response {
+            Ok(response) => format!("{what} {} {:?} {:?}", response.code, response.remark, response.ext),
             Err(error) => format!("{what} {error}"),
         };
-        tracing::trace!(name = self.name, broker = at + 1, "{told}");
-        self.trace.record(&self.name, told.as_bytes());
-        answer.ok()
+        tracing::trace!(name = self.name, broker = broker + 1, "{summary}");
+        self.trace.record(&self.name, summary.as_bytes());
+        response.ok()
     }
 
-    /// `None` if somebody else should be asked.
-    async fn pop(&mut self, at: usize) -> Option<Vec<Popped>> {
-        let asked = PopRequest {
+    /// Returns `None` if another broker should be tried.
+    async fn pop(&mut self, broker: usize) -> Option<Vec<PoppedMessage>> {
+        let header = PopRequest {
             consumer_group: GROUP.into(),
             topic: TOPIC.into(),
             queue_id: -1,
@@ -103,20 +102,21 @@ impl Popper {
             poll_ms: POLL_MS,
             ..PopRequest::default()
         };
-        let answer = self.ask(at, "pop", Command::request(request::POP_MESSAGE).with_header(&asked)).await?;
-        match answer.code {
-            code::SUCCESS => Some(Self::read(&answer)),
+        let response =
+            self.call(broker, "pop", Command::request(request::POP_MESSAGE).with_header(&header)).await?;
+        match response.code {
+            code::SUCCESS => Some(Self::parse_response(&response)),
             code::POLLING_TIMEOUT => Some(Vec::new()),
             _ => None,
         }
     }
 
-    fn read(answer: &Command) -> Vec<Popped> {
-        let header = PopResponse::read(answer).unwrap();
+    fn parse_response(response: &Command) -> Vec<PoppedMessage> {
+        let header = PopResponse::read(response).unwrap();
         let parts = Parts::read(header.start_offsets.as_deref().unwrap(), header.offsets.as_deref().unwrap());
-        let units = message::walk(&answer.body).map(|unit| message::parse(unit.unwrap()).unwrap());
+        let units = message::walk(&response.body).map(|unit| message::parse(unit.unwrap()).unwrap());
         let popped = |view: MessageView<'_>| {
-            let value = clients::read(view.unit).unwrap().1;
+            let value = clients::parse_unit(view.unit).unwrap().1;
             let handle = view.property(properties::POP_CK).map_or_else(
                 || Handle {
                     start_offset: parts.0[&(Origin::Topic, view.queue_id)].start_offset,
@@ -131,22 +131,22 @@ impl Popper {
                 |handle| handle.parse().unwrap(),
             );
             let topic = handle.origin.real_topic(GROUP, TOPIC);
-            Popped { value, topic, queue_id: view.queue_id, offset: view.queue_offset, handle }
+            PoppedMessage { value, topic, queue_id: view.queue_id, offset: view.queue_offset, handle }
         };
         units.map(popped).collect()
     }
 
-    /// Mostly it is done at once; now and then it is slow, wants more time, or forgets about it.
-    async fn consume(&mut self, at: usize, mut message: Popped) {
-        if !*self.is_over.borrow() {
+    /// Usually acks immediately. Sometimes it is slow, extends the invisibility time or drops the message.
+    async fn consume(&mut self, broker: usize, mut message: PoppedMessage) {
+        if !*self.is_draining.borrow() {
             match self.rng.random_range(0..12) {
                 0 => return,
                 1 => sleep(Duration::from_millis(self.rng.random_range(0..2 * INVISIBLE_MS as u64))).await,
-                2 if !self.change(at, &mut message).await => return,
+                2 if !self.extend(broker, &mut message).await => return,
                 _ => {}
             }
         }
-        let asked = AckRequest {
+        let header = AckRequest {
             consumer_group: GROUP.into(),
             topic: message.topic,
             queue_id: message.queue_id,
@@ -154,74 +154,72 @@ impl Popper {
             handle: message.handle.to_string(),
         };
         let what = format!("ack {}", message.value);
-        let answer = self.ask(at, &what, Command::request(request::ACK_MESSAGE).with_header(&asked)).await;
-        match answer.map(|answer| answer.code) {
+        let response =
+            self.call(broker, &what, Command::request(request::ACK_MESSAGE).with_header(&header)).await;
+        match response.map(|response| response.code) {
             Some(code::SUCCESS) => self.ledger.pop_acknowledged(&message.value),
             Some(code::NO_MESSAGE) => {}
-            _ => self.ledger.perhaps_acknowledged(&message.value),
+            _ => self.ledger.pop_ack_unknown(&message.value),
         }
     }
 
-    /// Whether the consumer has the message for another time now.
-    async fn change(&mut self, at: usize, message: &mut Popped) -> bool {
-        let asked = ChangeInvisibleRequest {
+    /// Extends the message's invisibility time, and returns whether that succeeded.
+    async fn extend(&mut self, broker: usize, message: &mut PoppedMessage) -> bool {
+        let header = ChangeInvisibleRequest {
             consumer_group: GROUP.into(),
             topic: message.topic.clone(),
             queue_id: message.queue_id,
             handle: message.handle.to_string(),
             offset: message.offset,
-            invisible_ms: CHANGED_MS,
+            invisible_ms: EXTENDED_INVISIBLE_MS,
             suspend: false,
         };
         let what = format!("change {}", message.value);
-        let change = Command::request(request::CHANGE_MESSAGE_INVISIBLETIME).with_header(&asked);
-        let answer = self.ask(at, &what, change).await;
-        let Some(answer) = answer.filter(|answer| answer.code == code::SUCCESS) else { return false };
-        message.handle.pop_ms = ChangeInvisibleResponse::read(&answer).unwrap().pop_ms;
+        let change = Command::request(request::CHANGE_MESSAGE_INVISIBLETIME).with_header(&header);
+        let response = self.call(broker, &what, change).await;
+        let Some(response) = response.filter(|response| response.code == code::SUCCESS) else { return false };
+        message.handle.pop_ms = ChangeInvisibleResponse::read(&response).unwrap().pop_ms;
         true
     }
 }
 
 impl World {
-    /// Starts consumers that pop.
-    pub fn start_poppers(&self, count: u64) -> (watch::Sender<bool>, Vec<JoinHandle<()>>) {
-        let (over, is_over) = watch::channel(false);
-        let poppers = (0..count).map(|number| {
+    /// Starts `count` pop consumers, and returns the switch that makes them drain.
+    pub fn start_pop_consumers(&self, count: u64) -> (watch::Sender<bool>, Vec<JoinHandle<()>>) {
+        let (drain, is_draining) = watch::channel(false);
+        let consumers = (0..count).map(|number| {
             let name = format!("p{number}");
-            let popper = Popper {
-                rng: SeededRng(self.seed).rng(&name),
+            let consumer = PopConsumer {
+                rng: SeededRng(self.cluster.seed).rng(&name),
                 name,
-                remoting: Remoting::new(self.client_platform(10 + number), ClientConfig::default(), None),
-                brokers: (1..=COUNT).map(addr).collect(),
+                remoting: Remoting::new(
+                    client_platform(&self.cluster, 10 + number),
+                    ClientConfig::default(),
+                    None,
+                ),
+                brokers: addrs(),
                 ledger: self.ledger.clone(),
-                trace: self.trace.clone(),
-                is_over: is_over.clone(),
+                trace: self.cluster.trace.clone(),
+                is_draining: is_draining.clone(),
             };
-            tokio::spawn(popper.run())
+            tokio::spawn(consumer.run())
         });
-        (over, poppers.collect())
+        (drain, consumers.collect())
     }
 
-    /// They end when nothing is left that somebody was told is stored.
-    pub async fn end_poppers(&mut self, poppers: Vec<JoinHandle<()>>) {
-        let deadline = Instant::now() + RECOVERY_TIME_MAX;
-        while !poppers.iter().all(JoinHandle::is_finished) {
-            // A cut of the power may still be to come.
-            self.look().await;
-            for id in 1..=COUNT {
-                if self.machines[&id].running.is_none() {
-                    self.start(id).await;
-                }
-            }
-            if !self.ledger.violations().is_empty() || Instant::now() > deadline {
+    /// Waits until the consumers have acked every acknowledged message.
+    pub async fn drain_pop_consumers(&mut self, consumers: Vec<JoinHandle<()>>) {
+        let deadline = Instant::now() + RECOVERY_TIMEOUT;
+        while !consumers.iter().all(JoinHandle::is_finished) {
+            self.cluster.restart_failed().await;
+            if !self.ledger.is_clean() || Instant::now() > deadline {
                 break;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
-        if let Some(left) = self.ledger.unpopped().filter(|_| Instant::now() > deadline) {
-            self.ledger
-                .violation(format!("{left} is stored, and was not popped within {RECOVERY_TIME_MAX:?}"));
+        if let Some(value) = self.ledger.first_unconsumed().filter(|_| Instant::now() > deadline) {
+            self.ledger.violation(format!("{value} was not popped within {RECOVERY_TIMEOUT:?}"));
         }
-        poppers.iter().for_each(JoinHandle::abort);
+        consumers.iter().for_each(JoinHandle::abort);
     }
 }

@@ -1,21 +1,18 @@
 //! Retention under disk pressure: the group keeps one log start, whichever disks fill up.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use platform::sim::{SimClock, SimNet, SimTasks, Trace};
-use platform::{Platform, RngSource, SeededRng, Tasks};
 use protocol::command::admin::GetConsumeStats;
 use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig};
+use simulator::{Ledger, SEGMENT_BYTES, Stop, WALL_MS};
 use store::CommitlogOffset;
-use store::sim::SimDisk;
 use tokio::time::{Instant, sleep};
 use web::metrics::Format;
 
 use super::clients::{TOPIC, message};
-use super::machine::{End, Machine, SEGMENT_BYTES, WALL_MS, addr, ip};
+use super::process::{Brokers, Cluster, addr, client_platform};
 use crate::consumer::progress;
 use crate::events::observer::alarms;
 use crate::housekeeping::drain::quorum_risk;
@@ -33,36 +30,24 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Three brokers with forced deletion enabled, and a client.
-struct Cluster {
-    machines: BTreeMap<u64, Machine>,
-    net: SimNet,
+struct Fixture {
+    cluster: Cluster,
     client: Client,
     started: Instant,
 }
 
-impl Cluster {
+impl Fixture {
     /// Starts the group and stores [`MESSAGES`] messages in queue 0.
     async fn start() -> Self {
-        super::begin();
-        let rng = SeededRng(SEED);
-        let net = SimNet::new(rng.rng("net"), 2, Trace::default());
-        let platform = Platform {
-            disk: Arc::new(SimDisk::new()),
-            clock: Arc::new(SimClock::at(WALL_MS)),
-            net: Arc::new(net.host(ip(100))),
-            tasks: Tasks::Simulated(SimTasks::new(rng.rng("steps"), 1)),
-            rng: Arc::new(rng),
-        };
-        let client = Client::new(platform, ClientConfig::default(), None);
-        let machines = NODES.map(|id| (id, Machine::new(id, SEED))).into();
-        let mut cluster = Self { machines, net, client, started: Instant::now() };
-        for id in NODES {
-            cluster.start_node(id).await;
-        }
-        cluster.wait_until("the feature level rises", |node| node.group.has_log_start()).await;
+        simulator::init_logging();
+        let mut cluster = Cluster::new(SEED, Brokers::default(), Ledger::default());
+        let client = Client::new(client_platform(&cluster, 0), ClientConfig::default(), None);
+        cluster.start_all().await;
+        let fixture = Self { cluster, client, started: Instant::now() };
+        fixture.wait_until("the feature level rises", |node| node.group.has_log_start()).await;
         let properties = [("cleanFileForciblyEnable".to_owned(), "true".to_owned())].into();
-        cluster.submit(Change::SetProperties { properties, now_ms: 1 }).await;
-        cluster
+        fixture.submit(Change::SetProperties { properties, now_ms: 1 }).await;
+        fixture
             .submit(Change::PutTopics {
                 topics: vec![TopicConfig::new(TOPIC, 2, 6)],
                 only_new: false,
@@ -70,35 +55,24 @@ impl Cluster {
             })
             .await;
         let groups = ["CG", "slow", "fast"].map(GroupConfig::new).into();
-        cluster.submit(Change::PutGroups { groups, only_new: false, now_ms: 1 }).await;
+        fixture.submit(Change::PutGroups { groups, only_new: false, now_ms: 1 }).await;
         for _ in 0..MESSAGES {
-            assert!(cluster.send().await);
+            assert!(fixture.send().await);
         }
-        cluster.wait_until("all messages are applied", |node| ends(node).1 == MESSAGES).await;
-        cluster
-    }
-
-    async fn start_node(&mut self, id: u64) {
-        let now_ms = self.started.elapsed().as_millis() as u64;
-        self.machines.get_mut(&id).unwrap().start(3, &self.net, now_ms).await.unwrap();
-    }
-
-    async fn kill(&mut self, id: u64) {
-        self.machines.get_mut(&id).unwrap().end(End::Kill, &self.net, SEED).await.unwrap();
+        fixture.wait_until("all messages are applied", |node| ends(node).1 == MESSAGES).await;
+        fixture
     }
 
     async fn stop(mut self) {
-        for id in NODES {
-            self.kill(id).await;
-        }
+        assert_eq!(self.cluster.finish().await.violations, [""; 0]);
     }
 
     fn node(&self, id: u64) -> &Arc<Node> {
-        &self.machines[&id].running.as_ref().unwrap().node
+        &self.cluster.process(id).node
     }
 
     fn running(&self) -> impl Iterator<Item = &Arc<Node>> {
-        self.machines.values().filter_map(|machine| Some(&machine.running.as_ref()?.node))
+        self.cluster.processes().map(|(_, process)| &process.node)
     }
 
     /// The leader, then the followers.
@@ -113,7 +87,7 @@ impl Cluster {
         wait(what, || self.running().all(|node| holds(node))).await;
     }
 
-    /// Waits until every node has deleted the same messages, and some, and no disk asks for more. Returns the
+    /// Waits until every node has deleted the same messages and no disk is above its limit. Returns the new
     /// min offset.
     async fn wait_for_common_start(&self) -> i64 {
         self.wait_until("all nodes have the same start", |node| {
@@ -133,7 +107,7 @@ impl Cluster {
 
     /// Shrinks a disk so that it is `percent` full.
     fn fill(&self, id: u64, percent: u64) {
-        let disk = &self.machines[&id].disk;
+        let disk = &self.cluster.machines[&id].disk;
         disk.set_capacity(Some(disk.used_bytes() * 100 / percent));
     }
 
@@ -187,137 +161,131 @@ async fn wait(what: &str, holds: impl Fn() -> bool) {
 
 #[tokio::test(start_paused = true)]
 async fn a_pull_of_a_deleted_message_is_answered_at_once_when_all_disks_fill() {
-    let cluster = Cluster::start().await;
-    let [leader, ..] = cluster.roles().await;
+    let fixture = Fixture::start().await;
+    let [leader, ..] = fixture.roles().await;
     for id in NODES {
-        cluster.fill(id, 88);
+        fixture.fill(id, 88);
     }
-    wait("the leader deletes a message", || ends(cluster.node(leader)).0 > 0).await;
-    assert_eq!(cluster.pull_first(leader).await.code, ResponseCode::PULL_OFFSET_MOVED);
-    let min = cluster.wait_for_common_start().await;
-    cluster.assert_every_node_moves_consumers_to(min).await;
-    cluster.stop().await;
+    wait("the leader deletes a message", || ends(fixture.node(leader)).0 > 0).await;
+    assert_eq!(fixture.pull_first(leader).await.code, ResponseCode::PULL_OFFSET_MOVED);
+    let min = fixture.wait_for_common_start().await;
+    fixture.assert_every_node_moves_consumers_to(min).await;
+    fixture.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_small_disk_advances_the_start_on_all_nodes_and_a_restart_does_not_move_it() {
-    let mut cluster = Cluster::start().await;
-    let [leader, small, _] = cluster.roles().await;
-    cluster.fill(small, 88);
-    let min = cluster.wait_for_common_start().await;
+    let mut fixture = Fixture::start().await;
+    let [leader, small, _] = fixture.roles().await;
+    fixture.fill(small, 88);
+    let min = fixture.wait_for_common_start().await;
     assert!((1..MESSAGES / 4).contains(&min), "deleted {min} messages to free 3 % of one disk");
-    cluster.kill(small).await;
-    cluster.start_node(small).await;
-    while cluster.node(leader).group.transfer_leadership(small, CALL_TIMEOUT).await.is_err() {
-        assert!(cluster.started.elapsed() < WAIT_TIMEOUT, "the restarted node never takes over");
+    fixture.cluster.stop(small, Stop::Kill).await;
+    fixture.cluster.start(small).await;
+    while fixture.node(leader).group.transfer_leadership(small, CALL_TIMEOUT).await.is_err() {
+        assert!(fixture.started.elapsed() < WAIT_TIMEOUT, "the restarted node never takes over");
         sleep(CALL_TIMEOUT).await;
     }
-    assert_eq!(cluster.roles().await[0], small);
-    cluster.assert_every_node_moves_consumers_to(min).await;
-    cluster.stop().await;
+    assert_eq!(fixture.roles().await[0], small);
+    fixture.assert_every_node_moves_consumers_to(min).await;
+    fixture.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_cut_off_deletes_nothing() {
-    let cluster = Cluster::start().await;
-    let [leader, isolated, other] = cluster.roles().await;
-    let cut = |is_cut| {
-        for peer in [leader, other] {
-            cluster.net.set_cut(ip(peer), ip(isolated), is_cut);
-            cluster.net.set_cut(ip(isolated), ip(peer), is_cut);
-        }
-    };
-    cut(true);
-    cluster.fill(isolated, 88);
+    let fixture = Fixture::start().await;
+    let [_, isolated, _] = fixture.roles().await;
+    fixture.cluster.isolate(isolated);
+    fixture.fill(isolated, 88);
     sleep(Duration::from_secs(35)).await;
-    assert_eq!(cluster.node(isolated).group.log.ends().min, CommitlogOffset(0));
-    cut(false);
-    cluster.wait_for_common_start().await;
-    cluster.stop().await;
+    assert_eq!(fixture.node(isolated).group.log.ends().min, CommitlogOffset(0));
+    fixture.cluster.heal();
+    fixture.wait_for_common_start().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_too_full_to_append_the_new_start_still_frees_its_disk() {
-    let cluster = Cluster::start().await;
-    let [_, full, _] = cluster.roles().await;
-    cluster.fill(full, 99);
+    let fixture = Fixture::start().await;
+    let [_, full, _] = fixture.roles().await;
+    fixture.fill(full, 99);
     let mut sent = MESSAGES;
-    while sent - ends(cluster.node(full)).1 < 3 {
-        assert!(cluster.send().await);
+    while sent - ends(fixture.node(full)).1 < 3 {
+        assert!(fixture.send().await);
         sent += 1;
         assert!(sent < MESSAGES + 30, "the follower had room after all");
     }
-    cluster.wait_for_common_start().await;
-    assert_eq!(ends(cluster.node(full)).1, sent);
-    cluster.stop().await;
+    fixture.wait_for_common_start().await;
+    assert_eq!(ends(fixture.node(full)).1, sent);
+    fixture.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_group_whose_followers_are_both_too_full_to_commit_recovers() {
-    let cluster = Cluster::start().await;
-    let [_, one, other] = cluster.roles().await;
-    cluster.fill(one, 99);
-    cluster.fill(other, 99);
+    let fixture = Fixture::start().await;
+    let [_, one, other] = fixture.roles().await;
+    fixture.fill(one, 99);
+    fixture.fill(other, 99);
     let mut acknowledged = 0;
-    while cluster.send().await {
+    while fixture.send().await {
         acknowledged += 1;
         assert!(acknowledged < 30, "the followers had room after all");
     }
-    let min = cluster.wait_for_common_start().await;
-    assert!(cluster.send().await);
-    cluster.assert_every_node_moves_consumers_to(min).await;
-    cluster.stop().await;
+    let min = fixture.wait_for_common_start().await;
+    assert!(fixture.send().await);
+    fixture.assert_every_node_moves_consumers_to(min).await;
+    fixture.stop().await;
 }
 
 /// A store from before the start was replicated may begin later than the others.
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_lacks_retained_messages_moves_nobody_past_them() {
-    let cluster = Cluster::start().await;
-    let [short, ..] = cluster.roles().await;
-    cluster.node(short).group.raft.purge_before(CommitlogOffset(4 * SEGMENT_BYTES)).await.unwrap();
+async fn a_leader_that_lacks_retained_messages_moves_no_consumer_past_them() {
+    let fixture = Fixture::start().await;
+    let [short, ..] = fixture.roles().await;
+    fixture.node(short).group.raft.purge_before(CommitlogOffset(4 * SEGMENT_BYTES)).await.unwrap();
     loop {
-        let response = cluster.pull_first(short).await;
+        let response = fixture.pull_first(short).await;
         assert_ne!(response.code, ResponseCode::PULL_OFFSET_MOVED);
         if response.code == ResponseCode::SUCCESS {
             break;
         }
-        assert!(cluster.started.elapsed() < WAIT_TIMEOUT, "{response:?}");
+        assert!(fixture.started.elapsed() < WAIT_TIMEOUT, "{response:?}");
     }
-    assert!(cluster.running().all(|node| node.group.log_start().0 == 0));
+    assert!(fixture.running().all(|node| node.group.log_start().0 == 0));
     // Otherwise a rolling restart could not go on until retention has caught up.
-    let [leader, ..] = cluster.roles().await;
-    assert_eq!(quorum_risk(cluster.node(leader)).await, None);
-    let node = cluster.node(short);
+    let [leader, ..] = fixture.roles().await;
+    assert_eq!(quorum_risk(fixture.node(leader)).await, None);
+    let node = fixture.node(short);
     assert!(!alarms(node, &node.group.raft.view()).iter().any(|alarm| alarm.contains("lacks")));
-    cluster.stop().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_start_rises_to_the_leaders_first_entry_if_no_node_has_more() {
-    let cluster = Cluster::start().await;
-    let [leader, one, other] = cluster.roles().await;
+    let fixture = Fixture::start().await;
+    let [leader, one, other] = fixture.roles().await;
     for id in [one, other, leader] {
-        cluster.node(id).group.raft.purge_before(CommitlogOffset(4 * SEGMENT_BYTES)).await.unwrap();
+        fixture.node(id).group.raft.purge_before(CommitlogOffset(4 * SEGMENT_BYTES)).await.unwrap();
     }
-    let min = cluster.wait_for_common_start().await;
-    cluster.assert_every_node_moves_consumers_to(min).await;
-    cluster.stop().await;
+    let min = fixture.wait_for_common_start().await;
+    fixture.assert_every_node_moves_consumers_to(min).await;
+    fixture.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn deleted_unread_messages_are_reported_and_no_longer_count_as_lag() {
-    let cluster = Cluster::start().await;
+    let fixture = Fixture::start().await;
     let store = |group: &str, queue_offset| {
         let row = OffsetRow { group: group.into(), topic: TOPIC.into(), queue_id: 0, queue_offset };
         Change::StoreOffsets { rows: vec![row], now_ms: 1 }
     };
-    cluster.submit(store("slow", 2)).await;
-    cluster.submit(store("fast", MESSAGES)).await;
-    let [leader, small, _] = cluster.roles().await;
-    cluster.fill(small, 88);
-    let min = cluster.wait_for_common_start().await;
+    fixture.submit(store("slow", 2)).await;
+    fixture.submit(store("fast", MESSAGES)).await;
+    let [leader, small, _] = fixture.roles().await;
+    fixture.fill(small, 88);
+    let min = fixture.wait_for_common_start().await;
 
-    let node = cluster.node(leader);
+    let node = fixture.node(leader);
     let unread_alarms = || {
         let alarms = alarms(node, &node.group.raft.view()).into_iter();
         alarms.filter(|alarm| alarm.contains("had not read")).collect::<Vec<_>>()
@@ -352,10 +320,10 @@ async fn deleted_unread_messages_are_reported_and_no_longer_count_as_lag() {
     let later = node.monotonic() + Duration::from_hours(1);
     node.services.deleted_unread.clear_resolved(&node.group, later);
     assert_eq!(unread_alarms(), [alarm.as_str()], "the group is still behind the gap");
-    cluster.submit(store("slow", min)).await;
+    fixture.submit(store("slow", min)).await;
     node.services.deleted_unread.clear_resolved(&node.group, node.monotonic());
-    assert_eq!(unread_alarms(), [alarm.as_str()], "nobody has had time to see it");
+    assert_eq!(unread_alarms(), [alarm.as_str()], "the alarm is too recent to clear");
     node.services.deleted_unread.clear_resolved(&node.group, later);
     assert_eq!(unread_alarms(), [""; 0]);
-    cluster.stop().await;
+    fixture.stop().await;
 }

@@ -1,6 +1,5 @@
-//! Producers of transactions: each begins one after the other, commits it, rolls it back or says nothing, and
-//! answers what brokers ask by what it decided. In the end each committed message is there once, and none of
-//! the others ever was.
+//! Simulated transaction producers. Each sends a half message and then commits it, rolls it back or waits for
+//! the broker's check-back. In the end, every committed message must be stored exactly once, and no other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,75 +16,77 @@ use rand::rngs::StdRng;
 use remoting::{Client as Remoting, Connection, Handler, Responder};
 use tokio::time::{Instant, sleep};
 
-use super::clients::{QUEUES, TOPIC, make_topic};
-use super::ledger::{CLOCKS_MS, Ledger, Stored};
+use super::clients::{QUEUES, TOPIC, create_topic};
+use super::ledger::{CLOCK_SKEW_MS, Ledger, StoredMessage};
 
-/// A producer gives up an answer after so long, and does not know then what became of its request.
-const PATIENCE: Duration = Duration::from_secs(4);
-/// Between two transactions of a producer, in milliseconds.
+/// After this timeout, the outcome of a request is unknown.
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+/// Maximum pause between a producer's transactions, in milliseconds.
 const PAUSE_MS_MAX: u64 = 60;
-/// Brokers hear of it so often.
-const HEARTBEAT: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const GROUP: &str = "TXG";
 
-/// What a producer knows of one of its transactions.
+/// The producer's state of one transaction.
 #[derive(Clone, Copy, Debug, Default)]
-struct Known {
-    /// The half message was acknowledged.
-    is_begun: bool,
-    /// Whether it is committed, and when that was decided by the wall clock.
+struct Transaction {
+    /// Whether the half message was acknowledged.
+    is_prepared: bool,
+    /// Whether to commit, and the wall-clock time of that decision.
     decision: Option<(bool, u64)>,
 }
 
-/// What all producers decided. The first decision on a transaction is the only one.
+/// The decisions of all producers. The first decision on a transaction is final.
 #[derive(Clone, Default)]
-pub struct Decisions(Arc<Mutex<BTreeMap<String, Known>>>);
+pub struct Decisions(Arc<Mutex<BTreeMap<String, Transaction>>>);
 
 impl Decisions {
-    fn books(&self) -> MutexGuard<'_, BTreeMap<String, Known>> {
+    fn transactions(&self) -> MutexGuard<'_, BTreeMap<String, Transaction>> {
         self.0.lock()
     }
 
     fn decide(&self, value: &str, commits: bool, now_ms: u64) -> bool {
-        self.books().entry(value.to_owned()).or_default().decision.get_or_insert((commits, now_ms)).0
+        self.transactions().entry(value.to_owned()).or_default().decision.get_or_insert((commits, now_ms)).0
     }
 
-    fn begun(&self, value: &str) {
-        self.books().entry(value.to_owned()).or_default().is_begun = true;
+    fn mark_prepared(&self, value: &str) {
+        self.transactions().entry(value.to_owned()).or_default().is_prepared = true;
     }
 
-    /// How many were committed by their producers.
+    /// The number of transactions that their producers committed.
     pub fn committed(&self) -> usize {
-        self.books().values().filter(|known| known.decision.is_some_and(|(commits, _)| commits)).count()
+        self.transactions()
+            .values()
+            .filter(|transaction| transaction.decision.is_some_and(|(commits, _)| commits))
+            .count()
     }
 
-    /// Holds what consumers can see in the end against what was decided.
-    pub fn check_end(&self, stored: &[Stored], ledger: &Ledger) {
-        let mut places: BTreeMap<&str, Vec<&Stored>> = BTreeMap::new();
+    /// Checks the final contents of the queues against the decisions.
+    pub fn check_final_state(&self, stored: &[StoredMessage], ledger: &Ledger) {
+        let mut positions: BTreeMap<&str, Vec<&StoredMessage>> = BTreeMap::new();
         for message in stored {
-            places.entry(&message.value).or_default().push(message);
+            positions.entry(&message.value).or_default().push(message);
         }
-        for (value, known) in &*self.books() {
-            let there = places.remove(&**value).unwrap_or_default();
-            let wanted = usize::from(known.decision.is_some_and(|(commits, _)| commits));
-            if there.len() != wanted {
-                let places: Vec<_> = there.iter().map(|message| message.place).collect();
-                ledger.violation(format!("{value}, {known:?}, is at {places:?}"));
+        for (value, transaction) in &*self.transactions() {
+            let copies = positions.remove(&**value).unwrap_or_default();
+            let expected = usize::from(transaction.decision.is_some_and(|(commits, _)| commits));
+            if copies.len() != expected {
+                let positions: Vec<_> = copies.iter().map(|message| message.position).collect();
+                ledger.violation(format!("{value}, {transaction:?}, is at {positions:?}"));
             }
-            for (message, (_, decided_ms)) in there.iter().zip(known.decision) {
-                if message.store_timestamp_ms + CLOCKS_MS < decided_ms {
-                    ledger.violation(format!("{value} was there before it was committed"));
+            for (message, (_, decided_ms)) in copies.iter().zip(transaction.decision) {
+                if message.store_timestamp_ms + CLOCK_SKEW_MS < decided_ms {
+                    ledger.violation(format!("{value} was visible before its commit"));
                 }
             }
         }
-        for value in places.keys().filter(|value| value.strip_suffix(".tx").is_some()) {
-            ledger.violation(format!("nobody sent {value}"));
+        for value in positions.keys().filter(|value| value.strip_suffix(".tx").is_some()) {
+            ledger.violation(format!("no producer sent {value}"));
         }
     }
 }
 
-/// One producer.
-pub struct Transactor {
+/// A simulated transaction producer.
+pub struct TransactionProducer {
     pub name: String,
     pub remoting: Arc<Remoting>,
     pub platform: Platform,
@@ -97,49 +98,56 @@ pub struct Transactor {
     pub stop: watch::Receiver<bool>,
 }
 
-/// Where a half message is.
+/// The position of a half message.
 #[derive(Clone, Copy)]
-struct Half {
+struct HalfMessage {
     queue_offset: i64,
     commitlog_offset: i64,
 }
 
-impl Transactor {
-    /// Begins and ends transactions until it is told to stop, and then answers questions until its task is
-    /// ended.
+impl TransactionProducer {
+    /// Runs transactions until it is stopped, and then keeps responding to check-backs until its task is
+    /// aborted.
     pub async fn run(mut self) {
-        make_topic(&self.remoting, &self.brokers, &self.stop, "").await;
-        let (mut at, mut count, mut beaten) = (0, 0, None);
+        create_topic(&self.remoting, &self.brokers, &self.stop, "").await;
+        let (mut broker, mut count, mut last_heartbeat) = (0, 0, None);
         loop {
-            if beaten.is_none_or(|beaten: Instant| beaten.elapsed() >= HEARTBEAT) {
-                beaten = Some(Instant::now());
-                self.beat().await;
+            if last_heartbeat
+                .is_none_or(|last_heartbeat: Instant| last_heartbeat.elapsed() >= HEARTBEAT_INTERVAL)
+            {
+                last_heartbeat = Some(Instant::now());
+                self.send_heartbeats().await;
             }
             if *self.stop.borrow() {
-                sleep(HEARTBEAT).await;
+                sleep(HEARTBEAT_INTERVAL).await;
                 continue;
             }
             count += 1;
-            if !self.transact(at, count).await || self.rng.random_ratio(1, 12) {
-                at = self.rng.random_range(0..self.brokers.len());
+            if !self.transact(broker, count).await || self.rng.random_ratio(1, 12) {
+                broker = self.rng.random_range(0..self.brokers.len());
             }
             sleep(Duration::from_millis(self.rng.random_range(0..=PAUSE_MS_MAX))).await;
         }
     }
 
-    /// Tells every broker that it can be asked. Those that are gone would hold it up: nobody is waited for.
-    async fn beat(&self) {
+    /// Registers with every broker for check-backs. The heartbeats are one-way, so that a dead broker does
+    /// not block the producer.
+    async fn send_heartbeats(&self) {
         let body = format!(
             r#"{{"clientID":"{}","consumerDataSet":[],"producerDataSet":[{{"groupName":"{GROUP}"}}]}}"#,
             self.name
         );
         for broker in &self.brokers {
-            let beat = Command::request(request::HEART_BEAT).with_body(body.clone().into_bytes());
-            let _ = tokio::time::timeout(HEARTBEAT / 10, self.remoting.oneway(broker, beat.oneway())).await;
+            let heartbeat = Command::request(request::HEART_BEAT).with_body(body.clone().into_bytes());
+            let _ = tokio::time::timeout(
+                HEARTBEAT_INTERVAL / 10,
+                self.remoting.oneway(broker, heartbeat.oneway()),
+            )
+            .await;
         }
     }
 
-    async fn transact(&mut self, at: usize, count: u64) -> bool {
+    async fn transact(&mut self, broker: usize, count: u64) -> bool {
         let value = format!("{}.{count}.tx", self.name);
         let queue = self.rng.random_range(0..QUEUES);
         let half = Command::request(request::SEND_MESSAGE_V2)
@@ -162,91 +170,96 @@ impl Transactor {
             .with("k", false)
             .with("m", false)
             .with_body(format!("{value} ").into_bytes());
-        let answer = self.remoting.call(&self.brokers[at], half, PATIENCE).await;
-        self.note(&value, answer.as_ref().map_or(-1, |answer| answer.code));
-        let Some(half) =
-            answer.ok().filter(|answer| answer.code == code::SUCCESS).and_then(|answer| half_of(&answer))
+        let response = self.remoting.call(&self.brokers[broker], half, CALL_TIMEOUT).await;
+        self.record(&value, response.as_ref().map_or(-1, |response| response.code));
+        let Some(half) = response
+            .ok()
+            .filter(|response| response.code == code::SUCCESS)
+            .and_then(|response| parse_half(&response))
         else {
-            // If it is stored all the same, its producer knows nothing of it.
+            // The half message may be stored anyway, but the producer never ran the transaction.
             self.decisions.decide(&value, false, self.platform.clock.wall_ms());
             return false;
         };
-        self.decisions.begun(&value);
-        let wish = self.rng.random_range(0..4);
-        if wish == 3 {
-            return true; // it says nothing, and decides when it is asked
+        self.decisions.mark_prepared(&value);
+        let action = self.rng.random_range(0..4);
+        if action == 3 {
+            return true; // decide at the check-back
         }
-        let commits = self.decisions.decide(&value, wish != 0, self.platform.clock.wall_ms());
+        let commits = self.decisions.decide(&value, action != 0, self.platform.clock.wall_ms());
         let mut end = end(half, commits, false);
         if self.rng.random_ratio(1, 3) {
             end = end.oneway();
-            let sent = tokio::time::timeout(PATIENCE, self.remoting.oneway(&self.brokers[at], end)).await;
+            let sent =
+                tokio::time::timeout(CALL_TIMEOUT, self.remoting.oneway(&self.brokers[broker], end)).await;
             return matches!(sent, Ok(Ok(())));
         }
-        let answer = self.remoting.call(&self.brokers[at], end, PATIENCE).await;
-        self.note(&value, answer.as_ref().map_or(-1, |answer| answer.code));
-        match answer {
-            Ok(answer) if answer.code == code::SUCCESS => true,
-            Ok(answer) if answer.ext.get("outcome") == Some("unknown") => false,
-            // The broker has no room or no time, or does not lead.
-            Ok(answer) if [code::SYSTEM_BUSY, code::SERVICE_NOT_AVAILABLE].contains(&answer.code) => {
-                if answer.ext.get("outcome") != Some("none") {
-                    self.ledger
-                        .violation(format!("{value} is refused, and who sent it not told that it is open"));
+        let response = self.remoting.call(&self.brokers[broker], end, CALL_TIMEOUT).await;
+        self.record(&value, response.as_ref().map_or(-1, |response| response.code));
+        match response {
+            Ok(response) if response.code == code::SUCCESS => true,
+            Ok(response) if response.ext.get("outcome") == Some("unknown") => false,
+            // The broker is full, busy or not the leader.
+            Ok(response) if [code::SYSTEM_BUSY, code::SERVICE_NOT_AVAILABLE].contains(&response.code) => {
+                if response.ext.get("outcome") != Some("none") {
+                    self.ledger.violation(format!("the end of {value} was rejected without outcome=none"));
                 }
                 false
             }
-            Ok(answer) => {
-                let remark = answer.remark.unwrap_or_default();
-                self.ledger.violation(format!("{value}, commit {commits}, is refused: {remark}"));
+            Ok(response) => {
+                let remark = response.remark.unwrap_or_default();
+                self.ledger
+                    .violation(format!("the end of {value} (commit: {commits}) was rejected: {remark}"));
                 false
             }
             Err(_) => false,
         }
     }
 
-    fn note(&self, value: &str, code: i32) {
+    fn record(&self, value: &str, code: i32) {
         self.trace.record(&self.name, format!("{value} {code}").as_bytes());
     }
 }
 
-fn half_of(answer: &Command) -> Option<Half> {
-    let (_, commitlog_offset) = id::parse_offset_message_id(answer.ext.get("msgId")?).ok()?;
-    Some(Half { queue_offset: answer.ext.required_i64("queueOffset").ok()?, commitlog_offset })
+fn parse_half(response: &Command) -> Option<HalfMessage> {
+    let (_, commitlog_offset) = id::parse_offset_message_id(response.ext.get("msgId")?).ok()?;
+    Some(HalfMessage { queue_offset: response.ext.required_i64("queueOffset").ok()?, commitlog_offset })
 }
 
-fn end(half: Half, commits: bool, was_asked: bool) -> Command {
+fn end(half: HalfMessage, commits: bool, is_check_response: bool) -> Command {
     let header = EndTransaction {
         producer_group: GROUP.to_owned(),
         tran_state_table_offset: half.queue_offset,
         commit_log_offset: half.commitlog_offset,
         commit_or_rollback: if commits { 8 } else { 12 },
-        from_transaction_check: was_asked,
+        from_transaction_check: is_check_response,
         ..EndTransaction::default()
     };
     Command::request(request::END_TRANSACTION).with_header(&header)
 }
 
-/// Answers what brokers ask: by the decision if there is one; of the others every second is committed, if its
-/// producer knows that it was begun.
-pub struct Answers {
+/// Responds to check-backs with the recorded decision. Of the undecided transactions, it commits every other
+/// one.
+pub struct CheckHandler {
     pub decisions: Decisions,
     pub platform: Platform,
 }
 
-impl Handler for Answers {
-    fn on_request(&self, connection: &Arc<Connection>, question: Command, _: Responder) {
-        let Ok(header) = CheckTransactionState::read(&question) else { return };
-        let half =
-            Half { queue_offset: header.tran_state_table_offset, commitlog_offset: header.commit_log_offset };
-        let Ok(view) = message::parse(&question.body) else { return };
+impl Handler for CheckHandler {
+    fn on_request(&self, connection: &Arc<Connection>, check: Command, _: Responder) {
+        let Ok(header) = CheckTransactionState::read(&check) else { return };
+        let half = HalfMessage {
+            queue_offset: header.tran_state_table_offset,
+            commitlog_offset: header.commit_log_offset,
+        };
+        let Ok(view) = message::parse(&check.body) else { return };
         let value = String::from_utf8_lossy(view.body).trim().to_owned();
-        let known = self.decisions.books().get(&value).copied().unwrap_or_default();
-        if !known.is_begun && known.decision.is_none() {
-            return; // its producer still waits for the answer to the half message
+        let transaction = self.decisions.transactions().get(&value).copied().unwrap_or_default();
+        if !transaction.is_prepared && transaction.decision.is_none() {
+            return; // the producer is still waiting for the half message's response
         }
         let commits =
             self.decisions.decide(&value, half.queue_offset % 2 == 0, self.platform.clock.wall_ms());
-        let _ = connection.oneway(end(half, commits, true)); // asked again, if it does not arrive
+        let _ = connection.oneway(end(half, commits, true)); // the broker checks again if this is lost
     }
 }

@@ -8,14 +8,14 @@ use std::time::Duration;
 use protocol::signature::Credentials;
 use protocol::{Command, RequestCode, ResponseCode};
 use raft::Proposal;
+use simulator::{NODE_COUNT, Stop, WALL_MS};
 use store::codec;
-use store::sim::SimDisk;
 use tokio::time::{Instant, sleep};
 
 use super::clients::message;
 use super::liveness::pull;
-use super::machine::{End, WALL_MS, addr, ip};
-use super::world::{COUNT, World};
+use super::process::addr;
+use super::world::World;
 use crate::state::{Change, SetUser, User};
 
 /// Access control requires a secret. The nodes then use TLS, whose randomness does not come from the seed.
@@ -40,22 +40,15 @@ impl World {
         self.check_liveness(sign).await.unwrap();
 
         // The leader or a follower, depending on the seed.
-        let wiped = self.seed % COUNT + 1;
-        self.end(wiped, End::PowerLoss).await;
-        self.machine(wiped).disk = SimDisk::new();
-        self.cut_off(wiped);
-        self.start(wiped).await;
+        let wiped = self.cluster.seed % NODE_COUNT + 1;
+        self.cluster.stop(wiped, Stop::PowerLoss).await;
+        self.cluster.replace_disk(wiped);
+        self.cluster.isolate(wiped);
+        self.cluster.start(wiped).await;
         self.try_unsigned(wiped).await;
-        self.net.heal();
+        self.cluster.net.heal();
         self.try_unsigned(wiped).await;
         self.check_liveness(sign).await.unwrap();
-    }
-
-    fn cut_off(&self, id: u64) {
-        for other in (1..=COUNT).filter(|other| *other != id) {
-            self.net.set_cut(ip(id), ip(other), true);
-            self.net.set_cut(ip(other), ip(id), true);
-        }
     }
 
     async fn try_unsigned(&self, id: u64) {

@@ -57,7 +57,7 @@ struct State {
 enum Step {
     Kill,
     Start,
-    StepDown,
+    Resign,
     /// A connection closes.
     Break(usize),
     Firewall(usize),
@@ -95,7 +95,7 @@ impl Model for Group {
     }
 
     fn actions(&self, _: &State, steps: &mut Vec<Step>) {
-        steps.extend([Step::Kill, Step::Start, Step::StepDown]);
+        steps.extend([Step::Kill, Step::Start, Step::Resign]);
         for id in FOLLOWERS {
             steps.extend([
                 Step::Break(id),
@@ -119,7 +119,7 @@ impl Model for Group {
                 state.is_alive = true;
                 state.starts += 1;
             }
-            Step::StepDown if before.is_alive => state.is_leader = false,
+            Step::Resign if before.is_alive => state.is_leader = false,
             Step::Break(id) if before.breaks < 2 => {
                 state.followers[id].disconnected = true;
                 state.breaks += 1;

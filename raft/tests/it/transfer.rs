@@ -30,7 +30,7 @@ async fn under_load_no_proposal_fails_because_of_a_transfer() {
                         match nodes[target].propose(Proposal::command(Bytes::from(command.clone()))).await {
                             Ok(_) => break,
                             Err(ProposeError::NotLeader { leader: Some(leader) }) => {
-                                target = leader as usize - 1
+                                target = leader as usize - 1;
                             }
                             Err(ProposeError::NotLeader { leader: None }) => tokio::task::yield_now().await,
                             Err(error) => panic!("{command}: {error}"),

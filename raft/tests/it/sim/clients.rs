@@ -1,4 +1,4 @@
-//! Clients of a simulated group: each proposes one thing after the other, and tells the ledger what it heard.
+//! Simulated clients. Each makes one proposal at a time and records the outcome in the ledger.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,20 +15,20 @@ use tokio::time::{sleep, timeout};
 
 use super::ledger::Ledger;
 
-/// A client gives up an answer after so long, and does not know then what became of the proposal.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// Between two proposals of a client, in milliseconds.
+/// After this timeout, the outcome of a proposal is unknown.
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum pause between a client's proposals, in milliseconds.
 const PAUSE_MS_MAX: u64 = 60;
-/// Bytes that make some proposals large.
+/// Maximum padding of the occasional large proposal.
 const FILL_BYTES_MAX: usize = 6_000;
 
-/// Who decides first and proposes later takes up to so long between the two, in milliseconds.
-const DECIDES_BEFORE_MS_MAX: u64 = 2_000;
+/// Maximum delay between a decision and its proposal, in milliseconds.
+const DECISION_DELAY_MS_MAX: u64 = 2_000;
 
-/// The nodes that run, as clients find them.
+/// The running nodes, shared with the clients.
 pub type Nodes = Arc<Mutex<BTreeMap<NodeId, Node>>>;
 
-/// One client.
+/// A simulated client.
 pub struct Client {
     pub name: String,
     pub nodes: Nodes,
@@ -36,12 +36,12 @@ pub struct Client {
     pub trace: Trace,
     pub rng: StdRng,
     pub stop: watch::Receiver<bool>,
-    /// It decides what to propose some time before, by what the leader holds then.
-    pub is_late: bool,
+    /// Reads the leader's term, waits, and then proposes for that term.
+    pub proposes_late: bool,
 }
 
 impl Client {
-    /// Proposes until it is told to stop.
+    /// Proposes until it is stopped.
     pub async fn run(mut self) {
         let mut leader = None;
         let mut count = 0;
@@ -53,15 +53,15 @@ impl Client {
         }
     }
 
-    /// Proposes to `leader` or to whoever is there, and returns who may lead.
+    /// Proposes to `leader`, or to a random node, and returns the likely leader.
     async fn propose(&mut self, id: String, leader: Option<NodeId>) -> Option<NodeId> {
-        let found = {
+        let target = {
             let nodes = self.nodes.lock();
             let any = self.rng.random_range(0..nodes.len().max(1));
             let known = leader.and_then(|leader| Some((leader, nodes.get(&leader)?.clone())));
             known.or_else(|| nodes.iter().nth(any).map(|(id, node)| (*id, node.clone())))
         };
-        let (to, node) = found?;
+        let (to, node) = target?;
         let fill = if self.rng.random_ratio(1, 8) { self.rng.random_range(0..FILL_BYTES_MAX) } else { 8 };
         let record = Bytes::from(id.clone() + &"x".repeat(fill));
         let proposal = if self.rng.random_ratio(1, 3) {
@@ -76,26 +76,28 @@ impl Client {
         } else {
             Proposal::command(record.clone())
         };
-        let mut decided_in = None;
-        if self.is_late {
-            decided_in = Some(node.view().term);
-            sleep(Duration::from_millis(self.rng.random_range(0..=DECIDES_BEFORE_MS_MAX))).await;
+        let mut decision_term = None;
+        if self.proposes_late {
+            decision_term = Some(node.view().term);
+            sleep(Duration::from_millis(self.rng.random_range(0..=DECISION_DELAY_MS_MAX))).await;
         }
-        let outcome = timeout(PATIENCE, node.propose_in(decided_in, proposal)).await;
+        let outcome = timeout(PROPOSE_TIMEOUT, node.propose_in(decision_term, proposal)).await;
         self.trace.record(&id, format!("{to} {outcome:?}").as_bytes());
         match outcome {
             Ok(Ok(receipt)) => {
-                if decided_in.is_some_and(|term| term != receipt.term) {
-                    let text =
-                        format!("{id}is decided in term {decided_in:?}, and proposed in {}", receipt.term);
+                if decision_term.is_some_and(|term| term != receipt.term) {
+                    let text = format!(
+                        "{id}was decided in term {decision_term:?}, but committed in {}",
+                        receipt.term
+                    );
                     self.ledger.violation(text);
                 }
-                self.ledger.acknowledged(to, &record, receipt);
+                self.ledger.acknowledged(to, &record, &receipt);
                 Some(to)
             }
             Err(_) | Ok(Err(ProposeError::Unknown)) => None,
             Ok(Err(error)) => {
-                self.ledger.refused(&record);
+                self.ledger.rejected(&record);
                 if let ProposeError::NotLeader { leader } = error { leader } else { None }
             }
         }
