@@ -6,30 +6,31 @@ use protocol::{ResponseCode as code, perm};
 
 use crate::filter::{self, FilterError, is_sql, replicated};
 use crate::node::Node;
-use crate::node::services::pull::types::{Filter, ForbiddenType, Invalid};
+use crate::node::services::pull::types::Filter;
+use crate::pull::error::{ForbiddenType, InvalidPull};
 use crate::request::Rejection;
 use crate::state::Tables;
 
-fn forbidden<T>(forbidden_type: ForbiddenType, remark: String) -> Result<T, Invalid> {
-    Err(Invalid::Forbidden(forbidden_type, remark))
+fn forbidden<T>(forbidden_type: ForbiddenType, remark: String) -> Result<T, InvalidPull> {
+    Err(InvalidPull::Forbidden(forbidden_type, remark))
 }
 
-fn rejected<T>(code: i32, remark: String) -> Result<T, Invalid> {
-    Err(Invalid::Rejected(Rejection::new(code, remark)))
+fn rejected<T>(code: i32, remark: String) -> Result<T, InvalidPull> {
+    Err(InvalidPull::Rejected(Rejection::new(code, remark)))
 }
 
 /// Validates a pull and returns its filter.
 ///
 /// # Errors
 /// Returns the first check that fails.
-pub fn check(node: &Node, header: &PullRequest) -> Result<Filter, Invalid> {
+pub fn check(node: &Node, header: &PullRequest) -> Result<Filter, InvalidPull> {
     if !perm::is_readable(node.live().identity.permission as i32) {
         let remark = format!("the broker[{}] pulling message is forbidden", node.group.name());
         return forbidden(ForbiddenType::Broker, remark);
     }
     let group_name = &header.consumer_group;
     let tables = node.group.tables();
-    let Some(group) = tables.group(group_name) else { return Err(Invalid::UnknownGroup) };
+    let Some(group) = tables.group(group_name) else { return Err(InvalidPull::UnknownGroup) };
     if !group.consume_enable {
         return forbidden(ForbiddenType::Group, format!("subscription group no permission, {group_name}"));
     }
@@ -55,7 +56,7 @@ pub fn check(node: &Node, header: &PullRequest) -> Result<Filter, Invalid> {
         return inline_filter(node, header);
     }
     let registered = registered_filter(node, &tables, header);
-    if let Err(Invalid::Rejected(rejection)) = &registered
+    if let Err(InvalidPull::Rejected(rejection)) = &registered
         && [code::SUBSCRIPTION_NOT_EXIST, code::SUBSCRIPTION_NOT_LATEST].contains(&rejection.code)
         && group.consume_broadcast_enable
         && tables.may_read(group_name, &header.topic)
@@ -67,7 +68,7 @@ pub fn check(node: &Node, header: &PullRequest) -> Result<Filter, Invalid> {
 }
 
 /// Returns the filter that the group's clients registered in their heartbeats.
-fn registered_filter(node: &Node, tables: &Tables, header: &PullRequest) -> Result<Filter, Invalid> {
+fn registered_filter(node: &Node, tables: &Tables, header: &PullRequest) -> Result<Filter, InvalidPull> {
     let group_name = &header.consumer_group;
     let clients = node.clients();
     if !clients.consumers.is_online(group_name) {
@@ -103,7 +104,7 @@ fn registered_filter(node: &Node, tables: &Tables, header: &PullRequest) -> Resu
 }
 
 /// Returns the filter that the request itself carries.
-fn inline_filter(node: &Node, header: &PullRequest) -> Result<Filter, Invalid> {
+fn inline_filter(node: &Node, header: &PullRequest) -> Result<Filter, InvalidPull> {
     let expression = header.subscription.as_deref().unwrap_or_default();
     if let Some(kind) = header.expression_type.as_deref().filter(|kind| is_sql(Some(kind))) {
         return sql_filter(node, kind, expression, code::SUBSCRIPTION_PARSE_FAILED);
@@ -118,7 +119,12 @@ fn inline_filter(node: &Node, header: &PullRequest) -> Result<Filter, Invalid> {
 }
 
 /// Compiles an SQL92 filter. An invalid expression is rejected with `parse_error_code`.
-fn sql_filter(node: &Node, kind: &str, expression: &str, parse_error_code: i32) -> Result<Filter, Invalid> {
+fn sql_filter(
+    node: &Node,
+    kind: &str,
+    expression: &str,
+    parse_error_code: i32,
+) -> Result<Filter, InvalidPull> {
     match filter::compile(node, kind, expression) {
         Ok(expression) => Ok(Filter::Sql(expression)),
         Err(error @ FilterError::Disabled) => rejected(code::SYSTEM_ERROR, error.to_string()),

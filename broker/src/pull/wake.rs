@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use crate::node::Node;
 use crate::node::services::pull::types::HeldPull;
 use crate::node::ticks::Ticks;
-use crate::pull;
+use crate::pull::requests;
 
 /// How often to scan for expired pulls.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
@@ -17,7 +17,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 /// Resumes woken pulls in the order in which they were woken.
 pub async fn wake_pulls(node: Arc<Node>, mut woken: mpsc::UnboundedReceiver<HeldPull>) {
     while let Some(held) = woken.recv().await {
-        pull::wake(&node, held);
+        requests::wake(&node, held);
     }
 }
 
@@ -30,10 +30,10 @@ pub async fn expire_pulls(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         node.services.write_rate.record(node.monotonic(), node.group.log.ends().appended);
         node.services.throttle.expire(node.monotonic());
         for held in node.services.held_pulls.take_expired(node.monotonic()) {
-            pull::finish(&node, held);
+            requests::finish(&node, held);
         }
     }
     for held in node.services.held_pulls.drain() {
-        pull::finish(&node, held);
+        requests::finish(&node, held);
     }
 }

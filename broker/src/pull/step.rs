@@ -1,0 +1,294 @@
+//! The state machine of a pull. Each function takes a pull as far as it can go without waiting, and returns
+//! the next [`Step`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use platform::mutants::is_active;
+use protocol::command::pull::{PullRequest, sys_flag};
+use protocol::{Language, ResponseCode as code};
+use tracing::warn;
+
+use crate::clients::{sync, view};
+use crate::node::Node;
+use crate::node::confirm::confirm_local;
+use crate::node::group::SUBMIT_TIMEOUT;
+use crate::node::reader_pool::ReadSlot;
+use crate::node::services::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
+use crate::node::services::pull::types::{HeldPull, PullContext};
+use crate::node::submit::{self, Ticket};
+use crate::pull::check::check;
+use crate::pull::error::{InvalidPull, PullError};
+use crate::pull::read::{QueueRead, ReadLimits, ReadPlan, plan};
+use crate::request::Request;
+use crate::state::{Change, OffsetRow};
+use crate::topics::defaults;
+
+/// What happens to a pull next. Each variant owns the pull.
+#[must_use]
+pub enum Step {
+    /// Respond with `result`. `term` is the term in which this node served the pull as leader, if it did.
+    Ready { pull: HeldPull, result: ReadResult, term: Option<u64> },
+    /// Hold the pull until a message arrives or the long poll expires.
+    Hold(HeldPull),
+    /// Forward the pull to the leader.
+    AskLeader(Box<PullContext>),
+    /// Query the client for its subscription, then start over.
+    AskClient(Box<PullContext>),
+    /// Respond with an error.
+    Fail(Box<PullContext>, PullError),
+    /// Run a read that may block on the reader pool.
+    ColdRead(ReadSlot, Box<dyn FnOnce() -> Step + Send>),
+    /// Wait for a commit or a quorum.
+    Wait(BoxFuture<'static, Step>),
+}
+
+/// The reason for a read, which determines whether the pull may be held afterwards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Attempt {
+    /// The pull has just arrived.
+    First,
+    /// A message that may match has arrived.
+    Woken,
+    /// The long poll is over. Whatever this read returns is the response.
+    Last,
+}
+
+/// Validates a new pull and makes its first read. An unknown consumer group is created first.
+pub fn start(node: &Arc<Node>, context: Box<PullContext>) -> Step {
+    match check(node, &context.header) {
+        Ok(filter) => first_read(node, HeldPull::new(context, filter)),
+        Err(InvalidPull::UnknownGroup) => Step::Wait(Box::pin(start_in_new_group(Arc::clone(node), context))),
+        Err(invalid) => fail(node, context, PullError::Invalid(invalid)),
+    }
+}
+
+async fn start_in_new_group(node: Arc<Node>, context: Box<PullContext>) -> Step {
+    if let Err(error) = create_group(&node, &context.header.consumer_group).await {
+        return fail(&node, context, error);
+    }
+    match check(&node, &context.header) {
+        Ok(filter) => first_read(&node, HeldPull::new(context, filter)),
+        Err(InvalidPull::UnknownGroup) => fail(&node, context, PullError::GroupNotApplied),
+        Err(invalid) => fail(&node, context, PullError::Invalid(invalid)),
+    }
+}
+
+async fn create_group(node: &Node, name: &str) -> Result<(), PullError> {
+    let group = defaults::new_group(name, &node.live());
+    let group = group.map_err(|rejection| PullError::Invalid(InvalidPull::Rejected(rejection)))?;
+    let change = Change::PutGroups { groups: vec![group], only_new: true, now_ms: node.now_ms() };
+    node.group.submit(change).await.map(drop).map_err(PullError::CreateGroup)
+}
+
+/// Delivers a pending offset reset, or else records the offsets that the request carries and reads.
+fn first_read(node: &Arc<Node>, pull: HeldPull) -> Step {
+    let header = &pull.context.header;
+    if pending_reset(node, header).is_some() {
+        // A follower's state may be stale: the reset may already have been delivered or replaced.
+        return match node.group.serving_term() {
+            Some(term) => Step::Wait(Box::pin(deliver_reset(Arc::clone(node), pull, term))),
+            None => fail(node, pull.context, PullError::NeedsLeader),
+        };
+    }
+    store_offset(node, header);
+    let key = (header.consumer_group.as_str(), header.topic.as_str(), header.queue_id);
+    node.clients().pull_offsets.put(key, header.queue_offset);
+    read(node, pull, Attempt::First)
+}
+
+/// Reads the pull's queue from its current position.
+pub fn read(node: &Arc<Node>, pull: HeldPull, attempt: Attempt) -> Step {
+    let header = &pull.context.header;
+    // Get the term before reading, so that the data is at least as new as the term.
+    let term = node.group.serving_term();
+    match plan(&node.group, &header.topic, header.queue_id, pull.next) {
+        ReadPlan::Empty(result) => {
+            node.stats.record_read(false, Duration::ZERO);
+            decide(node, pull, result, term, attempt)
+        }
+        ReadPlan::Read(planned) if planned.is_fresh => read_messages(node, pull, &planned, term, attempt),
+        ReadPlan::Read(planned) => {
+            let Some(slot) = node.readers.reserve() else {
+                return fail(node, pull.context, PullError::TooManyReads);
+            };
+            let node = Arc::clone(node);
+            Step::ColdRead(slot, Box::new(move || read_messages(&node, pull, &planned, term, attempt)))
+        }
+    }
+}
+
+fn read_messages(
+    node: &Arc<Node>,
+    pull: HeldPull,
+    planned: &QueueRead,
+    term: Option<u64>,
+    attempt: Attempt,
+) -> Step {
+    let header = &pull.context.header;
+    let limits = ReadLimits::new(node, header.max_msg_nums);
+    let started = node.monotonic();
+    match planned.read(&node.group, &pull.filter, &limits) {
+        Ok(result) => {
+            node.stats.record_read(result.messages.count > 0, node.monotonic().saturating_sub(started));
+            decide(node, pull, result, term, attempt)
+        }
+        Err(error) => {
+            let (queue, offset) = (header.queue_id, header.queue_offset);
+            warn!(topic = header.topic, queue, offset, %error, "failed to read messages for a pull");
+            fail(node, pull.context, PullError::Read(error.to_string()))
+        }
+    }
+}
+
+/// Decides whether the result of a read is the pull's response.
+fn decide(
+    node: &Arc<Node>,
+    mut pull: HeldPull,
+    mut result: ReadResult,
+    term: Option<u64>,
+    attempt: Attempt,
+) -> Step {
+    let may_correct = term.is_some()
+        && !(result.status == ReadStatus::OffsetTooSmall && node.group.lacks_retained_messages());
+    if result.code() == code::PULL_OFFSET_MOVED && !may_correct && !is_active("stale-leader-read") {
+        return fail(node, pull.context, PullError::NeedsLeader);
+    }
+    if may_correct && result.requested > result.max && !pull.has_caught_up {
+        return Step::Wait(Box::pin(catch_up(Arc::clone(node), pull, attempt)));
+    }
+    let header = &pull.context.header;
+    let may_hold = match attempt {
+        Attempt::First => {
+            result.code() == code::PULL_NOT_FOUND
+                && header.sys_flag & sys_flag::SUSPEND != 0
+                && !is_redirecting(node)
+        }
+        // The new messages did not match. `pull.next` moves past them, so they are not scanned again.
+        Attempt::Woken => {
+            [code::PULL_NOT_FOUND, code::PULL_RETRY_IMMEDIATELY].contains(&result.code())
+                && pull.deadline.is_some_and(|deadline| node.monotonic() < deadline)
+        }
+        Attempt::Last => false,
+    };
+    pull.next = result.next;
+    if may_hold {
+        return Step::Hold(pull);
+    }
+    if result.status == ReadStatus::OffsetOverflowOne && result.next > header.queue_offset {
+        result.status = ReadStatus::NoMatchedMessage; // earlier attempts skipped messages
+    }
+    Step::Ready { pull, result, term }
+}
+
+/// Reads again once every committed entry is applied here. A follower can deliver a message before the leader
+/// has applied it, so an offset past the end of the leader's queue may still be valid.
+async fn catch_up(node: Arc<Node>, pull: HeldPull, attempt: Attempt) -> Step {
+    match confirm_local(&node).await {
+        Ok(_) => read(&node, HeldPull { has_caught_up: true, ..pull }, attempt),
+        Err(error) => fail(&node, pull.context, PullError::ConfirmQueueEnd(error)),
+    }
+}
+
+/// Whether this node is draining and sends its consumers to other nodes.
+fn is_redirecting(node: &Node) -> bool {
+    node.pulls_from_followers() && node.services.routes.is_draining()
+}
+
+/// Falls back on the leader or the client if either can resolve `error`, and fails the pull otherwise.
+fn fail(node: &Node, context: Box<PullContext>, error: PullError) -> Step {
+    let PullContext { request, fallbacks, .. } = &*context;
+    if fallbacks.ask_leader && needs_leader(node, request, &error) {
+        Step::AskLeader(context)
+    } else if fallbacks.ask_client && is_subscription_stale(&error) && can_report_subscriptions(request) {
+        Step::AskClient(context)
+    } else {
+        Step::Fail(context, error)
+    }
+}
+
+/// Whether to forward the pull to the leader, which may know a subscription that this node does not. With a
+/// shared client registry, that happens only while this node's copy is incomplete. Without one, the leader
+/// may redirect a consumer to a follower that has not yet received its heartbeat.
+fn needs_leader(node: &Node, request: &Request, error: &PullError) -> bool {
+    match error {
+        PullError::Invalid(InvalidPull::Rejected(rejection)) => {
+            let may_lack_clients = || {
+                if sync::is_shared(node) {
+                    !view::is_complete(node)
+                } else {
+                    node.config.failover.pull_from_followers
+                }
+            };
+            rejection.code == code::SUBSCRIPTION_NOT_EXIST
+                && may_lack_clients()
+                && request.origin.connection().is_some()
+                && !node.group.views.borrow().is_leader()
+        }
+        other => matches!(other, PullError::NeedsLeader),
+    }
+}
+
+fn is_subscription_stale(error: &PullError) -> bool {
+    let PullError::Invalid(InvalidPull::Rejected(rejection)) = error else { return false };
+    rejection.code == code::SUBSCRIPTION_NOT_LATEST
+}
+
+/// Whether the client can report its subscriptions on request. Only the Java client can, and only it sends
+/// pulls that are ahead of its heartbeats.
+fn can_report_subscriptions(request: &Request) -> bool {
+    request.origin.connection().is_some() && request.language == Language::Java
+}
+
+fn pending_reset(node: &Node, header: &PullRequest) -> Option<i64> {
+    node.group.tables().pending_reset(&header.consumer_group, &header.topic, header.queue_id)
+}
+
+/// Moves the consumer to the offset that an operator has set. The leader of `term` commits the pickup first,
+/// so that the reset takes effect only once.
+async fn deliver_reset(node: Arc<Node>, pull: HeldPull, term: u64) -> Step {
+    let header = &pull.context.header;
+    let _no_newer_reset = node.group.resets.read().await;
+    let Some(next) = pending_reset(&node, header) else { return read(&node, pull, Attempt::First) };
+    let changes = [Change::TakeReset {
+        group: header.consumer_group.clone(),
+        topic: header.topic.clone(),
+        queue_id: header.queue_id,
+    }];
+    if let Err(error) =
+        submit::submit_with(&node.group.raft, Ticket::in_term(term), &changes, SUBMIT_TIMEOUT).await
+    {
+        return fail(&node, pull.context, PullError::TakeReset(error));
+    }
+    let (min, max) = node.group.queue_ends(&header.topic, header.queue_id);
+    let (status, requested) = (ReadStatus::OffsetReset, header.queue_offset);
+    let result = ReadResult { status, requested, next, min, max, messages: MessageBatch::default() };
+    Step::Ready { pull, result, term: node.group.serving_term() }
+}
+
+/// Stores the consumer offset that a pull carries. Followers ignore it, since the consumer will report it
+/// again.
+fn store_offset(node: &Node, header: &PullRequest) {
+    if header.sys_flag & sys_flag::COMMIT_OFFSET == 0 || header.commit_offset < 0 {
+        return;
+    }
+    let group = &node.group;
+    let Some(term) = group.serving_term() else { return };
+    let stored = group
+        .offsets
+        .get(term, &header.consumer_group, &header.topic, header.queue_id)
+        .or_else(|| group.tables().consumer_offset(&header.consumer_group, &header.topic, header.queue_id));
+    if stored == Some(header.commit_offset) {
+        return; // most pulls repeat the stored offset
+    }
+    let row = OffsetRow {
+        group: header.consumer_group.clone(),
+        topic: header.topic.clone(),
+        queue_id: header.queue_id,
+        queue_offset: header.commit_offset,
+    };
+    if group.reserve_space_for_offset(&row).is_ok() {
+        group.offsets.store(term, row);
+    }
+}
