@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use platform::watch;
 use protocol::message::{self, UnitError, UnitFields, properties};
 use raft::Proposal;
@@ -68,10 +68,6 @@ impl CatchUpTracker {
 
 type SharedExpiryQueue = Arc<Mutex<ExpiryQueue>>;
 
-fn lock(expiries: &SharedExpiryQueue) -> MutexGuard<'_, ExpiryQueue> {
-    expiries.lock()
-}
-
 /// Runs until shutdown. Tracks leases, and redelivers the expired ones while this node is the leader.
 pub async fn revive(
     node: Arc<Node>,
@@ -84,7 +80,7 @@ pub async fn revive(
         loop {
             let now = tracker.poll(&node);
             {
-                let mut expiries = lock(&expiries);
+                let mut expiries = expiries.lock();
                 while let Ok(leased) = leased.try_recv() {
                     for leased in leased {
                         expiries.add(leased, now);
@@ -116,7 +112,7 @@ async fn revive_expired(node: &Arc<Node>, expiries: &SharedExpiryQueue) {
     while !node.group.is_disk_full() {
         let Some(term) = node.group.serving_term() else { return };
         let expired: Vec<_> = {
-            let (mut expiries, now) = (lock(expiries), node.monotonic());
+            let (mut expiries, now) = (expiries.lock(), node.monotonic());
             std::iter::from_fn(|| expiries.pop_expired(now)).take(IN_FLIGHT_MAX).collect()
         };
         if expired.is_empty() {
@@ -157,7 +153,7 @@ async fn revive_expired(node: &Arc<Node>, expiries: &SharedExpiryQueue) {
         to_retry.sort_unstable();
         to_retry.dedup();
         // The retry skips any message that has been redelivered by then.
-        let (mut expiries, retry_at) = (lock(expiries), node.monotonic() + RETRY_DELAY);
+        let (mut expiries, retry_at) = (expiries.lock(), node.monotonic() + RETRY_DELAY);
         for index in to_retry {
             expiries.schedule(expired[index].clone(), retry_at);
         }

@@ -32,10 +32,10 @@ pub async fn refresh(node: &Node, connection: &Connection, group: &str) {
             node.clients().catch_up(group, connection.id(), &subscriptions);
         }
         Ok((code, _)) => {
-            debug!(group, peer = %connection.peer(), code, "client rejected the query for its subscriptions");
+            debug!(group, peer = %connection.peer(), code, "client rejected a subscription query");
         }
         Err(error) => {
-            debug!(group, peer = %connection.peer(), %error, "failed to query the client for its subscriptions");
+            debug!(group, peer = %connection.peer(), %error, "failed to fetch subscriptions");
         }
     }
 }

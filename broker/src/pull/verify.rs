@@ -176,7 +176,7 @@ pub fn repair_or_report(group: &Group, queue: &ConsumeQueue, position: i64, erro
     match store::repair_around(queue, &group.log, queue_offset) {
         Ok(repaired) if repaired > 0 => {
             let (topic, queue_id) = (queue.topic(), queue.queue_id());
-            tracing::warn!(topic, queue_id, position, repaired, %error, "repaired a damaged consume queue from the commitlog");
+            tracing::warn!(topic, queue_id, position, repaired, %error, "repaired a consume queue");
             return true;
         }
         Ok(_) => {}

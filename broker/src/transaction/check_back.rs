@@ -238,7 +238,7 @@ impl Checker {
             match push::send(node, client, &check_back, request.clone()).await {
                 Ok(_) => return true,
                 Err(error) => {
-                    debug!(group, client = client.client_id, %error, "failed to send a check-back to a producer");
+                    debug!(group, client = client.client_id, %error, "failed to send a check-back");
                 }
             }
         }

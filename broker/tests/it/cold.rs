@@ -181,7 +181,7 @@ async fn cold_reads_do_not_block_other_requests() {
         let (offset, _) = peer.send("New", 0, "", &format!("m{n}")).await;
         assert_eq!(peer.pull("CG", "New", 0, offset).await.units().len(), 1);
     }
-    within("the cold reads to be told of", async {
+    within("the cold reads to be reported", async {
         while node.metric("rocketmq_cold_reads", &[]).await != Some(7.0) {
             tokio::task::yield_now().await;
         }

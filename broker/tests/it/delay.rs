@@ -298,6 +298,6 @@ async fn more_or_fewer_retry_queues_strand_no_retry() {
     let refused = peer.call(narrow).await;
     assert_eq!(refused.code, ResponseCode::INVALID_PARAMETER, "{:?}", refused.remark);
     let refused = peer.call(group("CG", 1_000_000)).await;
-    assert_eq!(refused.code, ResponseCode::INVALID_PARAMETER, "S16: {:?}", refused.remark);
+    assert_eq!(refused.code, ResponseCode::INVALID_PARAMETER, "{:?}", refused.remark);
     node.stop().await;
 }

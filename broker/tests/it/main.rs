@@ -1,5 +1,5 @@
 //! Integration tests that run brokers in this process and talk to them over real sockets.
-#![expect(clippy::unwrap_used, reason = "a story that cannot go on fails")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot continue should fail")]
 
 mod admin;
 mod clients;

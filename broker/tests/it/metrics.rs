@@ -57,10 +57,10 @@ async fn names_and_labels_are_stable_in_both_formats() {
             let start = format!(
                 "{name}{{cluster=\"VecCluster\",node_type=\"broker\",node_id=\"broker-a\",peer_id=\"n0\""
             );
-            let is_told = text
+            let is_listed = text
                 .lines()
                 .any(|line| line.starts_with(&start) && labels.iter().all(|label| line.contains(label)));
-            assert!(is_told, "{name} {labels:?} is not in\n{text}");
+            assert!(is_listed, "{name} {labels:?} is not in\n{text}");
         }
     }
     // A counter's `TYPE` line uses the sample name in the Prometheus format, and drops `_total` in
@@ -83,7 +83,7 @@ async fn traffic_and_lag_use_rocketmq_metric_names() {
     client.send("T", 0, "DELAY\u{1}18\u{2}", "in two hours").await;
     client.wait_for_end("T", 0, 3).await;
     client.call(pull("CG", "T", 0, 3, 2, 1)).await; // a long poll that times out
-    let response = async |name: &str, labels: &[&str]| node.metric(name, labels).await;
+    let metric = async |name: &str, labels: &[&str]| node.metric(name, labels).await;
     let (topic, normal, fifo) = ("topic=\"T\"", "message_type=\"normal\"", "message_type=\"fifo\"");
     for (name, labels, value) in [
         ("rocketmq_messages_in_total", &[topic, normal][..], 2.0),
@@ -115,39 +115,37 @@ async fn traffic_and_lag_use_rocketmq_metric_names() {
         ("rocketmq_producer_connections", &["language=\"", "version=\"v", "protocol_type=\"remoting\""], 1.0),
         ("rocketmq_consumer_connections", &["consumer_group=\"CG\"", "consume_mode=\"push\""], 1.0),
     ] {
-        assert_eq!(response(name, labels).await, Some(value), "{name} {labels:?}");
+        assert_eq!(metric(name, labels).await, Some(value), "{name} {labels:?}");
     }
     for name in [
         "rocketmq_storage_fsync_latency_milliseconds_count",
         "rocketmq_raft_append_latency_milliseconds_count",
     ] {
-        assert!(response(name, &[]).await.is_some_and(|count| count > 0.0), "{name}");
+        assert!(metric(name, &[]).await.is_some_and(|count| count > 0.0), "{name}");
     }
-    assert!(response("rocketmq_storage_message_reserve_time_milliseconds", &[]).await.is_some());
+    assert!(metric("rocketmq_storage_message_reserve_time_milliseconds", &[]).await.is_some());
     within("the election to be counted", async {
-        while response("rocketmq_raft_elections_total", &[]).await != Some(1.0) {}
+        while metric("rocketmq_raft_elections_total", &[]).await != Some(1.0) {}
     })
     .await;
-    within("the way to the lead to be told", async {
-        while response("rocketmq_raft_last_failover_milliseconds", &["part=\"first_ack\""]).await.is_none() {}
+    within("the failover time to be reported", async {
+        while metric("rocketmq_raft_last_failover_milliseconds", &["part=\"first_ack\""]).await.is_none() {}
     })
     .await;
     // Only a backlog has an age.
     let lag = ["consumer_group=\"CG\"", topic, "is_retry=\"false\""];
     client.store_offset("CG", "T", 0, 1).await;
     within("the lag to age", async {
-        while response("rocketmq_consumer_lag_latency_milliseconds", &lag).await.is_none_or(|age| age <= 0.0)
-        {
-        }
+        while metric("rocketmq_consumer_lag_latency_milliseconds", &lag).await.is_none_or(|age| age <= 0.0) {}
     })
     .await;
-    assert_eq!(response("rocketmq_consumer_lag_messages", &lag).await, Some(2.0));
+    assert_eq!(metric("rocketmq_consumer_lag_messages", &lag).await, Some(2.0));
     // All of them have already been pulled.
-    assert_eq!(response("rocketmq_consumer_ready_messages", &lag).await, Some(0.0));
-    assert_eq!(response("rocketmq_consumer_queueing_latency_milliseconds", &lag).await, Some(0.0));
+    assert_eq!(metric("rocketmq_consumer_ready_messages", &lag).await, Some(0.0));
+    assert_eq!(metric("rocketmq_consumer_queueing_latency_milliseconds", &lag).await, Some(0.0));
     client.store_offset("CG", "T", 0, 3).await;
     within("the lag to end", async {
-        while response("rocketmq_consumer_lag_latency_milliseconds", &lag).await != Some(0.0) {}
+        while metric("rocketmq_consumer_lag_latency_milliseconds", &lag).await != Some(0.0) {}
     })
     .await;
     node.stop().await;

@@ -130,7 +130,7 @@ async fn a_reset_stays_pending_until_the_consumer_picks_it_up() {
         (ResponseCode::PULL_OFFSET_MOVED, Some("OFFSET_RESET"))
     );
     assert_eq!(response.number("nextBeginOffset"), 0);
-    assert_eq!(peer.pull("CG", "T", 0, 3).await.0.code, ResponseCode::PULL_NOT_FOUND, "told once");
+    assert_eq!(peer.pull("CG", "T", 0, 3).await.0.code, ResponseCode::PULL_NOT_FOUND, "delivered only once");
     assert_eq!(peer.store_offset("CG", "T", 0, 2).await.remark, None);
     assert_eq!(peer.consumer_offset("CG", "T", 0).await, (0, Some(2)));
     let response = ResetOffsetBody::read(&peer.ok(reset(-1)).await.body).unwrap();

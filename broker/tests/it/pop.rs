@@ -150,7 +150,7 @@ async fn a_popped_message_pins_its_segment() {
     .await;
     let again = pop_some(&peer, &pop_header("T", 60_000, 1_000)).await.remove(0);
     assert_eq!((&*again.body, again.ack(&peer).await), ("held", 0));
-    within("old segments to go when nobody has anything of them", async {
+    within("old segments to be deleted once nothing in them is leased", async {
         while peer.min_offset_after_retention("Old").await == 0 {}
     })
     .await;
@@ -173,7 +173,7 @@ async fn giving_a_message_back_does_not_count_as_an_attempt() {
 #[tokio::test]
 async fn only_unacknowledged_messages_are_redelivered() {
     let (node, peer) = with_messages("T", 2, &["a1", "a2", "b3"]).await;
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut popped = Vec::new();
     while popped.len() < 3 {
         popped.extend(pop_some(&peer, &pop_header("T", 700, 1_000)).await);
@@ -185,7 +185,7 @@ async fn only_unacknowledged_messages_are_redelivered() {
         assert_eq!(message.ack(&peer).await, 0, "a second time");
     }
     let again = pop_some(&peer, &pop_header("T", 60_000, 10_000)).await;
-    assert!(begun.elapsed() >= Duration::from_millis(700));
+    assert!(started.elapsed() >= Duration::from_millis(700));
     let [again] = &again[..] else { panic!("{again:?}") };
     assert_eq!((&again.body, again.rounds), (&lost.body, 1));
     assert_eq!(again.topic, "%RETRY%G+T");
@@ -396,7 +396,7 @@ async fn pops_beyond_the_lease_limit_are_rejected() {
     assert_eq!(popped.len(), 32);
     let rejected = peer.call(request(&pop_header("T", 60_000, 0))).await;
     assert_eq!(rejected.code, ResponseCode::POLLING_FULL);
-    assert!(rejected.remark.unwrap().contains("32 messages of T"));
+    assert!(rejected.remark.unwrap().contains("32 unacknowledged messages in a queue of T"));
     popped[3].ack(&peer).await;
     assert_eq!(pop(&peer, &pop_header("T", 60_000, 0)).await.len(), 8);
     node.stop().await;

@@ -182,7 +182,7 @@ async fn a_pull_without_a_subscription_uses_the_heartbeat() {
     }
     let bare = |topic: &str, version: i64| pull("CG", topic, 0, 0, 0, 0).with("subVersion", version);
     let response = peer.call(bare("T", 0)).await;
-    assert_eq!(response.code, ResponseCode::SUBSCRIPTION_NOT_EXIST, "nobody of the group is here");
+    assert_eq!(response.code, ResponseCode::SUBSCRIPTION_NOT_EXIST, "the group has no clients");
     peer.heartbeat(&consumer_heartbeat("c", "CG", "T", "b", 7)).await;
     for version in [0, 7] {
         let response = PullResponse(peer.ok(bare("T", version)).await);
@@ -247,7 +247,7 @@ async fn a_held_pull_times_out() {
 const RUNNING_INFO: &str = r#"{"mqPopTable":{},"mqTable":{{"brokerName":"G","queueId":0,"topic":"T"}:{"cachedMsgCount":0,"commitOffset":0}},"properties":{"PROP_CONSUME_TYPE":"CONSUME_PASSIVELY"},"statusTable":{"T":{"pullRT":0.0}},"subscriptionSet":[{"classFilterMode":false,"codeSet":[97],"expressionType":"TAG","subString":"a","subVersion":8,"tagsSet":["a"],"topic":"T"}],"userConsumerInfo":{}}"#;
 
 #[tokio::test]
-async fn a_java_client_ahead_of_its_heartbeat_is_asked_for_its_subscription() {
+async fn a_java_client_ahead_of_its_heartbeat_is_queried_for_its_subscription() {
     let node = Node::start("").await;
     let info = Command::request(0).with_body(RUNNING_INFO);
     let mut peer = Peer::connect(&node.addr, BTreeMap::from([(code::GET_CONSUMER_RUNNING_INFO, info)])).await;

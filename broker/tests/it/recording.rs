@@ -23,12 +23,12 @@ pub struct Recording {
     pub requests: Vec<(Recorded, Option<Command>)>,
     pub pushes: Vec<Recorded>,
     /// The client's responses to the server's requests.
-    pub response: Vec<Recorded>,
+    pub push_responses: Vec<Recorded>,
 }
 
 impl Recording {
     pub fn load(file: &str, bytes: &[u8]) -> Self {
-        let (mut requests, mut pushes, mut told) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut requests, mut pushes, mut push_responses) = (Vec::new(), Vec::new(), Vec::new());
         let mut responses = BTreeMap::new();
         for line in include_str!("../vectors/index.jsonl").lines() {
             let line: Value = serde_json::from_str(line).unwrap();
@@ -42,19 +42,19 @@ impl Recording {
             let one = Recorded { id: number("id"), scenario, command };
             match (line["to"] == "server", line["kind"] == "request") {
                 (true, true) => requests.push(one),
-                (true, false) => told.push(one),
+                (true, false) => push_responses.push(one),
                 (false, true) => pushes.push(one),
                 (false, false) => {
                     responses.insert(number("responds_to"), one.command);
                 }
             }
         }
-        assert!(!requests.is_empty(), "nothing of {file} in the index");
-        let with_answer = |request: Recorded| {
+        assert!(!requests.is_empty(), "{file} is not in the index");
+        let with_response = |request: Recorded| {
             let response = responses.remove(&request.id);
             (request, response)
         };
-        Self { requests: requests.into_iter().map(with_answer).collect(), pushes, response: told }
+        Self { requests: requests.into_iter().map(with_response).collect(), pushes, push_responses }
     }
 }
 

@@ -75,9 +75,9 @@ const DIFFERENCES: &[(&str, &[Part], &str)] = &[
     ("400-pop-mode", &[Body], "the mode had been set by a request that is not in the recording"),
     ("60", &[Code, Body], NO_WHEEL),
     ("61*", &[Code, Body], NO_WHEEL),
-    ("25-unknown-key", &[Code], "a mistyped name is told, not passed over"),
-    ("25-bad-perm", &[Code], "a bad value is told, not passed over"),
-    ("223-topic", &[], "says that nobody is online"),
+    ("25-unknown-key", &[Code], "a mistyped name is rejected, not ignored"),
+    ("25-bad-perm", &[Code], "a bad value is rejected, not ignored"),
+    ("223-topic", &[], "reports that no consumer is online"),
     ("354", &[Code, Body], "RocksDB"),
     ("355", &[Code], "RocksDB"),
     ("906", &[Code, Ext], "between RocketMQ's own masters and slaves"),
@@ -96,11 +96,7 @@ const DIFFERENCES: &[(&str, &[Part], &str)] = &[
     ("200052-*", &[Code, Remark, Ext, Body], POPPED_BEFORE),
     ("200053-*", &[Code, Remark, Ext], POPPED_BEFORE),
     ("200054-*", &[Ext], POPPED_BEFORE),
-    (
-        "310-v6-flag-from-client",
-        &[],
-        "not sent: RocketMQ writes a record that nobody can read, see `send.rs`",
-    ),
+    ("310-v6-flag-from-client", &[], "not sent: RocketMQ writes an unreadable record, see `send.rs`"),
 ];
 // Differences that the comparison allows everywhere:
 // - We add `term`, `index` and `outcome` to send responses, and `totalTopicNum` and `totalGroupNum` to lists.
@@ -167,16 +163,16 @@ struct Replay {
 }
 
 #[tokio::test]
-async fn the_long_handmade_session() {
+async fn the_scripted_session_matches_rocketmq() {
     let recording = recording!("handmade-broker-5.3.3");
-    let answers = recording.response.iter().filter_map(|response| {
+    let responses = recording.push_responses.iter().filter_map(|response| {
         let code = response.scenario.split('-').next()?.parse::<i32>().ok()?;
         Some((if code == 223 { 221 } else { code }, response.command.clone()))
     });
     let node =
         Node::start_newest("messageDelayLevel=1s 2s 3s 5s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h")
             .await;
-    let peer = Peer::connect(&node.addr, answers.collect()).await;
+    let peer = Peer::connect(&node.addr, responses.collect()).await;
     let second = node.connect().await;
     // Recreate the state that the recorded broker started with.
     peer.create_topic("RawEmpty", 2, 6).await;
@@ -343,7 +339,7 @@ impl Replay {
             complaints.extend(complaint.filter(|_| !differs(part)));
         };
         if !ours.is_response() || ours.encoding != request.command.encoding {
-            check(Code, Some("is no response in the request's encoding".into()));
+            check(Code, Some("not a response in the request's encoding".into()));
         }
         check(Code, code_differs(expected, ours));
         check(Remark, remark_differs(expected, ours));
@@ -433,11 +429,11 @@ impl Replay {
             code::GET_BROKER_CONSUME_STATS
             | code::GET_ALL_MESSAGE_REQUEST_MODE
             | code::GET_ALL_DELAY_OFFSET => None,
-            asked => {
+            request_code => {
                 if theirs.is_empty() || actual.is_empty() {
                     return (theirs != actual).then(|| format!("body {actual:?}, recorded {theirs:?}"));
                 }
-                let whole = |body: &[u8]| comparable(json(body), asked);
+                let whole = |body: &[u8]| comparable(json(body), request_code);
                 let (actual, theirs) = (whole(actual), whole(theirs));
                 let mut found = Vec::new();
                 collect_differences("", &actual, &theirs, &mut found);
@@ -525,16 +521,16 @@ fn remark_differs(expected: &Command, ours: &Command) -> Option<String> {
         return None;
     }
     let theirs = expected.remark.as_deref().unwrap_or_default();
-    let said = ours.remark.as_deref().unwrap_or_default();
+    let remark = ours.remark.as_deref().unwrap_or_default();
     if ours.code != 0 && (is_java_exception(theirs) || theirs.contains("maybe msg body or properties")) {
-        return (said.is_empty() || said.contains("Exception")).then(|| format!("remark {said:?}"));
+        return (remark.is_empty() || remark.contains("Exception")).then(|| format!("remark {remark:?}"));
     }
     let leftover = ours.code == 0 && theirs != "FOUND" && theirs != "Offset has been previously reset";
     // Ignore the client address, which differs, and any link to a web page.
     let theirs = theirs.lines().next().unwrap_or_default();
     let theirs = theirs.split(" consumer:[").next().unwrap_or_default();
     let theirs = theirs.split(" TopicConfig").next().unwrap_or_default().trim_end();
-    (!leftover && !said.starts_with(theirs)).then(|| format!("remark {said:?}, recorded {theirs:?}"))
+    (!leftover && !remark.starts_with(theirs)).then(|| format!("remark {remark:?}, recorded {theirs:?}"))
 }
 
 fn matches_scenario(pattern: &str, scenario: &str) -> bool {

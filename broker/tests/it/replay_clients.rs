@@ -33,8 +33,8 @@ fn topic_of(request: &protocol::Command) -> Option<&str> {
 async fn replay(recording: Recording) -> (usize, Vec<String>) {
     let node = Node::start("").await;
     let peer = node.connect().await;
-    let with_answer: Vec<_> = recording.requests.iter().collect();
-    let topics: BTreeSet<&str> = with_answer
+    let exchanges: Vec<_> = recording.requests.iter().collect();
+    let topics: BTreeSet<&str> = exchanges
         .iter()
         .filter(|(_, response)| {
             response.as_ref().is_none_or(|response| response.code != ResponseCode::TOPIC_NOT_EXIST)
@@ -46,7 +46,7 @@ async fn replay(recording: Recording) -> (usize, Vec<String>) {
         peer.call(create_topic(topic, 8, 6)).await;
     }
     let (mut complaints, mut replayed) = (Vec::new(), 0);
-    for (request, answer) in with_answer {
+    for (request, expected) in exchanges {
         let mut command = request.command.clone();
         if UNSUPPORTED.contains(&command.code) {
             continue;
@@ -62,11 +62,11 @@ async fn replay(recording: Recording) -> (usize, Vec<String>) {
         if matches!(command.code, code::POP_MESSAGE | code::NOTIFICATION) {
             command.ext.insert("pollTime", "0");
         }
-        let told = peer.call(command.clone()).await;
-        let context = format!("{} {}: {} {:?}", request.id, request.scenario, told.code, told.remark);
-        let Some(answer) = answer else { continue };
-        let unsupported = told.code == ResponseCode::REQUEST_CODE_NOT_SUPPORTED;
-        if unsupported != (answer.code == ResponseCode::REQUEST_CODE_NOT_SUPPORTED) {
+        let actual = peer.call(command.clone()).await;
+        let context = format!("{} {}: {} {:?}", request.id, request.scenario, actual.code, actual.remark);
+        let Some(expected) = expected else { continue };
+        let unsupported = actual.code == ResponseCode::REQUEST_CODE_NOT_SUPPORTED;
+        if unsupported != (expected.code == ResponseCode::REQUEST_CODE_NOT_SUPPORTED) {
             complaints.push(format!("{context}: code {} is not supported", command.code));
         }
         // Only these depend on the request alone.
@@ -88,11 +88,11 @@ async fn replay(recording: Recording) -> (usize, Vec<String>) {
             code::GET_BROKER_CONFIG,
             code::DELETE_SUBSCRIPTIONGROUP,
         ];
-        let not_built = told.remark.as_deref().is_some_and(|remark| remark.contains("queue.type"));
-        if alone.contains(&command.code) && answer.code == 0 && told.code != 0 && !not_built {
+        let not_built = actual.remark.as_deref().is_some_and(|remark| remark.contains("queue.type"));
+        if alone.contains(&command.code) && expected.code == 0 && actual.code != 0 && !not_built {
             complaints.push(format!("{context}, recorded 0"));
         }
-        if answer.encoding != told.encoding {
+        if expected.encoding != actual.encoding {
             complaints.push(format!("{context}: answered in another encoding"));
         }
     }

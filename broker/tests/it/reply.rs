@@ -61,7 +61,7 @@ async fn a_reply_is_pushed_to_the_requester_and_stored() {
     assert_eq!(response.ext.get("msgId").unwrap().len(), 32, "it is stored");
     let stored = replier.pull("CG", REPLY_TOPIC, 0, 0).await;
     assert_eq!(stored.units()[0].body, b"42");
-    assert!(other.pushes.try_recv().is_err(), "nobody else is told");
+    assert!(other.pushes.try_recv().is_err(), "no other client gets it");
     node.stop().await;
 }
 

@@ -22,7 +22,7 @@ async fn the_body_size_limit_is_exact() {
     assert!(remark.contains("4194305") && remark.contains("4194304"), "{remark}");
     assert_eq!(peer.max_offset("Big", 0).await, 1);
     let pulled = peer.pull("CG", "Big", 0, 0).await;
-    assert!(pulled.units()[0].body == body, "the body came back otherwise");
+    assert!(pulled.units()[0].body == body, "the body has changed");
     node.stop().await;
 }
 

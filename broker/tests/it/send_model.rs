@@ -346,8 +346,8 @@ impl Sends {
         }
         let is_held = leader.held.iter().any(|held| has(*held));
         let is_behind = last(stored) > number;
-        let is_under_way = has(leader.appended) || (is_held && !is_behind);
-        (!is_under_way).then_some(Response::Refused)
+        let is_in_flight = has(leader.appended) || (is_held && !is_behind);
+        (!is_in_flight).then_some(Response::Refused)
     }
 
     /// Resolves every frame of a finished term, or returns its sends to the sequencer.

@@ -92,7 +92,7 @@ impl Node {
              listenPort={port}\nhttpPort={http}\nstorePathRootDir={}\nmappedFileSizeCommitLog=33554432\n{extra}",
             dir.path().join("store").display()
         );
-        let properties = Properties::parse(text.as_bytes(), "story.conf").unwrap();
+        let properties = Properties::parse(text.as_bytes(), "test.conf").unwrap();
         let config = BrokerConfig::read(properties, &Machine::loopback(dir.path())).unwrap();
         let (stop, stopped) = watch::channel(false);
         let running = tokio::spawn(async move {

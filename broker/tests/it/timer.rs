@@ -59,13 +59,13 @@ async fn each_timer_property_delivers_once_and_on_time() {
     let peer = node.connect().await;
     peer.create_topic("T", 3, 6).await;
     let (start_time, at_ms) = (Instant::now(), now_ms() + 1_200);
-    for (queue_id, asked) in [
+    for (queue_id, timing) in [
         (0, "TIMER_DELAY_SEC\u{1}1\u{2}".to_owned()),
         (1, "TIMER_DELAY_MS\u{1}700\u{2}TAGS\u{1}a\u{2}KEYS\u{1}k\u{2}".to_owned()),
         (2, format!("TIMER_DELIVER_MS\u{1}{at_ms}\u{2}")),
     ] {
-        let response = peer.ok(send_now("T", queue_id, &asked, "later")).await;
-        assert_eq!(response.ext.get("queueId"), Some(&*queue_id.to_string()), "the queue that was asked for");
+        let response = peer.ok(send_now("T", queue_id, &timing, "later")).await;
+        assert_eq!(response.ext.get("queueId"), Some(&*queue_id.to_string()), "the requested queue");
         assert!(response.ext.get("recallHandle").is_some());
         assert_eq!(peer.max_offset("T", queue_id).await, 0);
     }
@@ -115,9 +115,9 @@ async fn a_corrupt_due_time_does_not_shift_the_delivery() {
     peer.wait_for_end("T", 0, 1).await;
     assert!(now_ms() >= due_ms, "{} ms early", due_ms - now_ms());
     peer.wait_for_end("T", 0, 3).await;
-    let mut came = bodies(&peer, "T", 0).await;
-    came.sort_unstable();
-    assert_eq!(came, ["first", "second", "third"]);
+    let mut delivered = bodies(&peer, "T", 0).await;
+    delivered.sort_unstable();
+    assert_eq!(delivered, ["first", "second", "third"]);
     node.stop().await;
 }
 
@@ -137,11 +137,11 @@ async fn out_of_range_and_malformed_times_are_rejected() {
         ("TIMER_DELAY_SEC", "soon"),
     ];
     for (name, value) in wrong {
-        let asked = format!("{name}\u{1}{value}\u{2}");
-        let response = peer.call(send_now("T", 0, &asked, "x")).await;
+        let timing = format!("{name}\u{1}{value}\u{2}");
+        let response = peer.call(send_now("T", 0, &timing, "x")).await;
         assert_eq!(response.code, ILLEGAL, "{name} {value}: {:?}", response.remark);
         let mut body = bytes::BytesMut::new();
-        for properties in ["", &*asked] {
+        for properties in ["", &*timing] {
             let item = BatchItem { flag: 0, body: b"x", properties: properties.into() };
             batch::encode(&item, &mut body).unwrap();
         }
@@ -210,8 +210,8 @@ async fn messages_are_delivered_once_and_in_order_across_a_restart() {
     let base_ms = now_ms() + 1_500;
     for n in 0..30 {
         // The last one is due first.
-        let asked = format!("TIMER_DELIVER_MS\u{1}{}\u{2}", base_ms + (30 - n) * 60);
-        peer.ok(send_now("T", 0, &asked, &format!("m{n}"))).await;
+        let timing = format!("TIMER_DELIVER_MS\u{1}{}\u{2}", base_ms + (30 - n) * 60);
+        peer.ok(send_now("T", 0, &timing, &format!("m{n}"))).await;
     }
     let node = node.restart("").await;
     let peer = node.connect().await;
@@ -342,9 +342,9 @@ async fn a_recalled_or_deleted_message_can_be_sent_again() {
     peer.wait_for_end("T", 0, 1).await;
     peer.ok(later(10)).await;
     for level in [false, true] {
-        let asked = if level { "DELAY\u{1}18\u{2}" } else { "TIMER_DELAY_MS\u{1}3600000\u{2}" };
+        let timing = if level { "DELAY\u{1}18\u{2}" } else { "TIMER_DELAY_MS\u{1}3600000\u{2}" };
         let key = format!("UNIQ_KEY\u{1}L{level}\u{2}");
-        peer.ok(send_now("T", 0, &format!("{key}{asked}"), "waits")).await;
+        peer.ok(send_now("T", 0, &format!("{key}{timing}"), "waits")).await;
         let end = peer.max_offset("T", 0).await;
         peer.ok(Command::request(code::DELETE_TOPIC_IN_BROKER).with("topic", "T")).await;
         peer.ok(make()).await;

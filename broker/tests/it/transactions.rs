@@ -63,7 +63,11 @@ async fn the_first_decision_is_final() {
     peer.create_topic("T", 1, 6).await;
     let (committed, rolled_back) = (begin(&peer, "T", "yes").await, begin(&peer, "T", "no").await);
     assert_eq!((committed.0, rolled_back.0), (0, 1));
-    assert_eq!((peer.max_offset("T", 0).await, half_messages(&node).await), (0, 2), "nobody sees them");
+    assert_eq!(
+        (peer.max_offset("T", 0).await, half_messages(&node).await),
+        (0, 2),
+        "half messages are invisible"
+    );
     peer.ok(end(committed, COMMIT)).await;
     peer.ok(end(rolled_back, ROLLBACK)).await;
     assert_eq!(bodies(&peer, "T").await, ["yes"]);
@@ -75,7 +79,7 @@ async fn the_first_decision_is_final() {
         assert_eq!(peer.call(end(committed, ROLLBACK)).await.code, ResponseCode::SYSTEM_ERROR);
         let response = peer.call(end(rolled_back, COMMIT)).await;
         assert_eq!(response.code, ResponseCode::SYSTEM_ERROR);
-        assert_eq!(response.remark.as_deref(), Some("half message 1 was rolled back or given up already"));
+        assert_eq!(response.remark.as_deref(), Some("half message 1 was already rolled back or given up"));
     }
     assert_eq!((bodies(&peer, "T").await, half_messages(&node).await), (vec!["yes".to_owned()], 0));
     let pulled = peer.pull("CG", "T", 0, 0).await;
