@@ -52,7 +52,7 @@ fn find_phrase(line: &str) -> Option<String> {
     let words: Vec<&str> = line.split(' ').map(|word| word.trim_matches(|c| !is_word_char(c))).collect();
     words.windows(4).find_map(|window| match window {
         [before, verb @ ("is" | "are" | "was" | "were"), "no", noun]
-            if !["", "there"].contains(before) && !COMPARATIVES.contains(noun) =>
+            if !before.is_empty() && !before.ends_with("there") && !COMPARATIVES.contains(noun) =>
         {
             Some(format!("{verb} no {noun} -> {verb} not a {noun}"))
         }
@@ -73,7 +73,9 @@ fn comments_messages_and_pages_use_standard_terms() {
 
 #[test]
 fn correct_usage_is_not_flagged() {
-    for line in ["there is no leader", "it is no longer there", "the leader recommends it", "for everybody"] {
+    for line in
+        ["bail!(\"there is no leader", "it is no longer there", "the leader recommends it", "for everybody"]
+    {
         assert_eq!(find_phrase(line), None, "{line}");
     }
     assert_eq!(find_phrase("/// If it is no number.").unwrap(), "is no number -> is not a number");
