@@ -38,7 +38,7 @@ pub struct BrokerConfig {
     pub identity: Identity,
     /// Its listen addresses and advertised addresses.
     pub network: Network,
-    /// The Raft group it belongs to.
+    /// The Raft group that the node belongs to.
     pub quorum: Quorum,
     /// Authentication and authorization.
     pub access: Access,

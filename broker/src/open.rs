@@ -80,7 +80,7 @@ pub enum RunError {
         "{cause}. If it is this node's store, set {lines} in the configuration; otherwise correct storePathRootDir"
     )]
     OtherOwner {
-        /// Both identities.
+        /// The underlying error, which names both identities.
         cause: raft::StartError,
         /// The properties that match the store.
         lines: String,
@@ -105,7 +105,7 @@ pub enum RunError {
     /// The TLS configuration is unusable.
     #[error("cannot set up TLS")]
     Tls(#[from] tls::TlsError),
-    /// The Raft node did not start.
+    /// The Raft node failed to start.
     #[error("cannot start the node")]
     Node(#[from] raft::StartError),
     /// The node stopped after an error that it cannot safely recover from.

@@ -176,7 +176,7 @@ pub enum MessageError {
     Name {
         /// The name.
         name: String,
-        /// The rule it breaks.
+        /// The rule that the name violates.
         reason: String,
     },
     /// The body is empty, which brokers reject.
@@ -198,7 +198,7 @@ pub enum MessageError {
     PropertiesTooLarge {
         /// Their encoded size.
         bytes: usize,
-        /// The limit of the stored layout.
+        /// The limit imposed by the storage format.
         limit: usize,
     },
     /// A property cannot be stored, because it is empty or contains a separator.
@@ -214,7 +214,7 @@ pub enum MessageError {
     NoRequest {
         /// The message.
         msg_id: String,
-        /// The property that it lacks.
+        /// The missing property.
         missing: &'static str,
     },
     /// The batch is empty.

@@ -17,7 +17,7 @@ pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 4 * BODY_BYTES_MAX;
 pub struct ReceivedMessage {
     /// The topic it was sent to. For a redelivered message, this is the original topic, not the retry topic.
     pub topic: String,
-    /// The queue it was pulled from.
+    /// The queue that the message was pulled from.
     pub queue: MessageQueue,
     /// Its offset in that queue.
     pub queue_offset: i64,

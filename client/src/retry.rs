@@ -35,7 +35,7 @@ impl Default for RetryPolicy {
     }
 }
 
-/// What to do after an attempt has failed.
+/// The action to take after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RetryDecision {
     /// Retry after a backoff.

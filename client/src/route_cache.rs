@@ -42,7 +42,7 @@ struct EntryState {
     refreshed_at: Option<Instant>,
 }
 
-/// What to do about a topic that does not exist.
+/// How to handle a topic that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MissingTopic {
     /// Return an error.

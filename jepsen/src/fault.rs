@@ -47,7 +47,7 @@ macro_rules! faults {
 faults! {
     /// SIGKILL, and a restart after `down`.
     Kill = "kill", Process, ["target", "down"];
-    /// SIGKILL of all nodes at the same moment, and their restart after `down`.
+    /// SIGKILL to all nodes at once, then a restart after `down`.
     KillAll = "kill-all", Process, ["down"];
     /// SIGSTOP, and SIGCONT after `for`.
     Pause = "pause", Process, ["target", "for"];
@@ -81,9 +81,9 @@ faults! {
     SlowLink = "slow-link", Network, ["target", "for", "by"];
     /// SIGKILL of the name server, and a restart with no state after `down`.
     KillNamesrv = "kill-namesrv", Process, ["down"];
-    /// SIGKILL of the proxy, and a restart after `down`. Needs `cluster.clients = "proxy"`.
+    /// SIGKILL to the proxy, then a restart after `down`. Requires `cluster.clients = "proxy"`.
     KillProxy = "kill-proxy", Process, ["down"];
-    /// SIGTERM of the proxy, and a restart after `down`. Needs `cluster.clients = "proxy"`.
+    /// SIGTERM to the proxy, then a restart after `down`. Requires `cluster.clients = "proxy"`.
     StopProxy = "stop-proxy", Process, ["down"];
 }
 

@@ -208,7 +208,7 @@ impl Drop for ProgressTask {
 #[derive(Default)]
 struct OutageDetector {
     count: u64,
-    /// The last acknowledgement, or when sends began.
+    /// The time of the last acknowledgement, or of the start of sending.
     last: Option<Duration>,
 }
 

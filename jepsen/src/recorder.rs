@@ -78,7 +78,7 @@ impl Recorder {
     /// A fresh number for a client process.
     ///
     /// # Panics
-    /// As [`Recorder::record`].
+    /// See [`Recorder::record`].
     pub fn new_process(&self) -> u64 {
         let mut log = self.inner.log.lock();
         log.next_process += 1;
@@ -102,10 +102,10 @@ impl Recorder {
         self.inner.clock.monotonic()
     }
 
-    /// How many sends were acknowledged, and when the last one was.
+    /// The number of acknowledged sends, and the time of the last acknowledgement.
     ///
     /// # Panics
-    /// As [`Recorder::record`].
+    /// See [`Recorder::record`].
     pub fn acked(&self) -> (u64, Duration) {
         let log = self.inner.log.lock();
         (log.acked, log.last_acked)

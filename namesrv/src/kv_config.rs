@@ -24,7 +24,7 @@ type Namespaces = BTreeMap<String, Table>;
 /// No real KV config is this large; a larger file must be something else.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
-/// Why the KV config cannot be read or written.
+/// An error reading or writing the KV config.
 #[derive(Debug, thiserror::Error)]
 pub enum KvError {
     /// An I/O error.

@@ -10,8 +10,8 @@ use std::time::Duration;
 use crate::config::Timing;
 use crate::timestamp::{Clocks, Timestamp};
 
-/// With default timeouts, a node whose state is older than this is behind. It outlasts an election, and lets
-/// consumers move to another node within three seconds.
+/// With default timeouts, a node whose state is older than this is behind. The limit outlasts an election,
+/// and lets consumers move to another node within three seconds.
 const AGE_MAX: Duration = Duration::from_millis(2_500);
 
 /// The time as of which a node's applied state is current, and how long that remains valid.
@@ -23,7 +23,7 @@ pub(crate) struct Freshness {
 }
 
 impl Freshness {
-    /// Whether the state is still recent enough, as of now.
+    /// Whether the state is still recent enough.
     pub(crate) fn is_recent(&self) -> bool {
         self.clocks.since(&self.as_of) <= self.age_max
     }
@@ -65,7 +65,7 @@ impl CatchUpTracker {
             reached = reached.max(is_applied.then_some(*requested_at));
             !is_applied
         });
-        // A node that is behind must get well inside the limit, or it would flap while it closes the gap.
+        // A node that is behind must get well within the limit, or it would flap while it closes the gap.
         let is_caught_up = self.freshness.as_ref().is_some_and(Freshness::is_recent);
         let is_usable = |as_of: &Timestamp| match &self.freshness {
             Some(freshness) if is_caught_up => *as_of > freshness.as_of,

@@ -68,7 +68,7 @@ pub struct NodeConfig {
     pub dir: PathBuf,
     /// Segment size in bytes. It must be the same on every node of a group.
     pub segment_bytes: u64,
-    /// When an appended entry counts as flushed.
+    /// Determines when an appended entry counts as flushed.
     pub flush: FlushMode,
     /// Heartbeat interval and election timeouts.
     pub timing: Timing,
@@ -150,7 +150,7 @@ pub enum ConfigError {
     /// This node is to bootstrap a group that it is not a member of.
     #[error("{} is not among the members {}", crate::node_name(*.node_id), crate::node_names(.members))]
     NotAMember {
-        /// This node.
+        /// This node's id.
         node_id: NodeId,
         /// The configured members.
         members: Vec<NodeId>,

@@ -171,15 +171,15 @@ impl Node {
         }
     }
 
-    /// Sets how many bytes of the last segment proposals of normal priority must leave free once the log
-    /// cannot allocate another segment.
+    /// Sets the number of bytes that normal-priority proposals must leave free in the last segment once the
+    /// log cannot allocate another segment.
     pub fn set_reserved_bytes(&self, bytes: u64) {
         self.shared.proposer.set_reserved_bytes(bytes);
     }
 
-    /// Sets the commitlog offset at which the disk is expected to run out. Proposals of normal priority stop
-    /// short of it by the reserved bytes. With small segments, a burst can otherwise need several of them
-    /// before an allocation has failed.
+    /// Sets the commitlog offset at which the disk is expected to run out of space. Normal-priority proposals
+    /// stop short of it by the reserved bytes. Without this limit, a burst could need several small segments
+    /// before any allocation has failed.
     pub fn set_capacity_end(&self, end: Option<CommitlogOffset>) {
         self.shared.proposer.set_capacity_end(end.map(|end| end.0));
     }
@@ -365,8 +365,8 @@ impl Node {
         self.shared.network.set_unfit(reason);
     }
 
-    /// Like [`Node::set_unfit`], for a node that is healthy otherwise: its peers still count on it for a
-    /// quorum and for clients.
+    /// Like [`Node::set_unfit`], but for a node that is otherwise healthy: its peers still rely on it for a
+    /// quorum and for serving clients.
     pub fn set_prefers_to_follow(&self, reason: Option<String>) {
         self.shared.network.set_prefers_to_follow(reason);
     }

@@ -21,10 +21,10 @@ pub struct Proposal {
 /// Determines which proposals are rejected first when the log cannot allocate its next segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Priority {
-    /// Must leave the bytes that the application has reserved with `Node::set_reserved_bytes`.
+    /// Must leave free the bytes that the application has reserved with `Node::set_reserved_bytes`.
     #[default]
     Normal,
-    /// Releases what pins an old segment, and may use the reserved bytes.
+    /// Releases a pin on an old segment, and may use the reserved bytes.
     Release,
     /// A small command that lets old segments be deleted. Rejected last.
     Control,

@@ -74,7 +74,8 @@ pub(crate) struct Proposer {
     entry_bytes_max: usize,
     /// Space that proposals with [`Priority::Normal`] must leave for the others.
     reserved_bytes: Arc<AtomicU64>,
-    /// The commitlog offset at which the disk is expected to run out; 0 if that is unknown or far away.
+    /// The commitlog offset at which the disk is expected to run out of space; 0 if that is unknown or far
+    /// away.
     capacity_end: Arc<AtomicU64>,
 }
 

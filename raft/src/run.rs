@@ -166,7 +166,7 @@ async fn start(
     info!(
         group = %config.group, node = config.node_id, %local_addr, last = ?recovery.last, purged = ?recovery.purged,
         committed = ?recovery.committed, checkpoint = ?recovery.checkpoint.as_ref().map(|checkpoint| checkpoint.last),
-        cut_bytes = recovery.truncated_bytes, maybe_forgot = recovery.may_have_lost_data, "log recovered"
+        truncated_bytes = recovery.truncated_bytes, may_have_lost_data = recovery.may_have_lost_data, "log recovered"
     );
     let damage = DamageMarker::capture(&files);
     files.blockers().set_offsets(files.rebuild_offsets());

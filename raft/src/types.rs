@@ -212,7 +212,7 @@ impl Entry {
                 (EntryKind::Group, 0, vec![BytesMut::from(bytes)])
             }
             Body::Draft(Payload::Proposed(Proposed::Units { slot, count })) => {
-                let parts = slot.take().expect("an entry is appended once");
+                let parts = slot.take().expect("an entry is appended only once");
                 effects = parts.effects;
                 (EntryKind::Units, count, parts.units)
             }

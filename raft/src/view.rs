@@ -38,7 +38,7 @@ pub struct PeerHealth {
 }
 
 impl PeerHealth {
-    /// Whether clients can be sent to it, and it can be counted on for a quorum.
+    /// Whether the peer can serve clients and be relied on for a quorum.
     pub fn is_available(&self) -> bool {
         self.is_caught_up && self.unfit.is_none()
     }
@@ -60,7 +60,7 @@ pub struct PeerView {
     pub last_contact_ms: Option<u64>,
     /// Its response to the last poll, at most about a second old. `None` if it did not respond.
     pub health: Option<PeerHealth>,
-    /// Whether it belonged to a group at the last handshake.
+    /// Whether the peer belonged to a group at the last handshake.
     pub has_group: bool,
     /// Whether it responded but the handshake failed, for example because of a different group or secret.
     pub is_mismatched: bool,
@@ -91,7 +91,7 @@ pub struct View {
     pub purged_index: u64,
     /// The lease from which [`View::is_ready`] is computed.
     pub(crate) serving: Serving,
-    /// How recent its applied state is known to be; see [`View::is_caught_up`].
+    /// The known freshness of the node's applied state; see [`View::is_caught_up`].
     pub(crate) freshness: Option<Freshness>,
     /// Whether it leads a group that is about to reach the feature level at which sends keep their order.
     pub(crate) awaits_level: bool,
@@ -257,7 +257,7 @@ impl View {
         (self.fatal, self.serving) = (Some(reason), Serving::No);
     }
 
-    /// Whether this node holds the leader's role, ready or not.
+    /// Whether this node has the leader role, whether or not it is ready.
     pub fn is_leader(&self) -> bool {
         self.role == Role::Leader
     }

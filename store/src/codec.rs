@@ -161,7 +161,7 @@ pub enum CodecError {
     Version {
         /// The name of the expected record.
         name: &'static str,
-        /// Its kind.
+        /// The record's kind.
         kind: u16,
         /// The version found.
         found: u16,

@@ -95,7 +95,7 @@ impl SegmentIndex {
         self.terms.first().copied()
     }
 
-    /// Its last entry.
+    /// The segment's last entry.
     pub(crate) fn last(&self) -> Option<LogPoint> {
         let term = self.terms.last()?.term;
         Some(LogPoint { term, log_index: self.first_index + self.count - 1 })

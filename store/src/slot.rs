@@ -56,7 +56,7 @@ pub enum SlotError {
     },
 }
 
-/// A value on disk in two alternating slots.
+/// A value stored on disk in two alternating slots.
 pub struct SlotFile {
     path: PathBuf,
     file: Arc<dyn DiskFile>,
@@ -119,7 +119,7 @@ impl SlotFile {
         Ok(Self { path, file, sequence, value, has_damaged_slot })
     }
 
-    /// The value last written; empty if none ever was.
+    /// The last value written; empty if there is none.
     pub fn value(&self) -> &[u8] {
         &self.value
     }

@@ -32,7 +32,7 @@ pub(crate) fn options(dir: &str, flush: FlushMode) -> LogOptions {
     LogOptions { segment_bytes: 4096, flush, worker_mode: WorkerMode::Inline, ..LogOptions::new(dir) }
 }
 
-/// Opens log and checkpoints in `/log`.
+/// Opens the log and the checkpoints in `/log`.
 pub(crate) fn open(
     platform: &Platform,
     flush: FlushMode,

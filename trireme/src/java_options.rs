@@ -30,7 +30,7 @@ const STRICT_VALUES: [(&str, &str); 5] = [
 /// about the options that are ignored.
 ///
 /// # Errors
-/// If `tls.config.file` cannot be read, or one source weakens what another demands.
+/// If `tls.config.file` cannot be read, or one source weakens a setting that another requires.
 pub(crate) fn merge(
     disk: &dyn Disk,
     properties: &mut Properties,
@@ -91,7 +91,7 @@ fn is_tls(entry: &Entry) -> bool {
     entry.key.trim_start_matches("-D").to_ascii_lowercase().starts_with("tls.")
 }
 
-/// Options that RocketMQ obeys, and security settings that someone may expect it to.
+/// Options that RocketMQ honors, and security settings that a user might expect it to honor.
 fn deserves_warning(entry: &Entry) -> bool {
     let names = [
         "user.home",

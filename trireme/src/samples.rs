@@ -49,7 +49,7 @@ const SAMPLES: [(&str, &str, &str); 14] = [
 /// `sh mqbroker`.
 const WRAPPERS: [(&str, &str); 3] = [("mqbroker", "broker"), ("mqnamesrv", "namesrv"), ("mqadmin", "admin")];
 
-/// The variable in which a wrapper passes its name on, since POSIX `exec` cannot set the program name.
+/// The variable through which a wrapper passes its name, since POSIX `exec` cannot set the program name.
 pub(crate) const CALLED_AS: &str = "TRIREME_CALLED_AS";
 
 /// The name prefix of the shell completions.

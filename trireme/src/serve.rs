@@ -66,7 +66,7 @@ pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
     let empty_file = args.config.as_ref().filter(|_| properties.entries().is_empty());
     apply_overrides(&mut properties, &args.set)?;
     let mut notices = java_options::merge(&*platform.disk, &mut properties, &machine::home())?;
-    notices.extend(empty_file.map(|path| Notice::Warning(format!("{} sets no property", path.display()))));
+    notices.extend(empty_file.map(|path| Notice::Warning(format!("{} sets no properties", path.display()))));
     let (config, file_notices) = namesrv::Config::read(properties, &machine::home().display().to_string())?;
     notices.extend(settings::summarize(&file_notices));
     if args.print_all {

@@ -42,7 +42,7 @@ pub fn log_change(node: &Node, permissions: RequiredPermissions, request: &Reque
     info!(target: "audit", user, claimed, %client, request, what, subject, change, "asked for a change");
 }
 
-/// `request` with only those header fields that name what it changes.
+/// Returns `request` with only the header fields that identify the resource it changes.
 fn with_resource_fields(request: &Command) -> Command {
     let fields: &[&str] = match request.code {
         code::DELETE_SUBSCRIPTIONGROUP => &["groupName"],

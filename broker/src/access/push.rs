@@ -2,8 +2,8 @@
 //! relayed admin requests.
 //!
 //! No client request precedes a push, so the broker remembers which user signed the client's registration and
-//! checks that user's current rights before each one. A push is allowed where the client request that it
-//! corresponds to would be.
+//! checks that user's current permissions before each push. A push is allowed whenever the corresponding
+//! client request would be.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub fn may_consume(node: &Node, client: &ClientInfo, topic: &str) -> bool {
 pub fn may_receive_replies(node: &Node, requester: &Requester, from: IpAddr) -> bool {
     is_allowed(node, requester.signer.as_ref(), RequestCode::SEND_MESSAGE_V2, |user| match &requester.topic {
         Some(topic) => authorize(user, &ResourceAccess::topic(topic, &[Action::Pub]), from).is_ok(),
-        // It sent its request over another connection, so the topic is unknown here.
+        // The client sent its request over another connection, so the topic is unknown here.
         None => is_producer(user, from),
     })
 }

@@ -189,11 +189,11 @@ pub fn unregister(
     }
 }
 
-/// Removes the members whose user has lost the right to its group, so that the others take over their queues
-/// at once.
+/// Removes members whose user has lost access to the group, so that the others take over their queues
+/// immediately.
 ///
-/// A member without a signer may have registered before its user existed. Its next heartbeat decides, or it
-/// expires.
+/// A member without a signer may have registered before its user existed. It stays until its next heartbeat
+/// is checked or it expires.
 pub fn evict_revoked(node: &Node) {
     let groups: Vec<_> = node.clients().consumers.names().map(str::to_owned).collect();
     for group in &groups {
@@ -209,8 +209,8 @@ pub fn evict_revoked(node: &Node) {
     }
 }
 
-/// Removes the clients of a connection that has ended. If it was displaced, its consumers stay members for a
-/// grace period.
+/// Removes the clients of a closed connection. If the connection was displaced, its consumers remain members
+/// for a grace period.
 pub fn on_disconnect(node: &Node, connection: &Connection) {
     let is_shared = sync::is_shared(node);
     let left = {

@@ -7,9 +7,9 @@ use protocol::command::heartbeat::HeartbeatData;
 use crate::filter;
 use crate::request::Rejection;
 
-/// The same limit as for the holder of a queue lock.
+/// Matches the limit for the holder of a queue lock.
 const CLIENT_ID_BYTES_MAX: usize = 1_024;
-/// Producer and consumer groups together.
+/// Limit on producer and consumer groups combined.
 const GROUPS_MAX: usize = 4_096;
 
 /// Checks a heartbeat before anything is created or registered.

@@ -14,7 +14,7 @@ use crate::node::clients::wire::{Push, PushError, PushRequest};
 use crate::node::clients::{ClientInfo, ConnectionId, Endpoint};
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 
-/// Time for the call between the nodes, on top of the client's own.
+/// Timeout for the call between nodes, on top of the timeout for the client.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends `request` to `client` and returns its response, or `None` for a one-way request.
@@ -41,7 +41,7 @@ pub async fn send(
 /// Sends a peer's request to a client of this node.
 pub async fn handle_peer_request(node: &Node, request: PushRequest) -> PeerResponse {
     let pushed = async {
-        // Its users and permissions may be out of date.
+        // This node's users and permissions may be out of date.
         if !node.group.is_caught_up() {
             return Err(PushError::Offline);
         }

@@ -91,7 +91,7 @@ async fn call_member(
 pub struct DirectMessage {
     /// The message in its stored form.
     pub unit: Bytes,
-    /// The topic that it was sent to.
+    /// The topic that the message was sent to.
     pub topic: String,
     /// 0 if the topic has been deleted.
     pub topic_sys_flag: i32,

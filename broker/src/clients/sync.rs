@@ -22,7 +22,7 @@ use crate::node::clients::wire::{REGISTRY_SINCE, SyncRequest, SyncResponse};
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::ticks::Ticks;
 
-/// How long a poll is held while nothing changes. Two of these must fit well within a mirror's lease.
+/// How long a poll is held while nothing changes. Twice this must fit comfortably within a mirror's lease.
 const POLL_HOLD: Duration = Duration::from_millis(400);
 /// A peer that takes longer to respond is considered down.
 const POLL_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -90,7 +90,7 @@ async fn mirror(node: Arc<Node>, peer: NodeId) {
         let changed = {
             let mut clients = node.clients();
             match polled {
-                // The registry was reset meanwhile.
+                // The registry was reset in the meantime.
                 _ if clients.epoch() != epoch => continue,
                 Ok(page) => clients.apply_page(peer, page, sent_ms, now_ms(&node)),
                 Err(error) => {
@@ -125,7 +125,7 @@ pub async fn handle_poll(node: &Node, peer: NodeId, request: SyncRequest) -> Pee
         (clients.acknowledge(peer, request), clients.versions())
     };
     if let Some(acked) = acked {
-        // Without a change the page is empty.
+        // If nothing changes, the page is empty.
         let _ = timeout(POLL_HOLD, versions.wait_for(|version| *version != acked)).await;
     }
     let page = node.clients().read_page(request, now_ms(node));

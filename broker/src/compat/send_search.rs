@@ -36,7 +36,7 @@ const SEARCHED_BYTES_MAX: u64 = 256 << 20;
 
 /// The fields that identify a send in the log.
 struct SendIdentity {
-    /// The unique key of its first message.
+    /// The unique key of the send's first message.
     unique_key: String,
     /// The topic that the client sent it to.
     topic: String,

@@ -9,7 +9,7 @@ use super::Machine;
 pub struct Identity {
     /// `brokerClusterName`: a set of broker groups that share topics. Default `DefaultCluster`.
     pub cluster: String,
-    /// `brokerName`: the broker group, the same on each of its nodes. Default the host name.
+    /// `brokerName`: the name of the broker group, identical on all of its nodes. Defaults to the host name.
     pub broker_name: String,
     /// `brokerPermission`: 2 (write), 4 (read) or 6 (both) for every topic of this broker. Default 6.
     pub permission: u32,

@@ -14,7 +14,7 @@ const FRAME_BYTES_MAX: u64 = 16 * 1024 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "mirrors RocketMQ's flags")]
 pub struct Messages {
-    /// `maxMessageSize`: largest body in bytes. Default 4,194,304.
+    /// `maxMessageSize`: maximum body size in bytes. Default 4,194,304.
     pub body_bytes_max: u64,
     /// `autoCreateTopicEnable`: whether a send to an unknown topic creates it. Default true.
     pub auto_create_topic: bool,

@@ -110,7 +110,7 @@ impl Network {
             .to_string()
     }
 
-    /// Replaces `brokerIP1` and `listenPort` in a live update by the `groupAddress` that they describe, and
+    /// Replaces `brokerIP1` and `listenPort` in a live update with the `groupAddress` that they describe, and
     /// returns that address. Test containers set them, one at a time, once they know their mapped port. The
     /// result still has to be validated.
     pub(crate) fn fold_into_group_address(&self, update: &mut BTreeMap<String, String>) -> Option<String> {
@@ -130,7 +130,7 @@ impl Network {
     }
 }
 
-/// `none` clears the address, like an empty value, which is awkward on a command line.
+/// `none` clears the address. So does an empty value, but that is awkward on a command line.
 fn read_group_address(reader: &mut Reader) -> Option<String> {
     let is_reachable = |Endpoint { host, .. }: &Endpoint| match host.parse::<IpAddr>() {
         Ok(ip) => !ip.is_unspecified(),

@@ -39,7 +39,7 @@ pub struct Quorum {
     pub checks_certificates: bool,
     /// Whether anyone who can reach the peer port is trusted as a member.
     pub is_open: bool,
-    /// `preferredLeaderId`: the node that leads when it can. Default none.
+    /// `preferredLeaderId`: the node that should be the leader whenever possible. Default none.
     pub preferred_leader: Option<u64>,
     /// `holdFeatureLevel` (extension): while this node leads, the group does not raise its feature level, so
     /// a downgrade stays possible. Default false.

@@ -26,12 +26,12 @@ pub enum FlushDiskType {
 pub struct Storage {
     /// `storePathRootDir`: the node's data directory. Default `$HOME/store`.
     pub root: PathBuf,
-    /// `storePathDLedgerCommitLog`, or else `storePathCommitLog`: the Raft log, votes and checkpoints.
-    /// Default `commitlog` below the root.
+    /// `storePathDLedgerCommitLog`, falling back to `storePathCommitLog`: the Raft log, votes and
+    /// checkpoints. Defaults to `commitlog` under the root.
     pub commitlog: PathBuf,
-    /// Consume queues: `consumequeue` below the root.
+    /// Consume queues: `consumequeue` under the root.
     pub consume_queues: PathBuf,
-    /// The key index: `index` below the root.
+    /// The key index: `index` under the root.
     pub key_index: PathBuf,
     /// `flushDiskType`. Default `SYNC_FLUSH`, unlike RocketMQ's `ASYNC_FLUSH`.
     pub flush: FlushDiskType,
@@ -122,7 +122,7 @@ fn check_single_directory(reader: &mut Reader, commitlog: &Path, root: &Path) {
     } else {
         "storePathCommitLog"
     };
-    // A node that has run with the list has its log in a directory of that name.
+    // A node that has already run with this list keeps its log in a directory of that name.
     if OsDisk.exists(commitlog) {
         reader.warn_about(name, "is one directory with a comma in its name, not a list of directories");
     } else {

@@ -26,7 +26,7 @@ fn group(extra: &str) -> String {
     )
 }
 
-/// The same without a secret.
+/// A group configuration without a secret.
 fn open_group(extra: &str) -> String {
     group(extra).replace(&format!("peerSecret={SECRET}\n"), "")
 }

@@ -61,7 +61,7 @@ fn stats_of_topic(node: &Node, group: &str, topic: &str) -> ConsumeStats {
     let queues = node.group.tables().topic(topic).map(|topic| topic.read_queue_nums);
     for queue_id in 0..queues.unwrap_or(0) {
         let (min, broker_offset) = node.group.queue_ends(topic, queue_id);
-        // Deleted messages are not lag: the group resumes at the min offset.
+        // Deleted messages do not count as lag: the group resumes at the min offset.
         let consumer_offset = latest_offset(node, group, topic, queue_id).unwrap_or(0).max(min);
         let last_timestamp = store_time_at(node, topic, queue_id, consumer_offset - 1).unwrap_or(0);
         let pulled = node.clients().pull_offsets.get((group, topic, queue_id));

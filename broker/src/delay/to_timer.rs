@@ -1,6 +1,6 @@
 //! Moves a delayed message out of an old segment by turning it into a timer message with the same due time.
 //!
-//! A copy cannot go back into its level: a level is a FIFO queue, so the copy would wait behind younger
+//! A copy cannot go back into its level: a level is a FIFO queue, so the copy would wait behind newer
 //! messages.
 
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub fn append(node: &Node, record: &MessageView<'_>, remaining: Duration, units:
         return false;
     }
     let (mut text, now_ms) = (record.properties.clone().into_owned(), node.now_ms());
-    // Rounded up, so that it is never early.
+    // Round up, so that the message is never delivered early.
     let due_ms = now_ms.saturating_add(remaining.as_millis() as u64 + 1);
     properties::set(&mut text, properties::TIMER_ENQUEUE_MS, &now_ms.to_string());
     properties::set(&mut text, properties::TIMER_OUT_MS, &due_ms.to_string());

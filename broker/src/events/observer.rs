@@ -279,7 +279,7 @@ fn raft_alarms(view: &View) -> Vec<String> {
     let is_new = |reason: &String| !view.is_leader() && !alarms.iter().any(|alarm| alarm.contains(reason));
     let behind = view.behind_reason().filter(is_new);
     alarms.extend(behind.map(|reason| format!("not caught up, so not serving clients: {reason}")));
-    // The leader reports its own links with more detail.
+    // The leader reports its own links in more detail.
     let peers = view.peers.iter().filter(|peer| !view.is_leader() && view.voters.contains(&peer.id));
     alarms.extend(peers.filter_map(peers::link_alarm));
     alarms

@@ -14,8 +14,8 @@ use sql92::{Expression, SqlError};
 
 use crate::node::Node;
 
-/// Limit on the tags of one subscription. Every message that a pull scans, or that arrives for a held one, is
-/// compared with each.
+/// Limit on the tags in one subscription. Each tag is compared with every message that a pull scans or that
+/// arrives for a held pull.
 const TAGS_MAX: usize = 16_384;
 
 /// The reason why a tag subscription was rejected.
@@ -30,16 +30,16 @@ pub enum TagsError {
 /// Parses the tag expression of a pull or a pop.
 ///
 /// # Errors
-/// If it is malformed or has too many tags.
+/// If the expression is malformed or has too many tags.
 pub fn parse_tags(topic: &str, expression: &str) -> Result<SubscriptionData, TagsError> {
     check_tag_count(expression.split("||").count())?;
     Ok(SubscriptionData::parse(topic, expression)?)
 }
 
-/// Checks the size of a subscription from a heartbeat, which has its tags in up to three forms.
+/// Checks the size of a subscription from a heartbeat, which lists its tags in up to three forms.
 ///
 /// # Errors
-/// If it has too many tags.
+/// If the subscription has too many tags.
 pub fn check_tags(subscription: &SubscriptionData) -> Result<(), TagsError> {
     let in_expression = subscription.expression().split("||").count();
     check_tag_count(in_expression.max(subscription.tags_set.len()).max(subscription.code_set.len()))

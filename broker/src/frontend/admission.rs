@@ -40,10 +40,10 @@ struct Inner {
     handler: Box<dyn Handler>,
     /// Monotonic time at which the port was opened.
     opened_at: Duration,
-    /// Bounded by the in-flight limits of the connections, which each responder counts against.
+    /// Bounded by the connections' in-flight limits, which each responder counts against.
     held: Mutex<VecDeque<HeldBatch>>,
-    /// Set until the last held request has been passed on, so that no later one overtakes it. Written with
-    /// `held` locked.
+    /// Stays set until the last held request has been dispatched, so that no later request overtakes it.
+    /// Written only while `held` is locked.
     is_holding: AtomicBool,
 }
 
@@ -119,7 +119,7 @@ impl Inner {
     async fn release(self: Arc<Self>) {
         let mut views = self.node.group.raft.views();
         loop {
-            let reason = self.node.group.why_behind();
+            let reason = self.node.group.behind_reason();
             let now = self.node.monotonic();
             let due = {
                 let mut held = self.lock();

@@ -30,8 +30,8 @@ const SHORT_PERCENT: u64 = 85;
 const SEGMENTS_AHEAD: u64 = 2;
 /// More than the log can grow between two checks.
 const FAR_BYTES: u64 = 4 << 30;
-/// The proposals in flight can fill more than one segment of this size or less. The next such segment is
-/// always allocated already.
+/// In-flight proposals can fill more than one segment of this size or smaller. With such segments, the next
+/// one is always preallocated.
 const SMALL_SEGMENT_BYTES: u64 = 128 << 20;
 /// Roughly how much a pending message grows when it is relocated or delivered.
 const GROWTH_BYTES: u64 = 192;
@@ -52,8 +52,8 @@ pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     tokio::join!(own_disk, followers, relocate::run(Arc::clone(&node), shutdown.clone()));
 }
 
-/// The reason that a node with a full disk gives for not leading. The leader recognizes such followers by it,
-/// also those that run older builds, so the text must not change.
+/// The reason that a node with a full disk reports for declining leadership. The leader uses it to recognize
+/// such followers, including those that run older builds, so the text must not change.
 pub fn full_reason(node: NodeId) -> String {
     format!("the disk of {} is full", node_name(node))
 }
@@ -136,9 +136,9 @@ async fn watch_followers(node: &Node, shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// Sends stop when the space that is left is needed to release pins. They also stop above the warning level
-/// if the next segments do not fit. Neither of those two is enough alone: a large disk at 91 % has days left,
-/// and a small one in a test has no gigabyte to begin with.
+/// Sends stop when the remaining space is needed to release pins. They also stop when usage is above the
+/// warning level and the next segments do not fit. Neither of those two conditions is sufficient alone: a
+/// large disk at 91% has days left, and a small test disk never had a gigabyte to begin with.
 fn is_full(space: Space, segment_bytes: u64, release_bytes: u64) -> bool {
     space.available_bytes < release_bytes
         || (used_percent(space) > FULL_PERCENT && space.available_bytes < segment_bytes * SEGMENTS_AHEAD)
@@ -152,8 +152,8 @@ fn capacity_end(appended: u64, available_bytes: u64, segment_bytes: u64) -> Opti
         .then(|| CommitlogOffset(segments * segment_bytes))
 }
 
-/// The end of the log at which [`is_full`] will hold, given that it ends at `appended` now. Entering a
-/// segment allocates the next one. `None` if that is too far away to be reached before the next check.
+/// The log end at which [`is_full`] will become true, given that the log currently ends at `appended`.
+/// Entering a segment allocates the next one. `None` if that point cannot be reached before the next check.
 fn reserve_reached_at(appended: u64, space: Space, segment_bytes: u64, release_bytes: u64) -> Option<u64> {
     let warning_bytes = space.total_bytes / 100 * (100 - FULL_PERCENT);
     let reserve_bytes = release_bytes.max(warning_bytes.min(segment_bytes * SEGMENTS_AHEAD));

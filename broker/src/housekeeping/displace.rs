@@ -13,9 +13,9 @@ use crate::node::Node;
 use crate::node::clients::ConnectionId;
 use crate::node::leader::LEADER_TIMEOUT;
 
-/// How long a connection stays open on such a node. Admission rejects its pulls and sends first, which
-/// matters because several clients wait out an unanswered request even if the connection closes. It also
-/// paces clients that are sent back to this node.
+/// How long a connection stays open on a node that is cut off or behind. Admission rejects its pulls and
+/// sends first, which matters because several clients wait for an unanswered request to time out even if the
+/// connection closes. The delay also throttles clients that are routed back to this node.
 const GRACE: Duration = LEADER_TIMEOUT.saturating_add(Duration::from_millis(300));
 /// A node that has just started is about to catch up, and holds requests until then.
 const STARTUP: Duration = Duration::from_secs(5);
@@ -53,9 +53,9 @@ impl Displacer {
     }
 }
 
-/// Why clients would be better off at another node. During an election they would not.
+/// The reason to move clients to another node, if any. An election is not such a reason.
 fn displace_reason(node: &Node) -> Option<String> {
-    let reason = node.group.why_behind()?;
+    let reason = node.group.behind_reason()?;
     let has_peers = !node.group.views.borrow().peers.is_empty();
     let has_alternative = node.services.routes.fallback(node.group.node_id(), node.monotonic()).is_some();
     (has_peers && has_alternative && node.is_behind_group_address()).then_some(reason)

@@ -1,5 +1,5 @@
-//! Keeps this node in step with the replicated log start: trims the consume queues and the key index to it,
-//! and purges the segments below it. `retention.rs` decides where the start goes.
+//! Keeps this node in sync with the replicated log start: trims the consume queues and the key index to it,
+//! and purges the segments below it. `retention.rs` decides where the log starts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,14 +18,14 @@ use crate::state::AdvanceLogStart;
 
 /// How soon a failed or incomplete step is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a leader that lacks retained messages has to transfer leadership, before the group gives those
-/// messages up.
+/// How long a leader that is missing retained messages has to transfer leadership before the group gives up
+/// on those messages.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Follows the log start until shutdown.
 pub async fn follow(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     // Separate loops, because a purge waits for followers that are still being sent the old entries.
-    let loops = async { tokio::join!(keep_trimmed(&node), keep_purged(&node), keep_start_servable(&node)) };
+    let loops = async { tokio::join!(keep_trimmed(&node), keep_purged(&node), reconcile_log_start(&node)) };
     tokio::select! {
         biased;
         _ = shutdown.wait_for(|stop| *stop) => {}
@@ -46,10 +46,10 @@ pub async fn commit(node: &Node, term: u64, start: CommitlogOffset) -> Result<()
     Ok(())
 }
 
-/// Removes this node's segments below `bound`, as far as they are applied and checkpointed.
+/// Removes this node's segments below `bound`, provided that they are applied and checkpointed.
 ///
 /// # Errors
-/// As [`raft::Node::purge_before`].
+/// See [`raft::Node::purge_before`].
 pub async fn purge(node: &Node, bound: CommitlogOffset) -> Result<(), ChangeError> {
     let _purging = node.services.purge_lock.lock().await;
     let before = node.group.log.ends().min;
@@ -78,7 +78,7 @@ async fn trim(node: &Node) {
         return;
     }
     let (queues, index) = (Arc::clone(&node.group.queues), Arc::clone(&node.group.index));
-    // Copied first: consumers skip ahead as soon as a min offset moves.
+    // Copy the tables first: consumers skip ahead as soon as a min offset moves.
     let tables = node.group.tables().clone();
     let trimming = node.platform.tasks.spawn_blocking(move || {
         let before = queues.list();
@@ -123,10 +123,10 @@ async fn keep_purged(node: &Node) {
     }
 }
 
-/// Raises the log start to this node's first entry, if it lacks retained messages and still leads after
-/// [`TRANSFER_TIMEOUT`]: no node that has them is able to take over, and consumers must not wait for them
-/// forever.
-async fn keep_start_servable(node: &Node) {
+/// Raises the log start to this node's first entry if the node is missing retained messages and is still the
+/// leader after [`TRANSFER_TIMEOUT`]: no node that has them can take over, and consumers must not wait for
+/// them forever.
+async fn reconcile_log_start(node: &Node) {
     let mut since = None;
     loop {
         let (now, first) = (node.monotonic(), node.group.log.ends().min);

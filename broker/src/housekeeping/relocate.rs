@@ -22,7 +22,7 @@ use crate::pull::verify::VerifiedEntry;
 use crate::state::{COPY_QUEUE, RELOCATION_SINCE, Relocate};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Messages copied in one log entry.
+/// Number of messages copied per log entry.
 const BATCH_MESSAGES: usize = 256;
 
 /// Relocates messages while this node is the leader, until shutdown.
@@ -63,8 +63,8 @@ async fn relocate_below(node: &Arc<Node>, term: u64, bound: CommitlogOffset) -> 
     Ok(())
 }
 
-/// Copies the next messages after the first `skip`. Returns the proposal and how many offsets it used up, at
-/// least one.
+/// Copies the next messages after the first `skip`. Returns the proposal and the number of offsets consumed,
+/// which is at least one.
 ///
 /// A message that cannot be copied is skipped and keeps its segment pinned, which the alarms report.
 fn build_batch(node: &Node, pinned: &PinnedQueue, skip: usize) -> io::Result<(Proposal, usize)> {

@@ -1,9 +1,9 @@
-//! Retention: decides when old segments are deleted, by age or because a disk fills up.
+//! Retention: decides when old segments are deleted, either by age or because a disk is filling up.
 //!
 //! The group has one log start, which only the leader advances, through the log. Any node may ask it to, so
-//! the fullest disk bounds what the whole group retains. `log_start.rs` deletes what lies below the start.
+//! the fullest disk bounds what the whole group retains. `log_start.rs` deletes everything below the start.
 //!
-//! A node deletes above the start in one case only: it has no room to append, and the leader reports that it
+//! A node deletes above the start in only one case: it has no room to append, and the leader reports that it
 //! cannot commit. The new start could then be stuck behind entries that a majority has no room for. A node
 //! that is cut off deletes nothing.
 
@@ -31,13 +31,13 @@ use crate::timer;
 const FORCED_PERCENT: u64 = 85;
 /// Segments that are always kept: the active one and the one before it.
 const SEGMENTS_MIN: usize = 2;
-/// How long a node waits for the leader's decision. Longer than the leader waits for its commit.
+/// How long a node waits for the leader's decision. Longer than the leader's own commit timeout.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Which segments to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Expiry {
-    /// None.
+    /// No segments.
     Nothing,
     /// Those older than the retention time.
     Old,
@@ -83,7 +83,7 @@ pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
     if !node.group.has_log_start() {
         return Ok(log_start::purge(node, unpinned).await?);
     }
-    // The operator asks for the group, whatever this node's own copy of the log looks like.
+    // An operator's request applies to the whole group, regardless of this node's own copy of the log.
     let before = if cause == DeletionCause::Operator { u64::MAX } else { wanted.0 };
     // A node with a full disk may be unable to append the entry with the latest start, so it always asks.
     let is_full = node.group.is_disk_full();
@@ -135,7 +135,8 @@ pub async fn handle_peer_request(node: &Node, from: NodeId, request: DeletionReq
     }
 }
 
-/// Advances the log start as far as `request` asks and the leader's own clock, configuration and pins allow.
+/// Advances the log start as far as `request` asks, within the limits of the leader's own clock,
+/// configuration and pins.
 async fn decide(
     node: &Node,
     from: NodeId,
@@ -180,17 +181,17 @@ async fn decide(
     Ok(respond(None))
 }
 
-/// The offset below which this node's segments may go for `cause`, pins aside.
+/// The offset below which this node's segments may be deleted for `cause`, ignoring pins.
 async fn expired_bound(node: &Node, cause: DeletionCause) -> io::Result<Option<CommitlogOffset>> {
     let expiry = match cause {
         DeletionCause::DiskPressure => Expiry::Forced,
-        // An operator who asks has checked the clock.
+        // An operator who requests deletion is assumed to have checked the clock.
         DeletionCause::Age if node.clock_jumped_ms.load(Ordering::Relaxed) != 0 => return Ok(None),
         DeletionCause::Age | DeletionCause::Operator => Expiry::Old,
     };
     let (log, now_ms) = (node.group.log.clone(), node.now_ms());
     let old_before_ms = now_ms.saturating_sub(node.live().storage.file_reserved_hours * 3_600_000);
-    // Reads the disk, possibly a lot of it.
+    // This may read a lot of data from disk.
     let bound =
         move || Ok(purge_bound(expiry, &log.segments(), |segment| age(&log, segment, old_before_ms, now_ms)));
     node.platform.tasks.spawn_blocking(bound).await
@@ -198,7 +199,7 @@ async fn expired_bound(node: &Node, cause: DeletionCause) -> io::Result<Option<C
 
 /// Lowers `wanted` to the last segment boundary below which nothing is pinned. Also returns the pins.
 fn unpinned_bound(node: &Node, wanted: CommitlogOffset) -> io::Result<(CommitlogOffset, Vec<RetentionPin>)> {
-    // The pins of entries that are not applied yet are unknown.
+    // The pins of unapplied entries are not known yet.
     let wanted = wanted.min(node.group.applied_end());
     if wanted.0 == 0 {
         return Ok((wanted, Vec::new()));

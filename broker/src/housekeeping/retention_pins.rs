@@ -1,4 +1,4 @@
-//! Retention pins: messages that will be read again, so that their segments must stay whatever their age.
+//! Retention pins: messages that will be read again, so their segments must be kept regardless of age.
 //!
 //! Timer messages pin segments too; see `timer/relocate.rs`.
 
@@ -28,7 +28,7 @@ pub struct RetentionPin {
 pub struct PinnedQueue {
     pub topic: String,
     pub queue_id: u32,
-    /// Their original queue offsets, ascending.
+    /// The messages' original queue offsets, in ascending order.
     pub offsets: Vec<u64>,
 }
 
@@ -36,7 +36,7 @@ pub struct PinnedQueue {
 /// forward.
 ///
 /// # Errors
-/// If a queue cannot be read, so that it is unknown what may be dropped.
+/// If a queue cannot be read, which leaves it unknown what is safe to drop.
 pub fn pins_below(node: &Node, bound: CommitlogOffset) -> io::Result<Vec<RetentionPin>> {
     node.group.reserve.want_start(bound);
     let tables = node.group.tables().clone();
@@ -48,7 +48,7 @@ pub fn pins_below(node: &Node, bound: CommitlogOffset) -> io::Result<Vec<Retenti
     Ok(all.into_iter().flatten().filter(|pin| pin.from < bound).collect())
 }
 
-/// The half messages and popped messages below `bound` that a copy can stand in for.
+/// The half messages and popped messages below `bound` that can be replaced by a copy.
 ///
 /// # Errors
 /// If a queue cannot be read.
@@ -88,7 +88,7 @@ pub fn backlogs(node: &Node) -> Vec<Backlog> {
 }
 
 impl Backlog {
-    /// Estimates its size in the log from its first messages.
+    /// Estimates the size of the pinned messages in the log by sampling the first ones.
     ///
     /// # Errors
     /// If the queue cannot be read.
@@ -115,7 +115,7 @@ fn half_messages(node: &Node, tables: &Tables, bound: CommitlogOffset) -> io::Re
     Ok(from.map(|from| RetentionPin { from, description }))
 }
 
-/// Messages of the delay levels, including consumer retries.
+/// The pin for messages in the delay levels, including consumer retries.
 fn delayed_messages(node: &Node, tables: &Tables) -> io::Result<Option<RetentionPin>> {
     let (mut firsts, mut count) = (Vec::new(), 0);
     for level in level_backlogs(node, tables).iter().filter(|level| level.count > 0) {
@@ -136,7 +136,7 @@ fn level_backlogs(node: &Node, tables: &Tables) -> Vec<Backlog> {
     levels.collect()
 }
 
-/// Messages that are redelivered unless their consumer acknowledges them.
+/// The pin for popped messages, which are redelivered unless their consumer acknowledges them.
 fn popped_messages(node: &Node, tables: &Tables, bound: CommitlogOffset) -> io::Result<Option<RetentionPin>> {
     // A message popped in order is redelivered from its own queue, so it cannot be relocated. When space is
     // short it expires like the unconsumed messages that are blocked behind it.
@@ -173,7 +173,7 @@ fn pinned_pops(
     Ok(pinned.collect())
 }
 
-/// Those of the ascending queue `offsets` whose message, or its newest copy, is in the log below `bound`.
+/// Filters the ascending queue `offsets` to those whose message, or its newest copy, is stored below `bound`.
 fn stored_below(
     node: &Node,
     tables: &Tables,

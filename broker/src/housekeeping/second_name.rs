@@ -136,8 +136,8 @@ async fn register_at(node: &Node, client: &Client, addr: &str, mut shutdown: wat
             was_registered = registered.is_ok();
             connection = registered.ok();
         } else if let Some(connection) = connection.take() {
-            // If no other node has taken the name, it must leave the route before this one stops.
-            // Unregistering would remove a successor at RocketMQ 4.9's name server.
+            // If no other node has taken over the name, it must be removed from the route before this node
+            // stops. On a RocketMQ 4.9 name server, unregistering would also remove a successor.
             connection.close();
         }
         tokio::select! {

@@ -79,7 +79,7 @@ pub(super) fn compute_all(node: &Node) -> Vec<Lag> {
         for (queue_id, offset) in queues {
             let Some((min, max)) = ends.get(&(topic.to_owned(), *queue_id)).copied() else { continue };
             let offset = node.group.offsets.get(term, group, topic, *queue_id).unwrap_or(*offset);
-            // Deleted messages are not lag.
+            // Deleted messages do not count as lag.
             let offset = offset.max(min);
             if offset >= max {
                 continue;

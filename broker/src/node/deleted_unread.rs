@@ -32,9 +32,9 @@ pub struct Subscription {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Loss {
-    /// Messages since the process started.
+    /// Messages lost since the process started.
     total: u64,
-    /// Messages since the alarm was raised; 0 while there is no alarm.
+    /// Messages lost since the alarm was raised; 0 while there is no alarm.
     alarmed: u64,
     /// Monotonic time of the latest deletion.
     last_deleted_at: Duration,
@@ -101,8 +101,8 @@ impl DeletedUnread {
     }
 }
 
-/// Counts the unread messages that a trim removed. `tables` and `before` date from before the trim, `after`
-/// from after it.
+/// Counts the unread messages that a trim removed. `tables` and `before` were captured before the trim, and
+/// `after` afterward.
 pub fn count(tables: &Tables, before: &[QueueInfo], after: &[QueueInfo]) -> BTreeMap<Subscription, u64> {
     let old_mins: BTreeMap<_, _> =
         before.iter().map(|queue| ((&queue.topic, queue.queue_id), queue.min)).collect();

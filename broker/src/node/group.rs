@@ -122,12 +122,12 @@ impl Group {
         self.views.borrow().is_caught_up()
     }
 
-    /// Why this node is not caught up; `None` if it is.
-    pub fn why_behind(&self) -> Option<String> {
+    /// The reason that this node is behind; `None` if it is caught up.
+    pub fn behind_reason(&self) -> Option<String> {
         self.views.borrow().behind_reason()
     }
 
-    /// Whether `node` is a peer to which no client should be sent.
+    /// Whether `node` is a peer that clients should not be sent to.
     pub fn is_unavailable(&self, node: NodeId) -> bool {
         let view = self.views.borrow();
         view.peers

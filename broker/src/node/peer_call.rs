@@ -16,7 +16,7 @@ use crate::state::{Change, ChangeId, Outcome};
 pub enum PeerRequest {
     /// A forwarded client request.
     Forward {
-        /// The client's address as the forwarding node sees it.
+        /// The client's address as seen by the forwarding node.
         client: SocketAddr,
         /// The whole request frame.
         frame: Vec<u8>,
@@ -37,7 +37,7 @@ pub enum PeerRequest {
     /// A forwarded client request that may only take effect in `term`.
     ForwardInTerm {
         term: u64,
-        /// The client's address as the forwarding node sees it.
+        /// The client's address as seen by the forwarding node.
         client: SocketAddr,
         /// The whole request frame.
         frame: Vec<u8>,
@@ -46,7 +46,7 @@ pub enum PeerRequest {
     ForwardSequenced {
         term: u64,
         sequence: ChangeId,
-        /// The client's address as the forwarding node sees it.
+        /// The client's address as seen by the forwarding node.
         client: SocketAddr,
         /// The whole request frame.
         frame: Vec<u8>,
@@ -56,18 +56,18 @@ pub enum PeerRequest {
     /// Leases the group's second name to the called node for a few seconds, to be registered with this
     /// version.
     TakeSecondName { version: i64 },
-    /// Asks the leader to advance the log start. From feature level 9.
+    /// Asks the leader to advance the log start. Requires feature level 9.
     DeleteSegments(DeletionRequest),
-    /// Polls for changes to the called node's clients. From feature level 9.
+    /// Polls for changes to the called node's clients. Requires feature level 9.
     SyncClients(SyncRequest),
-    /// A request for a client of the called node. From feature level 9.
+    /// A request for a client of the called node. Requires feature level 9.
     PushToClient(PushRequest),
 }
 
 /// A node's request to advance the log start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletionRequest {
-    /// The commitlog offset to advance it to, at most.
+    /// The highest commitlog offset to advance the log start to.
     pub before: u64,
     pub cause: DeletionCause,
 }
@@ -75,9 +75,9 @@ pub struct DeletionRequest {
 /// The reason a node wants segments deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeletionCause {
-    /// They have expired.
+    /// The segments have expired.
     Age,
-    /// An operator wants the expired ones deleted now.
+    /// An operator wants the expired segments deleted now.
     Operator,
     /// The node's disk is nearly full, so their age does not matter.
     DiskPressure,
@@ -88,7 +88,7 @@ pub enum DeletionCause {
 pub struct DeletionResponse {
     /// The committed log start.
     pub log_start: u64,
-    /// Why the leader cannot commit, if it cannot.
+    /// The reason that the leader cannot commit, if any.
     pub stalled: Option<String>,
 }
 
@@ -101,7 +101,7 @@ impl Record for PeerRequest {
 /// The response to a [`PeerRequest`].
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum PeerResponse {
-    /// The reply frame to a forwarded request.
+    /// The response frame for a forwarded request.
     Frame(Vec<u8>),
     /// A one-way request was accepted.
     Accepted,
@@ -184,8 +184,8 @@ mod tests {
         body
     }
 
-    /// Bytes from words: `'text` is a string with its length, `#7` a `u64`, `v7` a `u32` or a variant, and
-    /// the rest is hexadecimal.
+    /// Builds bytes from space-separated words: `'text` is a length-prefixed string, `#7` a `u64`, `v7` a
+    /// `u32` or a variant, and anything else is hexadecimal.
     fn bytes(words: &str) -> Vec<u8> {
         let word = |word: &str| match word.split_at(1) {
             ("'", text) => [&(text.len() as u64).to_be_bytes(), text.as_bytes()].concat(),

@@ -24,17 +24,17 @@ pub struct DiskCheck {
 pub struct Reserve {
     /// Only the reserve is left on this node's disk.
     pub is_reached: AtomicBool,
-    /// This node leads, and cannot commit without a follower whose disk is full.
+    /// This node is the leader and cannot commit without a follower whose disk is full.
     pub is_reached_by_quorum: AtomicBool,
-    /// This node leads, and the disk of at least one follower is full.
+    /// This node is the leader, and at least one follower's disk is full.
     pub is_reached_by_follower: AtomicBool,
     /// The end of the log at which only the reserve will be left; 0 if that is far away. A burst can get
     /// there between two checks.
     pub reached_at: AtomicU64,
     check: Mutex<DiskCheck>,
-    /// Where retention would start the log if nothing pinned it.
+    /// The offset at which retention would start the log if nothing were pinned.
     wanted_start: AtomicU64,
-    /// The same, for requests from a node that is short of space.
+    /// Like `wanted_start`, but for requests from a node that is low on space.
     urgent_start: AtomicU64,
 }
 
@@ -58,12 +58,12 @@ impl Reserve {
         self.wanted_start.fetch_max(start.0, Ordering::Relaxed);
     }
 
-    /// Records that some node needs everything below `start` dropped because it is short of space.
+    /// Records that some node is low on space and needs everything below `start` dropped.
     pub fn need_start(&self, start: CommitlogOffset) {
         self.urgent_start.fetch_max(start.0, Ordering::Relaxed);
     }
 
-    /// Whether any node is known to be short of space, in a log that starts at `log_start`.
+    /// Whether any node is known to be low on space, given that the log starts at `log_start`.
     pub fn is_short(&self, log_start: CommitlogOffset) -> bool {
         self.check().is_short || self.urgent_start.load(Ordering::Relaxed) > log_start.0
     }
@@ -87,7 +87,7 @@ impl Reserve {
 pub struct ReleaseLimits {
     /// Messages below this offset are delivered when they are due.
     pub deliver_below: CommitlogOffset,
-    /// Timer messages below this offset are moved forward. They can wait for longer than segments are kept.
+    /// Timer messages below this offset are moved forward. Their delay can exceed the retention time.
     pub move_timers_below: CommitlogOffset,
     /// Delayed, half and popped messages below this offset are moved forward.
     pub move_below: CommitlogOffset,

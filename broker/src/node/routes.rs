@@ -31,7 +31,7 @@ pub struct Routes(Mutex<State>);
 struct State {
     /// The leader, and when this node learned of it.
     leader: Option<(NodeId, Duration)>,
-    /// The voters other than that leader, in ascending order.
+    /// The voters other than the leader, in ascending order.
     followers: Vec<NodeId>,
     /// When this node was last the leader or held the group's second name.
     last_led_at: Option<Duration>,

@@ -14,7 +14,7 @@ use crate::state::{CancelDelayed, Change, ChangeId, NumberedChange, Outcome};
 pub enum SubmitError {
     /// Nothing was proposed, because there is no reachable leader. Forwarding nodes match on this message, so
     /// it must not change.
-    #[error("no leader serves now")]
+    #[error("no leader is available")]
     NoLeader,
     /// Nothing was proposed, for example because the node is overloaded or stopped.
     #[error("refused: {0}")]

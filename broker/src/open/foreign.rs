@@ -18,18 +18,18 @@ const ROCKETMQ_FILES: [&str; 7] = [
     "currterm",
     "timerwheel",
 ];
-/// The directories in RocketMQ's store that it scans.
+/// The directories that RocketMQ scans in its store.
 const ROCKETMQ_DIRS: [&str; 4] = ["commitlog", "config", "consumequeue", "index"];
-/// One of these exists in a log directory from its first start on.
+/// A log directory contains one of these from its first start onward.
 const LOG_FILES: [&str; 3] = ["raft/identity", "raft/vote", "commitlog/run"];
-/// Bookkeeping files in the directory of the consume queues.
+/// Bookkeeping files in the consume queue directory.
 const QUEUE_MARKS: [&str; 3] = ["boot.mark", "flushed.mark", "writing.mark"];
 const EVENT_FILES: [&str; 2] = ["events.jsonl", "events.1.jsonl"];
 
 /// The reason a directory must not be used as a store.
 #[derive(Debug, thiserror::Error)]
 pub enum ForeignStore {
-    /// RocketMQ keeps its data there.
+    /// The directory holds RocketMQ's data.
     #[error(
         "{} is part of a RocketMQ store (found {}), which Trireme cannot open; nothing was changed. Choose an empty \
          directory, and see docs/migrating.md for how to move from RocketMQ",
@@ -38,7 +38,7 @@ pub enum ForeignStore {
     RocketMq {
         /// The configured directory.
         dir: PathBuf,
-        /// The file that identifies it.
+        /// The file that identifies the directory as RocketMQ's.
         found: PathBuf,
     },
     /// A file is in a place where the node would delete or overwrite it.
@@ -56,7 +56,7 @@ pub enum ForeignStore {
     Unreadable {
         /// The directory.
         dir: PathBuf,
-        /// The system's error.
+        /// The underlying I/O error.
         source: io::Error,
     },
 }
@@ -97,8 +97,8 @@ pub fn check_store(disk: &dyn Disk, root: &Path, log: &Path) -> Result<(), Forei
     Ok(())
 }
 
-/// The directory that `path` names once its missing directories are created: `missing/../store` does not
-/// exist now, but will be `store`.
+/// The directory that `path` will refer to once its missing directories are created: `missing/../store` does
+/// not exist now, but will resolve to `store`.
 pub fn resolve(disk: &dyn Disk, path: &Path) -> PathBuf {
     let mut resolved = PathBuf::new();
     for part in path.components() {
@@ -114,7 +114,7 @@ pub fn resolve(disk: &dyn Disk, path: &Path) -> PathBuf {
 /// Checks that `dir` is neither a RocketMQ store nor one of its directories. Writes nothing.
 ///
 /// # Errors
-/// If it is, or cannot be read.
+/// If `dir` belongs to RocketMQ or cannot be read.
 pub fn check_not_rocketmq(disk: &dyn Disk, dir: &Path) -> Result<(), ForeignStore> {
     let is_log_part = |path: &PathBuf| is_offset(&name_of(path)) || is_dledger_log(disk, path);
     let enclosing_stores = dir.ancestors().filter(|path| ROCKETMQ_DIRS.contains(&&*name_of(path)));
@@ -134,7 +134,7 @@ fn is_dledger_log(disk: &dyn Disk, path: &Path) -> bool {
     name_of(path).starts_with("dledger-") && first_existing(disk, path, &["data", "currterm"]).is_some()
 }
 
-/// Fails at the first file below `dir` whose name `is_ours` rejects.
+/// Fails on the first file under `dir` whose name `is_ours` rejects.
 fn check_files(disk: &dyn Disk, dir: &Path, is_ours: &dyn Fn(&str) -> bool) -> Result<(), ForeignStore> {
     for path in list(disk, dir)? {
         let name = name_of(&path);
@@ -180,7 +180,8 @@ fn name_of(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Segments, queue files and index files are named by an offset of 20 digits. RocketMQ's index files have 17.
+/// Segments, queue files and index files are named after a 20-digit offset. RocketMQ's index file names have
+/// 17 digits.
 fn is_offset(name: &str) -> bool {
     name.len() == 20 && name.bytes().all(|byte| byte.is_ascii_digit())
 }

@@ -26,7 +26,7 @@ const NO_LEADER_REMARK: &str = "no leader serves this broker group now";
 
 /// The outcome of forwarding a request.
 pub enum ForwardOutcome {
-    /// The leader's reply.
+    /// The leader's response.
     Reply(Command),
     /// The leader accepted a one-way request.
     Accepted,

@@ -45,7 +45,7 @@ pub struct Sessions {
     settled_writers: AtomicU64,
 }
 
-/// One session. Its connection holds it as an attachment.
+/// A session, stored as an attachment of its connection.
 pub struct Session {
     pub id: u64,
     pub term: u64,
@@ -97,7 +97,7 @@ impl Session {
         while self.in_flight.strong_count() > 0 {
             sleep(POLL_INTERVAL).await;
         }
-        // Pairs with the release of the last token: `strong_count` alone orders nothing.
+        // Pairs with the release of the last token: `strong_count` alone provides no memory ordering.
         atomic::fence(Ordering::Acquire);
         if self.has_written.load(Ordering::Acquire) {
             sessions.fenced_writers.fetch_add(1, Ordering::AcqRel);

@@ -95,7 +95,7 @@ async fn barrier(node: &Node, sessions: &Sessions, term: u64) -> Result<(), Reje
         return Ok(());
     }
     let empty_range = codec::encode(&SendRange::new(0, 0, Vec::new())).map_err(invalid_request)?;
-    // On a full disk it may use the reserve, but not the part that is kept for freeing the disk.
+    // On a full disk the barrier may use the reserve, but not the part that is kept for freeing up space.
     let proposal = Proposal::default().with_effect(empty_range).with_priority(Priority::Release);
     match tokio::time::timeout(BARRIER_TIMEOUT, node.group.raft.propose_in_term(term, proposal)).await {
         Ok(Ok(_)) => {

@@ -382,7 +382,7 @@ impl Client {
         let response = self.call(broker, "offset", store).await;
         match &response {
             Ok(response) if response.code == code::SUCCESS => {
-                self.ledger.offset_stored(&group, queue, offset)
+                self.ledger.offset_stored(&group, queue, offset);
             }
             response if !had_no_effect(response) => self.ledger.offset_unknown(&group, queue, offset),
             _ => {}

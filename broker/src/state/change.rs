@@ -121,7 +121,7 @@ pub enum Change {
     SkipDelayed {
         /// Delay level, from 1.
         level: i32,
-        /// The offset of its record in the level's queue.
+        /// The offset of the message's record in the level's queue.
         offset: i64,
     },
 }
@@ -149,11 +149,11 @@ impl Record for Change {
 /// How a group consumes a topic. Mirrors RocketMQ's `MessageRequestMode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RequestMode {
-    /// Its clients pull.
+    /// The group's clients pull messages.
     Pull,
 }
 
-/// A consumer offset of one queue.
+/// The consumer offset of one queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetRow {
     /// Subscription group.

@@ -44,7 +44,7 @@ impl Record for HalfEnded {
 /// The effect that records a check-back of these half messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HalvesChecked {
-    /// Their offsets in the half topic's queue.
+    /// The offsets of the half messages in the half topic's queue.
     pub halves: Vec<i64>,
     /// Wall-clock time at the proposer.
     pub now_ms: u64,

@@ -86,14 +86,14 @@ pub struct HalfMessages {
 pub enum HalfState<'a> {
     /// It has been neither committed nor rolled back.
     Open {
-        /// Its row.
+        /// The half message's row.
         half: &'a HalfMessage,
         /// Its producer group and topic.
         source: &'a HalfSource,
         /// Whether its topic has been deleted.
         is_topic_deleted: bool,
     },
-    /// It has ended.
+    /// The transaction has ended.
     Ended {
         /// Whether it was committed.
         is_committed: bool,
@@ -106,7 +106,7 @@ pub enum HalfState<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the entry ends half message {half}, which is not open")]
 pub struct HalfNotOpen {
-    /// Its offset in the half topic's queue.
+    /// The half message's offset in the half topic's queue.
     pub half: i64,
 }
 

@@ -6,10 +6,10 @@ use store::codec::Record;
 
 use super::section::{ENTRY_BYTES, SECTION_BYTES_MAX, Section};
 
-/// From this feature level on the log start is replicated. Below it, each node deletes segments on its own.
+/// The feature level from which the log start is replicated. Below it, each node deletes segments on its own.
 pub const LOG_START_SINCE: u16 = 9;
 
-/// The table. The offset never decreases.
+/// The log start table. The offset never decreases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct LogStart {
     offset: u64,

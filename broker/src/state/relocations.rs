@@ -1,7 +1,7 @@
-//! Relocations: where the copies of half messages and popped messages are, once their own segments may be
-//! dropped.
+//! Relocations: the locations of the copies of half messages and popped messages whose original segments may
+//! be dropped.
 //!
-//! Clients name these messages by their original queue offset, so a copy cannot simply take their place.
+//! Clients identify these messages by their original queue offset, so a copy cannot simply take their place.
 //! Instead, the stored message becomes the body of a record in [`COPY_QUEUE`] of the timer topic, and this
 //! table maps one offset to the other.
 

@@ -39,7 +39,7 @@ struct Record {
 }
 
 enum Stored {
-    /// With the queue offset and commitlog offset of each unit.
+    /// Stored sends, with the queue offset and commitlog offset of each unit.
     Sends {
         range: SendRange,
         term: u64,
@@ -51,13 +51,13 @@ enum Stored {
     },
 }
 
-/// What one session stored above some log index, by sequence number.
+/// The writes of one session above a given log index, by sequence number.
 #[derive(Default)]
 pub struct SessionWrites {
     pub sends: BTreeMap<u64, Receipt>,
     /// The result of each effect of a change.
     pub changes: BTreeMap<u64, Vec<Bytes>>,
-    /// Whether a request that is absent was certainly not applied.
+    /// Whether a request that is not listed was definitely not applied.
     pub is_complete: bool,
 }
 

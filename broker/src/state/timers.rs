@@ -21,7 +21,7 @@ const BITS_PER_WORD: u64 = u64::BITS as u64;
 /// The effect that marks timer records as completed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimersCompleted {
-    /// Their offsets in the timer topic's queue.
+    /// The offsets of the messages in the timer topic's queue.
     pub offsets: Vec<u64>,
 }
 

@@ -65,12 +65,12 @@ impl TopicConfig {
         }
     }
 
-    /// Whether consumers may read it.
+    /// Whether consumers may read from the topic.
     pub fn is_readable(&self) -> bool {
         perm::is_readable(self.perm)
     }
 
-    /// Whether producers may write it.
+    /// Whether producers may write to the topic.
     pub fn is_writable(&self) -> bool {
         perm::is_writable(self.perm)
     }

@@ -14,7 +14,7 @@ const SIZE_BUCKETS: [u64; 6] = [1_024, 4_096, 524_288, 1 << 20, 2 << 20, 4 << 20
 /// The type of a message. Mirrors RocketMQ's `TopicMessageType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MessageType {
-    /// None of the others.
+    /// A message of none of the other kinds.
     Normal,
     /// Sent with a sharding key.
     Fifo,

@@ -76,7 +76,7 @@ impl TimerRecord {
         }
     }
 
-    /// Its size in the log.
+    /// The record's size in the log.
     pub fn bytes(&self) -> usize {
         self.unit.len()
     }

@@ -41,7 +41,7 @@ pub enum TopicError {
     AttributesTooLong { bytes: usize },
     #[error("MIXED message type is not supported.")]
     Mixed,
-    #[error("perm {0} has bits beyond {PERM_BITS}")]
+    #[error("perm {0} has bits set outside {PERM_BITS}")]
     Perm(i32),
     #[error(transparent)]
     Attribute(#[from] AttributeError),

@@ -31,7 +31,7 @@ pub struct Decision {
     pub group: String,
     /// The commitlog offset of the half message.
     pub commitlog_offset: i64,
-    /// Its offset in the half topic's queue.
+    /// The half message's offset in the half topic's queue.
     pub half: i64,
     /// Whether this is the response to a check-back.
     pub is_check_response: bool,
@@ -154,7 +154,7 @@ enum TransactionState {
     Ended,
     /// It is still open.
     Open { checks: u32 },
-    /// Its topic was deleted.
+    /// The message's topic was deleted.
     TopicDeleted(String),
 }
 

@@ -173,7 +173,7 @@ async fn invalid_send_backs_are_rejected() {
     // The consumer can request the dead-letter topic directly.
     peer.ok(send_back("Now", offset, -1)).await;
     assert_eq!(peer.max_offset("%DLQ%Now", 0).await, 1);
-    // A group without retries drops it, as in RocketMQ.
+    // A group without retries drops the message, as in RocketMQ.
     let group = r#"{"groupName":"NoRetry","retryQueueNums":0}"#;
     peer.ok(Command::request(code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP).with_body(group)).await;
     peer.ok(send_back("NoRetry", offset, 1)).await;

@@ -1,4 +1,4 @@
-//! Small requests that would expand to a lot of memory, log or work.
+//! Small requests that would expand into large amounts of memory, log space or work.
 
 use bytes::{Bytes, BytesMut};
 use protocol::message::batch::{self, BatchItem};

@@ -302,7 +302,7 @@ impl Replay {
         }
         let differs = |(scenario, ..): &(&str, &[Part], &str)| matches_scenario(scenario, &request.scenario);
         let refused_here = DIFFERENCES.iter().any(|line| differs(line) && line.1.contains(&Code));
-        // A delayed message's offset is that of the schedule topic, a half message's that of the half topic.
+        // A delayed message's offset refers to the schedule topic, and a half message's to the half topic.
         let waits = request.scenario == "310-delay1" || request.scenario.starts_with("310-half");
         if is_send && (refused_here || waits) {
             return;

@@ -47,7 +47,7 @@ enum Fault {
     SettleAcrossSnapshot,
     /// The node sends in the new term while frames of the old one are still unanswered.
     BypassSequencer,
-    /// The leader proposes a refused entry again, behind a later one.
+    /// The leader proposes a rejected entry again, after a later one.
     RefusedBehindLater,
     /// The leader accepts a frame without having accepted the previous one.
     IgnorePrevious,
@@ -55,14 +55,14 @@ enum Fault {
     SkipAged,
 }
 
-/// Bit `n` stands for number `n`. The first number is 1.
+/// Bit `n` represents sequence number `n`. Sequence numbers start at 1.
 type Numbers = u16;
 
 fn iter_numbers(numbers: Numbers) -> impl Iterator<Item = u32> {
     (1..Numbers::BITS).filter(move |number| numbers & (1 << number) != 0)
 }
 
-/// The highest number, 0 for none.
+/// The highest sequence number; 0 if there is none.
 fn last(numbers: Numbers) -> u32 {
     numbers.checked_ilog2().unwrap_or(0)
 }
@@ -70,7 +70,7 @@ fn last(numbers: Numbers) -> u32 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Entry {
     term: u8,
-    /// None in the first entry of a term.
+    /// Empty in the first entry of a term.
     numbers: Numbers,
 }
 
@@ -81,7 +81,7 @@ fn numbers_in<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Numbers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Frame {
     term: u8,
-    /// The last number of the frame that the node sent before this one in this term, 0 for none.
+    /// The last sequence number of the node's previous frame in this term; 0 if there is none.
     previous: u32,
     numbers: Numbers,
     is_given_up: bool,
@@ -90,13 +90,13 @@ struct Frame {
 /// The leader of one term.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 struct Leader {
-    /// Empty when the committed log contradicts it: this leader can commit nothing more.
+    /// Cleared when the committed log conflicts with it: this leader can no longer commit anything.
     log: Vec<Entry>,
     taken: Numbers,
     /// The last sequence number that the leader has accepted.
     last_taken: u32,
     appended: Numbers,
-    /// Entries that Raft refused. The leader holds them back.
+    /// Entries that Raft rejected. The leader holds them back.
     held: Vec<Numbers>,
 }
 
@@ -138,14 +138,14 @@ struct State {
     committed: Vec<Entry>,
     /// The leader of term 1 comes first.
     leaders: Vec<Leader>,
-    /// The answer to each send. The first send has number 1.
+    /// The response to each send. The first send has sequence number 1.
     answers: Vec<Option<Response>>,
     /// Sends that are queued in the sequencer.
     waiting: Numbers,
     open: Vec<OpenFrame>,
-    /// The term in which the node sent last.
+    /// The term in which the node last sent.
     sent_term: u8,
-    /// The last number that the node sent in that term.
+    /// The last sequence number that the node sent in that term.
     last_sent: u32,
     /// Frames on the newest stream that the leader has not read.
     stream: Vec<Frame>,
@@ -153,7 +153,7 @@ struct State {
     late: Vec<Frame>,
     /// How many committed entries the node has not seen, because a snapshot skipped them.
     skipped: usize,
-    /// The highest number that is too old to be sent again.
+    /// The highest sequence number that is too old to be resent.
     too_old: u32,
     left: Limits,
 }
@@ -172,12 +172,12 @@ impl State {
         self.leader(term).log.starts_with(&self.committed)
     }
 
-    /// The index of the send with this number. Only [`Fault::Renumber`] gives a send a second number.
+    /// The index of the send with this sequence number. Only [`Fault::Renumber`] gives a send a second one.
     fn send_of(&self, number: u32) -> usize {
         (number as usize - 1) % self.answers.len()
     }
 
-    /// The sends in the committed log, in its order.
+    /// The sends in the committed log, in log order.
     fn stored(&self) -> impl Iterator<Item = usize> {
         self.committed.iter().flat_map(|entry| iter_numbers(entry.numbers)).map(|number| self.send_of(number))
     }
@@ -192,7 +192,7 @@ impl State {
         iter_numbers(frame.numbers).any(|number| self.send_of(number) < self.too_old as usize)
     }
 
-    /// Removes what cannot matter to a later step, so that the search has fewer states.
+    /// Removes state that cannot affect later steps, to shrink the search space.
     fn normalize(&mut self) {
         for term in 1..=self.leaders.len() as u8 {
             if !self.is_live(term) {
@@ -223,15 +223,15 @@ struct Limits {
     sends: u8,
     /// Streams that break within a term.
     breaks: u8,
-    /// Sends that the leader refuses, such as one that is too large.
+    /// Sends that the leader rejects, such as oversized ones.
     invalid: u8,
-    /// Entries that Raft refuses.
+    /// Entries that Raft rejects.
     refusals: u8,
     /// Snapshots that the node installs.
     snapshots: u8,
     /// Sends that become too old.
     aged: u8,
-    /// All of these failures together.
+    /// The total across all of these failures.
     failures: u8,
 }
 
@@ -245,9 +245,9 @@ impl Limits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Acceptance {
     Append,
-    /// The leader refuses the send with this number and appends the others.
+    /// The leader rejects the send with this sequence number and appends the others.
     AppendWithout(u32),
-    /// Raft refuses the entry, and the leader holds it back.
+    /// Raft rejects the entry, and the leader holds it back.
     Hold,
 }
 
@@ -263,7 +263,7 @@ enum Step {
         late: Option<usize>,
         acceptance: Acceptance,
     },
-    /// The leader proposes an entry again that it held back.
+    /// The leader retries proposing an entry that it held back.
     ProposeAgain {
         term: u8,
         held: usize,
@@ -282,7 +282,7 @@ enum Step {
     Commit,
     Settle,
     InstallSnapshot,
-    /// The oldest send without an answer becomes too old.
+    /// The oldest unanswered send becomes too old.
     Age,
 }
 
@@ -373,7 +373,7 @@ impl Sends {
         }
     }
 
-    /// Puts every frame without an answer on a new stream.
+    /// Resends every unanswered frame on a new stream.
     fn resend(&self, state: &mut State) {
         for OpenFrame { mut frame, is_blind } in std::mem::take(&mut state.open) {
             if frame.term == state.sent_term {
@@ -392,7 +392,7 @@ impl Sends {
         }
     }
 
-    /// Whether every send gets an answer if nothing more fails and no late frame arrives.
+    /// Whether every send gets a response if nothing else fails and no late frame arrives.
     fn terminates(&self, state: &State) -> bool {
         let mut state = state.clone();
         let mut steps = Vec::new();

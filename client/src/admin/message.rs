@@ -32,7 +32,7 @@ impl TimeRange {
 enum QueryKey<'a> {
     /// One of the keys that the application set.
     User(&'a str),
-    /// Its unique key.
+    /// The message's unique key.
     Unique(&'a str),
 }
 
@@ -75,7 +75,7 @@ impl Admin {
         };
         let Some(group) = self.group_of_node(&addr).await? else { return Err(error) };
         let mut others: Vec<_> = group.broker_addrs.values().cloned().collect();
-        // Every group has a topic with its own name.
+        // Every broker group has a topic named after it.
         let route = self.topic_route(&group.broker_name).await.unwrap_or_default();
         let in_route = route.broker_datas.iter().find(|data| data.broker_name == group.broker_name);
         if let Some(address) = in_route.and_then(BrokerData::leader_addr).map(str::to_owned)

@@ -78,7 +78,7 @@ impl LocalOffsets {
     }
 
     fn write(&self, offsets: &BTreeMap<MessageQueue, i64>) -> io::Result<()> {
-        let dir = self.path.parent().expect("the path was made by joining");
+        let dir = self.path.parent().expect("the path was built with `join`");
         self.disk.create_dir_all(dir)?;
         let temporary = self.path.with_extension("json.tmp");
         let entries: Vec<(&MessageQueue, &i64)> = offsets.iter().collect();

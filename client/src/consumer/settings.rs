@@ -10,7 +10,7 @@ use super::start::ConsumeFrom;
 /// Which members of a group receive each message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum MessageModel {
-    /// One member of the group; the queues are divided among them.
+    /// Each message goes to one member of the group; the queues are divided among the members.
     #[default]
     Clustering,
     /// Every member. Each stores its offsets in a local file, and failed messages are not retried.

@@ -14,10 +14,10 @@ use parking_lot::{Mutex, MutexGuard};
 use platform::Platform;
 use remoting::{Connection, Handler, Responder, Server, ServerConfig};
 
-/// What a node does with a send.
+/// A node's behavior on receiving a send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnSend {
-    /// Stores it.
+    /// Stores the message.
     Store,
     /// Rejects it with this code.
     Refuse(i32),
@@ -269,7 +269,7 @@ fn pull(world: &World, request: &Command) -> Option<Command> {
     Some(response(ResponseCode::SUCCESS, end).with_body(body))
 }
 
-/// A name server and `nodes` nodes of the group `group`. The first node leads.
+/// A name server and `nodes` nodes of the group `group`. The first node is the leader.
 pub struct Cluster {
     pub world: Shared,
     pub namesrv: String,

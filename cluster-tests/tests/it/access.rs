@@ -53,7 +53,7 @@ fn allowed(resources: &[&str]) -> AclInfo {
     AclInfo { subject: Some(SUBJECT.to_owned()), policies: vec![PolicyInfo { entries, policy_type: None }] }
 }
 
-/// A pull that finds nothing, and may wait for it.
+/// A pull that finds no messages and may be held.
 fn pull(hold: Duration) -> Command {
     Command::request(RequestCode::PULL_MESSAGE).with_header(&PullRequest {
         consumer_group: "app".to_owned(),
@@ -66,7 +66,7 @@ fn pull(hold: Duration) -> Command {
     })
 }
 
-/// The same as a pop.
+/// Like `pull`, but a pop.
 fn pop(hold: Duration) -> Command {
     Command::request(RequestCode::POP_MESSAGE).with_header(&PopRequest {
         consumer_group: "app".to_owned(),
@@ -106,7 +106,7 @@ async fn permissions_apply_at_every_node_immediately() {
     let (anonymous, root) = (admin(cluster, None).await, admin(cluster, Some(("root", "secret"))).await);
     let app = admin(cluster, Some(("app", "pw"))).await;
 
-    // `enforce` needs a super user, and only a super user makes another one.
+    // `enforce` needs a super user, and only a super user can create another.
     let enforce = "accessMode=enforce\n";
     assert_rejected(
         anonymous.update_broker_config_at(&at_leader, enforce).await,
@@ -139,7 +139,7 @@ async fn permissions_apply_at_every_node_immediately() {
         assert_all_rejected(&anonymous, &app, &addr).await;
     }
 
-    // A pull that waits is refused as well, and so is a pop.
+    // A held pull is rejected as well, and so is a pop.
     let held = app.ask_at(&at_follower, pull(CALL_TIMEOUT / 2));
     let popping = app.ask_at(&at_leader, pop(CALL_TIMEOUT / 2));
     let revoke = async {
@@ -164,7 +164,7 @@ async fn permissions_apply_at_every_node_immediately() {
         wait_for_pull_code(&app, &addr, code::NO_PERMISSION).await;
     }
 
-    // The next leader knows all that.
+    // The next leader has the same state.
     cluster.kill(leader).await.unwrap();
     let next = cluster.broker_addr(group.wait_for_new_leader(leader).await);
     let response = app.ask_at(&next, pull(Duration::ZERO)).await.unwrap();
@@ -399,7 +399,7 @@ async fn wait_for_held(cluster: &Cluster) {
 
 /// Sends every known request, both anonymously and as a user who may only consume.
 async fn assert_all_rejected(anonymous: &Admin, app: &Admin, addr: &str) {
-    // They name neither topic nor group here, which old clients may leave out.
+    // These requests name neither a topic nor a group here; old clients may omit both.
     let may_name_none = [
         RequestCode::VIEW_MESSAGE_BY_ID,
         RequestCode::HEART_BEAT,

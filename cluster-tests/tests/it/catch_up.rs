@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
 
-/// Runs `trireme admin`, and returns whether it succeeded and all that it printed.
+/// Runs `trireme admin`. Returns whether it succeeded, and all of its output.
 async fn admin(args: &str) -> (bool, String) {
     let trireme = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
     let output =

@@ -58,7 +58,7 @@ async fn members(peer: &mut Peer, consumer_group: &str) -> Value {
         .take()
 }
 
-/// The members as a tool sees them, once `node` serves. This does not count as activity of a consumer.
+/// The members as an admin tool sees them, once `node` is serving. This does not count as consumer activity.
 async fn listed(group: &TestGroup, node: usize, consumer_group: &str) -> Vec<String> {
     let response = eventually("the node to serve", WAIT_TIMEOUT, async || {
         let request = group_request(RequestCode::GET_CONSUMER_CONNECTION_LIST, consumer_group);
@@ -243,7 +243,7 @@ async fn a_paused_node_does_not_bring_its_old_consumers_back() {
     assert_eq!(stays.received().await, [0; 0]);
     stays.accept(NOTICE).await;
     assert_eq!(members(&mut stays, "G").await, json!(["moves", "stays"]));
-    // Each node counts the grace from the moment when it noticed the pause.
+    // Each node starts the grace period when it notices the pause.
     eventually("the other node to drop it too", WAIT_TIMEOUT, async || {
         (listed(&group, one, "G").await == ["moves", "stays"]).then_some(())
     })

@@ -17,8 +17,8 @@ use serde_json::Value;
 
 use crate::fixture::{REQUEST_TIMEOUT, permit};
 
-/// Facts of the last release that have changed on purpose. Each needs a line in the changelog. Empty it at a
-/// release.
+/// Facts about the last release that have changed on purpose. Each needs a line in the changelog. Clear this
+/// list at each release.
 const INTENDED_CHANGES: &[&str] = &["admin consumerProgress: column Given out/s"];
 
 /// Command lines that need no group.
@@ -194,7 +194,7 @@ impl Interface {
             Value::Number(_) => Some("number"),
             Value::String(_) => Some("string"),
             Value::Array(items) => {
-                // Which events there are depends on timing; the first is always the start.
+                // The set of events depends on timing, but the first is always the start event.
                 let count = if path == ".events" { 1 } else { items.len() };
                 for item in items.iter().take(count) {
                     self.add_fields(source, &format!("{path}[]"), item);

@@ -15,7 +15,7 @@ use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 const ENTRY_OFFSETS: [u64; 3] = [9, 30, 100];
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Waits until `is_met` for the status of every node.
+/// Waits until `is_met` returns true for every node's status.
 async fn wait_for_all(group: &TestGroup, what: &str, is_met: impl Fn(&Status) -> bool) {
     let deadline = tokio::time::Instant::now() + REPAIR_TIMEOUT;
     let mut tick = tokio::time::interval(Duration::from_millis(100));
@@ -47,7 +47,7 @@ fn is_damaged_everywhere(status: &Status) -> bool {
 async fn nodes_with_different_damage_repair_each_other() {
     let group = TestGroup::start("damaged-each").await;
     group.wait_for_convergence().await;
-    // More entries than are damaged, however many messages each has.
+    // Write more entries than will be damaged, regardless of how many messages each holds.
     let load = group.load();
     load.wait_for_acks(400).await;
     load.stop().await;

@@ -70,7 +70,7 @@ impl TestGroup {
         self.cluster.broker_addr(self.leader().await)
     }
 
-    /// The followers of `leader`, in an order that the seed decides.
+    /// The followers of `leader`, in an order determined by the seed.
     pub fn followers(&self, leader: usize) -> [usize; 2] {
         let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
         if self.rng.lock().random() { [one, other] } else { [other, one] }

@@ -15,7 +15,7 @@ async fn the_leader_moves_no_consumer_back_that_a_follower_has_served() {
     let (load, queue) = (group.load_to(vec![leader.clone()]), &TestGroup::queues()[0]);
     load.wait_for_acks(100).await;
     for _ in 0..2_000 {
-        // A busy machine may hold an election, during which a pull is refused.
+        // A busy machine may trigger an election, during which pulls are rejected.
         let Ok(served) = group.client.pull(&follower, queue, 0, 1, REQUEST_TIMEOUT).await else { continue };
         let Ok(page) = group.client.pull(&leader, queue, served.max, 1, REQUEST_TIMEOUT).await else {
             continue;

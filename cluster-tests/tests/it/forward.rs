@@ -82,7 +82,7 @@ async fn topic_changes_forwarded_to_a_dead_leader_succeed() {
     group.verify().await;
 }
 
-/// A group at the feature level of its builds, and its leader.
+/// Starts a group at the highest feature level that its builds support, and returns it with its leader.
 async fn at_full_level(name: &str) -> (TestGroup, usize) {
     let group =
         TestGroup::start_with(ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new(name) })

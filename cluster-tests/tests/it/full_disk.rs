@@ -1,4 +1,4 @@
-//! Full disks: the group frees them by itself, although waiting messages pin the oldest segment.
+//! Full disks: the group frees up space on its own, even though pending messages pin the oldest segment.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ async fn a_group_frees_its_disks_although_waiting_messages_pin_the_oldest_segmen
         (cluster.view().await.statuses().filter(|(_, status)| status.disk_full).count() == 3).then_some(())
     })
     .await;
-    // Another program takes what is left, to the last byte.
+    // Another program fills the remaining space completely.
     (0..3).for_each(|id| cluster.fill_disk(id).unwrap());
     let force = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body("cleanFileForciblyEnable=true");
     client.call_ok(&addr, force, REQUEST_TIMEOUT).await.unwrap();

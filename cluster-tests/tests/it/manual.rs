@@ -149,7 +149,7 @@ async fn every_command_of_the_manual_works() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// The table of properties has each one with its default.
+/// The properties table lists every property with its default.
 #[tokio::test]
 async fn every_property_is_in_the_manual() {
     let trireme = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
@@ -166,7 +166,8 @@ async fn every_property_is_in_the_manual() {
                 missing.push(format!("{role}: {name}"));
                 continue;
             };
-            // Numbers are the same on every machine. The name server's ports stand further down.
+            // Numeric defaults are the same on every machine. The name server's ports are listed further
+            // down.
             let is_number = value.parse::<u64>().is_ok() && role == "broker";
             if is_number
                 && row.starts_with('|')

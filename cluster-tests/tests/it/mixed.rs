@@ -7,9 +7,9 @@ use crate::fixture::TestGroup;
 
 /// The feature level of this build.
 const NEWEST: u16 = 9;
-/// That of the last release.
+/// The feature level of the last release.
 const RELEASED: u16 = 8;
-/// An older one, at which sends have no sequence numbers.
+/// An older feature level, at which sends have no sequence numbers.
 const OLDER: u16 = 5;
 
 /// Which of a node's two feature levels to read.
@@ -58,7 +58,7 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
     assert_eq!(level(&group, 0, LevelKind::Build).await, Some(NEWEST));
     assert_eq!(level(&group, 2, LevelKind::Build).await, Some(1));
     wait_for_group_level(&group, 1).await;
-    // Under each node as the leader, the old one among them.
+    // Run with each node as the leader, including the old one.
     for node in 0..3 {
         let leader = group.wait_for_convergence().await;
         if leader != node {
@@ -113,7 +113,7 @@ async fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     upgrade(options, OLDER, |group, node| group.cluster.set_feature_level_max(node, None)).await;
 }
 
-/// The same from the binary of the last release.
+/// The upgrade test, starting from the binary of the last release.
 #[tokio::test]
 #[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
 async fn an_upgrade_from_the_released_program_loses_and_doubles_nothing() {

@@ -21,7 +21,7 @@ use serde_json::Value;
 
 use crate::fixture::{REQUEST_TIMEOUT, permit};
 
-/// A message as a client has it: unique key, business key, tag and body.
+/// A message as a client sees it: unique key, business key, tag and body.
 type Message = [Option<Vec<u8>>; 4];
 type Messages = BTreeMap<(String, u32, i64), Message>;
 
@@ -70,7 +70,7 @@ async fn a_store_of_3afdf5b_is_rejected_with_instructions() {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Conversion {
     None,
-    /// By `trireme migrate`.
+    /// Converted by `trireme migrate`.
     Migrated,
 }
 
@@ -78,7 +78,7 @@ async fn assert_opens(archive: &[u8], conversion: Conversion) {
     let _permit = permit().await;
     let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("old-stores") };
     let options = options.with("mappedFileSizeCommitLog", 1 << 20).with("maxMessageSize", 131_072);
-    // However old the archive is by now, nothing in it may expire.
+    // Nothing in the archive may expire, no matter how old it is by now.
     let options = options.with("fileReservedTime", 1_000_000);
     let cluster = Cluster::prepare(options).await.unwrap();
     let old = cluster.dir().join("old");

@@ -156,7 +156,7 @@ async fn requests_left_in_the_sockets_of_a_paused_node_are_dropped() {
     let [follower, _] = group.followers(leader);
     let (paused_addr, live_addr) = (group.cluster.broker_addr(follower), group.cluster.broker_addr(leader));
     group.client.create_topic(&live_addr, "Kept", 1, REQUEST_TIMEOUT).await.unwrap();
-    // Its connection is open.
+    // This opens the connection to the node.
     group.client.create_topic(&paused_addr, "First", 1, REQUEST_TIMEOUT).await.unwrap();
     let second = group.cluster.second_addr(follower);
     group.client.create_topic(&second, "First", 1, REQUEST_TIMEOUT).await.unwrap();

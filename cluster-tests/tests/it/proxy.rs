@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
-/// A group of one node is enough wherever no node fails.
+/// A single-node group, which is enough for tests in which no node fails.
 fn single(name: &str) -> ClusterOptions {
     ClusterOptions { nodes: 1, ..ClusterOptions::new(name) }
 }
@@ -46,7 +46,7 @@ impl Socket {
         self.connection.writer.write_all(&request.encode().unwrap()).await.unwrap();
     }
 
-    /// The next frame; `Ok(None)` after an orderly close.
+    /// The next frame; `Ok(None)` after a graceful close.
     async fn read(&mut self) -> std::io::Result<Option<Command>> {
         loop {
             if let Some(command) = frame::decode(&mut self.buffer).unwrap() {
@@ -155,7 +155,7 @@ async fn signed_requests_pass_with_tls_on_both_sides() {
         assert_eq!(sent.as_ref().err().map(|error| error.code().unwrap()), expected, "{sent:?}");
     }
 
-    // A proxy that cannot verify the nodes relays nothing, rather than fall back to plain text.
+    // A proxy that cannot verify the nodes relays nothing instead of falling back to plaintext.
     let stranger = rcgen::generate_simple_self_signed(["stranger".to_owned()]).unwrap();
     let trust = group.cluster.dir().join("stranger.pem");
     harness::files::write(&trust, &stranger.cert.pem()).unwrap();
@@ -400,7 +400,7 @@ async fn silent_connections_cannot_take_the_files_that_relaying_needs() {
     let proxy = group.cluster.start_proxy(options).await.unwrap();
     let mut sockets = Vec::new();
     for _ in 0..100 {
-        // Those beyond the limit may be reset before they are established.
+        // Connections beyond the limit may be reset before they are established.
         sockets.extend(TokioNet.connect(&proxy.broker_addr()).await);
     }
     eventually("the limit to be reached", WAIT_TIMEOUT, async || {

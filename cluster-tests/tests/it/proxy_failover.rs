@@ -28,7 +28,7 @@ struct Fixture {
     producers: Producers,
 }
 
-/// What a test expects besides truthful responses and the absence of duplicates.
+/// The guarantee that a test expects, in addition to truthful responses and no duplicates.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Guarantee {
     /// Every valid send is stored, in order, and none fails.
@@ -94,7 +94,7 @@ async fn start_proxy(group: &TestGroup) -> ClientProxy {
 async fn transfer_to(group: &TestGroup, node: usize) {
     harness::eventually("the leadership transfer", WAIT_TIMEOUT, async || {
         let leader = group.wait_for_convergence().await;
-        // A node that is still catching up is refused as the target.
+        // A node that is still catching up is rejected as the target.
         (leader == node || group.cluster.transfer_leader(leader, node).await.is_ok()).then_some(())
     })
     .await;
@@ -125,7 +125,7 @@ async fn no_send_fails_when_the_leader_is_killed() {
 async fn sends_left_in_the_sockets_of_a_paused_leader_are_not_stored_again() {
     let fixture = Fixture::start("proxy-pause").await;
     let Fixture { group, producers, .. } = &fixture;
-    // It resumes before, during and after the proxy's move to the next leader.
+    // The paused node resumes before, during and after the proxy's move to the next leader.
     for round in 0..3 {
         let old = group.wait_for_convergence().await;
         group.cluster.pause(old).await.unwrap();
@@ -137,7 +137,7 @@ async fn sends_left_in_the_sockets_of_a_paused_leader_are_not_stored_again() {
             producers.wait_for_acks().await;
         }
         group.cluster.resume(old).await.unwrap();
-        // As the leader it could append whatever it still holds.
+        // As the leader, the old node could append whatever it still holds.
         fixture.transfer_to(old).await;
     }
     fixture.finish(Guarantee::Transparent).await;
@@ -303,8 +303,8 @@ async fn send_half_message(group: &TestGroup, wire: &mut Wire, queue: &Queue, va
         .with("msgId", value)
 }
 
-/// These nodes have no sessions, so open sends end with an unknown outcome. Nothing fences a node that was
-/// paused or cut off: it may still forward such a send to the next leader, which then stores it late, but
+/// These nodes have no sessions, so in-flight sends end with an unknown outcome. Nothing fences a node that
+/// was paused or cut off: it may still forward such a send to the next leader, which then stores it late, but
 /// only once.
 #[tokio::test]
 #[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]

@@ -7,7 +7,7 @@ use protocol::{Command, RequestCode};
 
 use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
-/// Small, since retention drops whole segments, and yet large enough for one message with its properties.
+/// Small, since retention drops whole segments, but large enough for one message with its properties.
 const SEGMENT_BYTES: u64 = 128 << 10;
 const MESSAGE_BYTES_MAX: u64 = 4 << 10;
 /// How long a restarted node may take to serve pulls again.

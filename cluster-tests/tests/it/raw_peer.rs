@@ -62,7 +62,7 @@ impl Peer {
         self.respond(request_code, "").await
     }
 
-    /// The same with a body.
+    /// Like `accept`, but responds with a body.
     pub async fn respond(&mut self, request_code: i32, body: &'static str) -> Command {
         loop {
             let push = if self.pushes.is_empty() { self.read().await } else { self.pushes.remove(0) };

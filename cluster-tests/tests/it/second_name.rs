@@ -16,7 +16,7 @@ use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A pull of the first queue from its start.
+/// A pull from the start of the first queue.
 fn pull(sys_flag: i32) -> Command {
     Command::request(RequestCode::PULL_MESSAGE)
         .with("consumerGroup", GROUP)
@@ -52,7 +52,7 @@ async fn second_name_route(group: &TestGroup) -> Option<(String, Value)> {
     Some((addr, route["queueDatas"].as_array()?.iter().find(named)?.clone()))
 }
 
-/// Waits until the second name is at another address than `old`.
+/// Waits until the second name moves to an address other than `old`.
 async fn wait_for_move(group: &TestGroup, old: &str) -> (String, Value) {
     let (mut tick, deadline) = (interval(Duration::from_millis(100)), Instant::now() + WAIT_TIMEOUT);
     loop {

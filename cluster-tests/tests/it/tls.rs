@@ -91,7 +91,7 @@ async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
     let group = TestGroup::start_with(options).await;
     let cluster = &group.cluster;
 
-    // Plain text at the port for nodes is dropped and logged, once all members speak TLS.
+    // Once all members use TLS, plaintext on the peer port is dropped and logged.
     let peer_port = &addr_of_n0(cluster.dir(), "n0");
     eventually("plain text to be refused", WAIT_TIMEOUT, async || {
         let mut connection = Platform::os().net.connect(peer_port).await.unwrap();

@@ -206,7 +206,7 @@ fn progress(value: &Value) -> Vec<String> {
             ("#TPS", "tps"),
             ("#Diff Total", "diffTotal"),
         ];
-        // RocketMQ names the model of push consumers only.
+        // RocketMQ reports the message model for push consumers only.
         let group = |row: &Value| {
             let tps = row["tps"].as_f64().unwrap_or(0.0) as i64;
             let model = if row["type"] == "PULL" { String::new() } else { field(row, "model") };

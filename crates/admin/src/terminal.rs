@@ -18,8 +18,8 @@ fn write_line(mut stream: impl Write + IsTerminal, text: &str) -> io::Result<()>
     if stream.is_terminal() { writeln!(stream, "{}", escape(text)) } else { writeln!(stream, "{text}") }
 }
 
-/// Replaces the characters that a terminal would act on by JSON escapes, which keeps `--json` output valid.
-/// Line feeds and tabs stay.
+/// Replaces characters that a terminal would interpret with JSON escapes, which keeps `--json` output valid.
+/// Newlines and tabs are preserved.
 fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {

@@ -76,7 +76,7 @@ pub(crate) async fn queues(options: &Options, target: &Target) -> anyhow::Result
 }
 
 impl Reader {
-    /// Takes its share of `queues`. The readers of one group have consecutive numbers.
+    /// Creates a reader for its share of `queues`. The readers of one group are numbered consecutively.
     pub fn new(
         number: u32,
         options: &Options,

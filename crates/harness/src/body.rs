@@ -17,7 +17,7 @@ pub struct Body {
 /// A body is corrupt, or was not written by [`encode`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
-    /// It is not UTF-8.
+    /// The body is not valid UTF-8.
     #[error("the body is not text")]
     NotText,
     /// It is a single word.

@@ -288,7 +288,7 @@ impl Cluster {
     /// Starts the name server.
     ///
     /// # Errors
-    /// As [`Cluster::start_node`].
+    /// See [`Cluster::start_node`].
     pub async fn start_namesrv(&self) -> Result<()> {
         self.namesrv.spawn(&self.dir, &self.binary, Environment::default()).await
     }

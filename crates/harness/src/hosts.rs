@@ -74,7 +74,7 @@ impl Hosts {
         format!("trireme{}-router", self.number)
     }
 
-    /// The namespace that a node is to run in.
+    /// The namespace that a node runs in.
     pub(crate) fn namespace(&self, node: usize) -> String {
         format!("trireme{}-n{node}", self.number)
     }

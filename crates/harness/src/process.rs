@@ -53,7 +53,7 @@ impl Process {
         let file = OsDisk
             .open(log, OpenMode::CreateNew)
             .with_context(|| format!("failed to create {}", log.display()))?;
-        let file = file.as_file().expect("the system's own disk has files");
+        let file = file.as_file().expect("the OS disk is backed by real files");
         let reader = if environment.has_log_pipe { Some(LogReader::start(file.try_clone()?)?) } else { None };
         let output = || -> io::Result<Stdio> {
             Ok(match &reader {

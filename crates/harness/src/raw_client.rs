@@ -29,7 +29,7 @@ pub use pipeline::Pipeline;
 pub use pop::PoppedMessage;
 pub use transactions::{Decide, HalfMessage};
 
-/// `sysFlag` of a pull that brings its own subscription.
+/// `sysFlag` of a pull that carries its own subscription.
 const SUBSCRIPTION_IN_REQUEST: i32 = 4;
 /// Short, because everything runs on one machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -54,9 +54,9 @@ pub struct PulledMessage {
     pub queue_offset: u64,
     /// The message's commitlog offset.
     pub commitlog_offset: u64,
-    /// When it was sent, by the client's clock, in milliseconds.
+    /// When the message was sent, by the client's clock, in milliseconds.
     pub born_ms: i64,
-    /// When it was stored, by the leader's clock, in milliseconds.
+    /// When the message was stored, by the leader's clock, in milliseconds.
     pub stored_ms: i64,
     /// The properties in their stored encoding.
     pub properties: String,
@@ -88,7 +88,7 @@ pub struct Page {
 pub struct Queue {
     /// The topic.
     pub topic: Arc<str>,
-    /// The queue's number.
+    /// The queue id.
     pub queue_id: u32,
 }
 
@@ -152,7 +152,7 @@ impl RawClient {
         &self.platform
     }
 
-    /// Its producer and consumer group.
+    /// The client's producer and consumer group.
     pub fn group(&self) -> &str {
         &self.group
     }
@@ -372,7 +372,7 @@ impl RawClient {
     /// The consumer offset of this client's group.
     ///
     /// # Errors
-    /// As [`Self::call_ok`].
+    /// See [`Self::call_ok`].
     pub async fn query_offset(&self, addr: &str, queue: &Queue, timeout: Duration) -> Result<u64> {
         let request = self.offset_request(RequestCode::QUERY_CONSUMER_OFFSET, queue);
         field(&self.call_ok(addr, request, timeout).await?, "offset")

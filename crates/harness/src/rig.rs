@@ -26,7 +26,7 @@ pub enum StoreDisk {
     /// A plain directory.
     #[default]
     Dir,
-    /// A file system in memory, of this many MiB.
+    /// An in-memory file system of this many MiB.
     Tmpfs(u32),
     /// An ext4 image on a loop device, of this many MiB.
     Ext4(u32),
@@ -38,7 +38,7 @@ pub(crate) struct Rig {
     mounts: Mutex<Vec<Mount>>,
     /// Why the requested disks could not be mounted, so that the stores are plain directories.
     disk_problem: Option<String>,
-    /// The clock shim, or why there is none.
+    /// The clock shim, or the reason that it is unavailable.
     shim: Result<PathBuf>,
 }
 
@@ -49,7 +49,7 @@ struct Mount {
 }
 
 impl Rig {
-    /// Mounts the stores, and compiles the clock shim if it is wanted.
+    /// Mounts the stores, and compiles the clock shim if requested.
     pub(crate) async fn new(dir: &Path, stores: &[PathBuf], disk: StoreDisk, clocks: bool) -> Self {
         let mut rig = Self {
             dir: dir.to_owned(),

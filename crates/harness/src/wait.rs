@@ -18,7 +18,7 @@ pub struct WaitError {
     pub waited: Duration,
     /// The last sample.
     pub last: String,
-    /// Where the logs are.
+    /// The location of the logs.
     pub logs: PathBuf,
 }
 

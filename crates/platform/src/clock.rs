@@ -7,7 +7,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// A source of time.
 pub trait Clock: Send + Sync + 'static {
-    /// Milliseconds since the epoch. May jump in both directions.
+    /// Milliseconds since the epoch. May jump in either direction.
     fn wall_ms(&self) -> u64;
 
     /// Time since a fixed point in this process, including any time the machine was suspended. Never

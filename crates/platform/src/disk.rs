@@ -330,7 +330,7 @@ impl Disk for OsDisk {
             Err(Errno::WOULDBLOCK) => return Ok(None),
             Err(error) => return Err(error.into()),
         }
-        // Keeps RocketMQ out too. On NFS this fails, and the `flock` already does that.
+        // Also locks out RocketMQ. This fails on NFS, where the `flock` already has that effect.
         let _ = lock_like_java();
         Ok(Some(Box::new(OsLock { _file: file })))
     }

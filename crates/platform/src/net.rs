@@ -53,8 +53,8 @@ pub trait Net: Send + Sync + 'static {
 /// TCP through tokio, with `TCP_NODELAY`.
 pub struct TokioNet;
 
-/// Like [`TokioNet`], but accepted connections end with a reset, also when the process is killed. Some
-/// clients ignore an orderly close.
+/// Like [`TokioNet`], but accepted connections end with a reset, even when the process is killed. Some
+/// clients ignore a graceful close.
 pub struct ResettingNet;
 
 struct TokioListener {
@@ -116,7 +116,7 @@ fn split(stream: TcpStream, resets: bool) -> io::Result<Connection> {
     Ok(Connection { reader: Box::new(reader), writer, peer, local })
 }
 
-/// A write half that sends no FIN, neither on shutdown nor when dropped. `None` only during the drop.
+/// A write half that never sends a FIN, either on shutdown or on drop. `None` only while being dropped.
 struct WithoutFin(Option<OwnedWriteHalf>);
 
 impl WithoutFin {

@@ -81,12 +81,12 @@ impl Sink {
         self.shared.filled.notify_one();
     }
 
-    /// Queues `line` with a line break.
+    /// Queues `line`, followed by a newline.
     pub fn line(&self, line: &str) {
         self.push(format!("{line}\n").as_bytes());
     }
 
-    /// How many lines were dropped so far.
+    /// The number of lines dropped so far.
     pub fn lost(&self) -> u64 {
         self.shared.lock().lost
     }

@@ -1,4 +1,4 @@
-//! The `extFields` map of a header: names and values, both text.
+//! The `extFields` map of a header: string names and string values.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
@@ -124,7 +124,7 @@ impl ExtFields {
         self.insert_with(name.as_ref(), |text| text.push_str(value.as_ref()));
     }
 
-    /// Sets a field to whatever `value` displays, without an intermediate string.
+    /// Sets a field to the `Display` output of `value`, without an intermediate string.
     pub fn insert_display(&mut self, name: &str, value: impl Display) {
         self.insert_with(name, |text| write!(text, "{value}").expect("writing to a string never fails"));
     }

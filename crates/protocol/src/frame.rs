@@ -54,7 +54,7 @@ pub fn frame_bytes(buf: &[u8]) -> Result<Option<usize>, FrameError> {
 
 /// The lengths at the start of a frame. [`Self::parse`] is the only place that validates them.
 struct Prefix {
-    /// The whole frame, this prefix included.
+    /// The size of the whole frame, including this prefix.
     frame_bytes: usize,
     header_bytes: usize,
     encoding: HeaderEncoding,

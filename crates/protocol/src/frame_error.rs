@@ -45,7 +45,7 @@ pub enum FrameError {
     /// The header cannot be read.
     #[error(transparent)]
     Header(#[from] HeaderError),
-    /// A number does not fit its field of the binary header.
+    /// A number does not fit in its binary header field.
     #[error("{field} {value} does not fit the 16 bits of the binary header")]
     FieldTooWide {
         /// The field.
@@ -53,7 +53,7 @@ pub enum FrameError {
         /// Its value.
         value: i32,
     },
-    /// A text does not fit its field of the binary header.
+    /// A string does not fit in its binary header field.
     #[error("{field} of {bytes} bytes exceeds the limit of {limit} bytes")]
     FieldTooLong {
         /// The field.

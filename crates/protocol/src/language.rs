@@ -32,7 +32,7 @@ pub enum Language {
     Oms = 11,
     /// Rust
     Rust = 12,
-    /// Node.js, from 5.0 on
+    /// Node.js, since 5.0
     NodeJs = 13,
 }
 

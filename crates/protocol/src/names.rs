@@ -23,7 +23,7 @@ pub const SYSTEM_TOPIC_PREFIX: &str = "rmq_sys_";
 /// The prefix of system consumer groups.
 pub const SYSTEM_GROUP_PREFIX: &str = "CID_RMQ_SYS_";
 
-/// The template of automatically created topics.
+/// The template for automatically created topics.
 pub const AUTO_CREATE_TOPIC: &str = "TBW102";
 /// Holds delayed messages.
 pub const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
@@ -31,11 +31,11 @@ pub const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 pub const BENCHMARK_TOPIC: &str = "BenchmarkTest";
 /// Holds half messages.
 pub const HALF_TOPIC: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
-/// Where the outcome of half messages is kept.
+/// The topic that records the outcomes of half messages.
 pub const OP_HALF_TOPIC: &str = "RMQ_SYS_TRANS_OP_HALF_TOPIC";
 /// Holds half messages whose producer never responded to a check.
 pub const TRANS_CHECK_MAX_TIME_TOPIC: &str = "TRANS_CHECK_MAX_TIME_TOPIC";
-/// Where clients send their traces.
+/// The topic that clients send their traces to.
 pub const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
 /// For self tests.
 pub const SELF_TEST_TOPIC: &str = "SELF_TEST_TOPIC";
@@ -52,7 +52,7 @@ pub const SYNC_MEMBER_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
 /// The suffix of a cluster's reply topic.
 pub const REPLY_TOPIC_SUFFIX: &str = "_REPLY_TOPIC";
 
-/// Key-value namespace of the order configuration of topics.
+/// The key-value namespace for the order configuration of topics.
 pub const ORDER_TOPIC_NAMESPACE: &str = "ORDER_TOPIC_CONFIG";
 
 /// The producer group that every Java client has for its own messages.
@@ -98,7 +98,7 @@ pub const SYSTEM_GROUPS: [&str; 8] = [
 /// An invalid name. The messages for topics match Java's exactly, because tools display them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum NameError {
-    /// Empty, or only white space.
+    /// Empty, or only whitespace.
     #[error("The specified {0} is blank.")]
     Blank(&'static str),
     /// A character outside of `% | a-z A-Z 0-9 _ -`.
@@ -143,7 +143,7 @@ pub fn is_system_topic(topic: &str) -> bool {
     SYSTEM_TOPICS.contains(&topic) || topic.starts_with(SYSTEM_TOPIC_PREFIX)
 }
 
-/// Whether no client may send to a topic.
+/// Whether clients are forbidden to send to a topic.
 pub fn is_not_sendable(topic: &str) -> bool {
     NOT_SENDABLE_TOPICS.contains(&topic)
 }

@@ -4,9 +4,9 @@
 pub const READ: i32 = 4;
 /// May be written.
 pub const WRITE: i32 = 2;
-/// May be the template of automatically created topics.
+/// May serve as the template for automatically created topics.
 pub const INHERIT: i32 = 1;
-/// Read and write: what a topic has by default.
+/// Read and write: the default for a topic.
 pub const READ_WRITE: i32 = READ | WRITE;
 
 /// All permission bits.

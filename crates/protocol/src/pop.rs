@@ -77,7 +77,7 @@ pub struct Handle {
     pub broker_name: String,
     /// Its queue.
     pub queue_id: i32,
-    /// Its queue offset; old clients leave it out.
+    /// The message's queue offset; old clients omit it.
     pub offset: Option<i64>,
 }
 

@@ -84,7 +84,7 @@ json_body! {
         pub perm: i32 => "perm" = perm::READ_WRITE,
         /// The number of readable queues.
         pub read_queue_nums: i32 => "readQueueNums" = DEFAULT_QUEUE_NUMS,
-        /// How its tags are read.
+        /// How the topic's tags are interpreted.
         pub topic_filter_type: TopicFilterType => "topicFilterType",
         /// The topic.
         pub topic_name: String => "topicName",
@@ -180,7 +180,7 @@ impl BrokerData {
 /// An error parsing the text form of a topic configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TopicConfigError {
-    /// It has too few parts.
+    /// The text has too few parts.
     #[error("topic configuration has {parts} parts, expected at least {least}")]
     TooFewParts {
         /// The number of parts.

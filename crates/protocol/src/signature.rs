@@ -150,7 +150,7 @@ impl Key {
         Self { keyed: keyed(secret_key), values: String::with_capacity(VALUES_BYTES), order: Vec::new() }
     }
 
-    /// As [`is_signed_with`].
+    /// See [`is_signed_with`].
     pub fn has_signed(&mut self, request: &Command) -> bool {
         let signature = request.ext.get(SIGNATURE).and_then(from_base64);
         signature.is_some_and(|signature| self.mac(request).verify_slice(&signature).is_ok())

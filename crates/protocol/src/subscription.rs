@@ -29,7 +29,7 @@ json_body! {
         pub code_set: Vec<i32> => "codeSet",
         /// [`TAG`] or [`SQL92`].
         pub expression_type: String => "expressionType" = TAG.to_owned(),
-        /// The expression as the application gave it.
+        /// The expression as the application specified it.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub sub_string: Option<String> => "subString",
         /// The client's timestamp of the last change.

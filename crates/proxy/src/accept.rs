@@ -31,7 +31,7 @@ struct LimitedListener {
     net: ClientNet,
 }
 
-/// Holds a connection's slot for as long as it is read.
+/// Holds a connection's slot for as long as the connection is being read.
 struct LimitedReader {
     reader: Box<dyn AsyncRead + Send + Unpin>,
     _slot: OwnedSemaphorePermit,

@@ -24,18 +24,18 @@ pub struct Config {
     pub namesrv_addrs: Vec<String>,
     /// `bindAddress`, for all ports. Default `127.0.0.1`.
     pub bind: IpAddr,
-    /// `listenPort`: where the proxy acts as a name server. Default 9876; `None` for 0.
+    /// `listenPort`: the port on which the proxy acts as a name server. Default 9876; `None` if set to 0.
     pub namesrv_port: Option<u16>,
-    /// `httpPort`: `/readyz` and `/metrics`. Default 9878; `None` for 0.
+    /// `httpPort`: the port for `/readyz` and `/metrics`. Default 9878; `None` if set to 0.
     pub http_port: Option<u16>,
     /// `advertiseHost`: the host in routes. Default: the address at which the client reached the proxy.
     pub advertise_host: Option<String>,
     /// `groupPorts`: the port of each listed broker group.
     pub group_ports: BTreeMap<String, u16>,
-    /// `groupPortRange`: where other groups get their ports; `None` if they are not served.
+    /// `groupPortRange`: the range from which other groups get their ports; `None` if they are not served.
     pub group_port_range: Option<RangeInclusive<u16>>,
-    /// `maxBufferedBytes`: the limit for unanswered requests of all clients, and again for their unwritten
-    /// responses.
+    /// `maxBufferedBytes`: the limit on the in-flight requests of all clients and, separately, on their
+    /// unwritten responses.
     pub buffered_bytes_max: usize,
     /// `serverChannelMaxIdleTimeSeconds`: a client connection without traffic for this long is closed.
     /// Default 120 s.
@@ -43,9 +43,9 @@ pub struct Config {
     /// `trustedProxies`: load balancers in front of this proxy, from which it accepts a PROXY protocol
     /// header.
     pub trusted_proxies: TrustedProxies,
-    /// TLS towards clients.
+    /// TLS settings for client connections.
     pub tls: ServerSettings,
-    /// TLS towards nodes and name servers; `None` for plain text.
+    /// TLS settings for connections to nodes and name servers; `None` for plaintext.
     pub upstream_tls: Option<ClientSettings>,
     /// Every property with its value, sorted by name.
     pub effective: Vec<EffectiveValue>,

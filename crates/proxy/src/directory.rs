@@ -23,13 +23,13 @@ use crate::upstream::{NamesrvError, Upstream};
 
 /// How often the list of nodes is refreshed. Failovers do not depend on it.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-/// The same while a group has no leader, or has nodes that do not announce their leadership.
+/// The refresh interval while a group has no leader, or has nodes that do not announce their leadership.
 const FAST_REFRESH_INTERVAL: Duration = Duration::from_millis(100);
-/// Unanswered requests of one client connection. Reading pauses beyond this.
+/// Limit on the in-flight request bytes of one client connection. Reading pauses beyond it.
 const CONNECTION_REQUEST_BYTES_MAX: usize = 32 << 20;
-/// Unwritten responses of one client connection. Reading from the leader pauses beyond this.
+/// Limit on the unwritten response bytes of one client connection. Reading from the leader pauses beyond it.
 const CONNECTION_RESPONSE_BYTES_MAX: usize = 64 << 10;
-/// A group without a leader is logged after the first of these times, and then at intervals of the second.
+/// The initial delay and the repeat interval for logging that a group has no leader.
 const OUTAGE_LOG: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(60));
 
 /// The served groups, with their ports and listeners.
@@ -37,7 +37,7 @@ pub(crate) struct Directory {
     pub config: Config,
     pub upstream: Arc<Upstream>,
     pub memory: Arc<ResponseMemory>,
-    /// Where clients connect.
+    /// The network on which clients connect.
     pub net: Arc<dyn Net>,
     pub server_config: ServerConfig,
     served: Mutex<BTreeMap<String, ServedGroup>>,
@@ -94,12 +94,12 @@ impl Directory {
         self.lock().get(group).map(|served| served.port)
     }
 
-    /// Takes the servers out, to shut them down.
+    /// Takes the servers so that they can be shut down.
     pub fn take_servers(&self) -> Vec<Server> {
         self.lock().values_mut().flat_map(|served| std::mem::take(&mut served.servers)).collect()
     }
 
-    /// Refreshes periodically, as long as it is polled.
+    /// Refreshes periodically for as long as the future is polled.
     pub async fn follow(self: Arc<Self>) {
         let mut next_warnings = BTreeMap::new();
         loop {
@@ -126,12 +126,12 @@ impl Directory {
             .unwrap_or_else(|| "no name server lists this group".to_owned())
     }
 
-    /// Why the last refresh failed, if it did.
+    /// The error from the last refresh, if it failed.
     pub fn namesrv_error(&self) -> Option<String> {
         self.namesrv_error.borrow().clone()
     }
 
-    /// `next_warnings` holds when each group without a leader is to be logged.
+    /// `next_warnings` holds the time of the next warning for each group without a leader.
     fn log_outages(&self, next_warnings: &mut BTreeMap<String, Instant>) {
         let now = Instant::now();
         for frontend in self.frontends() {
@@ -152,7 +152,7 @@ impl Directory {
         }
     }
 
-    /// Returns after a refresh that began after this call. Concurrent callers share one.
+    /// Waits for a refresh that began after this call. Concurrent callers share one refresh.
     pub async fn refresh(&self) {
         let called = Instant::now();
         let mut refreshed = self.refreshed.lock().await;
@@ -212,7 +212,7 @@ impl Directory {
     }
 
     async fn serve_discovered(&self, name: &str, candidates: Vec<u16>) {
-        let mut cause = "other groups have its ports".to_owned();
+        let mut cause = "its ports are taken by other groups".to_owned();
         for port in candidates {
             let Err(error) = self.serve(name, port).await else { return };
             cause = error.to_string();

@@ -1,4 +1,4 @@
-//! One broker group as the proxy sees it: its nodes, and which of them leads.
+//! One broker group as the proxy sees it: its nodes and its leader.
 //!
 //! The proxy long-polls every node. A new leader announces itself with a higher term, so a silent predecessor
 //! causes no extra delay.
@@ -22,27 +22,27 @@ use crate::upstream::Upstream;
 
 /// A node that leaves a poll unanswered for this long counts as down.
 const WATCH_TIMEOUT: Duration = Duration::from_millis(WATCH_HOLD_MS + 2_000);
-/// How often a node without sessions is checked for being alive.
+/// The interval between liveness checks of a node without sessions.
 const LEGACY_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a node that is down and unlisted is still polled. It may come back while the name servers are
 /// down.
 const FORGET_AFTER: Duration = Duration::from_secs(600);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Where a group's requests go.
+/// The destination of a group's requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Leader {
     pub addr: String,
-    /// `None` for a broker without sessions: an older build, or RocketMQ's.
+    /// `None` for a broker without sessions: an older build, or a RocketMQ broker.
     pub term: Option<i64>,
-    /// Whether it accepts a PROXY protocol header from this proxy.
+    /// Whether the leader accepts a PROXY protocol header from this proxy.
     pub trusts_proxy: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum NodeState {
     Down(String),
-    /// It answers, but does not support sessions. Only the name server knows whether it leads.
+    /// The node responds but does not support sessions. Only the name server knows whether it is the leader.
     Legacy,
     Following,
     Leading {
@@ -51,7 +51,7 @@ enum NodeState {
     },
 }
 
-/// Why a node counts as down.
+/// The reason that a node is considered down.
 #[derive(Debug, thiserror::Error)]
 enum PollError {
     #[error(transparent)]
@@ -66,9 +66,9 @@ enum PollError {
 
 #[derive(Default)]
 struct Nodes {
-    /// By address. Each has a task that polls it.
+    /// Node states by address. Each node has a task that polls it.
     states: BTreeMap<String, NodeState>,
-    /// What the name servers listed last.
+    /// The latest listing from the name servers.
     listed: BrokerData,
 }
 
@@ -76,13 +76,13 @@ struct Nodes {
 #[derive(Default)]
 pub(crate) struct Counters {
     pub requests: AtomicU64,
-    /// Requests that were sent again after a failover.
+    /// Requests that were resent after a failover.
     pub repeated: AtomicU64,
-    /// Requests whose lost response the next leader supplied.
+    /// Requests whose lost response was recovered from the next leader.
     pub recovered: AtomicU64,
-    /// Requests that failed across a failover, without effect.
+    /// Requests that failed during a failover without taking effect.
     pub refused: AtomicU64,
-    /// The same with an unknown outcome.
+    /// Requests that failed during a failover with an unknown outcome.
     pub unknown: AtomicU64,
 }
 
@@ -181,7 +181,8 @@ impl Group {
         self.leader.send_replace(leader);
     }
 
-    /// Polls one node, until the name servers have listed only others for [`FORGET_AFTER`] and it is down.
+    /// Polls one node until it is down and the name servers have listed only other nodes for
+    /// [`FORGET_AFTER`].
     async fn poll_node(self: Arc<Self>, addr: String, upstream: Arc<Upstream>) {
         let mut unlisted_since = None;
         loop {
@@ -232,7 +233,7 @@ impl Group {
     }
 }
 
-/// The handler of a connection on which only its end matters.
+/// A connection handler that only signals when the connection closes.
 #[derive(Default)]
 struct CloseSignal(Notify);
 

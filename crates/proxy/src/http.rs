@@ -30,7 +30,8 @@ pub(crate) fn router(directory: Arc<Directory>, is_stopping: watch::Receiver<boo
         .with_state(Context { directory, is_stopping })
 }
 
-/// Ready means that every group in `groupPorts` has a leader or, without such groups, that any group has one.
+/// The proxy is ready when every group in `groupPorts` has a leader or, if none are listed, when any group
+/// has one.
 async fn ready(State(Context { directory, is_stopping }): State<Context>) -> (StatusCode, String) {
     let (frontends, listed) = (directory.frontends(), &directory.config.group_ports);
     let groups = frontends.iter().map(|frontend| &frontend.group);
@@ -38,7 +39,7 @@ async fn ready(State(Context { directory, is_stopping }): State<Context>) -> (St
     let missing = leaderless.iter().find(|group| led.is_empty() || listed.contains_key(&group.name));
     let reason = match missing {
         _ if *is_stopping.borrow() => "shutting down".to_owned(),
-        Some(group) => format!("no leader of {}: {}", group.name, directory.describe_outage(group)),
+        Some(group) => format!("no leader for {}: {}", group.name, directory.describe_outage(group)),
         None if led.is_empty() => {
             directory.namesrv_error().unwrap_or_else(|| "no name server lists a broker group".to_owned())
         }

@@ -45,14 +45,14 @@ use namesrv::NamesrvFrontend;
 use relay::Relay;
 use upstream::Upstream;
 
-/// How long a shutdown waits for the responses to open requests.
+/// How long a shutdown waits for the responses to in-flight requests.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Why a proxy does not start.
+/// An error that prevents the proxy from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A port cannot be opened. The text names the address.
+    /// A port cannot be opened. The message includes the address.
     #[error(transparent)]
     Listen(#[from] io::Error),
     /// The TLS settings cannot be used.
@@ -60,10 +60,10 @@ pub enum StartError {
     Tls(#[from] tls::TlsError),
 }
 
-/// Runs a proxy until `shutdown` turns true. Its remaining tasks end with the runtime.
+/// Runs a proxy until `shutdown` becomes true. Its remaining tasks end with the runtime.
 ///
 /// # Errors
-/// If it does not start.
+/// If the proxy fails to start.
 pub async fn run(
     config: Config,
     platform: Platform,
@@ -81,7 +81,7 @@ pub async fn run(
         servers.push(Server::start(&*directory.net, addr, handler, directory.server_config.clone()).await?);
     }
     let mut tasks = JoinSet::new();
-    // HTTP keeps answering during the shutdown, so that probes see it.
+    // HTTP keeps responding during the shutdown, so that probes can observe it.
     let (_keep_serving, http_shutdown) = watch::channel(false);
     if let Some(port) = http_port {
         let addr = SocketAddr::new(bind, port);
@@ -102,8 +102,8 @@ pub async fn run(
     let _ = shutdown.wait_for(|stop| *stop).await; // a dropped sender means the same
     drain(&directory).await;
     servers.extend(directory.take_servers());
-    // Long polls fail only once the ports are closed, and the reset follows at once. The C++ client polls
-    // again without a pause, and would wait out its timeout for a poll that went to this process.
+    // Fail long polls only once the ports are closed, and reset the connections right afterward. The C++
+    // client polls again immediately, and would wait for the full timeout if that poll went to this process.
     let fail_open_requests = async {
         sleep(POLL_INTERVAL).await;
         for relay in relays(&directory) {
@@ -121,11 +121,11 @@ fn relays(directory: &Directory) -> Vec<Arc<Relay>> {
     directory.frontends().iter().flat_map(|frontend| frontend.relays()).collect()
 }
 
-/// Refuses new requests, and waits for the responses to those that are open, except long polls.
+/// Rejects new requests, and waits for the responses to those in flight, except long polls.
 async fn drain(directory: &Directory) {
     let deadline = Instant::now() + DRAIN_TIMEOUT;
     loop {
-        // Clients still connect meanwhile.
+        // Clients can still connect in the meantime.
         let relays = relays(directory);
         for relay in &relays {
             relay.begin_shutdown();

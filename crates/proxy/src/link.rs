@@ -1,10 +1,10 @@
 //! Keeps one client connection linked to its group's leader.
 //!
-//! A move to another connection has four steps, and the client's new requests wait for all of them:
+//! Moving to another connection takes four steps, and the client's new requests wait for all of them:
 //! 1. Open a session, which fences the previous one: nothing that was sent in it can take effect later.
-//! 2. Ask for the outcome of the open requests, and pass on the responses that were lost.
-//! 3. Repeat the client's heartbeat.
-//! 4. Repeat the remaining open requests, in their original order.
+//! 2. Ask for the outcome of the in-flight requests, and pass on the responses that were lost.
+//! 3. Resend the client's heartbeat.
+//! 4. Resend the remaining in-flight requests, in their original order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,18 +25,18 @@ use crate::relay::Relay;
 use crate::upstream::{OwnedConnection, Upstream};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long requests wait for the repeated heartbeat. It has been sent by then, so it still comes first.
+/// How long requests wait for the resent heartbeat. It has been sent by then, so it still arrives first.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(200);
-/// How long a client may take to answer a request of the broker, such as consuming a message directly.
+/// How long a client may take to answer a request from the broker, such as one to consume a message directly.
 const CLIENT_CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause between attempts at the same leader starts at the first value and doubles up to the second.
+/// The initial and maximum delay between attempts to reach the same leader. The delay doubles each time.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(320));
 /// A connection that lasts this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
-/// The shortest pause between two checks for expired requests.
+/// The minimum interval between checks for expired requests.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(20);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
-/// Request headers in one `RESOLVE_REQUESTS`.
+/// Size limit for the request headers in one `RESOLVE_REQUESTS`.
 const RESOLVE_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +57,7 @@ enum LinkError {
 struct Link {
     connection: OwnedConnection,
     handler: Arc<UpstreamHandler>,
-    /// `None` at a broker without sessions.
+    /// `None` for a broker without sessions.
     session: Option<OpenResponse>,
 }
 
@@ -90,7 +90,7 @@ pub(crate) async fn run(relay: Arc<Relay>, upstream: Arc<Upstream>) {
         };
         relay.detach();
         if is_finished {
-            // The clients of a proxy that stops have not left: they will reconnect.
+            // When the proxy shuts down, its clients have not left: they will reconnect.
             if !relay.is_stopping() {
                 close(link).await;
             }
@@ -102,14 +102,14 @@ pub(crate) async fn run(relay: Arc<Relay>, upstream: Arc<Upstream>) {
     }
 }
 
-/// Makes the links of one client connection.
+/// Establishes the links for one client connection.
 struct Linker<'a> {
     relay: &'a Arc<Relay>,
     upstream: Arc<Upstream>,
     leaders: watch::Receiver<Option<Leader>>,
     /// The session in which the client's requests were last sent.
     previous: Option<OpenResponse>,
-    /// The pause before the next attempt, unless the leader changes.
+    /// The delay before the next attempt, unless the leader changes.
     backoff: Duration,
 }
 
@@ -141,7 +141,7 @@ impl Linker<'_> {
             match result {
                 Some(Ok(link)) => return (leader, link),
                 Some(Err(error)) => {
-                    // The first failures are part of every failover.
+                    // The first few failures are expected during any failover.
                     let is_persistent = self.backoff == BACKOFF.1;
                     if let Some(suppressed) = is_persistent.then(|| self.upstream.log_limit.admit()).flatten()
                     {
@@ -158,7 +158,7 @@ async fn superseded(leaders: &mut watch::Receiver<Option<Leader>>, leader: &Lead
     let _ = leaders.wait_for(|current| current.as_ref() != Some(leader)).await; // the relay keeps the sender alive
 }
 
-/// Steps 1 to 3. May be cancelled at any point, since it sends none of the client's open requests.
+/// Steps 1 to 3. Can be canceled at any point, since it sends none of the client's in-flight requests.
 async fn establish(
     relay: &Arc<Relay>,
     upstream: &Upstream,
@@ -180,7 +180,7 @@ async fn establish(
         None => relay.abandon_unresolved("lost the connection to a broker without proxy sessions"),
     }
     for request in relay.registration() {
-        // If it fails, the client's next heartbeat registers it.
+        // If this call fails, the client's next heartbeat registers the client.
         let _ = connection.0.call(request, HEARTBEAT_TIMEOUT).await;
     }
     Ok(Link { connection, handler, session })
@@ -214,7 +214,7 @@ async fn call(connection: &Connection, request: Command) -> Result<Command, Link
     Ok(response)
 }
 
-/// Tells the node that the client has left, so that its consumer groups rebalance at once.
+/// Notifies the node that the client has left, so that its consumer groups rebalance immediately.
 async fn close(link: Link) {
     if link.session.is_some() && link.connection.0.oneway(Command::request_of_broker(CLOSE_SESSION)).is_ok() {
         let _ = timeout(CALL_TIMEOUT, link.handler.closed.notified()).await; // closed from this side otherwise
@@ -227,7 +227,7 @@ async fn expire_until_finished(relay: &Relay, since: Instant) {
         if relay.is_finished() {
             return;
         }
-        // Each check reads all open requests, so a burst must not cause one per request.
+        // Each check scans all in-flight requests, so a burst must not trigger one check per request.
         sleep(EXPIRY_INTERVAL).await;
         tokio::select! {
             () = relay.changed.notified() => {}

@@ -59,13 +59,13 @@ impl ResponseMemory {
     }
 
     fn evict_largest(&self) {
-        // Dropping a share takes the lock, so they are collected first.
+        // Dropping a share takes the lock, so collect the shares first.
         let shares: Vec<_> = self.lock().values().filter_map(Weak::upgrade).collect();
         let clients = shares
             .iter()
             .filter_map(|share| Some((share.bytes.load(Ordering::Relaxed), share.client.upgrade()?)));
         let Some((bytes, client)) = clients.max_by_key(|(bytes, _)| *bytes) else { return };
-        // If it is closed already, its memory is about to be freed.
+        // If the connection is already closed, its memory is about to be freed.
         if client.is_closed() {
             return;
         }

@@ -1,4 +1,4 @@
-//! The port at which the proxy acts as a name server: passes requests on, and puts its own address into topic
+//! The port on which the proxy acts as a name server: forwards requests, and puts its own address into topic
 //! routes.
 
 use std::sync::Arc;
@@ -25,7 +25,7 @@ enum RelayError {
     Registration,
 }
 
-/// The handler of that port.
+/// The handler for the name server port.
 pub(crate) struct NamesrvFrontend(pub Arc<Directory>);
 
 impl Handler for NamesrvFrontend {
@@ -75,8 +75,8 @@ async fn handle(directory: &Directory, request: &Command, host: &str) -> Result<
     }
 }
 
-/// Makes the proxy the only address of each group that it serves. Works on the JSON tree, to keep members
-/// that we do not know.
+/// Makes the proxy the only address of each group that it serves. Operates on the JSON tree to preserve
+/// unknown members.
 async fn rewrite_route(directory: &Directory, body: &[u8], host: &str) -> Result<Bytes, RelayError> {
     let mut route = json::parse(body)?;
     let groups: Vec<String> = entries(&mut route, "brokerDatas")
@@ -84,7 +84,7 @@ async fn rewrite_route(directory: &Directory, body: &[u8], host: &str) -> Result
         .flatten()
         .map(|entry| name_of(entry).to_owned())
         .collect();
-    // Behind the proxy a second name is of no use, and it would double every queue.
+    // Behind the proxy a second name serves no purpose, and it would duplicate every queue.
     let is_second_name = |name: &str| {
         names::first_name(name).is_some_and(|first| {
             groups.iter().any(|group| group == first) && directory.port_of(first).is_some()

@@ -1,4 +1,4 @@
-//! A client's request until it is answered, and the responses that the proxy makes itself.
+//! A client's in-flight request, and the responses that the proxy generates itself.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,17 +13,18 @@ use crate::group::Counters;
 
 /// How long a request waits for a leader: less than the 3 s after which clients give up.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(2_500);
-/// The same for requests whose senders wait longer, or not at all.
-const PATIENT_LEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// No query is repeated after this time.
+/// The leader timeout for requests whose senders wait longer, or do not wait at all.
+const EXTENDED_LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// A query older than this is not resent.
 const QUERY_AGE_MAX: Duration = Duration::from_secs(30);
-/// A repeated long poll is held for its full time again, which an older one's client would not wait for.
+/// A resent long poll is held for its full duration again, and the client of a poll older than this would not
+/// wait that long.
 const POLL_REPEAT_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// A request that the client is still waiting for.
 pub(crate) struct OpenRequest {
-    /// Never one-way, so that the proxy learns when it is done. Its opaque is its sequence number on the last
-    /// upstream connection.
+    /// The request. It is never one-way, so that the proxy learns when it completes. Its opaque is its
+    /// sequence number on the last upstream connection.
     pub request: Command,
     pub responder: Responder,
     pub arrived: Instant,
@@ -39,9 +40,9 @@ impl OpenRequest {
     /// Returns when the request fails, if the connection has been without a leader since `since`.
     pub fn deadline(&self, since: Instant) -> Instant {
         if self.is_long_poll() {
-            since.max(self.arrived) + PATIENT_LEADER_TIMEOUT
+            since.max(self.arrived) + EXTENDED_LEADER_TIMEOUT
         } else if self.responder.is_oneway() {
-            self.arrived + PATIENT_LEADER_TIMEOUT
+            self.arrived + EXTENDED_LEADER_TIMEOUT
         } else if self.is_idempotent() {
             // A client that is slow to read may have waited a long time, and a late response is harmless.
             (since.max(self.arrived) + LEADER_TIMEOUT).min(self.arrived + QUERY_AGE_MAX)
@@ -61,8 +62,8 @@ impl OpenRequest {
         }
     }
 
-    /// Whether it may be repeated without asking. This matters only for brokers without sessions; others
-    /// decide for themselves.
+    /// Whether the request can be resent without first resolving its outcome. This matters only for brokers
+    /// without sessions; others decide for themselves.
     pub fn is_idempotent(&self) -> bool {
         matches!(
             self.request.code,
@@ -80,7 +81,7 @@ impl OpenRequest {
         )
     }
 
-    /// For a long poll that is too old to be repeated, the response of one that found no message.
+    /// Returns a no-message response for a long poll that is too old to be resent.
     pub fn timeout_response(&self, now: Instant) -> Option<Command> {
         if now < self.arrived + POLL_REPEAT_AGE_MAX || !self.is_long_poll() {
             return None;
@@ -103,7 +104,7 @@ impl OpenRequest {
     /// Fails a request that had no effect.
     pub fn refuse(self, counters: &Counters, reason: &str) {
         counters.refused.fetch_add(1, Ordering::Relaxed);
-        // Some clients take any error for "no offset stored", and skip messages.
+        // Some clients interpret any error as "no offset stored", and skip messages.
         if self.request.code == code::QUERY_CONSUMER_OFFSET {
             return self.responder.connection().close();
         }

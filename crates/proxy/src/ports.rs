@@ -1,6 +1,6 @@
-//! The ports of broker groups that have none in `groupPorts`.
+//! Port assignment for broker groups that are not listed in `groupPorts`.
 //!
-//! Clients keep their routes while the proxy restarts, so a port must lead to the same group afterwards. The
+//! Clients keep their routes while the proxy restarts, so a port must lead to the same group afterward. The
 //! proxy stores nothing and therefore derives the port from the group's name.
 
 use std::collections::BTreeSet;
@@ -9,11 +9,11 @@ use sha2::{Digest, Sha256};
 
 use crate::config::{Config, VIP_PORT_OFFSET};
 
-/// Hash functions that are tried for a group.
+/// The number of hash functions tried per group.
 const ATTEMPTS: u32 = 16;
 
-/// The ports to try for `group`, best first. A port that one of `groups` may take is left out, and that group
-/// leaves it out too: otherwise the winner could differ after a restart.
+/// The ports to try for `group`, best first. A port that one of `groups` could also take is skipped by both
+/// groups, because the winner could otherwise differ after a restart.
 pub(crate) fn candidates<'a>(
     config: &Config,
     group: &str,

@@ -1,4 +1,4 @@
-//! The state of one client connection: its open requests, and the upstream connection that they travel on.
+//! The state of one client connection: its in-flight requests, and the upstream connection that carries them.
 //!
 //! Requests and responses pass through here on the read tasks of the two connections. `link.rs` replaces the
 //! upstream connection.
@@ -20,7 +20,7 @@ use crate::group::Group;
 use crate::memory::MemoryShare;
 use crate::open_request::OpenRequest;
 
-/// The heartbeat and the unregistrations after it are kept up to this size.
+/// Size limit for the saved heartbeat and the unregistrations that follow it.
 const REGISTRATION_BYTES_MAX: usize = 1 << 20;
 /// A request that a healthy leader never answers is forgotten after this time.
 const OPEN_TIME_MAX: Duration = Duration::from_secs(300);
@@ -32,7 +32,8 @@ const STOPPING: &str = "the proxy is shutting down";
 pub(crate) struct Relay {
     pub client: Arc<Connection>,
     pub group: Arc<Group>,
-    /// Wakes the link's task: a request has to wait, or the client has left and may be done with.
+    /// Wakes the link's task when a request has to wait, or when the client has left and the relay may be
+    /// finished.
     pub changed: Notify,
     memory: Arc<MemoryShare>,
     state: Mutex<State>,
@@ -40,14 +41,16 @@ pub(crate) struct Relay {
 
 #[derive(Default)]
 struct State {
-    /// Where requests go; `None` while they have to wait.
+    /// The connection that requests are sent on; `None` while they have to wait.
     upstream: Option<Arc<Connection>>,
-    /// Sent on the current upstream connection or else on the last one, by sequence number.
+    /// Requests sent on the current upstream connection, or on the last one if there is none, by sequence
+    /// number.
     sent: BTreeMap<i32, OpenRequest>,
-    /// Not sent yet, in order. Like `sent`, it is bounded by the client connection's limits on requests in
-    /// flight.
+    /// Requests not yet sent, in order. Like `sent`, this is bounded by the client connection's limits on
+    /// requests in flight.
     waiting: VecDeque<OpenRequest>,
-    /// What registers the client at another node: its last accepted heartbeat, and the unregistrations since.
+    /// The requests that register the client with another node: its last accepted heartbeat, and any later
+    /// unregistrations.
     registration: Vec<Command>,
     is_stopping: bool,
 }
@@ -86,8 +89,8 @@ impl Relay {
             code if session::CODES.contains(&code) => {
                 (ResponseCode::REQUEST_CODE_NOT_SUPPORTED, format!("request type {code} not supported"))
             }
-            // A node lets callers on its own machine create the first super user, and may take the proxy's
-            // clients for such.
+            // A node lets local callers create the first super user, and may mistake the proxy's clients for
+            // local callers.
             RequestCode::AUTH_CREATE_USER | RequestCode::AUTH_UPDATE_USER
                 if !self.client.peer().ip().is_loopback() =>
             {
@@ -103,7 +106,7 @@ impl Relay {
 
     fn send_waiting(&self, state: &mut State) {
         let State { upstream, sent, waiting, .. } = state;
-        // What is queued on a closed connection would count as possibly applied.
+        // A request queued on a closed connection would count as possibly applied.
         let Some(upstream) = upstream.as_ref().filter(|upstream| upstream.is_open()) else {
             return self.changed.notify_one();
         };
@@ -150,16 +153,17 @@ impl Relay {
         self.lock().upstream = None;
     }
 
-    /// The requests that are open on the last upstream connection, without their bodies, each with the log
-    /// index it was sent after.
+    /// The requests in flight on the last upstream connection, without their bodies, each with the log index
+    /// it was sent after.
     pub fn unresolved(&self) -> Vec<(Command, i64)> {
         let header =
             |open: &OpenRequest| (Command { body: Bytes::new(), ..open.request.clone() }, open.applied_index);
-        // Long polls are left out: they can be many, and older than the leader's record of sessions.
+        // Long polls are excluded: there can be many, and they can be older than the leader's session
+        // records.
         self.lock().sent.values().filter(|open| !open.is_long_poll()).map(header).collect()
     }
 
-    /// Answers requests of the last upstream connection with what the new leader has found out.
+    /// Answers requests from the last upstream connection with the outcomes that the new leader reported.
     pub fn resolve(&self, responses: Vec<Command>) {
         let counters = &self.group.counters;
         for response in &responses {
@@ -183,8 +187,8 @@ impl Relay {
         self.lock().registration.clone()
     }
 
-    /// Sends the requests that are still open on the last upstream connection, then those that waited, and
-    /// all later ones.
+    /// Resends the requests still in flight from the last upstream connection, then sends the waiting ones
+    /// and all later ones.
     pub fn attach(&self, upstream: Arc<Connection>) {
         let (mut state, now) = (self.lock(), Instant::now());
         self.group.counters.repeated.fetch_add(state.sent.len() as u64, Ordering::Relaxed);
@@ -199,8 +203,8 @@ impl Relay {
         self.send_waiting(&mut state);
     }
 
-    /// Fails the requests that have waited too long for a leader, which is missing since `since`. Returns the
-    /// next deadline.
+    /// Fails the requests that have waited too long for a leader, given that there has been none since
+    /// `since`. Returns the next deadline.
     pub fn expire(&self, since: Instant) -> Option<Instant> {
         let (mut state, now) = (self.lock(), Instant::now());
         let next_deadline = |state: &State| state.all().map(|open| open.deadline(since)).min();
@@ -211,17 +215,17 @@ impl Relay {
         next_deadline(&state)
     }
 
-    /// Frees what the leader has left unanswered for minutes.
+    /// Drops the requests that the leader has left unanswered for minutes.
     pub fn forget_stale(&self) {
         self.lock().sent.retain(|_, open| open.arrived.elapsed() < OPEN_TIME_MAX);
     }
 
-    /// Whether the client has left, and nothing is open that it relied on being done.
+    /// Whether the client has left and no request that it relied on is still in flight.
     pub fn is_finished(&self) -> bool {
         self.client.is_closed() && !self.lock().all().any(|open| open.responder.is_oneway())
     }
 
-    /// Refuses new requests, except long polls.
+    /// Rejects new requests, except long polls.
     pub fn begin_shutdown(&self) {
         self.lock().is_stopping = true;
     }
@@ -230,12 +234,12 @@ impl Relay {
         self.lock().is_stopping
     }
 
-    /// Whether only long polls are open.
+    /// Whether only long polls are in flight.
     pub fn is_drained(&self) -> bool {
         self.lock().all().all(OpenRequest::is_long_poll)
     }
 
-    /// Fails whatever is still open.
+    /// Fails all requests that are still in flight.
     pub fn end_shutdown(&self) {
         self.fail_all(&mut self.lock(), STOPPING, |_| true);
     }

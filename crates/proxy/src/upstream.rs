@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use crate::config::Config;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Leaves a client with the default timeout of 3 s time for a second name server.
+/// Leaves a client with the default 3 s timeout enough time to try a second name server.
 const NAMESRV_TIMEOUT: Duration = Duration::from_millis(1_200);
 
 /// Dials nodes, and calls name servers.
@@ -25,13 +25,13 @@ pub(crate) struct Upstream {
     tls: Option<Arc<tls::Client>>,
     client: Client,
     namesrv_addrs: Vec<String>,
-    /// Index of the name server that answered last.
+    /// Index of the name server that responded most recently.
     preferred: AtomicUsize,
-    /// For failed connections.
+    /// Rate limit for logging failed connections.
     pub log_limit: LogLimit,
 }
 
-/// Why no name server answered.
+/// The reason that no name server responded.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NamesrvError {
     #[error(transparent)]
@@ -119,7 +119,7 @@ impl Upstream {
             .call(addr, Command { flag: 0, ..request.clone() }, NAMESRV_TIMEOUT)
             .await
             .inspect_err(|error| {
-                // Its machine may be gone, which an idle connection never shows.
+                // The name server's machine may be gone, which an idle connection would never reveal.
                 if matches!(error, CallError::Unknown { .. }) {
                     self.client.close_addr(addr);
                 }

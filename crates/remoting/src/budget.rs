@@ -43,7 +43,7 @@ impl Budget {
         self.requests() == 0
     }
 
-    /// Requests that are unanswered, or whose replies are unwritten.
+    /// The number of requests that are unanswered or whose responses are unwritten.
     pub fn requests(&self) -> usize {
         self.requests.load(Ordering::Acquire)
     }
@@ -68,7 +68,7 @@ impl Permit {
         Self { budget: budget.clone(), bytes, request_bytes: bytes, requests: 1 }
     }
 
-    /// Adds the reply's bytes to those of the request.
+    /// Adds the response's bytes to those of the request.
     pub fn grow(&mut self, bytes: usize) {
         self.bytes += bytes;
         self.budget.bytes.fetch_add(bytes, Ordering::AcqRel);

@@ -30,7 +30,7 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// Whether the peer cannot have seen the request.
+    /// Whether the peer has definitely not seen the request.
     pub fn is_not_sent(&self) -> bool {
         matches!(self, Self::NotSent { .. })
     }
@@ -50,7 +50,7 @@ pub enum NotSent {
     #[error("cannot connect: {0}")]
     Connect(Arc<io::Error>),
     /// Connecting timed out.
-    #[error("no connection after {} ms", .0.as_millis())]
+    #[error("connection timed out after {} ms", .0.as_millis())]
     ConnectTimeout(Duration),
     /// The call timed out while the request was still queued.
     #[error("still queued after {} ms", .0.as_millis())]
@@ -80,7 +80,7 @@ pub enum Unknown {
     /// The call timed out.
     #[error("no response after {} ms", .0.as_millis())]
     Timeout(Duration),
-    /// The connection closed first.
+    /// The connection closed before a response arrived.
     #[error("connection closed")]
     Closed,
 }

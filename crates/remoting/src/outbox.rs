@@ -40,7 +40,7 @@ impl Frame {
         Self { head, body: Bytes::new(), chunks: Vec::new(), call: None, permit, bytes, count }
     }
 
-    /// `count` encoded frames in one buffer; `None` if there are none.
+    /// Wraps `count` encoded frames in one buffer; `None` if there are none.
     pub fn joined(frames: Vec<u8>, count: usize) -> Option<Self> {
         let (bytes, head) = (frames.len(), frames.into());
         (count > 0).then(|| Self {
@@ -103,7 +103,7 @@ impl Outbox {
         self.bytes_max
     }
 
-    /// Queues replies; drops them if the connection is closed.
+    /// Queues responses, or drops them if the connection is closed.
     pub fn push_replies(&self, frames: impl IntoIterator<Item = Frame>) {
         let mut state = self.lock();
         if state.closed {
@@ -180,7 +180,7 @@ impl Outbox {
         true
     }
 
-    /// Moves frames to `batch`, in order: at least one if there is any, then up to `bytes_max` bytes.
+    /// Moves frames to `batch` in order: at least one if any are queued, then up to `bytes_max` bytes.
     pub fn take_batch(&self, batch: &mut Vec<Frame>, bytes_max: usize, frames_max: usize) {
         let mut state = self.lock();
         let was_full = state.bytes >= self.bytes_max;
@@ -203,7 +203,7 @@ impl Outbox {
         self.len() == 0
     }
 
-    /// How many frames are queued.
+    /// The number of queued frames.
     pub fn len(&self) -> usize {
         self.lock().count
     }

@@ -35,8 +35,8 @@ pub trait Handler: Send + Sync + 'static {
         }
     }
 
-    /// The connection to which this handler relays what it reads. Reading pauses while that one's write queue
-    /// is full.
+    /// The connection to which this handler relays its input. Reading pauses while that connection's write
+    /// queue is full.
     fn relays_to(&self) -> Option<&Connection> {
         None
     }

@@ -44,7 +44,7 @@ impl WideEncoding {
 /// Decodes a whole file.
 ///
 /// # Errors
-/// The wide encoding in which the file starts, if the rest is not valid in it.
+/// Returns the wide encoding that the file starts in, if the rest is not valid in that encoding.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, WideEncoding> {
     if let Some(wide) = WideEncoding::detect(bytes) {
         return wide.decode(bytes).ok_or(wide);

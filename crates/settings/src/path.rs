@@ -10,9 +10,10 @@ use crate::Reader;
 const HOME: [&str; 4] = ["~", "$HOME", "${HOME}", "${user.home}"];
 
 impl Reader {
-    /// A path, with a leading `~`, `$HOME` or `${user.home}` expanded. Other placeholders are refused.
+    /// Reads a path, expanding a leading `~`, `$HOME` or `${user.home}`. Other placeholders are rejected.
     ///
-    /// A path that exists exactly as written is never expanded or refused, because it may hold a node's data.
+    /// A path that exists exactly as written is never expanded or rejected, because it may hold a node's
+    /// data.
     pub fn path(&mut self, name: &'static str, default: &Path) -> PathBuf {
         let default = default.display().to_string();
         let text = self.raw_value(name).unwrap_or_default();
@@ -37,7 +38,7 @@ impl Reader {
         expanded.into()
     }
 
-    /// As [`Reader::path`]; `None` if the name is unset or empty.
+    /// Like [`Reader::path`], but returns `None` if the property is unset or empty.
     pub fn optional_path(&mut self, name: &'static str) -> Option<PathBuf> {
         Some(self.path(name, Path::new(""))).filter(|path| !path.as_os_str().is_empty())
     }

@@ -134,8 +134,8 @@ impl Reader {
         self.parsed(name, default, "true or false", parse, ToString::to_string)
     }
 
-    /// A switch that must not be turned off by accident. It is false only if the value clearly says so
-    /// (`false`, `no`, `off`, `0`); any other value except `true` is refused.
+    /// Reads a switch that must not be turned off by accident. It is false only if the value is explicitly
+    /// `false`, `no`, `off` or `0`; any other value except `true` is rejected.
     pub fn safety_switch(&mut self, name: &'static str, default: bool) -> bool {
         let word = self.raw_value(name).and_then(|text| text.split('#').next()).unwrap_or_default().trim();
         if ["false", "no", "off", "0"].iter().any(|off| word.eq_ignore_ascii_case(off)) {

@@ -6,7 +6,7 @@ use crate::nearest::is_typo_of;
 /// Up to this many names are reported individually, with their locations.
 const DETAILED_MAX: usize = 5;
 
-/// Merges all unknown names into one warning, and long lists of names without effect into one note.
+/// Merges all unknown names into one warning, and long lists of names that have no effect into one note.
 pub fn summarize(notices: &[Notice]) -> Vec<Notice> {
     let (mut unknown, mut without_effect, mut summary) = (Vec::new(), Vec::new(), Vec::new());
     for notice in notices {

@@ -137,7 +137,7 @@ fn word(rest: &str) -> (Token<'_>, usize) {
     (keyword.map_or(Token::Name(word), Token::Keyword), end)
 }
 
-/// The longest number at the beginning: `0`, `17`, `17L`, `5.`, `.5`, `5E10`, `1.5e-3`.
+/// The longest number at the start of `rest`: `0`, `17`, `17L`, `5.`, `.5`, `5E10`, `1.5e-3`.
 fn number(rest: &str) -> Option<(Token<'_>, usize)> {
     let digits = |from: usize| rest[from..].bytes().take_while(u8::is_ascii_digit).count();
     let whole = digits(0);

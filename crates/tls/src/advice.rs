@@ -20,7 +20,7 @@ pub(crate) const SUPPORTED_KEYS: &str = "RSA with 2048 to 4096 bits, P-256, P-38
 pub(crate) const RSA_SIGNING_BITS_MAX: usize = 4096;
 pub(crate) const RSA_VERIFYING_BITS_MAX: usize = 8192;
 
-/// Names the certificate's version if it is older than 3.
+/// Describes the certificate's version if it is older than 3.
 pub(crate) fn old_version(certificate: &Certificate) -> Option<String> {
     let version = certificate.tbs_certificate.version;
     (version != Version::V3).then(|| {
@@ -51,7 +51,7 @@ pub(crate) fn unsupported_key(certificate: &Certificate, rsa_bits_max: usize) ->
     Some(format!("it has {key}, and only {SUPPORTED_KEYS} are supported"))
 }
 
-/// How to create a usable key and certificate next to the given ones.
+/// Instructions for creating a usable key and certificate next to the given ones.
 pub(crate) fn new_certificate(certificate: &Path, key: &Path) -> String {
     format!(
         "Create a new pair with `openssl req -x509 -newkey rsa:2048 -nodes -days 825 -subj /CN=trireme \
@@ -62,7 +62,7 @@ pub(crate) fn new_certificate(certificate: &Path, key: &Path) -> String {
     )
 }
 
-/// How to create a CA that can be trusted, next to the given trust file.
+/// Instructions for creating a CA that can be trusted, next to the given trust file.
 pub(crate) fn new_authority(trust: &Path) -> String {
     format!(
         "Create a new CA with `openssl req -x509 -newkey rsa:2048 -nodes -days 3650 -subj /CN=trireme-ca \
@@ -72,7 +72,7 @@ pub(crate) fn new_authority(trust: &Path) -> String {
     )
 }
 
-/// How to get an unencrypted copy of a key.
+/// Instructions for making an unencrypted copy of a key.
 pub(crate) fn decrypt(key: &Path) -> String {
     format!(
         "decrypt it with `openssl pkey -in {} -out {}` and configure that file, without a keyPassword",
@@ -81,8 +81,8 @@ pub(crate) fn decrypt(key: &Path) -> String {
     )
 }
 
-/// Replaces the library's debug text for the one handshake failure that following RocketMQ's TLS guide
-/// causes.
+/// Replaces the library's debug text for the one handshake failure that results from following RocketMQ's TLS
+/// guide.
 pub(crate) fn explain_handshake(error: io::Error) -> io::Error {
     if !error.to_string().contains("UnsupportedCertVersion") {
         return error;
@@ -104,7 +104,7 @@ fn unused_sibling(file: &Path, extension: &str) -> PathBuf {
     path
 }
 
-/// The path as one word for a POSIX shell.
+/// Quotes the path as a single POSIX shell word.
 fn quote(path: &Path) -> String {
     let text = path.display().to_string();
     if text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {

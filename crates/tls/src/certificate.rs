@@ -158,7 +158,7 @@ fn private_key(pem: &[u8], path: &Path) -> Result<PrivateKeyDer<'static>, TlsErr
 /// Parses the trusted CA certificates.
 pub(crate) fn roots(pem: &[u8], path: &Path) -> Result<Arc<RootCertStore>, TlsError> {
     let chain = chain(pem, path)?;
-    // A bundle may contain some CAs that are not supported, but one of them must be.
+    // A bundle may contain unsupported CAs, but at least one must be supported.
     let causes = chain.iter().map(|der| {
         advice::unsupported_key(&Certificate::from_der(der).ok()?, advice::RSA_VERIFYING_BITS_MAX)
     });

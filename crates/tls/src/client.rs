@@ -111,7 +111,7 @@ impl Client {
         self.state.lock()
     }
 
-    /// Loads the files if they have changed. The old certificates stay if the new ones cannot be used.
+    /// Loads the files if they have changed. The old certificates are kept if the new ones cannot be used.
     fn reload(&self) -> MutexGuard<'_, State> {
         let settings = &self.settings;
         let files = certificate::read_all(&*self.disk, settings.identity.as_ref(), settings.trust.as_ref());

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, Semaphore, mpsc};
 
 /// A connection that sends nothing for this long is closed, as RocketMQ closes idle ones.
 pub(crate) const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Limit on the connections of one port that have not finished their handshake.
+/// Per-port limit on connections that have not finished their handshake.
 const PENDING_MAX: usize = 4_096;
 
 /// The first exchange on an accepted connection.
@@ -62,7 +62,7 @@ struct HandshakeListener {
 
 impl HandshakeListener {
     fn start_handshake(&self, connection: Connection) {
-        // Over the limit the connection is closed: the others must not wait for it.
+        // Close connections over the limit, so that the others do not have to wait for them.
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else { return };
         let (handshaker, completed) = (Arc::clone(&self.handshaker), self.completed.clone());
         platform::spawn(async move {

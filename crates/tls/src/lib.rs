@@ -71,7 +71,7 @@ pub enum TlsError {
         path: String,
         /// The cause.
         cause: String,
-        /// How to get one that works.
+        /// Instructions for getting a supported one.
         remedy: String,
     },
     /// A self-signed certificate could not be generated.

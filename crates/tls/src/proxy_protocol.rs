@@ -1,6 +1,7 @@
-//! The PROXY protocol, with which a load balancer passes on the client's address ahead of any TLS handshake.
+//! The PROXY protocol, which a load balancer uses to pass on the client's address ahead of any TLS handshake.
 //!
-//! A header is optional from [`TrustedProxies`], and closes the connection from anywhere else.
+//! A header is optional on connections from [`TrustedProxies`]. A header from any other address closes the
+//! connection.
 
 mod header;
 mod trusted;
@@ -24,7 +25,7 @@ use crate::handshake::{self, FIRST_BYTE_TIMEOUT, Handshaker};
 use crate::stream::with_prefix;
 use header::HeaderError;
 
-/// Time for the rest of a header after its first byte. Proxies send it in one write.
+/// Timeout for the rest of a header after its first byte. Proxies send the header in one write.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Minimum interval between two log lines about rejected headers.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -102,8 +103,8 @@ impl Acceptor {
     }
 }
 
-/// The address of a client that `proxy` reports as `source`. The loopback of another machine is that machine,
-/// and must not get the rights of a local caller.
+/// The address of a client that `proxy` reports as `source`. A loopback address reported by another machine
+/// refers to that machine, and must not get the privileges of a local caller.
 fn client_address(proxy: SocketAddr, source: Option<SocketAddr>) -> SocketAddr {
     match source {
         Some(source) if source.ip().to_canonical().is_loopback() && !proxy.ip().is_loopback() => {

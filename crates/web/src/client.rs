@@ -82,7 +82,7 @@ pub enum TransportError {
         /// The limit in bytes.
         limit: usize,
     },
-    /// The body ended early.
+    /// The body was truncated.
     #[error("the body is truncated: {0}")]
     Body(Box<dyn std::error::Error + Send + Sync>),
 }

@@ -227,7 +227,7 @@ pub struct Status {
     pub fatal: Option<String>,
     /// Why the latest checkpoint could not be written.
     pub checkpoint_error: Option<String>,
-    /// How its configuration differs from the group's membership.
+    /// How the node's configuration differs from the group's membership.
     pub configuration_differs: Option<String>,
     /// The feature levels of this build and of the group.
     pub feature_level: FeatureLevel,

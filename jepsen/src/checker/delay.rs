@@ -59,7 +59,7 @@ pub fn check(history: &History) -> Verdict {
     verdict
 }
 
-/// The periods that excuse a late delivery, in nanoseconds and ordered by their start.
+/// The periods that excuse a late delivery, in nanoseconds, sorted by start time.
 fn disruptions(history: &History) -> Vec<Range<u64>> {
     let faults = history.fault_spans().into_iter().filter(|span| span.fault.kind != FaultKind::ClockJump);
     let mut spans: Vec<_> = faults.map(|span| span.from..span.to).collect();

@@ -1,8 +1,8 @@
 //! C24, liveness: after the faults end, sends resume and every consumer reaches the end of its queue within a
-//! limit.
+//! time limit.
 //!
 //! The runner marks the end of the faults in the history, and then sends to every queue until one send is
-//! acknowledged. That message is the end which the queue's consumers must reach. The other checkers test
+//! acknowledged. That message is the end that the queue's consumers must reach. The other checkers test
 //! safety only, and a group that does nothing at all satisfies them.
 
 use std::collections::BTreeMap;
@@ -55,7 +55,7 @@ pub fn check(history: &History) -> Verdict {
 
 /// A consumer's progress at the deadline.
 struct Consumer<'a> {
-    /// The offset after the highest one that it has read.
+    /// The offset after the highest one that the consumer has read.
     next: u64,
     last_poll: &'a Read,
 }

@@ -68,7 +68,7 @@ fn check_connection_order(stored: &[(&Send, Position)], verdict: &mut Verdict) {
     }
 }
 
-/// Rejects each stored send that follows, in the commitlog, one that the same connection sent later.
+/// Rejects each stored send that appears in the commitlog after a later send from the same connection.
 fn check_proxied_order(stored: &[(&Send, Position)], verdict: &mut Verdict) {
     let mut connections: BTreeMap<u64, Vec<(u64, &Send)>> = BTreeMap::new();
     for &(send, position) in stored {

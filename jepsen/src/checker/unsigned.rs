@@ -1,5 +1,5 @@
-//! C25, unsigned: while access control is enforced, no node serves a request without a signature, whatever
-//! its state.
+//! C25, unsigned: while access control is enforced, no node serves an unsigned request, regardless of the
+//! node's state.
 
 use super::verdict::{Verdict, events};
 use crate::history::{Function, History, Outcome};

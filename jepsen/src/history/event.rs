@@ -38,7 +38,7 @@ pub enum Actor {
 pub enum Kind {
     /// An operation starts.
     Invoke,
-    /// It took effect.
+    /// The operation took effect.
     Ok,
     /// It definitely had no effect.
     Fail,
@@ -294,7 +294,7 @@ pub struct Fields {
     /// The connection of a pipelined send. Sends are written to a connection in the order of their events.
     #[serde(rename = "conn", skip_serializing_if = "Option::is_none")]
     pub connection: Option<u64>,
-    /// The unique key of a message (`UNIQ_KEY`), where several may have the same.
+    /// The unique key of a message (`UNIQ_KEY`), when several messages may share one.
     #[serde(rename = "uniqKey", skip_serializing_if = "Option::is_none")]
     pub unique_key: Option<Arc<str>>,
     /// Consumer group of a poll.

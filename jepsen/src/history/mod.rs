@@ -79,7 +79,7 @@ pub struct Send {
     pub unique_key: Option<Arc<str>>,
     /// The outcome.
     pub outcome: Outcome,
-    /// Why it failed or is unknown.
+    /// The reason that the send failed or that its outcome is unknown.
     pub cause: Option<String>,
     /// The acknowledged position. Only the `log` workload has one.
     pub position: Option<Position>,
@@ -96,7 +96,7 @@ pub struct Send {
 }
 
 impl Send {
-    /// When it was acknowledged, if it was.
+    /// When the send was acknowledged, if at all.
     pub fn acked(&self) -> Option<EventTime> {
         self.completed.filter(|_| self.outcome == Outcome::Acked)
     }
@@ -117,7 +117,7 @@ pub struct Read {
     pub node: Option<Arc<str>>,
     /// The outcome. Reads have no effect, so it is unknown only if the run ended first.
     pub outcome: Outcome,
-    /// Why it failed.
+    /// The reason that the read failed.
     pub cause: Option<String>,
     /// The requested queue offset.
     pub from: u64,
@@ -225,7 +225,7 @@ pub struct Fault {
     pub state: FaultState,
     /// The affected nodes.
     pub nodes: Vec<Arc<str>>,
-    /// Why it was skipped, or is indeterminate.
+    /// The reason that the fault was skipped or is indeterminate.
     pub reason: Option<String>,
 }
 
@@ -342,7 +342,7 @@ impl History {
     /// Reads a history from the text of its file.
     ///
     /// # Errors
-    /// As [`from_jsonl`] and [`History::new`].
+    /// See [`from_jsonl`] and [`History::new`].
     pub fn from_text(text: &str) -> Result<Self, HistoryError> {
         Self::new(&from_jsonl(text)?)
     }

@@ -1,4 +1,4 @@
-//! Faults of the proxy between the clients and the group.
+//! Faults injected into the proxy between the clients and the group.
 
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::history::{EventTime, Fault, FaultSpan, FaultState, Function, History, Outcome, Send};
 
-/// A shorter gap between acknowledgements is an outage only if sends fail in it during a failover.
+/// A shorter gap between acknowledgements counts as an outage only if sends fail within it during a failover.
 const WINDOW_NS_MIN: u64 = 250_000_000;
 /// A fault is assumed to affect latency for this long after it is healed.
 const AFTERMATH_NS: u64 = 2_000_000_000;
@@ -238,7 +238,7 @@ fn spans(history: &History) -> Vec<FaultSpan<'_>> {
 struct Gaps {
     outages: Vec<Window>,
     longest_ns: u64,
-    /// The time in which sends were running.
+    /// The total time during which sends were running.
     sending_ns: u64,
 }
 

@@ -17,7 +17,7 @@ const USER: &str = "chaos";
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Creates a super user, switches the group to `accessMode=enforce`, and waits until every node refuses
+/// Creates a super user, switches the group to `accessMode=enforce`, and waits until every node rejects
 /// unsigned requests.
 ///
 /// The mode is set at run time and not in the nodes' files, so a node that loses its store can learn it only

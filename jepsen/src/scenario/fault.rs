@@ -27,7 +27,7 @@ pub struct FaultSpec {
     pub lasts: Option<Span>,
     /// The size of a clock jump, or the added delay of a slow link.
     pub by: Option<Jump>,
-    /// Which links a partition cuts.
+    /// The links that a partition cuts.
     pub shape: Option<Shape>,
 }
 

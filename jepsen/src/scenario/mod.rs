@@ -213,7 +213,7 @@ pub struct Workload {
     /// own connection, and many messages share a unique key, as when an application reuses a message object.
     #[serde(default = "one")]
     pub in_flight: usize,
-    /// Which nodes the senders of `log` connect to.
+    /// The nodes that the senders of `log` connect to.
     #[serde(default)]
     pub connect: Connect,
     /// The minimum body size. The value and its checksum need about 60 bytes.
@@ -231,7 +231,7 @@ pub struct Workload {
     pub levels: Vec<u8>,
 }
 
-/// Which nodes senders connect to.
+/// The nodes that senders connect to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Connect {
@@ -260,7 +260,7 @@ pub enum WorkloadKind {
     Pop,
     /// Ordered consumers that compete for locks on the queues of `log`, and commit offsets.
     Ordered,
-    /// Requests without a signature, which every node must refuse.
+    /// Unsigned requests, which every node must reject.
     Unsigned,
 }
 

@@ -29,7 +29,7 @@ pub struct PlannedFault {
     pub duration: Duration,
     /// The size of a clock jump or the added delay of a link, in milliseconds.
     pub by_ms: i64,
-    /// Which links are cut.
+    /// The links to cut.
     pub shape: Shape,
     /// For a replayed fault, the exact nodes, which override `target`.
     pub nodes: Vec<Arc<str>>,
@@ -79,7 +79,7 @@ fn active_intervals(phase: &Phase, rng: &mut StdRng) -> impl Fn(Duration) -> boo
     move |at| length.is_none_or(|length| drawn.get((at.as_secs() / length.as_secs()) as usize) == Some(&true))
 }
 
-/// The faults of each phase, by its name.
+/// The faults of each phase, by phase name.
 pub type Schedule = BTreeMap<String, Vec<PlannedFault>>;
 
 /// The parameters that the history records for a fault, so that it can be replayed.
@@ -93,7 +93,7 @@ pub struct FaultParams {
     /// The size of a clock jump or the added delay of a link, in milliseconds.
     #[serde(skip_serializing_if = "is_zero")]
     pub by_ms: i64,
-    /// Which links were cut.
+    /// The links that were cut.
     #[serde(skip_serializing_if = "is_default")]
     pub shape: Shape,
 }

@@ -138,7 +138,7 @@ impl Clients {
         if self.proxy.is_some() { PROXY.into() } else { self.nodes.name(node) }
     }
 
-    /// The same clients, bypassing the proxy: for operations that must reach a particular node.
+    /// A copy of these clients that bypasses the proxy, for operations that must reach a particular node.
     #[must_use]
     pub fn direct(&self) -> Self {
         Self { proxy: None, ..self.clone() }

@@ -33,7 +33,7 @@ pub async fn wait_for_all(clients: &Clients) {
     sleep(Duration::from_nanos(due.max(excused) - now) + POLL_INTERVAL).await;
 }
 
-/// Reads every queue at every node to its end.
+/// Reads every queue to its end on every node.
 pub async fn finish(clients: &Clients) {
     reader::finish(clients, Function::DelayPoll).await;
 }

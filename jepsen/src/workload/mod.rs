@@ -114,7 +114,8 @@ impl Workloads {
         self.switches.acks.subscribe()
     }
 
-    /// Makes the consumers read as fast as they can, so that a backlog is not their own fault.
+    /// Makes the consumers read as fast as they can, so that any backlog is not caused by the consumers
+    /// themselves.
     pub fn catch_up(&self) {
         self.switches.catch_up();
     }

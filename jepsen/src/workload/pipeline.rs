@@ -25,7 +25,7 @@ use super::sender::send_completion;
 use crate::history::{Fields, Function, Kind, Process};
 use crate::scenario::Connect;
 
-/// Number of sends that share a unique key, over all senders.
+/// Number of sends that share a unique key, across all senders.
 const SENDS_PER_KEY: u32 = 64;
 /// One in this many bursts opens a new connection. After a kill, all senders end up on the only remaining
 /// follower; this spreads them out again.

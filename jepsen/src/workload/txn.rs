@@ -187,7 +187,7 @@ fn attempt_of(value: &str) -> String {
     format!("{value}.0")
 }
 
-/// Reads every queue at every node to its end.
+/// Reads every queue to its end on every node.
 pub async fn finish(clients: &Clients) {
     reader::finish(clients, Function::TxnPoll).await;
 }

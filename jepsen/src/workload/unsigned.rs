@@ -27,7 +27,7 @@ pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut Joi
 
 async fn run(clients: Clients, switches: Arc<Switches>, node: usize) {
     let client = RawClient::new(clients.client.group());
-    // A send that times out and is stored nevertheless shows up in this queue, as a phantom.
+    // A send that times out but is stored anyway shows up in this queue as a phantom.
     let queue = &clients.queues[0];
     let requests = [
         ("send", client.send_request(queue, body::encode("unsigned", "unsigned.0", 0), "")),

@@ -39,7 +39,7 @@ pub(crate) struct Registration {
     pub id: i64,
     /// Its client address, as `host:port`.
     pub addr: String,
-    /// Its `groupAddress`.
+    /// The group's `groupAddress`.
     pub group_address: Option<String>,
     pub ha_addr: String,
     pub zone: Option<String>,
@@ -120,7 +120,7 @@ pub(crate) struct RemovedBroker {
     pub group: String,
     pub id: i64,
     pub addr: String,
-    /// The connection of its latest registration.
+    /// The connection used for the member's latest registration.
     pub connection: u64,
 }
 
@@ -151,7 +151,7 @@ pub(crate) struct Member {
     pub ha_addr: String,
     pub version: DataVersion,
     pub filter_servers: Vec<String>,
-    /// The connection of its latest registration.
+    /// The connection used for the member's latest registration.
     pub connection: u64,
     /// Time of its last registration or heartbeat, on the caller's clock.
     pub last_heard: Duration,

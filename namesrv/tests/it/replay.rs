@@ -195,7 +195,7 @@ async fn the_long_handmade_session() {
     let server = start_like_recorded().await;
     let (broker, peer) = (server.connect().await, server.connect().await);
 
-    // What broker-a had registered over its own connection.
+    // The topics that broker-a had registered over its own connection.
     let topics = TopicList::read(&recording.response(1885).body).unwrap().topic_list;
     let topics: Vec<_> = topics
         .iter()
@@ -318,7 +318,7 @@ async fn tools_with_either_header_encoding() {
                 | RequestCode::WIPE_WRITE_PERM_OF_BROKER
                 | RequestCode::ADD_WRITE_PERM_OF_BROKER
                 | RequestCode::DELETE_TOPIC_IN_NAMESRV => true,
-                // The value had been put over another connection, by the same tool.
+                // The same tool had stored the value over another connection.
                 RequestCode::GET_KV_CONFIG => {
                     let value = response.as_ref().and_then(|response| response.ext.get("value"));
                     if let Some(value) = value {

@@ -14,15 +14,16 @@ use crate::network::{Network, Peer, PeerError};
 use crate::view::{PeerHealth, View};
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
-/// While this node or the peer is catching up.
+/// The poll interval while this node or the peer is catching up.
 const INTERVAL_BEHIND: Duration = Duration::from_millis(100);
 /// For the leader, and for a peer that does not respond.
 const INTERVAL_LEADER: Duration = Duration::from_millis(400);
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Builds below this feature level do not know the `Health` request.
+/// Builds below this feature level do not support the `Health` request.
 const HEALTH_SINCE: u16 = 9;
-/// Such a build counts as caught up while its log lacks at most this many committed entries.
+/// A peer without the `Health` request counts as caught up while its log is missing at most this many
+/// committed entries.
 const OLD_BUILD_LAG_MAX: u64 = 1_000;
 
 /// Polls all peers, including those added later, until the node stops.
@@ -71,7 +72,7 @@ pub(crate) async fn poll(
     health
 }
 
-/// The peer's health and, if it leads, an index at or above its commit index.
+/// Fetches the peer's health and, if it is the leader, an index at or above its commit index.
 async fn fetch_health(
     network: &Network,
     peer: &Peer,

@@ -78,7 +78,7 @@ pub(crate) enum PeerError {
     #[error("no address is known for {}", node_name(*.0))]
     Unknown(NodeId),
     /// Connecting timed out.
-    #[error("no connection within {0:?}")]
+    #[error("connection timed out after {0:?}")]
     ConnectTimeout(Duration),
     /// The peer stopped acknowledging entries.
     #[error("{} has been silent for {silence_max:?} with entries in flight", node_name(*.peer))]

@@ -256,7 +256,7 @@ pub(crate) enum Response {
     IsLeader(bool),
     Health {
         is_caught_up: bool,
-        /// Why the group cannot count on the node.
+        /// The reason that the group cannot rely on the node, if any.
         unfit: Option<String>,
         /// Set by a leader whose lease is valid.
         commit_index: Option<u64>,

@@ -41,7 +41,7 @@ pub(crate) struct Peer {
     pub(crate) last_ack: Mutex<Option<FollowerAck>>,
     /// Its response to the last poll, or `None` if it did not respond.
     pub(crate) health: Mutex<Option<PeerHealth>>,
-    /// Whether it belonged to a group at the last handshake.
+    /// Whether the peer belonged to a group at the last handshake.
     pub(crate) has_group: AtomicBool,
     /// The address of the last successful outbound handshake.
     pub(super) verified_addr: Mutex<Option<String>>,

@@ -442,7 +442,7 @@ fn ack_frame<E: ToString>(
 mod tests {
     use super::*;
 
-    /// A new leader resends what its followers have, to get its first entry committed.
+    /// A new leader resends entries that its followers already have, to get its first entry committed.
     #[test]
     fn a_full_disk_accepts_a_request_that_is_mostly_resent_entries() {
         let (appended, left) = (1_000_000, Some(10_000));

@@ -61,7 +61,7 @@ pub(crate) struct Network {
     pub(super) is_halted: AtomicBool,
     /// The application's reason why this node cannot be the leader at the moment.
     pub(super) unfit: Mutex<Option<String>>,
-    /// Why another node would be a better leader, although this one is healthy.
+    /// The reason to prefer another node as the leader even though this one is healthy.
     prefers_to_follow: Mutex<Option<String>>,
     /// This node's identity and peer records. The files are dropped when the node stops.
     pub(super) files: Weak<Files>,
@@ -109,7 +109,7 @@ pub(crate) enum Alarm {
     Peer(NodeId),
 }
 
-/// Why a node with a new directory does not acknowledge a leader's entries.
+/// The reason that a node with a new directory does not acknowledge a leader's entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AckRejection {
     #[error(
@@ -193,7 +193,7 @@ impl Network {
         }))
     }
 
-    /// How current this node's applied state is.
+    /// The tracker for the freshness of this node's applied state.
     pub(crate) fn catch_up(&self) -> MutexGuard<'_, CatchUpTracker> {
         self.catch_up.lock()
     }
@@ -356,7 +356,7 @@ impl Network {
         *self.prefers_to_follow.lock() = reason;
     }
 
-    /// Why the group cannot count on this node, as a leader or for a quorum.
+    /// The reason that the group cannot rely on this node as a leader or for a quorum, if any.
     pub(crate) fn unfit_reason(&self) -> Option<String> {
         if self.is_fenced() {
             return Some("this node is fenced and cannot become the leader until it has caught up".into());

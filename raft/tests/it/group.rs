@@ -66,7 +66,7 @@ impl Recorder {
     }
 }
 
-/// The application's one table.
+/// The application's only table.
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Commands(Vec<(u64, Vec<u8>)>);
 

@@ -340,12 +340,13 @@ impl CommitLog {
                 if header.offset.0 >= state.tail().segment.limit() {
                     let segment = rolled.next().expect("a segment was taken for every roll");
                     written.push(Arc::clone(&segment));
-                    sidecars.extend(seal_tail(state.segments.back_mut().expect("a log has a segment")));
+                    sidecars
+                        .extend(seal_tail(state.segments.back_mut().expect("a log always has a segment")));
                     let index = SegmentIndex::new(segment.base());
                     tracing::info!(base = segment.base(), "rolled to a new segment");
                     state.segments.push_back(IndexedSegment { segment, index });
                 }
-                state.segments.back_mut().expect("a log has a segment").index.push(header);
+                state.segments.back_mut().expect("a log always has a segment").index.push(header);
             }
             state.appended = end;
             state.last = last;

@@ -16,7 +16,7 @@ use crate::codec::{EFFECTS_SINCE, feature_level};
 pub struct DraftEntry {
     /// The log index, which must be one more than that of the previous entry.
     pub log_index: u64,
-    /// Term of the leader that proposes it.
+    /// Term of the leader that proposes the entry.
     pub term: u64,
     /// The type of the entry.
     pub kind: EntryKind,

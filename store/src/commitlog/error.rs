@@ -37,9 +37,9 @@ pub enum OpenError {
     BadSegmentBytes {
         /// The configured size.
         bytes: u64,
-        /// It must be a multiple of this.
+        /// The size must be a multiple of this.
         unit: u64,
-        /// It must not exceed this.
+        /// The maximum size.
         limit: u64,
     },
     /// The log was written with a different segment size.

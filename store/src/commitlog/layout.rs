@@ -75,7 +75,7 @@ pub struct EntryHeader {
     pub flags: u8,
     /// Index in the replicated log.
     pub log_index: u64,
-    /// Term it was proposed in.
+    /// The term in which the entry was proposed.
     pub term: u64,
     /// The entry's commitlog offset.
     pub offset: CommitlogOffset,

@@ -36,11 +36,11 @@ pub struct EntryPosition {
 pub struct SegmentInfo {
     /// The segment's start offset.
     pub base: CommitlogOffset,
-    /// Its first entry.
+    /// The segment's first entry.
     pub first: LogPoint,
     /// Its last entry. Purging up to here frees the segment, unless it is the active one.
     pub last: LogPoint,
-    /// Where its last entry ends.
+    /// The end offset of the segment's last entry.
     pub end: CommitlogOffset,
     /// Whether the log has rolled past this segment.
     pub is_sealed: bool,
@@ -51,7 +51,7 @@ pub struct SegmentInfo {
 pub struct EncodedEntries {
     /// The concatenated entries.
     pub bytes: Bytes,
-    /// The last entry in it.
+    /// The last entry in `bytes`.
     pub last: LogPoint,
     /// The number of entries; never 0.
     pub entries: u32,

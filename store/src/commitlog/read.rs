@@ -32,9 +32,9 @@ pub(super) struct HeaderCursor {
     shared: Arc<Shared>,
     segment: Arc<Segment>,
     position: EntryStart,
-    /// Where the entries of this segment end.
+    /// The end offset of this segment's entries.
     end: u64,
-    /// Where the log ends.
+    /// The end offset of the log.
     appended: u64,
 }
 
@@ -141,7 +141,7 @@ impl LogReader {
         self.shared.state.read().committed
     }
 
-    /// Why the log has stopped, if it has.
+    /// The reason that the log has stopped, if any.
     pub fn failure(&self) -> Option<String> {
         self.shared.failure().map(str::to_owned)
     }

@@ -69,7 +69,7 @@ pub(super) struct LogState {
     /// The offset of the first retained entry, or of the next entry if there is none.
     pub(super) min: u64,
     pub(super) committed: Option<LogPoint>,
-    /// Where the last committed entry ends.
+    /// The end offset of the last committed entry.
     pub(super) committed_end: u64,
     /// The offset just past the last entry.
     pub(super) appended: u64,
@@ -141,7 +141,7 @@ impl Shared {
         self.is_out_of_space.swap(!has_space, Ordering::AcqRel) == has_space
     }
 
-    /// Why the log has stopped, if it has.
+    /// The reason that the log has stopped, if any.
     pub(super) fn failure(&self) -> Option<&str> {
         if !self.has_failed.load(Ordering::Acquire) {
             return None;

@@ -9,7 +9,7 @@ use crate::CommitlogOffset;
 pub(super) const OFFSET_AT: usize = 0; // commitlog offset of the message unit
 pub(super) const SIZE_AT: usize = OFFSET_AT + size_of::<u64>();
 pub(super) const TAG_HASH_AT: usize = SIZE_AT + size_of::<u32>();
-/// Bytes of one unit on disk.
+/// The size of one unit on disk, in bytes.
 pub const UNIT_BYTES: usize = TAG_HASH_AT + size_of::<i64>();
 const _: () = assert!(UNIT_BYTES == 20);
 

@@ -256,7 +256,7 @@ impl ConsumeQueue {
         let mut state = self.state.lock();
         let (topic, queue_id) = (&self.topic, self.queue_id);
         assert!(at.0 == state.max, "unit {at} of {topic}-{queue_id} is out of order: expected {}", state.max);
-        assert!(unit.size > 0, "unit {at} of {topic}-{queue_id} has no bytes");
+        assert!(unit.size > 0, "unit {at} of {topic}-{queue_id} has a size of zero");
         state.buffer.push_back(unit.to_bytes());
         state.hints.record(at.0, unit.offset);
         state.max += 1;

@@ -49,7 +49,7 @@ pub(crate) enum Restored {
 /// Which units below a checkpoint survived a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Recovered {
-    /// All of them.
+    /// All units survived.
     Complete,
     /// Those of the entries below this offset, and possibly some later ones.
     From(CommitlogOffset),
@@ -266,7 +266,7 @@ impl Queues {
         *self.ends.lock() = EndsCache::default();
     }
 
-    /// The next offset of each queue of a topic that ever had a message.
+    /// The next offset of each of a topic's queues that has ever had a message.
     pub fn ends_of(&self, topic: &str) -> Vec<(u32, u64)> {
         let topics = self.topics.read();
         let queues = topics.get(topic).into_iter().flatten();

@@ -7,7 +7,7 @@ use crate::CommitlogOffset;
 pub struct QueueUnit {
     /// The commitlog offset of the message.
     pub offset: CommitlogOffset,
-    /// Its size in bytes, never 0.
+    /// The message's size in bytes; never 0.
     pub size: u32,
     /// The sign-extended Java hash of its tag, or 0 without a tag. For a scheduled message this holds the
     /// delivery time instead; see `protocol::message::Timing`.

@@ -40,9 +40,10 @@ impl Entry {
     }
 
     fn from_bytes(bytes: &[u8; ENTRY_BYTES]) -> Self {
-        let u64_at = |at: usize| u64::from_be_bytes(*bytes[at..].first_chunk().expect("8 bytes are there"));
+        let u64_at =
+            |at: usize| u64::from_be_bytes(*bytes[at..].first_chunk().expect("the slice has 8 bytes"));
         Self {
-            hash: u32::from_be_bytes(*bytes[HASH_AT..].first_chunk().expect("4 bytes are there")),
+            hash: u32::from_be_bytes(*bytes[HASH_AT..].first_chunk().expect("the slice has 4 bytes")),
             offset: CommitlogOffset(u64_at(OFFSET_AT)),
             store_timestamp_ms: u64_at(TIME_AT),
         }
@@ -98,8 +99,8 @@ impl Run {
     ) -> io::Result<Self> {
         let mut entries = entries.to_vec();
         let by_offset = |entry: &&Entry| (entry.offset, entry.store_timestamp_ms);
-        let first = *entries.iter().min_by_key(by_offset).expect("a run has entries");
-        let last = *entries.iter().max_by_key(by_offset).expect("a run has entries");
+        let first = *entries.iter().min_by_key(by_offset).expect("a run is never empty");
+        let last = *entries.iter().max_by_key(by_offset).expect("a run is never empty");
         entries.sort_unstable();
         let body: Vec<u8> = entries.iter().flat_map(|entry| entry.to_bytes()).collect();
         let header = RunHeader {

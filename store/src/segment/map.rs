@@ -21,7 +21,7 @@ pub(crate) struct SegmentMap {
 }
 
 impl SegmentMap {
-    /// Maps the first `bytes` bytes of `file`, which must be at least as long.
+    /// Maps the first `bytes` bytes of `file`, which must be at least that long.
     pub(crate) fn new(file: &File, bytes: usize) -> io::Result<Self> {
         // SAFETY: the file is a segment, locked against other processes, at least `bytes` long (the caller
         // has checked), and never shortened while this mapping exists.

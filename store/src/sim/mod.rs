@@ -41,17 +41,17 @@ struct State {
     capacity_bytes: Option<u64>,
     /// Number of mutating operations so far.
     steps: u64,
-    /// The power goes off at this step.
+    /// The step at which the power fails.
     power_off_at: Option<u64>,
     /// Number of further file syncs that succeed before one fails.
     syncs_until_error: Option<u64>,
-    /// The same for syncs of directories.
+    /// Number of further directory syncs that succeed before one fails.
     dir_syncs_until_error: Option<u64>,
     failed_dirs: BTreeSet<PathBuf>,
     boots: u64,
     /// File syncs in this directory report success but do nothing.
     ignore_syncs_in: Option<PathBuf>,
-    /// The file that was being written when the power went off.
+    /// The file that was being written when the power failed.
     in_flight: Option<u64>,
     /// Files that have had a failed sync.
     failed: BTreeSet<u64>,
@@ -89,7 +89,7 @@ impl SimDisk {
         state.power_off_at = Some(state.steps + more);
     }
 
-    /// Whether the power has gone off.
+    /// Whether the power has failed.
     pub fn is_powered_off(&self) -> bool {
         let state = self.lock_state();
         state.power_off_at.is_some_and(|at| state.steps >= at)

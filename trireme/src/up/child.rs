@@ -98,7 +98,7 @@ impl Child {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()?;
-        let pid = child.id().expect("a child that was not waited for has an id");
+        let pid = child.id().expect("a child has a pid until it is reaped");
         let stdin = child.stdin.take().expect("its standard input is a pipe");
         self.running = Some(RunningProcess { pid, started_at: now, _stdin: stdin });
         self.restart_at = None;
@@ -107,7 +107,7 @@ impl Child {
 
     /// Records that the process has exited.
     pub(crate) fn on_exit(&mut self, now: Duration) -> ChildExit {
-        let running = self.running.take().expect("only a running child dies");
+        let running = self.running.take().expect("only a running child can exit");
         let uptime = now.saturating_sub(running.started_at);
         self.quick_exits = if uptime < STABLE_UPTIME { self.quick_exits + 1 } else { 0 };
         ChildExit {

@@ -118,7 +118,7 @@ pub(crate) fn proxy_tls(server: &ServerSettings, upstream: Option<&ClientSetting
     text
 }
 
-/// Appends the pairs of `--set`, which the caller has validated.
+/// Appends the `--set` pairs, which the caller has validated.
 pub(crate) fn with_set(mut conf: String, set: &[String]) -> String {
     for pair in set {
         let (key, value) = pair.split_once('=').expect("the caller validated the pairs");

@@ -100,14 +100,14 @@ async fn check_group_address(net: &dyn Net, plan: &Plan) -> bool {
     true
 }
 
-/// Whether the group has raised its feature level to that of this build. A new group starts too low for proxy
-/// sessions.
+/// Whether the group has raised its feature level to that of this build. A new group starts at a level too
+/// low for proxy sessions.
 async fn has_newest_level(net: &dyn Net, plan: &Plan, leader: Leader) -> bool {
     let status = views::Status::fetch(net, &plan.nodes[leader.node].http.to_string(), REQUEST_TIMEOUT).await;
     status.is_ok_and(|status| status.feature_level.group >= status.feature_level.build)
 }
 
-/// Whether the proxy, if there is one, listens and knows a leader.
+/// Whether the proxy, if there is one, is listening and has found a leader.
 async fn is_proxy_ready(net: &dyn Net, plan: &Plan) -> bool {
     let Some(proxy) = &plan.proxy else { return true };
     let response = web::client::get(net, &proxy.http.to_string(), "/readyz", REQUEST_TIMEOUT).await;

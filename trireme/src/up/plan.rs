@@ -33,7 +33,7 @@ pub(crate) struct Process {
     pub name: String,
     /// Its command line, which also works when run by hand.
     pub command: Vec<String>,
-    /// Its property file.
+    /// The process's property file.
     pub conf: PathBuf,
     /// The contents of the property file.
     pub conf_text: String,
@@ -219,7 +219,7 @@ impl Plan {
     }
 }
 
-/// The setting, if any, with which the group cannot run behind the proxy.
+/// The setting, if any, that prevents the group from running behind the proxy.
 fn direct_mode_reason(config: &BrokerConfig, set: &[String]) -> Option<&'static str> {
     let mut keys = set.iter().filter_map(|pair| pair.split_once('=')).map(|(key, _)| key.trim());
     [
@@ -244,8 +244,8 @@ fn check_proxy_is_trusted(config: &BrokerConfig, proxy_source: IpAddr) -> anyhow
     Ok(())
 }
 
-/// How the supervisor and the proxy connect to nodes that refuse plain text. These connections stay on this
-/// machine.
+/// The TLS settings that the supervisor and the proxy use for nodes that reject plaintext. These connections
+/// stay on this machine.
 fn client_tls(config: &BrokerConfig) -> Option<tls::ClientSettings> {
     let own = config.tls_client.as_ref().and_then(|client| client.identity.clone());
     (config.tls.mode == tls::Mode::Enforcing)

@@ -85,7 +85,7 @@ fn render(plan: &Plan, pids: &[Option<u32>], proxy_pid: Option<u32>) -> String {
             command: &proxy.process.command,
         }),
     };
-    let mut text = serde_json::to_string_pretty(&up).expect("plain text and numbers always serialize");
+    let mut text = serde_json::to_string_pretty(&up).expect("strings and numbers always serialize");
     text.push('\n');
     text
 }

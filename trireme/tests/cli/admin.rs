@@ -260,7 +260,7 @@ fn with_a_member_online(admin: &Admin<'_>, leader: &str, (unique, offset_id): &(
     assert_eq!(connection["group"]["consumeType"], "CONSUME_PASSIVELY");
     let client = connection["connections"][0]["clientId"].as_str().unwrap();
     let status = admin.poll_until(&["consumerStatus", "-g", GROUP, "-b", leader], |status| {
-        // The queues of the topic and that of the retry topic.
+        // The topic's queues plus the retry topic's queue.
         status[client]["mqTable"].as_object().is_some_and(|queues| queues.len() == 5)
     });
     assert_eq!(status[client]["properties"]["PROP_CONSUME_TYPE"], "CONSUME_PASSIVELY");

@@ -137,8 +137,8 @@ fn the_examples_for_admin_and_bench_run_against_a_group() {
     let (dir, group) = (tempfile::tempdir().unwrap(), Group::start());
     let dir = dir.path();
     let offset = group.namesrv.rsplit_once(':').unwrap().1.parse::<u16>().unwrap() - 9_876;
-    // Every address, also the one inside a message id, and every absolute path is replaced by one of this
-    // test.
+    // Replace every address, including the one inside a message id, and every absolute path with this test's
+    // own.
     let localize = |example: &str| {
         let mut line = example.replace("10.0.0.1:10911", "127.0.0.1:30911").replace("00002A9F", "000078BF");
         for port in [9_876, 30_911, 30_913, 30_923] {
@@ -155,7 +155,8 @@ fn the_examples_for_admin_and_bench_run_against_a_group() {
         if example.contains("floor") {
             succeed(dir, &localize(&format!("{example} --help")));
         } else {
-            // So short a run may end before its first response, and then exits with 1 after its report.
+            // Such a short run may end before its first response, in which case it prints its report and
+            // exits with 1.
             let line = localize(&format!("{} -d 0.2 --warmup 0", example.replace(" --duration 60", "")));
             let output = shell(dir, &line, 120);
             assert!(String::from_utf8_lossy(&output.stdout).contains("messages/s"), "{line}: {output:?}");

@@ -36,7 +36,7 @@ fn every_kind_of_load_is_counted() {
     assert!(messages(&report["reads"]) > 0, "{report}");
     let report = bench("bench -d 30 -c 0 --readers 2 --cold", &group.namesrv);
     assert!(report["sends"].is_null() && messages(&report["reads"]) > 0, "{report}");
-    // Not the topic of the last run, whose unanswered sends may still arrive.
+    // Use a different topic than the last run, whose unanswered sends may still arrive.
     let read_by = |groups: u32| {
         let words = format!("bench -d 30 -c 0 -t Another --readers 2 --groups {groups} --cold");
         messages(&bench(&words, &group.namesrv)["reads"])

@@ -36,7 +36,7 @@ pub(crate) struct Group {
     pub(crate) namesrv: String,
     pub(crate) port_offset: u16,
     dir: Arc<tempfile::TempDir>,
-    /// What `up` prints after the leader's line.
+    /// The lines that `up` prints after the leader's line.
     lines: mpsc::Receiver<String>,
 }
 
@@ -60,7 +60,7 @@ impl Group {
         serde_json::from_slice(&std::fs::read(self.dir.path().join("data/up.json")).unwrap()).unwrap()
     }
 
-    /// The next line of its output that contains `text`.
+    /// Waits for the next output line that contains `text`.
     pub(crate) fn wait_for_line(&self, text: &str) -> String {
         let mut lines = std::iter::from_fn(|| self.lines.recv_timeout(TIMEOUT).ok());
         lines.find(|line| line.contains(text)).unwrap_or_else(|| panic!("no line with {text:?}"))

@@ -1,5 +1,5 @@
-//! Directories that belong to RocketMQ, to another program or to another node are refused and left as they
-//! are.
+//! Directories that belong to RocketMQ, to another program or to another node are rejected and left
+//! untouched.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
@@ -37,8 +37,8 @@ fn snapshot(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     all
 }
 
-/// Starts a standalone broker in `dir` and stops it once it serves. Returns its error output if it does not
-/// start.
+/// Starts a standalone broker in `dir` and stops it once it is serving. Returns its error output if it fails
+/// to start.
 fn start(dir: &Path, settings: &[&str]) -> Option<String> {
     let port = format!("listenPort={}", free_port());
     let fixed = [&port, "httpPort=0", "bindAddress=127.0.0.1", "mappedFileSizeCommitLog=8388608"];

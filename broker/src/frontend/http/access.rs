@@ -46,7 +46,7 @@ pub async fn require_permission(
     // group with an unauthenticated peer port, which cannot enforce.
     if !is_loopback
         && (mode == AccessMode::Enforce || !node.config.quorum.is_open)
-        && let Some(reason) = node.group.why_behind()
+        && let Some(reason) = node.group.behind_reason()
     {
         let error = format!(
             "this node is not caught up ({reason}), so it cannot check permissions; run the command on the \

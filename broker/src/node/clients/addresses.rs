@@ -24,12 +24,12 @@ struct ConnectionEntry {
     requester: Requester,
 }
 
-/// The facts that decide whether a connection may receive replies.
+/// The state that determines whether a connection may receive replies.
 #[derive(Clone, Debug, Default)]
 pub struct Requester {
     /// The user that signed its last heartbeat or request message, as of that time.
     pub signer: Option<Arc<User>>,
-    /// The topic of its last request message.
+    /// The topic of the connection's last request message.
     pub topic: Option<String>,
 }
 
@@ -92,7 +92,7 @@ impl Addresses {
         }
     }
 
-    /// What [`Addresses::record_signer`] has recorded about `connection`.
+    /// The state that [`Addresses::record_signer`] has recorded for `connection`.
     pub fn requester(&self, connection: ConnectionId) -> Requester {
         self.by_connection.get(&connection).map(|entry| entry.requester.clone()).unwrap_or_default()
     }

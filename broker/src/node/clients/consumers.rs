@@ -11,11 +11,11 @@ use protocol::subscription::SubscriptionData;
 
 use super::{ClientInfo, ConnectionId, Departure, Endpoint, Member};
 
-/// How long an orphan stays a member. An idle Java client reconnects with its next offset commit, which it
+/// How long an orphan remains a member. An idle Java client reconnects with its next offset commit, which it
 /// sends every 5 s.
 pub(super) const GRACE_MS: u64 = 8_000;
-/// How long it stays while an unidentified connection from its address uses the group. Heartbeats are 30 s
-/// apart.
+/// How long an orphan remains a member while an unidentified connection from its address uses the group.
+/// Heartbeats are 30 s apart.
 pub(super) const EXTENDED_GRACE_MS: u64 = 40_000;
 /// If a client leaves on one connection and another of its connections is displaced within this time, it gets
 /// no grace period. The node that held the other connection had already gone silent.
@@ -44,7 +44,7 @@ pub struct GroupView {
     pub message_model: Option<MessageModel>,
     /// From the latest heartbeat.
     pub consume_from_where: Option<ConsumeFromWhere>,
-    /// By topic.
+    /// Subscriptions by topic.
     pub subscriptions: BTreeMap<String, SubscriptionData>,
     /// One entry per client, in no particular order.
     pub clients: Vec<ClientInfo>,
@@ -70,7 +70,7 @@ impl GroupChange {
         self.has_joined || self.has_new_topics
     }
 
-    /// Whether a node that missed it would return a wrong member list or refuse a pull.
+    /// Whether a node that missed this change would return a wrong member list or reject a pull.
     pub fn affects_consumers(self) -> bool {
         self.needs_rebalance() || self.has_new_version
     }
@@ -80,7 +80,7 @@ impl GroupChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OtherTopics {
     Drop,
-    /// For subscriptions from a peer that may be older than those known here.
+    /// Keep them: subscriptions from a peer may be older than the local ones.
     Keep,
 }
 
@@ -100,9 +100,9 @@ struct Group {
     consume_from_where: Option<ConsumeFromWhere>,
     subscriptions: BTreeMap<String, SubscriptionData>,
     members: BTreeMap<Endpoint, Member>,
-    /// By client id. No orphan is in `members`.
+    /// Keyed by client id. An orphan is never also in `members`.
     orphans: BTreeMap<String, Orphan>,
-    /// For entries of `members`: when the same client last left over another connection.
+    /// For entries in `members`: when the same client last left through another connection.
     left_elsewhere_ms: BTreeMap<Endpoint, u64>,
 }
 
@@ -285,7 +285,7 @@ impl ConsumerGroups {
         self.groups.get(group)?.message_model
     }
 
-    /// What the group subscribes to on `topic`.
+    /// The group's subscription to `topic`.
     pub fn subscription(&self, group: &str, topic: &str) -> Option<&SubscriptionData> {
         self.groups.get(group)?.subscriptions.get(topic)
     }
@@ -304,7 +304,7 @@ impl ConsumerGroups {
         ids
     }
 
-    /// The id of the client of the group on the local `connection`.
+    /// The id of the group's client on the local `connection`.
     pub fn client_id(&self, group: &str, connection: ConnectionId) -> Option<String> {
         Some(self.get(group, Endpoint::Local(connection))?.client_id.clone())
     }

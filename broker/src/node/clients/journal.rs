@@ -1,8 +1,8 @@
 //! The journal of this node's own registrations, which peers read to mirror them.
 //!
 //! It is a compacted log: each live registration appears once, at the version of its latest change, and each
-//! removal leaves a tombstone. Reading from a cursor therefore costs as much as has changed since, and
-//! reading from zero yields a snapshot.
+//! removal leaves a tombstone. The cost of reading from a cursor is therefore proportional to the changes
+//! since then, and reading from zero yields a snapshot.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -25,10 +25,10 @@ pub(super) struct Registration {
 
 pub(super) enum Entry {
     Live {
-        /// The version at which it first appeared.
+        /// The version at which the registration first appeared.
         id: u64,
         registration: Registration,
-        /// The latest version at which it changed its group's topics; 0 if it never has.
+        /// The latest version at which the registration changed its group's topics; 0 if it never has.
         topics_version: u64,
     },
     Removed {
@@ -39,11 +39,11 @@ pub(super) enum Entry {
 
 #[derive(Default)]
 pub(super) struct Journal {
-    /// `None` until the node has chosen one.
+    /// `None` until the node has chosen an epoch.
     pub epoch: Option<u64>,
     /// The version of the latest change.
     pub version: watch::Sender<u64>,
-    /// By version.
+    /// Entries by version.
     entries: BTreeMap<u64, Entry>,
     /// The version of each live entry.
     live: BTreeMap<Registration, u64>,
@@ -69,7 +69,7 @@ impl Journal {
         self.entries.insert(version, Entry::Live { id, registration, topics_version });
     }
 
-    /// Records the end of a registration, if it exists.
+    /// Records the removal of a registration, if it exists.
     pub fn remove(&mut self, registration: &Registration, departure: Departure) {
         let previous = self.live.remove(registration).and_then(|previous| self.entries.remove(&previous));
         let Some(Entry::Live { id, .. }) = previous else { return };

@@ -7,8 +7,8 @@ use raft::NodeId;
 use super::Role;
 use super::wire::Cursor;
 
-/// A mirror is current for this long after the request that last brought it up to date. The time counts from
-/// the request, because the response may have waited in a socket.
+/// A mirror stays current for this long after the request that last updated it. The lease starts when the
+/// request is sent, because the response may have been sitting in a socket buffer.
 pub(super) const LEASE_MS: u64 = 1_500;
 
 /// This node's view of who leads the group.
@@ -19,12 +19,12 @@ pub enum Leadership {
     Unknown,
 }
 
-/// The exchange with one peer, in both directions.
+/// The sync state with one peer, in both directions.
 #[derive(Default)]
 pub(super) struct Mirror {
     /// `None` while a snapshot is needed.
     pub cursor: Option<Cursor>,
-    /// The peer's registrations, by their ids.
+    /// The peer's registrations, by id.
     pub registrations: BTreeMap<u64, (Role, String)>,
     /// Monotonic time at which the lease ends.
     pub lease_end_ms: u64,

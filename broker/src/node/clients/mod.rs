@@ -34,12 +34,12 @@ pub use registry::Clients;
 /// Identifies a connection within one node.
 pub type ConnectionId = u64;
 
-/// Where a client is connected.
+/// The location of a client's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Endpoint {
-    /// To this node. These sort first.
+    /// A connection to this node. Local endpoints sort first.
     Local(ConnectionId),
-    /// To a peer, which knows the registration by this id.
+    /// A connection to a peer, which knows the registration by this id.
     Remote(NodeId, u64),
 }
 
@@ -68,8 +68,8 @@ pub enum Role {
 pub enum Departure {
     /// The client unregistered or disconnected.
     Left,
-    /// Its node closed the connection or became unreachable. The client is expected back, probably at another
-    /// node.
+    /// The client's node closed the connection or became unreachable. The client is expected to reconnect,
+    /// probably to another node.
     Displaced,
 }
 
@@ -97,7 +97,7 @@ impl ClientInfo {
         (self.language.to_lowercase(), version.map_or_else(|| self.version.to_string(), str::to_lowercase))
     }
 
-    /// Whether peers would see a difference between the two.
+    /// Whether `self` and `other` differ in a way that is visible to peers.
     fn differs_from(&self, other: &Self) -> bool {
         (&self.client_id, self.addr, &self.language, self.version)
             != (&other.client_id, other.addr, &other.language, other.version)
@@ -112,7 +112,7 @@ struct Member {
 }
 
 impl Member {
-    /// Its connection, if that is local and has sent no heartbeat since `before_ms`.
+    /// The client's connection, if it is local and has sent no heartbeat since `before_ms`.
     fn idle_connection(&self, before_ms: u64) -> Option<ConnectionId> {
         self.info.endpoint.local().filter(|_| self.last_heartbeat_ms < before_ms)
     }

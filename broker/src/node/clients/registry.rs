@@ -24,11 +24,11 @@ use super::{ClientInfo, ConnectionId, Departure, Endpoint, Role};
 
 /// A page ends with the change that takes it past this size.
 const PAGE_BYTES: usize = 256 << 10;
-/// Limit on the subscriptions of one group, and on all orphans, in a page. It keeps a page within the size of
-/// a peer response.
+/// Per-page size limit for the subscriptions of one group, and for all orphans. It keeps a page within the
+/// size limit of a peer response.
 const SECTION_BYTES_MAX: usize = 4 << 20;
-/// An adopted orphan stays at least this long: the connection that extends its grace may be in a snapshot
-/// still to come.
+/// An adopted orphan is kept at least this long: the connection that extends its grace period may be in a
+/// snapshot that has not arrived yet.
 const ADOPTED_GRACE_MS_MIN: u64 = 500;
 
 /// Soft state about clients. Times are monotonic milliseconds. A returned set names the consumer groups whose
@@ -128,7 +128,7 @@ impl Clients {
         changed
     }
 
-    /// Drops the orphans whose grace has ended.
+    /// Drops the orphans whose grace period has ended.
     pub fn expire(&mut self, now_ms: u64) -> BTreeSet<String> {
         let active_addrs =
             |group: &str| self.unidentified.clients(group).map(|client| client.addr.ip()).collect();
@@ -238,7 +238,7 @@ impl Clients {
         let mut described = BTreeSet::new();
         for (entry_version, entry) in self.journal.entries_after(from.version) {
             match entry {
-                // Removed before the reader's snapshot began.
+                // The registration was removed before the reader's snapshot began.
                 Entry::Removed { .. } if entry_version <= from.snapshot_version => {}
                 Entry::Removed { id, departure } => {
                     changes.push(Change::Remove { id: *id, departure: *departure });
@@ -308,7 +308,7 @@ impl Clients {
 
 /// Mirroring the journals of peers.
 impl Clients {
-    /// Whether this node knows the clients of each of `peers` that may be serving any.
+    /// Whether this node knows the clients of every node in `peers` that may be serving clients.
     pub fn is_complete(&self, peers: &[NodeId], leadership: Leadership, now_ms: u64) -> bool {
         self.mirrors.are_complete(peers, leadership, now_ms)
     }

@@ -33,14 +33,14 @@ pub struct Cursor {
 pub struct SyncRequest {
     /// `None` asks for a snapshot.
     pub cursor: Option<Cursor>,
-    /// The caller has just started, so it has missed the displacement of the current orphans.
+    /// Set if the caller has just started and therefore missed the displacement of the current orphans.
     pub wants_orphans: bool,
 }
 
 /// One page of changes.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct SyncResponse {
-    /// Where to continue.
+    /// The cursor for the next poll.
     pub cursor: Cursor,
     /// This is the first page of a snapshot, which replaces what the caller knows of the node's clients.
     pub is_snapshot: bool,
@@ -48,7 +48,7 @@ pub struct SyncResponse {
     pub is_last: bool,
     pub changes: Vec<Change>,
     pub orphans: Vec<OrphanedGroup>,
-    /// The peers whose registries the node mirrors at present.
+    /// The peers whose registries the node currently mirrors.
     pub reachable: Vec<NodeId>,
 }
 
@@ -62,7 +62,7 @@ pub enum Change {
         role: Role,
         group: String,
         client: Client,
-        /// Only for consumers, and not if the page has it already.
+        /// Set only for consumers, and omitted if the page already contains it.
         state: Option<GroupState>,
         /// The client's heartbeat changed the group's topics, so `state` replaces them. Otherwise it only
         /// adds to them.
@@ -105,7 +105,7 @@ pub struct GroupState {
     pub consume_type: Option<String>,
     pub message_model: Option<String>,
     pub consume_from_where: Option<String>,
-    /// `None` if they are too large to share.
+    /// `None` if the subscriptions are too large to share.
     pub subscriptions: Option<Vec<Subscription>>,
 }
 
@@ -190,7 +190,7 @@ pub struct OrphanedGroup {
     pub orphans: Vec<OrphanedClient>,
 }
 
-/// An orphan and the time that it has left.
+/// An orphan and its remaining grace period.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct OrphanedClient {
     pub client: Client,
@@ -215,14 +215,15 @@ pub struct PushRequest {
 pub enum Push {
     /// A one-way check-back to a producer of `group` about a half message of `topic`.
     CheckBack { group: String, topic: String },
-    /// An operator's request to a consumer of `group`. `topic` is that of the message in it, if it has one.
+    /// An operator's request to a consumer of `group`. `topic` is the topic of the message in the request, if
+    /// any.
     Admin { group: String, topic: Option<String>, timeout_ms: u32 },
 }
 
 /// The reason a request did not reach a client or got no response.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum PushError {
-    /// The client is gone, or its user has lost the right to the group. Nothing was sent.
+    /// The client is gone, or its user has lost access to the group. Nothing was sent.
     #[error("the client is offline")]
     Offline,
     /// Nothing was sent.

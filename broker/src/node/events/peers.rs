@@ -105,7 +105,7 @@ pub(crate) async fn diagnose(net: &dyn Net, peer: &PeerView) -> String {
     }
 }
 
-/// The alarm for a peer to which this node cannot connect.
+/// The alarm for a peer that this node cannot connect to.
 pub(crate) fn link_alarm(peer: &PeerView) -> Option<String> {
     let (name, reason) = (node_name(peer.id), peer.unreachable.as_ref()?);
     Some(if peer.last_contact_ms.is_some_and(|ms| ms < POLL_INTERVAL_MS_MAX) {

@@ -64,7 +64,7 @@ impl From<protocol::JsonError> for RequestError {
     }
 }
 
-/// A change that was not committed.
+/// Converts the error of a change that was not committed.
 impl From<SubmitError> for RequestError {
     fn from(error: SubmitError) -> Self {
         match error {

@@ -16,7 +16,8 @@ use crate::request::Rejection;
 const COPIED_BYTES_MAX: usize = 4 << 20;
 /// Limit on the `KEYS` of a batch, summed over its members. Each key is an entry in every node's key index.
 const KEYS_MAX: usize = 1 << 18;
-/// With more batch properties than this, a set of the member's names is cheaper than one scan per property.
+/// Above this many batch properties, building a set of the member's property names is cheaper than one scan
+/// per property.
 const SCANS_MAX: usize = 8;
 
 /// The batch properties that members inherit. Tracing interceptors see a batch as one message and put their

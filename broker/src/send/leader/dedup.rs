@@ -68,7 +68,7 @@ pub fn check(
     }
 }
 
-/// Whether the key table has an entry for this send, which therefore may be a duplicate.
+/// Whether the key table has an entry for this send, which means that it may be a duplicate.
 pub fn is_key_known(tables: &Tables, send: &SendPayload) -> bool {
     let (keys, topic) = (tables.dedup_keys(), &send.header.topic);
     keys.window_s(topic).is_some()

@@ -33,7 +33,7 @@ pub fn sequence_of(command: &Command) -> u64 {
 pub struct SessionBundle {
     pub first_sequence: u64,
     pub sends: VecDeque<PendingSend>,
-    /// Held until the sends are proposed or refused, so that fencing the session waits for them.
+    /// Held until the sends are proposed or rejected, so that fencing the session waits for them.
     pub token: Arc<()>,
 }
 
@@ -208,7 +208,7 @@ impl SessionSends {
     }
 }
 
-/// Whether the proposal failed for a reason that another leader will not have.
+/// Whether the proposal failed for a reason that would not apply to another leader.
 fn is_out_of_service(error: &ProposeError) -> bool {
     matches!(error, ProposeError::Stopped | ProposeError::Halted(_))
 }

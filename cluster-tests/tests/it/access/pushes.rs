@@ -1,4 +1,4 @@
-//! Authorization of what the broker sends unasked: replies, check-backs, notifications and relayed admin
+//! Authorization of broker-initiated requests: replies, check-backs, notifications and relayed admin
 //! requests.
 
 use protocol::signature::SIGNATURE;

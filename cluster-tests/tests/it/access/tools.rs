@@ -174,7 +174,7 @@ async fn bench_and_chaos_attach_take_their_user_and_tls_from_tools_yml() {
         .with("initAuthenticationUser", r#"{"username":"root","password":"secret"}"#)
         .with("tls.server.mode", "enforcing")
         .with("tls.enable", true);
-    // The harness speaks plain text, so it cannot wait for this group.
+    // The harness uses plaintext, so it cannot wait for this group.
     let cluster = Cluster::prepare(options).await.unwrap();
     cluster.start_namesrv().await.unwrap();
     for node in 0..cluster.size() {

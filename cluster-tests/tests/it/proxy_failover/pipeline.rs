@@ -18,7 +18,7 @@ use crate::fixture::TestGroup;
 /// A topic with a deduplication window and one queue.
 pub const DEDUP_TOPIC: &str = "dedup";
 const CONNECTIONS: usize = 3;
-/// Sends that may await a response on one connection.
+/// Maximum number of sends in flight per connection.
 const WINDOW: usize = 48;
 const BURST: usize = 4;
 const BURST_INTERVAL: Duration = Duration::from_millis(10);
@@ -71,7 +71,7 @@ pub struct SendRecord {
 }
 
 impl SendRecord {
-    /// The outcome according to the response. That of a one-way send is unknown.
+    /// The outcome according to the response. The outcome of a one-way send is unknown.
     pub fn outcome(&self) -> Outcome {
         match &self.response {
             Some((response, _)) => classify(&Ok(response.clone())),

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 /// by port.
 pub const RELAY_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
-/// What the relay does with a connection.
+/// The relay's behavior for a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
     #[default]

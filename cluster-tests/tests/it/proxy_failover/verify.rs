@@ -75,8 +75,7 @@ impl Log {
         }
     }
 
-    /// Asserts that those of `sends` which are stored are in this order in the commitlog, whatever their
-    /// queues.
+    /// Asserts that the stored `sends` appear in this order in the commitlog, regardless of their queues.
     pub fn assert_ordered<'a>(&self, sends: impl Iterator<Item = &'a SendRecord>) {
         let mut previous: Option<(&SendRecord, u64)> = None;
         for send in sends {

@@ -1,4 +1,4 @@
-//! The procedure of docs/upgrade.md for moving from the second name to a proxy, under load.
+//! Tests the procedure in docs/upgrade.md for moving from the second name to a proxy, under load.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ struct Entry {
     queue_id: u32,
 }
 
-/// What the producer has done so far.
+/// The producer's progress so far.
 #[derive(Clone, Debug, Default)]
 struct Progress {
     entries: Vec<Entry>,
@@ -42,7 +42,7 @@ struct Progress {
     failures: Vec<String>,
 }
 
-/// The queue list that RocketMQ's producers make of a route: writable queues, sorted by broker name.
+/// The queue list that RocketMQ's producers build from a route: writable queues, sorted by broker name.
 fn entries(route: &Value) -> Vec<Entry> {
     let mut entries = Vec::new();
     for queues in route["queueDatas"].as_array().unwrap() {
@@ -65,8 +65,8 @@ fn entries(route: &Value) -> Vec<Entry> {
     entries
 }
 
-/// Sends by key as RocketMQ's Java client does: `key % size` in a cached list, and one attempt. Ends with its
-/// last observer.
+/// Sends by key as RocketMQ's Java client does: `key % size` in a cached list, with one attempt. Stops when
+/// its last observer is dropped.
 async fn produce(namesrv: String, progress: watch::Sender<Progress>) -> Progress {
     let client = RawClient::new(GROUP);
     let (mut state, mut refresh_at) = (Progress::default(), Instant::now());

@@ -75,7 +75,7 @@ impl AdminCommand for Drain {
 }
 
 impl Drain {
-    /// Starts or ends the drain, and returns for how many milliseconds clients may still need the node.
+    /// Starts or ends the drain. Returns how long clients may still need the node, in milliseconds.
     async fn request(&self, context: &Context, addr: &str, status: &Status) -> anyhow::Result<u64> {
         let (node, voters) = (&self.node, status.voters.len());
         if !self.off && !self.force && voters > 1 && status.feature_level.build < QUORUM_CHECK_FEATURE_LEVEL {

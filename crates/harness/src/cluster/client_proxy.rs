@@ -16,20 +16,20 @@ use crate::{files, wait};
 const NAMESRV_PORT: u16 = 1;
 const HTTP_PORT: u16 = 2;
 const FIRST_GROUP_PORT: u16 = 8;
-/// Leaves room for the VIP channel, two below each group's port.
+/// Leaves room for the VIP channel, two ports below each group's port.
 const PORTS_PER_GROUP: u16 = 4;
 const HTTP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How to configure a [`ClientProxy`].
+/// Options for a [`ClientProxy`].
 #[derive(Clone, Debug)]
 pub struct ClientProxyOptions {
     /// The stem of its configuration and log files; unique within a cluster.
     pub name: String,
-    /// The broker groups that it serves, each on a free port. It serves no others.
+    /// The broker groups that the proxy serves, each on a free port. It serves no others.
     pub groups: Vec<String>,
     /// Properties that add to or override those of the harness.
     pub properties: Vec<(String, String)>,
-    /// The program; `None` for the cluster's.
+    /// The binary to run; `None` to use the cluster's.
     pub binary: Option<PathBuf>,
 }
 

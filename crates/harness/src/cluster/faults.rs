@@ -67,10 +67,10 @@ impl Cluster {
         rig::alter(&self.store_dir(id), old.as_bytes(), new.as_bytes())
     }
 
-    /// How many entries a node's first segment has.
+    /// The number of entries in a node's first segment.
     ///
     /// # Errors
-    /// If it has no log.
+    /// If the node has no log.
     pub fn count_entries(&self, id: usize) -> Result<usize> {
         Ok(rig::entries(&self.store_dir(id))?.1.len())
     }

@@ -33,7 +33,7 @@ impl Pipeline {
     /// Connects to `addr` with the producer group and the credentials of `client`.
     ///
     /// # Errors
-    /// If the connection does not come up.
+    /// If the connection cannot be established.
     pub async fn open(client: &RawClient, addr: &str) -> Result<Self, CallError> {
         let client = client.for_group(client.group());
         let connection = client.client.connection(addr).await?;

@@ -17,7 +17,7 @@ const ONEWAY_FLAG: i32 = 2;
 /// may differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum HeaderEncoding {
-    /// Type 0. Every client reads it.
+    /// Type 0. Supported by every client.
     #[default]
     Json,
     /// Type 1, `ROCKETMQ`. C++ clients cannot read it, so send it only to a peer that has used it.

@@ -25,9 +25,9 @@ json_enum! {
 
     /// Which members of a group receive each message.
     pub enum MessageModel {
-        /// Every member.
+        /// Every member receives each message.
         Broadcasting = "BROADCASTING",
-        /// One member.
+        /// One member receives each message.
         #[default]
         Clustering = "CLUSTERING",
     }
@@ -110,7 +110,7 @@ json_body! {
 
     /// The response to request 41.
     pub struct LockedQueues {
-        /// The queues that the client holds now.
+        /// The queues that the client now holds.
         pub lock_ok_mq_set: Vec<MessageQueue> => "lockOKMQSet",
     }
 

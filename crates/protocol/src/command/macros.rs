@@ -10,7 +10,7 @@ pub(crate) trait Field: Sized {
     fn write(&self, ext: &mut ExtFields, name: &str);
 }
 
-/// Required text.
+/// A required string.
 impl Field for String {
     fn read(ext: &ExtFields, name: &str) -> Result<Self, FieldError> {
         ext.required(name).map(str::to_owned)
@@ -40,7 +40,7 @@ impl Field for i64 {
     }
 }
 
-/// A boolean that is false when absent, as Java's primitive ones are.
+/// A boolean that is false when absent, like a Java primitive.
 impl Field for bool {
     fn read(ext: &ExtFields, name: &str) -> Result<Self, FieldError> {
         Ok(ext.bool(name).unwrap_or(false))

@@ -13,10 +13,10 @@ use crate::route::{DataVersion, MessageQueue};
 json_enum! {
     /// Selects a message when a timestamp falls between two.
     pub enum BoundaryType {
-        /// The first at or after it.
+        /// The first message at or after the timestamp.
         #[default]
         Lower = "LOWER",
-        /// The last at or before it.
+        /// The last message at or before the timestamp.
         Upper = "UPPER",
     }
 }

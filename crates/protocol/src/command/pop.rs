@@ -22,7 +22,7 @@ header! {
         pub invisible_ms: i64 => "invisibleTime",
         /// How long the broker may hold the request.
         pub poll_ms: i64 => "pollTime",
-        /// When it was sent, by the client's clock.
+        /// When the request was sent, by the client's clock.
         pub born_ms: Option<i64> => "bornTime",
         /// Where a new group starts: 0 at the first message, 1 at the last.
         pub init_mode: i32 => "initMode",
@@ -107,7 +107,7 @@ header! {
         pub queue_id: i32 => "queueId",
         /// How long the broker may hold the request.
         pub poll_ms: i64 => "pollTime",
-        /// When it was sent, by the client's clock.
+        /// When the request was sent, by the client's clock.
         pub born_ms: Option<i64> => "bornTime",
         /// For ordered pops.
         pub order: bool => "order",
@@ -168,7 +168,7 @@ pub struct BatchAck {
     pub queue_id: i32,
     /// Field 3 of their handles.
     pub revive_queue_id: i32,
-    /// When they were popped.
+    /// When the messages were popped.
     pub pop_ms: i64,
     /// Their invisible time.
     pub invisible_ms: i64,

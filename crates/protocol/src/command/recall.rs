@@ -11,7 +11,7 @@ header! {
     pub struct RecallMessage {
         /// The producer group.
         pub producer_group: Option<String> => "producerGroup",
-        /// The topic that it was sent to.
+        /// The topic that the message was sent to.
         pub topic: String => "topic",
         /// The handle from the send response.
         pub recall_handle: String => "recallHandle",
@@ -26,7 +26,7 @@ const VERSION: &str = "v1";
 /// `v1 topic broker-name time unique-key`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecallHandle {
-    /// The topic that it was sent to.
+    /// The topic that the message was sent to.
     pub topic: String,
     /// The broker group that stored the message.
     pub broker_name: String,

@@ -162,13 +162,13 @@ header! {
 
     /// The response to request 205.
     pub struct WipeWritePermResponse {
-        /// How many topics changed.
+        /// The number of topics changed.
         pub wipe_topic_count: i32 => "wipeTopicCount",
     }
 
     /// The response to request 327.
     pub struct AddWritePermResponse {
-        /// How many topics changed.
+        /// The number of topics changed.
         pub add_topic_count: i32 => "addTopicCount",
     }
 

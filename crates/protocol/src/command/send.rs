@@ -31,17 +31,17 @@ pub struct SendRequest {
     pub queue_id: i32,
     /// See [`crate::message::sys_flag`]. Unmodified, so the host bits may be set.
     pub sys_flag: i32,
-    /// When it was sent, by the sender's clock.
+    /// When the message was sent, by the sender's clock.
     pub born_timestamp_ms: i64,
     /// The application-defined flag.
     pub flag: i32,
     /// The encoded properties; see [`crate::message::properties`].
     pub properties: String,
-    /// How often it has been consumed before.
+    /// The number of times that the message has been consumed before.
     pub reconsume_times: i32,
     /// Unit mode, which is also set on a retry topic created for this send.
     pub unit_mode: bool,
-    /// How often it may be consumed; for retry topics only.
+    /// The maximum number of times that the message may be consumed; for retry topics only.
     pub max_reconsume_times: Option<i32>,
     /// Whether the body is a batch, regardless of the request code.
     pub batch: bool,
@@ -201,9 +201,9 @@ header! {
         /// The delay level. With 0 the broker derives it from the retry count; a negative level dead-letters
         /// the message.
         pub delay_level: i32 => "delayLevel",
-        /// The id of its first delivery.
+        /// The message id of the first delivery.
         pub origin_msg_id: Option<String> => "originMsgId",
-        /// Its topic.
+        /// The message's original topic.
         pub origin_topic: Option<String> => "originTopic",
         /// Unit mode.
         pub unit_mode: bool => "unitMode",
@@ -241,7 +241,7 @@ header! {
         pub commit_log_offset: i64 => "commitLogOffset",
         /// The unique key.
         pub msg_id: Option<String> => "msgId",
-        /// The id of the transaction, again the unique key.
+        /// The transaction id, which is also the unique key.
         pub transaction_id: Option<String> => "transactionId",
         /// The offset message id of the half message.
         pub offset_msg_id: Option<String> => "offsetMsgId",
@@ -267,7 +267,7 @@ header! {
         pub flag: i32 => "flag",
         /// The encoded properties.
         pub properties: Option<String> => "properties",
-        /// How often it has been consumed.
+        /// The number of times that the message has been consumed.
         pub reconsume_times: Option<i32> => "reconsumeTimes",
         /// Unit mode.
         pub unit_mode: bool => "unitMode",

@@ -2,18 +2,19 @@
 //!
 //! A session is one client connection relayed to one leader, within one term. The opaque of each relayed
 //! request is its sequence number in the session, and the leader writes it into the log with whatever the
-//! request stores. After a failover the next leader can therefore report the outcome of every open request.
+//! request stores. After a failover the next leader can therefore report the outcome of every in-flight
+//! request.
 
 use std::ops::RangeInclusive;
 
 use super::header;
 
-/// Long poll for a change of the node's leadership: [`WatchRequest`], [`WatchResponse`].
+/// Long poll for a change in the node's leadership: [`WatchRequest`], [`WatchResponse`].
 pub const WATCH_LEADER: i32 = 7_101;
 /// Makes the connection a session, and fences its predecessor: [`OpenRequest`], [`OpenResponse`].
 pub const OPEN_SESSION: i32 = 7_102;
-/// Asks for the outcome of requests of the predecessor: [`ResolveRequest`]. The body holds their frames
-/// without bodies. The response's body holds a response frame for each request that must not be repeated.
+/// Asks for the outcome of the previous session's requests: [`ResolveRequest`]. The body holds their frames
+/// without bodies. The response body holds a response frame for each request that must not be resent.
 pub const RESOLVE_REQUESTS: i32 = 7_103;
 /// The client has disconnected; the node closes the connection.
 pub const CLOSE_SESSION: i32 = 7_104;
@@ -24,19 +25,19 @@ pub const CODES: RangeInclusive<i32> = WATCH_LEADER..=CLOSE_SESSION;
 pub const WATCH_HOLD_MS: u64 = 500;
 
 header! {
-    /// What the proxy knows of the node.
+    /// The proxy's last known state of the node.
     pub struct WatchRequest {
         /// [`WatchResponse::serving_term`] of the last response; absent for an immediate response.
         pub serving_term: Option<i64> => "servingTerm",
     }
 
-    /// The node's leadership.
+    /// The node's leadership state.
     pub struct WatchResponse {
         /// The node's group.
         pub broker_name: String => "brokerName",
-        /// The term that it leads and serves; 0 if none.
+        /// The term in which the node is the serving leader; 0 if none.
         pub serving_term: i64 => "servingTerm",
-        /// Requests that are sent from now on are stored above this log index.
+        /// Requests sent from now on are stored above this log index.
         pub applied_index: i64 => "appliedIndex",
         /// Whether the node accepts a PROXY protocol header from the caller.
         pub is_trusted: bool => "trusted",
@@ -50,17 +51,17 @@ header! {
 
     /// A new session.
     pub struct OpenResponse {
-        /// Its id: random, and known only to the proxy and the nodes.
+        /// The session id: random, and known only to the proxy and the nodes.
         pub session: i64 => "session",
-        /// The only term in which its requests take effect.
+        /// The only term in which the session's requests take effect.
         pub term: i64 => "term",
     }
 
-    /// Which session the requests were sent in.
+    /// Identifies the session that the requests were sent in.
     pub struct ResolveRequest {
         /// Its id.
         pub session: i64 => "session",
-        /// Its term.
+        /// The session's term.
         pub term: i64 => "term",
         /// A [`WatchResponse::applied_index`] from before the first of the requests was sent.
         pub applied_index: i64 => "appliedIndex",

@@ -21,7 +21,7 @@ pub enum HeaderError {
         /// The value, truncated to 64 characters.
         value: String,
     },
-    /// A binary header ends before one of its fields does.
+    /// A binary header ends in the middle of a field.
     #[error("{field} needs {needed} bytes of the header, {left} are left")]
     Truncated {
         /// The field.

@@ -36,7 +36,7 @@ impl<'a> Members<'a> {
         value.as_object().map(Self).ok_or_else(|| JsonError::member("", "object"))
     }
 
-    /// The members with their names, in the order of the text.
+    /// The members with their names, in document order.
     pub fn iter(self) -> impl Iterator<Item = (&'a str, &'a Value)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value))
     }
@@ -128,7 +128,7 @@ impl FromJson for i32 {
 impl FromJson for u32 {
     fn from_json(value: &Value) -> Result<Self, JsonError> {
         let wide = i64::from_json(value).ok().and_then(|wide| Self::try_from(wide).ok());
-        wide.ok_or_else(|| JsonError::member("", "32-bit number that is not negative"))
+        wide.ok_or_else(|| JsonError::member("", "non-negative 32-bit number"))
     }
 }
 
@@ -136,7 +136,7 @@ impl FromJson for u64 {
     fn from_json(value: &Value) -> Result<Self, JsonError> {
         let read =
             value.as_u64().or_else(|| i64::from_json(value).ok().and_then(|wide| Self::try_from(wide).ok()));
-        read.ok_or_else(|| JsonError::member("", "64-bit number that is not negative"))
+        read.ok_or_else(|| JsonError::member("", "non-negative 64-bit number"))
     }
 }
 

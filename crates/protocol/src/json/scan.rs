@@ -163,7 +163,7 @@ impl<'a> Scanner<'a> {
         self.escaped_tail(quote, out)
     }
 
-    /// The rest of a quoted text, and its closing quote.
+    /// Reads the rest of a quoted string, including its closing quote.
     fn escaped_tail(&mut self, quote: u8, out: &mut String) -> Result<(), JsonError> {
         loop {
             let rest = &self.text.as_bytes()[self.position..];

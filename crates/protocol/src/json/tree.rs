@@ -34,7 +34,7 @@ struct Builder<'a> {
     scanner: Scanner<'a>,
     values_left: usize,
     has_references: bool,
-    /// How many object keys enclose this text.
+    /// The number of object keys that enclose this text.
     key_depth: usize,
 }
 

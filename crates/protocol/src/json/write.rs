@@ -38,7 +38,7 @@ pub fn push_string(out: &mut String, text: &str) {
 /// # Panics
 /// Panics if the type has non-string keys or fails to serialize. No type in this crate does.
 pub fn to_bytes(body: &impl Serialize) -> Bytes {
-    let text = serde_json::to_vec(body).expect("bodies have text keys and no failing parts");
+    let text = serde_json::to_vec(body).expect("bodies have string keys and always serialize");
     Bytes::from(text)
 }
 
@@ -58,9 +58,9 @@ pub fn write_queue_map<K: Serialize, V: Serialize>(
         if index > 0 {
             out.push(',');
         }
-        out.push_str(&serde_json::to_string(&key).expect("keys have text names and no failing parts"));
+        out.push_str(&serde_json::to_string(&key).expect("keys have string names and always serialize"));
         out.push(':');
-        out.push_str(&serde_json::to_string(&value).expect("values have text keys and no failing parts"));
+        out.push_str(&serde_json::to_string(&value).expect("values have string keys and always serialize"));
     }
     out.push('}');
 }

@@ -29,7 +29,7 @@ pub struct BatchItem<'a> {
 /// An error encoding or decoding a batch.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum BatchError {
-    /// An item ends before one of its fields does.
+    /// An item ends in the middle of a field.
     #[error("{field} of batch item {index} needs {needed} bytes, {left} are left")]
     Truncated {
         /// The index of the item.
@@ -68,7 +68,7 @@ pub fn decode(body: &[u8]) -> Items<'_> {
     Items { rest: body, index: 0 }
 }
 
-/// The iterator of [`decode`].
+/// The iterator returned by [`decode`].
 #[derive(Debug, Clone)]
 pub struct Items<'a> {
     rest: &'a [u8],

@@ -35,7 +35,7 @@ pub enum UnitError {
         /// The number of trailing bytes.
         extra: usize,
     },
-    /// The size field is negative, or below the shortest unit.
+    /// The size field is negative or below the minimum unit size.
     #[error("message unit claims {size} bytes, but the minimum is {least}")]
     Size {
         /// The declared size.
@@ -110,7 +110,7 @@ pub enum Version {
 pub struct MessageView<'a> {
     /// The whole unit.
     pub unit: &'a [u8],
-    /// Its layout.
+    /// The unit's layout version.
     pub version: Version,
     /// Checksum of the stored body. See [`MessageView::verify_body`].
     pub body_crc: i32,
@@ -124,15 +124,15 @@ pub struct MessageView<'a> {
     pub physical_offset: i64,
     /// See [`sys_flag`].
     pub sys_flag: i32,
-    /// When it was sent, by the sender's clock.
+    /// When the message was sent, by the sender's clock.
     pub born_timestamp_ms: i64,
     /// The producer's address.
     pub born_host: SocketAddr,
-    /// When it was stored, by the broker's clock.
+    /// When the message was stored, by the broker's clock.
     pub store_timestamp_ms: i64,
     /// The broker's address.
     pub store_host: SocketAddr,
-    /// How often a consumer has sent it back.
+    /// The number of times that a consumer has sent the message back.
     pub reconsume_times: i32,
     /// In a transaction's final message, the commitlog offset of the half message; otherwise 0.
     pub prepared_transaction_offset: i64,
@@ -331,14 +331,14 @@ pub struct UnitFields<'a> {
     pub flag: i32,
     /// See [`sys_flag`]. The two host bits are ignored and derived from the hosts.
     pub sys_flag: i32,
-    /// When it was sent, by the sender's clock.
+    /// When the message was sent, by the sender's clock.
     pub born_timestamp_ms: i64,
     /// The producer's address. IPv4-mapped addresses are stored as IPv4, because C++ and Go clients cannot
     /// read IPv6.
     pub born_host: SocketAddr,
     /// The broker's address, stored in the same way.
     pub store_host: SocketAddr,
-    /// How often a consumer has sent it back.
+    /// The number of times that a consumer has sent the message back.
     pub reconsume_times: i32,
     /// The commitlog offset of the half message, or 0.
     pub prepared_transaction_offset: i64,
@@ -393,7 +393,7 @@ impl<'a> UnitFields<'a> {
     }
 }
 
-/// Whether a host is stored with 16 bytes.
+/// Whether a host is stored as a 16-byte address.
 fn is_v6(host: SocketAddr) -> bool {
     matches!(host.ip().to_canonical(), IpAddr::V6(_))
 }
@@ -472,7 +472,7 @@ pub fn walk(units: &[u8]) -> Walk<'_> {
     Walk { rest: units }
 }
 
-/// The iterator of [`walk`].
+/// The iterator returned by [`walk`].
 #[derive(Debug, Clone)]
 pub struct Walk<'a> {
     rest: &'a [u8],

@@ -15,7 +15,7 @@ pub enum IdError {
         /// The length in bytes.
         chars: usize,
     },
-    /// It is not a hexadecimal number.
+    /// The id is not a hexadecimal number.
     #[error("message id has a character that is not a hexadecimal digit")]
     NotHex,
     /// The port is out of range, so this is some other kind of id.

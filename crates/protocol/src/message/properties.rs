@@ -21,7 +21,7 @@ pub fn parse(properties: &str) -> impl DoubleEndedIterator<Item = (&str, &str)> 
     })
 }
 
-/// The properties of a text as a map.
+/// Parses a property string into a map.
 pub fn to_map(properties: &str) -> BTreeMap<String, String> {
     parse(properties).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }

@@ -45,7 +45,7 @@ pub const EXTEND_UNIQ_INFO: &str = "EXTEND_UNIQ_INFO";
 pub const MAX_RECONSUME_TIMES: &str = "MAX_RECONSUME_TIMES";
 /// `CONSUME_START_TIME`
 pub const CONSUME_START_TIMESTAMP: &str = "CONSUME_START_TIME";
-/// How many messages an inner batch has.
+/// The number of messages in an inner batch.
 pub const INNER_NUM: &str = "INNER_NUM";
 /// `INNER_BASE`
 pub const INNER_BASE: &str = "INNER_BASE";
@@ -63,7 +63,7 @@ pub const TRANSACTION_CHECK_TIMES: &str = "TRANSACTION_CHECK_TIMES";
 pub const INSTANCE_ID: &str = "INSTANCE_ID";
 /// Matches a reply to its request.
 pub const CORRELATION_ID: &str = "CORRELATION_ID";
-/// The client id that waits for a reply.
+/// The id of the client that is waiting for a reply.
 pub const MESSAGE_REPLY_TO_CLIENT: &str = "REPLY_TO_CLIENT";
 /// How long a requester waits, in milliseconds.
 pub const MESSAGE_TTL: &str = "TTL";
@@ -125,7 +125,7 @@ pub const TIMER_DEL_UNIQKEY: &str = "TIMER_DEL_UNIQKEY";
 pub const TIMER_DELAY_LEVEL: &str = "TIMER_DELAY_LEVEL";
 /// `TIMER_DELAY_MS`
 pub const TIMER_DELAY_MS: &str = "TIMER_DELAY_MS";
-/// Checksum of the unit before it, its least significant digit first.
+/// Checksum of the unit up to this property, least significant digit first.
 pub const CRC32: &str = "__CRC32#";
 /// `DLQ_ORIGIN_TOPIC`
 pub const DLQ_ORIGIN_TOPIC: &str = "DLQ_ORIGIN_TOPIC";

@@ -14,10 +14,10 @@ use crate::names;
 const DELAY_BITS: u32 = 22;
 /// Marks a delay that is too long to encode (48 days or more).
 const DELAY_LONG: u64 = (1 << DELAY_BITS) - 1;
-/// In the year 2109.
+/// The latest due time, which is in the year 2109.
 const DUE_MS_MAX: u64 = (1 << (u64::BITS - DELAY_BITS)) - 1;
 
-/// When a message is due.
+/// A message's due time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     /// The due time in milliseconds, by the clock of the node that accepted the message.

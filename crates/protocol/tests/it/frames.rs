@@ -147,7 +147,7 @@ fn broken_frames_are_refused_as_recorded() {
         match line["result"].as_str().unwrap() {
             "closed by the server" => assert!(decoded.is_err(), "{case}: {decoded:?}"),
             "answered" => assert!(matches!(decoded, Ok(Some(_))), "{case}: {decoded:?}"),
-            // More bytes are announced than were sent.
+            // The frame declares more bytes than were sent.
             _ if ["length-16777212-incomplete", "one-byte-then-nothing", "json-bad-utf8"].contains(&case) => {
                 assert_eq!(decoded, Ok(None), "{case}");
             }

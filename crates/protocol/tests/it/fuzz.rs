@@ -26,7 +26,7 @@ fn bound_memory() {
     });
 }
 
-/// Feeds `target` with mutated members of `corpus`.
+/// Feeds mutated members of `corpus` to `target`.
 fn fuzz(name: &str, corpus: &[Vec<u8>], target: impl Fn(&[u8])) {
     bound_memory();
     let iterations =

@@ -12,7 +12,7 @@ use protocol::{Command, ExtFields, HeaderEncoding, Language, allocate, frame, js
 
 use crate::seed::seed;
 
-/// Runs a property from the seed of this run.
+/// Checks a property using this run's seed.
 fn check<S: Strategy>(strategy: S, property: impl Fn(S::Value) -> Result<(), TestCaseError>) {
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed().to_be_bytes());

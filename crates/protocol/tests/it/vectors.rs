@@ -4,7 +4,7 @@ use serde_json::Value;
 
 macro_rules! frame_files {
     ($($name:literal),+ $(,)?) => {
-        /// The recorded frames by the name of their file.
+        /// The recorded frames, by file name.
         const FRAME_FILES: &[(&str, &[u8])] =
             &[$(($name, include_bytes!(concat!("../vectors/frames/", $name, ".bin")))),+];
     };
@@ -42,9 +42,9 @@ frame_files!(
 
 /// One recorded frame.
 pub struct Recorded {
-    /// Its line of the index.
+    /// The frame's line in the index.
     pub line: Value,
-    /// Its bytes, the length included.
+    /// The frame's bytes, including the length.
     pub bytes: &'static [u8],
 }
 
@@ -133,12 +133,12 @@ fn lines(text: &'static str) -> impl Iterator<Item = Value> {
     text.lines().map(|line| serde_json::from_str(line).unwrap())
 }
 
-/// The cases of a golden table, each as version 5.3.3 has it.
+/// The cases of a golden table, as recorded for version 5.3.3.
 pub fn cases(table: &str) -> Vec<Value> {
     cases_of(table, "5.3.3")
 }
 
-/// The cases of a golden table, each as `version` has it.
+/// The cases of a golden table, as recorded for `version`.
 pub fn cases_of(table: &str, version: &str) -> Vec<Value> {
     let table: Value = serde_json::from_str(table).unwrap();
     let cases = table["cases"].as_array().unwrap();
@@ -158,7 +158,7 @@ pub fn cases_of(table: &str, version: &str) -> Vec<Value> {
         .collect()
 }
 
-/// The values of a golden table of constants, as version 5.3.3 has them.
+/// The values of a golden table of constants, as recorded for version 5.3.3.
 pub fn constants(table: &str) -> Vec<(String, Value)> {
     let table: Value = serde_json::from_str(table).unwrap();
     let values = table["values"].get("5.3.3").unwrap_or(&table["values"]);

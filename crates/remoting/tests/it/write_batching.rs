@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 use crate::support::*;
 
-/// TCP that counts the writes of the accepting side.
+/// A TCP network that counts writes on the accepting side.
 #[derive(Clone, Default)]
 struct CountingNet(Arc<AtomicUsize>);
 

@@ -8,7 +8,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 const V1_SIGNATURE: &[u8] = b"PROXY ";
-/// The protocol's limit, with the line ending.
+/// The protocol's limit, including the line ending.
 const V1_BYTES_MAX: usize = 107;
 
 const V2_SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
@@ -41,7 +41,7 @@ pub(super) enum HeaderError {
     Command(u8),
     #[error("unsupported address family or transport {0:#04x}")]
     Family(u8),
-    #[error("{0} bytes are too few for its addresses")]
+    #[error("{0} bytes are too short for the addresses")]
     Addresses(usize),
 }
 

@@ -1,4 +1,4 @@
-//! The property `trustedProxies`.
+//! The `trustedProxies` property.
 
 use std::fmt;
 use std::net::IpAddr;

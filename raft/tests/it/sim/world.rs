@@ -85,7 +85,7 @@ impl simulator::Scenario for Scenario {
             Faults::LateResponses => leadership::deliver_late_responses(cluster).await,
             Faults::DeposedLeader => disk_loss::connect_new_disk_to_deposed_leader(cluster).await,
             Faults::LeaderRollback | Faults::LeaderDecay => {
-                disk_loss::damage_leader(cluster, self.faults).await
+                disk_loss::damage_leader(cluster, self.faults).await;
             }
             Faults::VoteDecay => disk_loss::corrupt_vote(cluster).await,
         }

@@ -30,7 +30,7 @@ pub struct Row {
 pub struct DenialLog {
     /// Keyed by client address, user, and the requested access if the request named one.
     pub rows: BTreeMap<(SocketAddr, String, Option<ResourceAccess>), Row>,
-    /// Users and reasons that were logged since `logged_since` (monotonic).
+    /// The (user, reason) pairs logged since `logged_since` (monotonic time).
     logged: BTreeSet<(String, &'static str)>,
     logged_since: Duration,
 }

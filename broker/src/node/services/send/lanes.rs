@@ -10,7 +10,7 @@ use super::pending::PendingSend;
 
 /// When there are this many lanes, the idle ones are dropped.
 const LANES_MAX: usize = 16 << 10;
-/// No further bundle joins a round of probes once it has this many sends.
+/// No more bundles are added to a probe round once it has this many sends.
 const ROUND_SENDS_MAX: usize = 1_024;
 
 /// Per-connection ordering state, by client address.
@@ -35,11 +35,11 @@ struct Lane {
 
 /// What the caller must do after adding sends to a lane.
 pub enum LaneAction {
-    /// Submit them now.
+    /// Submit the sends now.
     Submit(Vec<PendingSend>),
-    /// They are held: start a task that drains the lane with [`Lanes::next_round`].
+    /// The sends are held: start a task that drains the lane with [`Lanes::next_round`].
     Drain,
-    /// Nothing: they are held, and a task is draining the lane.
+    /// Do nothing: the sends are held, and a task is already draining the lane.
     Wait,
 }
 
@@ -56,7 +56,7 @@ impl Lanes {
         self.0.lock()
     }
 
-    /// Registers consecutive sends of `client`, and holds them if they, or earlier ones, need a probe.
+    /// Registers consecutive sends from `client`, and holds them if they or any earlier sends need a probe.
     pub fn enter(&self, client: SocketAddr, mut sends: Vec<PendingSend>, needs_probe: bool) -> LaneAction {
         let mut state = self.lock();
         let State { arrivals, lanes } = &mut *state;
@@ -72,11 +72,11 @@ impl Lanes {
         if needs_probe || lane.held.is_some() { lane.hold(sends) } else { LaneAction::Submit(sends) }
     }
 
-    /// Holds a send that has to be submitted a second time.
+    /// Holds a send that must be resubmitted.
     ///
     /// # Errors
-    /// Returns the send if its connection has sent anything since, which it would be stored behind. Probes
-    /// are always returned.
+    /// Returns the send if its connection has sent anything since, because it would be stored out of order.
+    /// Probes are always returned.
     pub fn reenter(&self, send: PendingSend) -> Result<LaneAction, Box<PendingSend>> {
         let mut state = self.lock();
         match state.lanes.get_mut(&send.payload.client) {

@@ -47,7 +47,7 @@ pub struct Bundle {
 /// A bundle encoded for forwarding to the leader.
 pub struct EncodedBundle {
     pub bytes: Bytes,
-    /// Estimated size of its messages in the log, which for batches can be far larger.
+    /// Estimated size of the send's messages in the log, which can be far larger for batches.
     pub stored_bytes: usize,
 }
 

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 
 /// Samples expire after one to two windows, because clocks drift.
 const WINDOW: Duration = Duration::from_secs(300);
-/// Clients time out before a message is in transit for this long. A larger difference means that the client's
-/// clock was set back.
+/// Clients time out before a message has been in transit this long. A larger difference means that the
+/// client's clock was set back.
 const TRANSIT_MS_MAX: i64 = 5_000;
 /// Limit on the connections that are tracked.
 const CLIENTS_MAX: usize = 16 << 10;

@@ -74,12 +74,12 @@ async fn create(admin: &Admin, nodes: &[String], account: &Account) -> anyhow::R
     Ok(())
 }
 
-/// The state of the target brokers that decides which accounts they accept.
+/// The state of the target brokers, which determines the accounts that they accept.
 struct Destination {
     existing: BTreeSet<String>,
     /// The operator signs as a super user.
     is_super: bool,
-    /// There is no super user yet, and the operator is on the nodes' machine.
+    /// There is no super user yet, and the operator is on the same machine as the nodes.
     may_create_first_super: bool,
 }
 
@@ -95,7 +95,7 @@ impl Destination {
             let is_local = addr.starts_with("localhost:")
                 || addr.parse::<SocketAddr>().is_ok_and(|addr| addr.ip().is_loopback());
             destination.may_create_first_super &= is_local && !has_super;
-            // Only a super user is shown passwords.
+            // Only super users can see passwords.
             destination.is_super &= users.iter().any(|user| user.password.is_some());
             destination.existing.extend(users.into_iter().filter_map(|user| user.username));
         }

@@ -12,7 +12,7 @@ use client::protocol::names;
 use super::rules::rule_text;
 use crate::yaml::Yaml;
 
-/// The settings of an account that hold a single value.
+/// The account settings that hold a single value.
 const SCALARS: [&str; 6] =
     ["accessKey", "secretKey", "whiteRemoteAddress", "admin", "defaultTopicPerm", "defaultGroupPerm"];
 /// An account's permission lists, in the order that RocketMQ 4 reads them. A later entry for a resource
@@ -26,10 +26,10 @@ enum ResourceKind {
     Group,
 }
 
-/// The actions that a permission of RocketMQ 4 allows; none for `DENY`.
+/// The actions that a RocketMQ 4 permission allows; empty for `DENY`.
 type Actions = &'static [&'static str];
 
-/// One account, translated.
+/// A translated account.
 pub(super) struct Account {
     pub(super) name: String,
     pub(super) password: String,
@@ -52,7 +52,7 @@ impl Account {
         AclInfo { subject: Some(format!("User:{}", self.name)), policies: self.policies.clone() }
     }
 
-    /// Its name, type and rules on one line.
+    /// A one-line summary of the account's name, type and rules.
     pub(super) fn summary(&self) -> String {
         if self.is_super {
             return format!("{} (Super): all permissions", self.name);
@@ -72,7 +72,7 @@ pub(super) struct PlainAcl {
 /// Translates a file.
 ///
 /// # Errors
-/// If it has no accounts, or a setting that belongs to one is at the top level.
+/// If the file has no accounts, or an account setting appears at the top level.
 pub(super) fn read(yaml: &Yaml) -> anyhow::Result<PlainAcl> {
     let items = yaml.items("accounts");
     ensure!(!items.is_empty(), "it has no accounts");
@@ -98,7 +98,7 @@ pub(super) fn read(yaml: &Yaml) -> anyhow::Result<PlainAcl> {
     Ok(PlainAcl { accounts, skipped })
 }
 
-/// `None` if a part of the account that cannot be translated may restrict the rest.
+/// Returns `None` if an untranslatable part of the account might restrict the rest.
 fn account(yaml: &Yaml, name: &str, skipped: &mut Vec<String>) -> Option<Account> {
     let mut reader = AccountReader { yaml, name, skipped, unreadable: Vec::new() };
     reader.check_settings();

@@ -270,7 +270,7 @@ async fn commands(
     Ok(rules.iter().map(command).chain(comments).collect())
 }
 
-/// A shell comment of one line, whatever a client has put into `text`.
+/// Formats `text` as a single-line shell comment, regardless of what a client put in it.
 fn comment(text: &str) -> String {
     format!("# {}", text.replace(char::is_control, " "))
 }

@@ -29,8 +29,8 @@ impl ExistingRules {
         Ok(())
     }
 
-    /// The rule that allowing one of `actions` on `resource` would override: a denial of one of them, or a
-    /// limit to some addresses.
+    /// The rule that would be overridden by allowing any of `actions` on `resource`: one that denies such an
+    /// action or restricts it to certain addresses.
     pub(super) fn restriction(&self, resource: &str, actions: &[String]) -> Option<&PolicyEntryInfo> {
         self.custom.iter().chain(&self.defaults).find(|rule| {
             let has_action = rule.actions.iter().any(|action| action == "All" || actions.contains(action));
@@ -49,7 +49,7 @@ fn covers(pattern: &str, resource: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == resource, |prefix| resource.starts_with(prefix))
 }
 
-/// A rule in a few words, such as `Allow Pub|Sub Topic:orders from 10.0.0.0/8`.
+/// A short description of a rule, such as `Allow Pub|Sub Topic:orders from 10.0.0.0/8`.
 pub(super) fn rule_text(rule: &PolicyEntryInfo) -> String {
     let [decision, resource] =
         [&rule.decision, &rule.resource].map(|text| text.as_deref().unwrap_or_default());

@@ -29,7 +29,7 @@ const PERMS: std::ops::Range<i32> = 0..8;
 /// Writes the file and reports its path.
 fn write(context: &Context, dir: &Path, name: &str, content: &Value) -> anyhow::Result<Report> {
     let path = dir.join(name);
-    let text = serde_json::to_string_pretty(content).expect("a JSON value has text keys");
+    let text = serde_json::to_string_pretty(content).expect("a JSON value has string keys");
     file::write(context.disk(), &path, &text)?;
     Ok(Report::fields(json!({"exported": path.display().to_string()})))
 }

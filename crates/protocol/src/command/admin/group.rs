@@ -16,9 +16,9 @@ json_body! {
         pub attributes: BTreeMap<String, String> => "attributes",
         /// The broker id suggested to consumers that keep up.
         pub broker_id: i64 => "brokerId",
-        /// Whether it may broadcast.
+        /// Whether the group may consume in broadcast mode.
         pub consume_broadcast_enable: bool => "consumeBroadcastEnable" = true,
-        /// Whether it may consume at all.
+        /// Whether the group may consume at all.
         pub consume_enable: bool => "consumeEnable" = true,
         /// Not used by brokers.
         pub consume_from_min_enable: bool => "consumeFromMinEnable" = true,
@@ -65,7 +65,7 @@ json_body! {
     pub struct GroupForbidden {
         /// The group.
         pub group: String => "group",
-        /// Whether it may read the topic.
+        /// Whether the group may read the topic.
         pub readable: bool => "readable",
         /// The topic.
         pub topic: String => "topic",
@@ -79,7 +79,7 @@ json_body! {
 
     /// One connected client.
     pub struct Connection {
-        /// `ip:port` of its socket.
+        /// `ip:port` of the client's socket.
         pub client_addr: String => "clientAddr",
         /// The client.
         pub client_id: String => "clientId",
@@ -123,7 +123,7 @@ json_body! {
         pub language: String => "language",
         /// The time of its last heartbeat, in milliseconds.
         pub last_update_timestamp: i64 => "lastUpdateTimestamp",
-        /// `ip:port` of its socket.
+        /// `ip:port` of the producer's socket.
         pub remote_ip: String => "remoteIP",
         /// Its release number; see [`crate::version`].
         pub version: i32 => "version",

@@ -95,13 +95,13 @@ json_body! {
 
     /// The replication status of one follower.
     pub struct HaConnectionInfo {
-        /// Its address.
+        /// The follower's address.
         pub addr: String => "addr",
         /// Its lag in bytes.
         pub diff: i64 => "diff",
         /// Whether it is in sync.
         pub in_sync: bool => "inSync",
-        /// The end of its log.
+        /// The end of the follower's log.
         pub slave_ack_offset: i64 => "slaveAckOffset",
         /// The commitlog offset of the next bytes to send to it.
         pub transfer_from_where: i64 => "transferFromWhere",

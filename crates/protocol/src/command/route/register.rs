@@ -57,7 +57,7 @@ pub enum RegisterBodyError {
     /// The body cannot be inflated.
     #[error(transparent)]
     Compression(#[from] CompressionError),
-    /// A part of the compressed form ends early.
+    /// A part of the compressed form is truncated.
     #[error("{part} of a compressed registration needs {needed} bytes, {left} are left")]
     Truncated {
         /// The part.
@@ -75,7 +75,7 @@ pub enum RegisterBodyError {
         /// The length.
         length: i32,
     },
-    /// A topic of the compressed form cannot be read.
+    /// A topic in the compressed form cannot be parsed.
     #[error(transparent)]
     Topic(#[from] TopicConfigError),
 }
