@@ -57,7 +57,6 @@ pub struct HttpError {
     /// The path, including the query.
     pub path: String,
     /// The cause.
-    #[source]
     pub reason: TransportError,
 }
 
@@ -235,7 +234,9 @@ mod tests {
             "HTTP/1.1 200 OK\r\ncontent-length: 5000000\r\n\r\n",
         ] {
             let (result, _) = serve_once(response).await;
-            let error = result.unwrap_err().to_string();
+            let error = result.unwrap_err();
+            assert!(std::error::Error::source(&error).is_none(), "the cause would be printed twice");
+            let error = error.to_string();
             assert!(error.starts_with("no response to POST http://127.0.0.1:"), "{response:?}: {error}");
         }
     }

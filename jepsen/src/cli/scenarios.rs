@@ -29,8 +29,8 @@ pub(super) fn list() {
         }
     }
     outln!(
-        "\nRun a scenario with `trireme chaos run NAME`. Those in the first section also work with \
-         `trireme chaos attach NAME`."
+        "\nRun a scenario with `trireme chaos run NAME`. Those that use only the `log` workload and process \
+         faults also work with `trireme chaos attach NAME`."
     );
 }
 
@@ -53,8 +53,9 @@ pub(super) fn new(name: &str) -> Result<()> {
 pub(super) fn read(name: &str) -> Result<(Scenario, String)> {
     let text = match builtin_text(name) {
         Some(text) => text.to_owned(),
-        None => files::read(name.as_ref())
-            .with_context(|| format!("failed to read {name}, and {}", unknown_name(name)))?,
+        None => files::read(name.as_ref()).with_context(|| {
+            format!("{name} is neither a built-in scenario (see `trireme chaos list`) nor a readable file")
+        })?,
     };
     Ok((Scenario::parse(&text, name)?, text))
 }

@@ -39,7 +39,7 @@ pub fn coverage(scenario: &Scenario, history: &History, stats: &Stats) -> Verdic
     }
     for (kind, required) in &scenario.require.faults {
         let installed = stats.faults.get(kind.as_str()).map_or(0, |fault| fault.installed);
-        require(&mut verdict, &format!("fault `{}` installed", kind.as_str()), *required, installed);
+        require(&mut verdict, &format!("fault `{}` injected", kind.as_str()), *required, installed);
         if installed < *required {
             let skipped = history.faults.iter().filter(|fault| fault.kind == *kind);
             let mut reasons: Vec<_> = skipped.filter_map(|fault| fault.reason.as_deref()).collect();
@@ -141,7 +141,7 @@ mod tests {
             [
                 "messages acknowledged: 2 of the 3 required",
                 "responses carry no term, so queue bounds were not compared across leaders (C5)",
-                "fault `kill-all` installed: 0 of the 1 required"
+                "fault `kill-all` injected: 0 of the 1 required"
             ]
         );
     }

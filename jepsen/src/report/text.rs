@@ -54,9 +54,9 @@ fn statistics(text: &mut String, stats: &Stats) {
         ),
     );
     line("longest time without ack", format!("{:.0} ms", stats.unavailable_longest_ms));
-    line("leaders", format!("{} changes over {} terms", stats.leaders_seen, stats.terms_led));
+    line("leaders", format!("{} over {} terms", stats.leaders_seen, stats.terms_led));
     for (kind, fault) in &stats.faults {
-        let mut value = format!("{} installed", fault.installed);
+        let mut value = format!("{} injected", fault.installed);
         if fault.skipped + fault.indeterminate > 0 {
             let _ = write!(value, ", {} skipped, {} indeterminate", fault.skipped, fault.indeterminate);
         }

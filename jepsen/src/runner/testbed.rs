@@ -16,7 +16,9 @@ use rand::Rng;
 use super::access;
 use crate::fault::FaultKind;
 use crate::group::{AttachedGroup, Group, NodeAddrs, Nodes};
-use crate::scenario::{AccessMode, Backend, ClientPath, DiskKind, Scenario, Workload, WorkloadKind};
+use crate::scenario::{
+    AccessMode, BUILTIN_SCENARIOS, Backend, ClientPath, DiskKind, Scenario, Workload, WorkloadKind,
+};
 
 /// The timeout for creating or deleting a topic or a consumer group.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -124,7 +126,9 @@ impl Testbed {
     /// Returns a description of the group, and the command that repeats the run.
     pub fn describe(&self, scenario: &Scenario, seed: u64) -> (String, String) {
         let size = self.nodes.size();
-        let name = &scenario.name;
+        // Any other scenario is repeated from the copy in the output directory.
+        let is_builtin = BUILTIN_SCENARIOS.iter().any(|builtin| builtin.name == scenario.name);
+        let name = if is_builtin { &scenario.name } else { "scenario.toml" };
         match &self.group {
             Group::Started(_) if self.proxy.is_some() => (
                 format!(

@@ -30,7 +30,7 @@ pub(crate) struct Bootstrap {
 
 impl AdminCommand for Bootstrap {
     const NAME: &'static str = "bootstrap";
-    const ABOUT: &'static str = "Start an empty node with only a majority present";
+    const ABOUT: &'static str = "Let an empty node proceed without its missing peers";
     const EXAMPLES: &'static [&'static str] = &["-a 127.0.0.1:30913 --force"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {

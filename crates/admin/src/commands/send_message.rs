@@ -78,8 +78,8 @@ pub(super) fn sent(sent: &client::SendResult) -> Report {
 }
 
 /// RocketMQ's name for a send status.
-pub(super) fn status_name(status_name: SendStatus) -> &'static str {
-    match status_name {
+pub(super) fn status_name(status: SendStatus) -> &'static str {
+    match status {
         SendStatus::Ok => "SEND_OK",
         SendStatus::FlushDiskTimeout => "FLUSH_DISK_TIMEOUT",
         SendStatus::FlushSlaveTimeout => "FLUSH_SLAVE_TIMEOUT",

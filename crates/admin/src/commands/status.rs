@@ -274,10 +274,13 @@ fn problems(rows: &[NodeRow]) -> Vec<String> {
     let mut problems: Vec<String> = Vec::new();
     for row in rows {
         let subject = if row.node.is_empty() { &row.http } else { &row.node };
-        problems.extend(row.problems.iter().map(|problem| format!("{subject} of {}: {problem}", row.group)));
+        // A node that was named by its address and does not respond has no known group.
+        let subject =
+            if row.group.is_empty() { subject.clone() } else { format!("{subject} of {}", row.group) };
+        problems.extend(row.problems.iter().map(|problem| format!("{subject}: {problem}")));
     }
     let groups: BTreeSet<&str> = rows.iter().map(|row| row.group.as_str()).collect();
-    for group in groups {
+    for group in groups.into_iter().filter(|group| !group.is_empty()) {
         let is_leader = |row: &NodeRow| {
             row.group == group && row.status.as_ref().is_some_and(views::Status::is_ready_leader)
         };
@@ -360,6 +363,12 @@ mod tests {
         let rows = rows(vec![response("h:0", "g", n0), gone, response("new:1", "g", n1)]);
         assert_eq!(problems(&rows), [""; 0]);
         assert_eq!(rows.len(), 2);
+    }
+
+    #[test]
+    fn an_unreachable_node_of_an_unknown_group_is_named_by_its_address() {
+        let rows = rows(vec![("h:1".to_owned(), String::new(), Err(anyhow::anyhow!("no response")))]);
+        assert_eq!(problems(&rows), ["h:1: no response"]);
     }
 
     #[test]
