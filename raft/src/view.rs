@@ -213,7 +213,7 @@ impl View {
         let missing = self.known_commit_index.saturating_sub(self.applied_index);
         Some(match (self.stall_reason(), leader) {
             (Some(reason), _) => reason.to_owned(),
-            _ if self.is_leader() => "is the leader, but a majority has not confirmed it yet".to_owned(),
+            _ if self.is_leader() => "it is the leader, but a majority has not confirmed it yet".to_owned(),
             (_, None) => "no leader is known".to_owned(),
             (_, Some(PeerView { id, unreachable: Some(error), .. })) => {
                 format!("cannot connect to the leader, {}, at {error}", node_name(*id))

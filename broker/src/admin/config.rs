@@ -104,7 +104,7 @@ pub async fn set(
     let details = json!({"by": client.to_string(), "set": properties});
     let change = Change::SetProperties { properties, now_ms: node.now_ms() };
     node.group.submit_with(request.ticket(), vec![change]).await?;
-    node.events.record("configuration", format!("{client} set {summary}, for the whole group"), details);
+    node.events.record("configuration", format!("{client} set {summary} for the whole group"), details);
     if affects_routes {
         create::publish_routes(node).await;
     }

@@ -225,8 +225,8 @@ fn read_timing(reader: &mut Reader) -> [u64; 3] {
         reader.reject(
             &["raftHeartbeatMs", "raftElectionTimeoutMsMin", "raftElectionTimeoutMsMax"],
             format!(
-                "twice the heartbeat ({heartbeat} ms) must not exceed the lower election timeout ({min} ms), \
-                 which must be below the upper one ({max} ms)"
+                "the minimum election timeout ({min} ms) must be at least twice the heartbeat ({heartbeat} ms), \
+                 and below the maximum ({max} ms)"
             ),
         );
     }

@@ -94,7 +94,7 @@ fn changes(before: &View, after: &View) -> Vec<EventDraft> {
         let role = role_name(after.role);
         emit(
             "role",
-            format!("is a {role} in term {}", after.term),
+            format!("became {role} in term {}", after.term),
             json!({"term": after.term, "role": role}),
         );
     }
@@ -375,7 +375,7 @@ mod tests {
         };
         assert_eq!(
             describe(&View::default(), &first),
-            ["term: term 3", "role: is a follower in term 3", "leader: n1 leads in term 3"]
+            ["term: term 3", "role: became follower in term 3", "leader: n1 leads in term 3"]
         );
         assert_eq!(describe(&first, &first), [""; 0]);
         let mut next = first.clone();

@@ -50,10 +50,9 @@ async fn query_peer(node: &Node, peer: NodeId) -> Option<(NodeId, i64)> {
     }
     let response = node.group.raft.call_peer(peer, request, RESPONSE_TIMEOUT).await.ok()?;
     let now = node.monotonic();
-    let PeerResponse::Status { uptime_ms: running_ms, .. } = codec::decode::<PeerResponse>(&response).ok()?
-    else {
+    let PeerResponse::Status { uptime_ms, .. } = codec::decode::<PeerResponse>(&response).ok()? else {
         peers.defer_query(peer, now + UNSUPPORTED_BACKOFF);
         return None;
     };
-    Some((peer, skew_ms(running_ms, peers.uncorrected(started + now.saturating_sub(started) / 2))))
+    Some((peer, skew_ms(uptime_ms, peers.uncorrected(started + now.saturating_sub(started) / 2))))
 }

@@ -36,7 +36,7 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
             && bound > node.group.log.ends().min
             && let Err(error) = relocate_below(&node, term, bound).await
         {
-            warn!(%error, "failed to move half messages and popped messages forward; retrying");
+            warn!(%error, "failed to relocate half messages and popped messages; retrying");
         }
     }
 }

@@ -151,7 +151,7 @@ impl Group {
         self.is_own_disk_full() || self.reserve.is_reached_by_quorum.load(Ordering::Relaxed)
     }
 
-    /// Which pending messages may be delivered or moved forward now.
+    /// Which pending messages may be delivered or relocated now.
     pub(crate) fn release_limits(&self) -> ReleaseLimits {
         let is_full = self.is_disk_full();
         if is_full && is_active("no-disk-reserve") {

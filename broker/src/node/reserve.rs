@@ -13,9 +13,9 @@ use store::CommitlogOffset;
 /// The result of the latest disk check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskCheck {
-    /// Space is short, so all kinds of pending messages are moved forward, not just timers.
+    /// Space is short, so all kinds of pending messages are relocated, not just timers.
     pub is_short: bool,
-    /// How many segments after the oldest one may be copied forward without touching the reserve.
+    /// How many segments after the oldest one may be relocated without touching the reserve.
     pub spare_segments: u64,
 }
 
@@ -87,9 +87,9 @@ impl Reserve {
 pub struct ReleaseLimits {
     /// Messages below this offset are delivered when they are due.
     pub deliver_below: CommitlogOffset,
-    /// Timer messages below this offset are moved forward. Their delay can exceed the retention time.
+    /// Timer messages below this offset are relocated. Their delay can exceed the retention time.
     pub move_timers_below: CommitlogOffset,
-    /// Delayed, half and popped messages below this offset are moved forward.
+    /// Delayed, half and popped messages below this offset are relocated.
     pub move_below: CommitlogOffset,
 }
 

@@ -49,8 +49,8 @@ impl Ticket {
     /// Adds the sequence number to `proposal` as its last effect, whose result is empty.
     #[must_use]
     pub fn stamp(self, proposal: Proposal) -> Proposal {
-        let Some(of) = self.sequence else { return proposal };
-        let numbered = NumberedChange { id: of, effects: proposal.effects.len() as u32 };
+        let Some(id) = self.sequence else { return proposal };
+        let numbered = NumberedChange { id, effects: proposal.effects.len() as u32 };
         proposal.with_effect(codec::encode(&numbered).expect("a fixed-size record always encodes"))
     }
 }

@@ -126,7 +126,7 @@ pub async fn change_invisible_time(
 
 /// Wakes a waiting pop if the leases that just ended were blocking further messages in the queue.
 pub fn wake_if_unblocked(node: &Node, queue: &PoppedQueue) {
-    let waiters = &&node.services.pop_waiters;
+    let waiters = &node.services.pop_waiters;
     let topic = names::parts_of_pop_retry_topic(&queue.topic).map_or(&*queue.topic, |(_, topic)| topic);
     if waiters.is_empty() || !waiters.has_waiter(topic, &queue.group) {
         return;

@@ -268,7 +268,7 @@ fn append_copy(
         error => CopyError::Read(error),
     })?;
     let view = message::parse(&record)?;
-    let is_given_back = node.group.tables().is_given_back(&expired.queue, held);
+    let is_lease_returned = node.group.tables().is_lease_returned(&expired.queue, held);
     let mut stored = view.properties.clone().into_owned();
     if properties::get(&stored, properties::FIRST_POP_TIME).is_none() {
         properties::set(&mut stored, properties::FIRST_POP_TIME, &held.pop_ms.to_string());
@@ -278,7 +278,7 @@ fn append_copy(
         topic: &topic,
         queue_id: 0,
         store_host: node.config.network.store_host,
-        reconsume_times: view.reconsume_times.saturating_add(i32::from(!is_given_back)),
+        reconsume_times: view.reconsume_times.saturating_add(i32::from(!is_lease_returned)),
         prepared_transaction_offset: 0,
         ..UnitFields::copy_of(&view, &stored)
     };

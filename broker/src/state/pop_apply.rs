@@ -150,7 +150,7 @@ impl Tables {
     }
 
     /// Returns whether the consumer returned this message unprocessed.
-    pub fn is_given_back(&self, queue: &PoppedQueue, handle: LeaseHandle) -> bool {
+    pub fn is_lease_returned(&self, queue: &PoppedQueue, handle: LeaseHandle) -> bool {
         self.returned_leases.contains(queue, handle)
     }
 

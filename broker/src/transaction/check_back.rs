@@ -340,13 +340,12 @@ fn retention_ms(node: &Node) -> u64 {
 fn next_action(node: &Node, half: i64) -> Option<CheckAction> {
     let live = node.live();
     let tables = node.group.tables();
-    let HalfState::Open { half: row, source, is_topic_deleted: is_gone } = tables.half_messages().state(half)
-    else {
+    let HalfState::Open { half: row, source, is_topic_deleted } = tables.half_messages().state(half) else {
         return None;
     };
     let (checks, source) = (row.checks, source.clone());
     let give_up = |reason| Some(CheckAction::GiveUp { reason, source: source.clone(), checks });
-    if is_gone {
+    if is_topic_deleted {
         return give_up(GiveUpReason::TopicDeleted);
     }
     if checks >= live.messages.transaction_checks_max {

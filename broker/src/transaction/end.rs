@@ -181,8 +181,8 @@ fn current_state(node: &Node, decision: &Decision) -> Result<TransactionState, E
         HalfState::Open { half: row, .. } if row.commitlog_offset != decision.commitlog_offset as u64 => {
             Err(EndError::WrongOffset)
         }
-        HalfState::Open { half: row, source, is_topic_deleted: is_gone } => {
-            if decision.is_commit && (is_gone || tables.topic(&source.topic).is_none()) {
+        HalfState::Open { half: row, source, is_topic_deleted } => {
+            if decision.is_commit && (is_topic_deleted || tables.topic(&source.topic).is_none()) {
                 return Ok(TransactionState::TopicDeleted(source.topic.clone()));
             }
             let limit_ms = node.live().messages.transaction_timeout_ms.max(u64::from(row.immunity_s) * 1_000);

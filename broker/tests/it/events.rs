@@ -18,7 +18,7 @@ async fn configuration_changes_are_recorded_and_persisted() {
     client.ok(create_topic("T", 2, 4)).await;
     client.ok(Command::request(code::DELETE_TOPIC_IN_BROKER).with("topic", "T")).await;
     let expected = [
-        "set fileReservedTime=48 (was 72), for the whole group",
+        "set fileReservedTime=48 (was 72) for the whole group",
         "changed topic T: perm 6 -> 4",
         "deleted topic T",
     ];

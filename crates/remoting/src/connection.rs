@@ -151,7 +151,7 @@ impl Connection {
     pub fn oneway(&self, command: Command) -> Result<(), CallError> {
         let command = self.assign_opaque(command.oneway());
         let frame = self.encode(&command)?;
-        self.outbox.try_push(&mut Some(frame)).map_err(|push_error| self.push_error(&push_error))
+        self.outbox.try_push(&mut Some(frame)).map_err(|error| self.push_error(&error))
     }
 
     /// Assigns the request an opaque, sends it, and waits for the response, all within `timeout`. The caller
@@ -173,7 +173,7 @@ impl Connection {
         let mut guard = CallGuard { connection: self, opaque, answered: false };
         match timeout_at(deadline, self.outbox.push_request(frame)).await {
             Ok(Ok(())) => {}
-            Ok(Err(push_error)) => return Err(self.push_error(&push_error)),
+            Ok(Err(error)) => return Err(self.push_error(&error)),
             Err(_) => return Err(self.not_sent(NotSent::Timeout(timeout))),
         }
         match timeout_at(deadline, response).await {
@@ -236,8 +236,8 @@ impl Connection {
         Frame::encode(command, Vec::new()).map_err(|error| self.not_sent(NotSent::Encode(Arc::new(error))))
     }
 
-    fn push_error(&self, push_error: &PushError) -> CallError {
-        self.not_sent(match *push_error {
+    fn push_error(&self, error: &PushError) -> CallError {
+        self.not_sent(match *error {
             PushError::Closed => NotSent::Closed,
             PushError::Full { queued_bytes } => {
                 NotSent::Overloaded { queued_bytes, limit_bytes: self.outbox.bytes_max() }

@@ -205,7 +205,7 @@ impl FenceTask {
                 let hint = if tried.is_empty() { "" } else { ", or correct dLegerPeers; tried " };
                 let text = format!(
                     "waiting for {missing}: this node cannot vote until it has contacted every member \
-                     once; start them{hint}{}",
+                     once; start the missing members{hint}{}",
                     tried.join(", ")
                 );
                 warn!(node, missing, "{text}");

@@ -117,9 +117,9 @@ impl Network {
     }
 
     /// Fences this node after a peer's record has shown that its disk was rolled back.
-    pub(super) fn handle_own_rollback(&self, detected_by: NodeId, handle_own_rollback: Rollback) {
+    pub(super) fn handle_own_rollback(&self, detected_by: NodeId, rollback: Rollback) {
         let text = format!(
-            "{} has seen a newer state of this node: {handle_own_rollback}. This node is fenced, and will \
+            "{} has seen a newer state of this node: {rollback}. This node is fenced, and will \
              be refilled once it has contacted every other member",
             node_name(detected_by)
         );

@@ -31,20 +31,14 @@ impl Network {
             Response::Report {
                 last,
                 term,
-                is_new_directory: is_newborn,
+                is_new_directory,
                 group_id,
                 is_forced,
                 voters,
-                record_of_caller: remembers,
-            } => Ok(PeerReport {
-                last,
-                term,
-                is_new_directory: is_newborn,
-                group_id,
-                is_forced,
-                voters,
-                record_of_caller: remembers,
-            }),
+                record_of_caller,
+            } => {
+                Ok(PeerReport { last, term, is_new_directory, group_id, is_forced, voters, record_of_caller })
+            }
             other => Err(no_response(other.into_unexpected().to_string())),
         }
     }

@@ -123,9 +123,9 @@ impl Server {
         None
     }
 
-    async fn serve_connection(&self, serve_connection: Connection) {
-        let (network, from) = (&self.network, serve_connection.peer);
-        let opened = match timeout(HELLO_TIMEOUT, network.secure_inbound(serve_connection)).await {
+    async fn serve_connection(&self, connection: Connection) {
+        let (network, from) = (&self.network, connection.peer);
+        let opened = match timeout(HELLO_TIMEOUT, network.secure_inbound(connection)).await {
             Ok(Ok(opened)) => opened,
             Ok(Err(AcceptError::Silent)) | Err(_) => return debug!(%from, "the connection sent no data"),
             Ok(Err(reason)) => return network.warn_throttled(format!("dropped {}: {reason}", from.ip())),

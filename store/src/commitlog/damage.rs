@@ -279,15 +279,11 @@ impl LogReader {
     ///
     /// # Errors
     /// If the range is damaged, which is also recorded.
-    pub(crate) fn read_verified(&self, read_verified: &LogRange) -> Result<Bytes, ReadError> {
-        let bytes = read_verified
-            .end
-            .0
-            .checked_sub(read_verified.start.0)
-            .and_then(|bytes| u32::try_from(bytes).ok());
-        let (offset, end) = (read_verified.start, read_verified.end);
+    pub(crate) fn read_verified(&self, range: &LogRange) -> Result<Bytes, ReadError> {
+        let bytes = range.end.0.checked_sub(range.start.0).and_then(|bytes| u32::try_from(bytes).ok());
+        let (offset, end) = (range.start, range.end);
         let slice = self.slice(offset, bytes.ok_or(ReadError::AcrossSegments { offset, end })?)?;
-        self.shared.verify_range(read_verified, &slice).map_err(|source| {
+        self.shared.verify_range(range, &slice).map_err(|source| {
             self.shared.report_damage(offset.0, &source.to_string());
             ReadError::Range { source: Box::new(source) }
         })?;

@@ -156,12 +156,12 @@ impl Maintenance {
     }
 
     /// Makes a purge durable, and then deletes the files it made obsolete.
-    pub(super) fn on_purged(&self, on_purged: PurgeTask) {
+    pub(super) fn on_purged(&self, task: PurgeTask) {
         match &self.tasks {
-            None => finish_purge(&self.shared, &on_purged),
+            None => finish_purge(&self.shared, &task),
             // If the worker is gone, the next startup deletes the files.
             Some(tasks) => {
-                tasks.send(Task::Purged(on_purged));
+                tasks.send(Task::Purged(task));
             }
         }
     }

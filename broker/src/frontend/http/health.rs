@@ -48,8 +48,7 @@ pub async fn readyz(State(node): State<Arc<Node>>) -> Response {
     let (is_ready, reason) = if is_waiting_for_members(&node, &view) {
         (true, Some("the group bootstraps once every member has been started; start the others".to_owned()))
     } else {
-        let disk_full =
-            || node.group.is_disk_full().then(|| "the disk is full: sends are refused".to_owned());
+        let disk_full = || node.group.is_disk_full().then(|| "the disk is full; rejecting sends".to_owned());
         let reason = view.behind_reason().or_else(disk_full);
         (reason.is_none(), reason)
     };

@@ -66,7 +66,7 @@ struct CallResult {
 
 /// Background task that forwards sends to the leader until the node shuts down.
 pub async fn run(node: Arc<Node>) {
-    let sequencer = &&node.services.sequencer;
+    let sequencer = &node.services.sequencer;
     // Bounded by `FRAMES_IN_FLIGHT_MAX`.
     let (results_tx, mut results_rx) = mpsc::unbounded_channel::<CallResult>();
     let mut stream = ForwardStream::default();
@@ -90,7 +90,7 @@ pub async fn run(node: Arc<Node>) {
 impl ForwardStream {
     fn send(&mut self, node: &Arc<Node>, results_tx: &mpsc::UnboundedSender<CallResult>) {
         let LeaderLocation::Remote(leader) = LeaderLocation::current(&node.group) else { return };
-        let sequencer = &&node.services.sequencer;
+        let sequencer = &node.services.sequencer;
         // Reset before checking the window, which calls to a hung leader would otherwise fill until they time
         // out.
         if self.term < leader.term {

@@ -50,9 +50,9 @@ pub async fn run(node: Arc<Node>) {
 /// outcome of the others is unknown.
 fn expire(node: &Arc<Node>) {
     let (in_flight, queued) = node.services.sequencer.lock().take_expired(node.monotonic());
-    for Bundle { sends, encoded: to_leader, .. } in in_flight {
+    for Bundle { sends, encoded, .. } in in_flight {
         for send in sends {
-            if to_leader.is_some() {
+            if encoded.is_some() {
                 send.reject(node, no_leader());
             } else {
                 send.report_unknown(node, "the message did not reach a quorum in time");
@@ -81,7 +81,7 @@ fn is_term_settled(group: &Group, term: u64) -> bool {
 
 /// Resolves the in-flight sends if their term has ended.
 fn settle(node: &Arc<Node>) {
-    let sequencer = &&node.services.sequencer;
+    let sequencer = &node.services.sequencer;
     let (term, has_in_flight) = {
         let state = sequencer.lock();
         (state.term(), state.has_in_flight())
@@ -97,24 +97,27 @@ fn settle(node: &Arc<Node>) {
     // Read this after the applied index, so that it is at least as recent.
     let last_stored = state.last_stored().max(sequencer.applied.last_sequence().unwrap_or_default());
     let has_gap = state.has_skipped(sequencer.applied.gaps()) && !is_active("settled-across-snapshot");
-    let (mut applied, mut rejected, mut lost, mut retries) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let (mut applied, mut rejected, mut unknown, mut retries) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let (in_flight, mut last_stored_by_client) = (state.take_in_flight(), state.take_completed_early());
-    for Bundle { first_sequence: first, sends, .. } in &in_flight {
-        for (send, sequence) in
-            sends.iter().zip(*first..).filter(|(_, sequence)| sequencer.applied.find(*sequence).is_some())
+    for Bundle { first_sequence, sends, .. } in &in_flight {
+        for (send, sequence) in sends
+            .iter()
+            .zip(*first_sequence..)
+            .filter(|(_, sequence)| sequencer.applied.find(*sequence).is_some())
         {
             let last = last_stored_by_client.entry(send.payload.client).or_default();
             *last = sequence.max(*last);
         }
     }
-    for Bundle { first_sequence: first, sends, encoded: to_leader, .. } in in_flight {
+    for Bundle { first_sequence, sends, encoded, .. } in in_flight {
         let mut to_retry = Vec::new();
-        for (mut send, sequence) in sends.into_iter().zip(first..) {
+        for (mut send, sequence) in sends.into_iter().zip(first_sequence..) {
             let stored = sequencer.applied.find(sequence).filter(|_| !is_active("sent-again-unasked"));
             if let Some(receipt) = stored {
                 applied.push((send, receipt));
-            } else if has_gap && to_leader.is_none() {
-                lost.push(send);
+            } else if has_gap && encoded.is_none() {
+                unknown.push(send);
             } else if send.received_at + FORWARD_TIMEOUT <= now {
                 rejected.push((send, no_leader()));
             } else if sequence >= last_stored
@@ -143,7 +146,7 @@ fn settle(node: &Arc<Node>) {
         stored = applied.len(),
         retries = retries.iter().map(|queued| queued.sends.len()).sum::<usize>(),
         rejected = rejected.len(),
-        unknown = lost.len(),
+        unknown = unknown.len(),
         "settled in-flight sends after a leader change"
     );
     if is_active("gate-open-early") {
@@ -156,7 +159,7 @@ fn settle(node: &Arc<Node>) {
     for (send, rejection) in rejected {
         send.reject(node, rejection);
     }
-    for send in lost {
+    for send in unknown {
         send.report_unknown(node, "this node missed the leader change");
     }
     if !applied.is_empty() {
@@ -177,7 +180,7 @@ async fn acknowledge_applied(node: Arc<Node>, applied: Vec<(PendingSend, raft::R
 
 /// Submits queued sends in order. If it has to stop before the queue is empty, returns the reason.
 fn drain_queue(node: &Arc<Node>) -> Option<WaitReason> {
-    let sequencer = &&node.services.sequencer;
+    let sequencer = &node.services.sequencer;
     while LeaderLocation::current(&node.group) != LeaderLocation::Unknown {
         let QueuedBundle { sends, deadline, .. } = sequencer.lock().dequeue()?;
         if let Err((sends, reason)) = try_submit(node, sends, true) {

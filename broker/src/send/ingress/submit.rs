@@ -105,7 +105,7 @@ fn submit_remote(
         }
     };
     let stored_bytes = sends.iter().map(|send| send.payload.estimated_bytes()).sum();
-    let sequencer = &&node.services.sequencer;
+    let sequencer = &node.services.sequencer;
     let mut state = sequencer.lock();
     if !sequencer.admits(&mut state, term, is_dequeued) {
         return Err((sends, WaitReason::Closed));
@@ -125,7 +125,7 @@ fn submit_local(
 ) -> Result<(), (Vec<PendingSend>, WaitReason)> {
     let mut builder = propose::build(node, term, sends.iter().map(|send| &send.payload));
     let staged = respond_to_unstaged(node, sends, &mut builder.plans);
-    let sequencer = &&node.services.sequencer;
+    let sequencer = &node.services.sequencer;
     let mut state = sequencer.lock();
     if !staged.is_empty() && !sequencer.admits(&mut state, term, is_dequeued) {
         return Err((staged, WaitReason::Closed));
@@ -186,7 +186,7 @@ async fn await_commit(
     proposed: InFlightProposal,
     plans: Vec<SendPlan>,
 ) {
-    let sequencer = &&node.services.sequencer;
+    let sequencer = &node.services.sequencer;
     match proposed.committed(node).await {
         Ok(mut committed) => {
             let last = first + plans.len() as u64 - 1;

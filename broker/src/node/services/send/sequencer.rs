@@ -47,7 +47,7 @@ pub struct Bundle {
 /// A bundle encoded for forwarding to the leader.
 pub struct EncodedBundle {
     pub bytes: Bytes,
-    /// Estimated size of the send's messages in the log, which can be far larger for batches.
+    /// Estimated size of the sends' messages in the log, which can be far larger for batches.
     pub stored_bytes: usize,
 }
 
