@@ -191,7 +191,7 @@ fn rejects_invalid_combinations() {
         (group("raftHeartbeatMs=150"), "twice the heartbeat (150 ms)"),
         (
             group("raftElectionTimeoutMsMin=900\nraftElectionTimeoutMsMax=900"),
-            "must be below the upper one (900 ms)",
+            "and below the maximum (900 ms)",
         ),
         ("brokerRole=SLAVE\nbrokerId=1".to_owned(), "master-slave replication is not supported"),
         ("aclEnable=true".to_owned(), "file-based ACL is not supported"),

@@ -126,6 +126,6 @@ async fn a_replayed_handshake_is_rejected() {
     let (recorded, ()) = tokio::join!(tokio::time::timeout(2 * WAIT_TIMEOUT, relay), transfer);
     let mut n0 = attacker.connect().await;
     n0.writer.write_all(&recorded.unwrap()).await.unwrap();
-    attacker.wait_for_log("no TLS: cannot decrypt").await;
+    attacker.wait_for_log("TLS handshake failed: cannot decrypt").await;
     attacker.group.cluster.finish().await.unwrap();
 }
