@@ -45,7 +45,7 @@ impl AdminCommand for BrokerConsumeStats {
             ("queueId", "Queue"),
             ("brokerOffset", "Broker offset"),
             ("consumerOffset", "Consumer offset"),
-            ("diff", "Lag"),
+            ("diff", "Waiting"),
             ("lastTime", "Last consumed"),
         ]);
         for (group, topics) in stats.consume_stats_list.iter().flatten() {

@@ -120,7 +120,7 @@ fn load_table(nodes: &[Value]) -> Table {
         ("role", "Role"),
         ("inTps", "In/s (queue)"),
         ("outTps", "Out/s (queue)"),
-        ("earliestMessageHours", "Oldest (h)"),
+        ("earliestMessageHours", "Keeps h"),
         ("diskRatio", "Disk"),
         ("active", "Active"),
     ]);

@@ -91,7 +91,7 @@ impl AdminCommand for Producers {
             ("remoteIP", "Address"),
             ("language", "Language"),
             ("version", "Version"),
-            ("lastUpdated", "Last heartbeat"),
+            ("lastUpdated", "Last heard"),
         ]);
         for (group, producers) in &table.data {
             for client in producers {

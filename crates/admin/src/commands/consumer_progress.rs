@@ -69,7 +69,7 @@ async fn group_progress(
         ("brokerOffset", "Broker offset"),
         ("consumerOffset", "Consumer offset"),
         ("clientId", "Client"),
-        ("diff", "Lag"),
+        ("diff", "Waiting"),
         ("inflight", "In flight"),
         ("lastTime", "Last consumed"),
     ]);
@@ -139,7 +139,7 @@ async fn all_groups(admin: &Admin) -> anyhow::Result<Report> {
         ("type", "Type"),
         ("model", "Model"),
         ("tps", "Consumed/s"),
-        ("diffTotal", "Lag"),
+        ("diffTotal", "Waiting"),
     ]);
     let mut topics = admin.topics().await?;
     topics.sort();

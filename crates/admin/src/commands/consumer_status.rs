@@ -106,9 +106,9 @@ fn clients(all: &Map<String, Value>) -> Table {
         ("clientId", "Client"),
         ("version", "Version"),
         ("type", "Type"),
-        ("orderly", "Orderly"),
+        ("orderly", "In order"),
         ("start", "Started"),
-        ("subscriptions", "Subscriptions"),
+        ("subscriptions", "Subscribes"),
         ("error", "Error"),
     ]);
     for (client, info) in all {
@@ -144,8 +144,8 @@ fn queues(all: &Map<String, Value>) -> Table {
         ("topic", "Topic"),
         ("brokerName", "Broker"),
         ("queueId", "Queue"),
-        ("commitOffset", "Commit offset"),
-        ("cachedMsgCount", "Cached"),
+        ("commitOffset", "Consumed up to"),
+        ("cachedMsgCount", "Waiting in it"),
         ("lastPull", "Last pull"),
         ("lastConsume", "Last consumed"),
     ]);

@@ -33,8 +33,8 @@ async fn followers(context: &Context, target: &Target) -> anyhow::Result<Report>
         let status = admin.ha_status_at(&addr).await?;
         let mut table = Table::new(&[
             ("addr", "Follower"),
-            ("slaveAckOffset", "Acked offset"),
-            ("diff", "Lag (bytes)"),
+            ("slaveAckOffset", "Has up to"),
+            ("diff", "Behind, bytes"),
             ("inSync", "In sync"),
             ("transferredByteInSecond", "Bytes/s"),
         ]);

@@ -52,7 +52,7 @@ impl AdminCommand for Leader {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let consistency = if self.local { Consistency::Local } else { Consistency::Quorum };
         let mut table = Table::new(&[
-            ("asked", "Queried"),
+            ("asked", "Asked"),
             ("group", "Group"),
             ("leader", "Leader"),
             ("addr", "Address"),

@@ -69,11 +69,11 @@ fn first_offset(body: &Value, index: i64) -> i64 {
 
 fn report(body: &Value, addr: &str, index: i64, is_filtered: bool) -> Report {
     let mut table = Table::new(&[
-        ("index", "Queue offset"),
+        ("index", "Place"),
         ("physicOffset", "Commitlog offset"),
         ("physicSize", "Bytes"),
         ("tagsCode", "Tag hash"),
-        ("eval", "Matches"),
+        ("eval", "Passes"),
     ]);
     for (queue_offset, entry) in
         (first_offset(body, index)..).zip(body["queueData"].as_array().into_iter().flatten())

@@ -54,7 +54,7 @@ impl CheckMsgSendRt {
             ("brokerName", "Broker"),
             ("queueId", "Queue"),
             ("sendResult", "Sent"),
-            ("rtMs", "Latency (ms)"),
+            ("rtMs", "Time ms"),
             ("error", "Error"),
         ]);
         let queues = producer.queues(&self.topic).await?;
@@ -115,7 +115,7 @@ impl AdminCommand for SendMsgStatus {
 impl SendMsgStatus {
     async fn send_all(&self, context: &Context, producer: &Producer) -> anyhow::Result<Report> {
         let mut table = Table::new(&[
-            ("rtMs", "Latency (ms)"),
+            ("rtMs", "Time ms"),
             ("sendStatus", "Result"),
             ("msgId", "Message id"),
             ("offsetMsgId", "Offset message id"),
@@ -210,7 +210,7 @@ impl ClusterRt {
         let mut table = Table::new(&[
             ("cluster", "Cluster"),
             ("brokerName", "Broker"),
-            ("avgRtMs", "Average (ms)"),
+            ("avgRtMs", "Average ms"),
             ("successCount", "Sent"),
             ("failCount", "Failed"),
             ("error", "Last error"),

@@ -30,7 +30,7 @@ impl AdminCommand for StatsAll {
         let mut table = Table::new(&[
             ("topic", "Topic"),
             ("consumerGroup", "Consumer group"),
-            ("accumulation", "Lag"),
+            ("accumulation", "Waiting"),
             ("inTps", "In/s"),
             ("outTps", "Out/s"),
             ("inMsg24Hour", "In, 24 h"),

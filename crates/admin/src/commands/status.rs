@@ -44,10 +44,10 @@ impl AdminCommand for Status {
             ("commitIndex", "Committed"),
             ("appliedIndex", "Applied"),
             ("lagEntries", "Lag"),
-            ("lastContactMs", "Contact (ms)"),
+            ("lastContactMs", "Contact ms"),
             ("diskUsedPercent", "Disk %"),
             ("flush", "Flush"),
-            ("error", "Problems"),
+            ("error", "Wrong"),
         ]);
         for row in &rows {
             let status = row.status.as_ref();

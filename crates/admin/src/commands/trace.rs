@@ -45,7 +45,7 @@ impl AdminCommand for QueryMsgTraceById {
             ("group", "Group"),
             ("clientHost", "Client"),
             ("time", "Time"),
-            ("costMs", "Duration (ms)"),
+            ("costMs", "Took ms"),
             ("status", "Status"),
         ]);
         let mut records = Vec::new();

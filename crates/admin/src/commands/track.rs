@@ -20,7 +20,7 @@ pub(super) async fn with_track(
 ) -> anyhow::Result<Report> {
     let admin = context.admin().await?;
     let mut sections = vec![("message", Report::fields(report::message_value(message, charset)))];
-    let mut table = Table::new(&[("consumerGroup", "Consumer group"), ("track", "State")]);
+    let mut table = Table::new(&[("consumerGroup", "Consumer group"), ("track", "Has it")]);
     // A deleted topic has no groups, but the message is still worth showing.
     for group in admin.groups_of_topic(&message.topic).await.unwrap_or_default() {
         let mut track = track(admin, message, &group).await.unwrap_or_else(|error| error.to_string());

@@ -44,7 +44,7 @@ impl AdminCommand for AddWritePerm {
 
 fn table(broker: &str, counts: Vec<(String, i32)>) -> Report {
     let mut table =
-        Table::new(&[("namesrv", "Name server"), ("topics", "Topics affected"), ("brokerName", "Broker")]);
+        Table::new(&[("namesrv", "Name server"), ("topics", "Topics concerned"), ("brokerName", "Broker")]);
     for (addr, count) in counts {
         table.push(vec![json!(addr), json!(count), json!(broker)]);
     }

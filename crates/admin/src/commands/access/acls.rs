@@ -136,7 +136,7 @@ fn table(acls: Vec<AclInfo>) -> Report {
         ("policyType", "Type"),
         ("resource", "Resource"),
         ("actions", "Actions"),
-        ("sourceIps", "Source"),
+        ("sourceIps", "From"),
         ("decision", "Decision"),
     ]);
     for acl in acls {

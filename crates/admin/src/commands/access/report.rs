@@ -58,10 +58,10 @@ impl AdminCommand for AccessReport {
             ("user", "User"),
             ("addr", "Address"),
             ("clientId", "Client"),
-            ("asks", "Request"),
+            ("asks", "Asks"),
             ("count", "Count"),
-            ("last", "Last seen"),
-            ("reason", "Reason"),
+            ("last", "Last"),
+            ("reason", "Why"),
         ]);
         for denial in &status.denials {
             let user = if denial.user.is_empty() { "(none)" } else { &denial.user };
