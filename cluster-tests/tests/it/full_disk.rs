@@ -42,7 +42,11 @@ async fn a_group_frees_its_disks_although_waiting_messages_pin_the_oldest_segmen
     // Another program fills the remaining space completely.
     (0..3).for_each(|id| cluster.fill_disk(id).unwrap());
     let force = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body("cleanFileForciblyEnable=true");
-    client.call_ok(&addr, force, REQUEST_TIMEOUT).await.unwrap();
+    // The leader whose disk filled first may still be transferring leadership.
+    eventually("the setting to be accepted", RECOVERY_TIMEOUT, async || {
+        client.call_ok(&addr, force.clone(), REQUEST_TIMEOUT).await.ok()
+    })
+    .await;
 
     eventually("sends to resume", RECOVERY_TIMEOUT, async || (send().await == Outcome::Acked).then_some(()))
         .await;
