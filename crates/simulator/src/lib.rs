@@ -3,11 +3,11 @@
 //! The nodes run on one thread, in simulated time, on simulated disks and links. Every random choice comes
 //! from one seed, so a failing run can be replayed exactly.
 //!
-//! This crate has the parts that do not depend on what the nodes run: the [`Cluster`] and its faults, the
-//! [`Ledger`] of acknowledged writes, and the functions that run seeds. `raft` and `broker` each implement
-//! [`System`], and add their own clients, fault schedules and checks. See `docs/internals/testing.md`.
+//! This crate has the parts that do not depend on what the nodes run: the `Cluster` and its faults, the
+//! `Ledger` of acknowledged writes, and the functions that run seeds. `raft` and `broker` each implement
+//! `System`, and add their own clients, fault schedules and checks. See `docs/internals/testing.md`.
 //!
-//! The regression seeds depend on the order of random draws. A new draw from [`Cluster::rng`] changes what
+//! The regression seeds depend on the order of random draws. A new draw from `Cluster::rng` changes what
 //! every seed does.
 
 #![cfg(feature = "enabled")]

@@ -14,7 +14,7 @@ pub const CLUSTER_NAME: &str = "RaftCluster";
 /// The `brokerName` of every test cluster.
 pub const GROUP_NAME: &str = "RaftNode00";
 
-/// The configuration of a [`Cluster`].
+/// The configuration of a [`Cluster`](super::Cluster).
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
     /// The test's name, which becomes part of the directory name.
