@@ -54,7 +54,10 @@ pub fn build(targets: &[&str]) -> Result<PathBuf> {
     cargo.arg("--profile").arg(if profile == "debug" { "test".as_ref() } else { profile });
     // Cargo exports these to tests. Some build scripts watch them, so passing them on would cause a rebuild.
     for (name, _) in std::env::vars_os() {
-        if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"]
+            .iter()
+            .any(|prefix| name.to_string_lossy().starts_with(prefix))
+        {
             cargo.env_remove(name);
         }
     }
