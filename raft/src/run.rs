@@ -47,7 +47,7 @@ use crate::warnings::Warnings;
 /// Timeout for the checkpoint at shutdown. Without that checkpoint, the next start just has more to replay.
 const FINAL_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Runs a node on this thread until it is told to stop. Sends the result of the startup to `started`.
+/// Runs a node on this thread until shutdown is requested. Sends the result of the startup to `started`.
 pub(crate) fn run(
     config: NodeConfig,
     platform: &Platform,
@@ -443,7 +443,7 @@ fn identity_error(source: std::io::Error) -> StartError {
     StartError::File { what: "the identity of this directory".into(), source }
 }
 
-/// Runs until told to stop. For a clean shutdown, returns its result so far.
+/// Runs until shutdown is requested. For a clean shutdown, returns its result so far.
 async fn run_until_stopped(
     raft: &RaftHandle,
     files: &Files,

@@ -13,7 +13,7 @@ use crate::parent_watch;
 
 /// A child that ran for this long did not fail at startup.
 const STABLE_UPTIME: Duration = Duration::from_secs(5);
-/// Long enough for the other nodes to elect a leader, so that whoever killed the node can watch the failover.
+/// Long enough for the other nodes to elect a leader, so that the user can watch the failover.
 const NODE_RESTART_DELAY: Duration = Duration::from_secs(3);
 /// The delay after the second quick exit in a row. It doubles with each further one, up to the maximum.
 const BACKOFF_MIN: Duration = Duration::from_millis(250);

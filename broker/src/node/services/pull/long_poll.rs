@@ -1,6 +1,6 @@
 //! Long polling: the table of held pulls, indexed by queue.
 //!
-//! This is pure bookkeeping over a payload `P`, and the caller passes in the time. Whoever removes a pull
+//! This is pure bookkeeping over a payload `P`, and the caller passes in the time. Code that removes a pull
 //! from the table must respond to it.
 //!
 //! Two rules prevent lost wakeups. A pull is woken only after its message is visible to readers, and the
