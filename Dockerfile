@@ -1,0 +1,30 @@
+# The Trireme image: one binary and its shared libraries, without a shell. docs/docker.md describes it.
+#   docker build -t trireme .
+
+FROM rust:1.95-bookworm AS compile
+WORKDIR /src
+COPY . .
+RUN cargo build --release --locked --package trireme \
+    && deploy/image/stage target/release/trireme /staged
+
+# To skip compilation, run deploy/image/stage on a binary, and pass the directory as `--build-context staged=DIR`.
+FROM scratch AS staged
+COPY --from=compile /staged /
+
+FROM scratch
+LABEL org.opencontainers.image.title="Trireme" \
+      org.opencontainers.image.description="A RocketMQ-compatible message broker, replicated with Raft" \
+      org.opencontainers.image.licenses="Apache-2.0"
+COPY --from=staged /system /
+COPY --from=staged --chown=3000:3000 /data /var/lib
+ENV PATH=/usr/bin \
+    HOME=/var/lib/trireme \
+    TRIREME_ADVERTISE=127.0.0.1
+# Numeric, so that Kubernetes can verify runAsNonRoot. RocketMQ's image uses the same id.
+USER 3000:3000
+WORKDIR /var/lib/trireme
+VOLUME /var/lib/trireme
+# The name server and the proxy of `trireme up`.
+EXPOSE 9876 30901
+ENTRYPOINT ["trireme"]
+CMD ["up"]

@@ -1,0 +1,138 @@
+"""A container network: one network namespace per host, routed through the test's own, with DNS and NAT."""
+
+import itertools
+import pathlib
+import signal
+import socket
+import subprocess
+import threading
+
+from suite.waiting import wait_for
+
+from .tools import run, scratch
+
+GATEWAY = "10.88.0.1"
+SUBNET = "10.88.0.0/16"
+# Never reused, so that no test sees another's stale connections.
+HOST_NUMBERS = itertools.count(2)
+
+
+class Host:
+    """A network namespace with an address that no other host has had."""
+
+    def __init__(self) -> None:
+        number = next(HOST_NUMBERS)
+        self.name = f"host{number}"
+        self.address = f"10.88.{number // 256}.{number % 256}"
+        self.namespace = pathlib.Path("/run/netns") / self.name
+        run("ip", "-batch", "-", stdin=f"""
+            netns add {self.name}
+            link add {self.name} type veth peer name eth0 netns {self.name}
+            address add {GATEWAY}/32 dev {self.name}
+            link set {self.name} up
+            route add {self.address} dev {self.name}""")
+        run("ip", "-netns", self.name, "-batch", "-", stdin=f"""
+            link set lo up
+            address add {self.address}/32 dev eth0
+            link set eth0 up
+            route add default via {GATEWAY} dev eth0 onlink""")
+
+    def remove(self) -> None:
+        """Unplugs the host. Packets to its address are then dropped without an error."""
+        if self.namespace.exists():
+            run("ip", "-batch", "-", stdin=f"link delete {self.name}\nnetns delete {self.name}")
+
+
+class Network:
+    """The hosts' router and DNS server. Only one can exist at a time. The test's own processes use that DNS server too.
+
+    With `isolated`, the test's own processes reach hosts through forwarded ports only, as with Docker Desktop.
+    """
+
+    def __init__(self, isolated: bool = False) -> None:
+        self.isolated = isolated
+        self.hosts: list[Host] = []
+        self.records: dict[str, list[str]] = {}
+        self.forwards: dict[tuple[str, int], list[tuple[str, int]]] = {}
+        self.lock = threading.Lock()
+        self.generations = itertools.count()
+        # A link that leads nowhere, for the addresses that no host has.
+        run("ip", "-batch", "-", stdin=f"""
+            link add void type veth peer name void-end
+            link set void arp off up
+            link set void-end up
+            address add {GATEWAY}/16 dev void
+            route add default dev void""")
+        for setting in ("ip_forward", "conf/all/route_localnet"):
+            pathlib.Path("/proc/sys/net/ipv4", setting).write_text("1")
+        self.hosts_file = scratch("dns") / "hosts"
+        self.dns = subprocess.Popen(["dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file", "--user=root", "--no-resolv",
+                                     "--no-hosts", "--local=/#/", "--bind-interfaces", f"--listen-address={GATEWAY}",
+                                     f"--addn-hosts={self.hosts_file}"])
+        self.publish_records(reload=False)
+        self.apply_rules()
+
+    def close(self) -> None:
+        """Removes the network and its hosts."""
+        self.dns.kill()
+        self.dns.wait()
+        for host in self.hosts:
+            host.remove()
+        run("nft", "flush", "ruleset")
+        run("ip", "link", "delete", "void")
+
+    def add_host(self) -> Host:
+        """Adds a host with a new address."""
+        host = Host()
+        self.hosts.append(host)
+        return host
+
+    def set_record(self, name: str, addresses: list[str]) -> None:
+        """Makes a name resolve to these addresses. With none, the name does not exist."""
+        with self.lock:
+            if self.records.get(name, []) != addresses:
+                self.records[name] = addresses
+                self.publish_records(reload=True)
+
+    def forward(self, address: str, port: int, targets: list[tuple[str, int]]) -> None:
+        """Sends new connections for an address and port to a random target, or refuses them if there is none.
+
+        Established connections keep their target. This is how Docker publishes a port, and how kube-proxy implements a Service.
+        """
+        with self.lock:
+            if self.forwards.get((address, port)) != targets:
+                self.forwards[address, port] = targets
+                self.apply_rules()
+
+    def publish_records(self, reload: bool) -> None:
+        """Writes the records, and waits until the DNS server serves them."""
+        marker = f"generation-{next(self.generations)}.test"
+        lines = [f"{address} {name}\n" for name, addresses in self.records.items() for address in addresses]
+        self.hosts_file.write_text("".join(lines) + f"{GATEWAY} {marker}\n")
+        if reload:
+            self.dns.send_signal(signal.SIGHUP)
+        wait_for("the DNS server to load its records", lambda: socket.gethostbyname(marker), 30)
+
+    def apply_rules(self) -> None:
+        """Replaces the packet filter rules atomically."""
+        translate, refuse, hairpin = [], [], []
+        for (address, port), targets in self.forwards.items():
+            match = f"ip daddr {address} tcp dport {port}"
+            if not targets:
+                refuse.append(f"{match} ct state new reject with tcp reset")
+            for index, (target, target_port) in enumerate(targets):
+                translate.append(f"{match} numgen random mod {len(targets) - index} == 0 dnat to {target}:{target_port}")
+                hairpin.append(f"ip saddr {target} ip daddr {target} masquerade")
+        isolate = [f"ip daddr {SUBNET} ip daddr != {GATEWAY} ct state new ct status & dnat == 0 reject"] if self.isolated else []
+        chains = [
+            ("nat", "prerouting", -100, translate),
+            ("nat", "output", -100, translate),
+            ("nat", "postrouting", 100, [f"ip saddr 127.0.0.0/8 ip daddr {SUBNET} masquerade", *hairpin]),
+            ("filter", "forward", 0, refuse),
+            ("filter", "output", 0, refuse + isolate),
+        ]
+        lines = ["flush ruleset", "add table ip network"]
+        for kind, hook, priority, rules in chains:
+            lines.append(f"add chain ip network {kind}_{hook} {{ type {kind} hook {hook} priority {priority}; }}")
+            lines += [f"add rule ip network {kind}_{hook} {rule}" for rule in rules]
+        run("nft", "--file", "-", stdin="\n".join(lines) + "\n")
