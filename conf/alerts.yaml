@@ -125,7 +125,9 @@ groups:
       - alert: TriremeLeaderFlapping
         expr: |
           changes(
-            max by (job, namespace, cluster, exported_cluster, node_id) (rocketmq_raft_term and rocketmq_raft_ready == 1)[15m:15s]
+            max by (job, namespace, cluster, exported_cluster, node_id) (
+              rocketmq_raft_term and rocketmq_raft_ready == 1
+            )[15m:15s]
           ) > 6
         labels: {severity: warning}
         annotations:
@@ -248,7 +250,8 @@ groups:
             or 0 * max by (job, namespace, cluster, exported_cluster, node_id, consumer_group) (
               last_over_time(rocketmq_send_to_dlq_messages_total{peer_id!=""}[5m])
             )
-            and on (job, namespace, cluster, exported_cluster, node_id) max_over_time(rocketmq_raft_ready[5m] offset 1h) == 1
+            and on (job, namespace, cluster, exported_cluster, node_id)
+              max_over_time(rocketmq_raft_ready[5m] offset 1h) == 1
           ) > 0
         labels: {severity: warning}
         annotations:
@@ -342,6 +345,18 @@ groups:
             The certificate of node {{ $labels.peer_id }} of group {{ $labels.node_id }} expires within two days, or
             has expired.
           runbook_url: docs/troubleshooting.md#a-certificate-is-about-to-expire
+
+      # A hold is normal while no higher level is available, since it then waits for the next upgrade.
+      - alert: TriremeUpgradeNotFinalized
+        expr: |
+          min by (job, namespace, cluster, exported_cluster, node_id) (rocketmq_raft_supported_feature_level)
+          > max by (job, namespace, cluster, exported_cluster, node_id) (rocketmq_raft_feature_level)
+          and on (job, namespace, cluster, exported_cluster, node_id) rocketmq_raft_feature_level_held == 1
+        for: 7d
+        labels: {severity: warning}
+        annotations:
+          summary: Group {{ $labels.node_id }} was upgraded a week ago, but its feature level is still held.
+          runbook_url: docs/troubleshooting.md#an-upgrade-was-not-finalized
 
       # Catches the alarms that have no rule of their own. It stays quiet while another alert explains them.
       - alert: TriremeNodeAlarm
