@@ -19,6 +19,8 @@ pub struct Config {
     /// Whether either was set explicitly. If not, the name server starts without HTTP when that port is in
     /// use.
     pub http_is_required: bool,
+    /// `httpNames` (extension): the host names under which the HTTP API accepts changes. Default none.
+    pub http_names: Vec<String>,
     /// `kvConfigPath`: the KV config file. Default `$HOME/namesrv/kvConfig.json`.
     pub kv_config_path: PathBuf,
     /// `scanNotActiveBrokerInterval`: how often to check for expired brokers. Default 5,000 ms.
@@ -142,6 +144,7 @@ impl Config {
         if http_bind == bind && http_port == port && port != 0 {
             reader.reject(&["listenPort", "httpPort"], "these must be different ports");
         }
+        let http_names = reader.host_names("httpNames");
         let kv_config_path = reader.path("kvConfigPath", &Path::new(home).join("namesrv/kvConfig.json"));
         if kv_config_path.as_os_str().is_empty() {
             reader.reject_value("kvConfigPath", "the path of a file");
@@ -163,6 +166,7 @@ impl Config {
             listen: SocketAddr::new(bind, port),
             http: SocketAddr::new(http_bind, http_port),
             http_is_required,
+            http_names,
             kv_config_path,
             scan_interval: Duration::from_millis(scan_ms),
             idle_close: Duration::from_secs(idle_s),

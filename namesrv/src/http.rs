@@ -1,4 +1,4 @@
-//! The HTTP API: registered groups, their leaders, and metrics.
+//! The HTTP API: registered groups, their leaders, metrics, and the log filter.
 
 use std::fmt;
 use std::io;
@@ -18,6 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use web::metrics::{Families, Format};
 
+use crate::config::Config;
 use crate::processor::Shared;
 use crate::route_table::{Group, RouteTable};
 
@@ -31,24 +32,28 @@ pub(crate) struct HttpServer {
 }
 
 impl HttpServer {
-    /// Listens on `addr` and serves until `stopped`.
+    /// Listens on the configured address, and serves until `stopped`.
     pub async fn start(
         net: &dyn Net,
-        addr: SocketAddr,
+        config: &Config,
         shared: Arc<Shared>,
         stopped: watch::Receiver<bool>,
     ) -> io::Result<Self> {
+        let addr = config.http;
         let listener = net.listen(addr).await.map_err(|error| {
             io::Error::new(error.kind(), format!("cannot listen on {addr} for HTTP: {error}"))
         })?;
         let local = listener.local_addr();
         let router = Router::new()
             .route("/healthz", get(|| async { "ok\n" }))
+            // Nodes can only register with a name server that is reachable, so this must not wait for them.
+            .route("/readyz", get(|| async { "ok\n" }))
             .route("/groups", get(groups))
             .route("/metrics", get(metrics))
             .route("/groups/{name}/leader", get(leader))
+            .merge(web::log_filter::loopback_routes(Arc::new(config.http_names.clone())))
             .fallback(|| async {
-                not_found("not found; try /groups, /groups/<name>/leader, /metrics or /healthz")
+                not_found("not found; try /groups, /groups/<name>/leader, /metrics, /healthz or /readyz")
             })
             .with_state(shared);
         let task = tokio::spawn(async move {

@@ -68,7 +68,7 @@ impl Namesrv {
         let net = tls.wrap(Arc::clone(&platform.net));
         let proxied = tls::proxy_protocol::wrap(Arc::clone(&platform.net), config.trusted_proxies.clone());
         let server = Server::start(&*tls.wrap(proxied), config.listen, processor, remoting).await?;
-        let http = match HttpServer::start(&*net, config.http, shared.clone(), stopped.clone()).await {
+        let http = match HttpServer::start(&*net, config, shared.clone(), stopped.clone()).await {
             Ok(http) => Some(http),
             Err(error) if config.http_is_required => return Err(error.into()),
             Err(error) => {

@@ -4,7 +4,7 @@ use settings::Reader;
 
 use super::Machine;
 
-/// The node's cluster, broker name, permission and region.
+/// The node's cluster, broker name, permission, region and HTTP host names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// `brokerClusterName`: a set of broker groups that share topics. Default `DefaultCluster`.
@@ -15,6 +15,8 @@ pub struct Identity {
     pub permission: u32,
     /// `regionId`: returned to producers in every response. Default `DefaultRegion`.
     pub region: String,
+    /// `httpNames` (extension): further host names under which the HTTP API accepts changes. Default none.
+    pub http_names: Vec<String>,
 }
 
 impl Identity {
@@ -45,7 +47,7 @@ impl Identity {
         }
         let permission = reader.one_of("brokerPermission", &6, &[("2", 2), ("4", 4), ("6", 6)]);
         let region = reader.text("regionId", "DefaultRegion");
-        Self { cluster, broker_name, permission, region }
+        Self { cluster, broker_name, permission, region, http_names: reader.host_names("httpNames") }
     }
 }
 

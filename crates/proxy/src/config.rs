@@ -28,6 +28,8 @@ pub struct Config {
     pub namesrv_port: Option<u16>,
     /// `httpPort`: the port for `/readyz` and `/metrics`. Default 9878; `None` if set to 0.
     pub http_port: Option<u16>,
+    /// `httpNames`: the host names under which the HTTP API accepts changes. Default none.
+    pub http_names: Vec<String>,
     /// `advertiseHost`: the host in routes. Default: the address at which the client reached the proxy.
     pub advertise_host: Option<String>,
     /// `groupPorts`: the port of each listed broker group.
@@ -73,6 +75,7 @@ impl Config {
             bind: reader.ip("bindAddress", Ipv4Addr::LOCALHOST.into()),
             namesrv_port,
             http_port,
+            http_names: reader.host_names("httpNames"),
             advertise_host: reader.parsed(
                 "advertiseHost",
                 None,

@@ -1,4 +1,4 @@
-//! The proxy's HTTP endpoints: `/healthz`, `/readyz` and `/metrics`.
+//! The proxy's HTTP endpoints: `/healthz`, `/readyz`, `/metrics` and `/log/filter`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,6 +26,7 @@ pub(crate) fn router(directory: Arc<Directory>, is_stopping: watch::Receiver<boo
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
         .route("/metrics", get(metrics))
+        .merge(web::log_filter::loopback_routes(Arc::new(directory.config.http_names.clone())))
         .fallback(|| async { (StatusCode::NOT_FOUND, "not found; try /healthz, /readyz or /metrics\n") })
         .with_state(Context { directory, is_stopping })
 }

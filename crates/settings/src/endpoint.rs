@@ -28,6 +28,11 @@ impl Endpoint {
     }
 }
 
+/// Whether `text` has only the characters of a DNS name or an IPv4 address. Container engines also allow `_`.
+pub fn is_host_name(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
+}
+
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.host.contains(':') {

@@ -18,7 +18,7 @@ mod secret;
 mod summary;
 mod syntax;
 
-pub use endpoint::{Endpoint, HOST_AND_PORT};
+pub use endpoint::{Endpoint, HOST_AND_PORT, is_host_name};
 pub use notice::{Notice, SettingError, SettingErrors};
 pub use place::Place;
 pub use properties::{Entry, InvalidPair, Properties};

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::nearest::{is_rewording_of, is_typo_of};
 use crate::notice::has_comment;
 use crate::properties::{matches_pattern, suggest};
-use crate::{Entry, Notice, Place, Properties, SettingError, SettingErrors};
+use crate::{Entry, Notice, Place, Properties, SettingError, SettingErrors, is_host_name};
 
 /// Property names that get special treatment.
 #[derive(Clone, Copy, Debug, Default)]
@@ -249,6 +249,16 @@ impl Reader {
             Some(parts.map(str::to_owned).collect::<Vec<_>>())
         };
         self.parsed(name, Vec::new(), "", parse, |parts| parts.join(&separator.to_string()))
+    }
+
+    /// Reads a list of host names, separated by semicolons or commas.
+    pub fn host_names(&mut self, name: &'static str) -> Vec<String> {
+        let parse = |text: &str| {
+            let names = text.split([';', ',']).map(str::trim).filter(|name| !name.is_empty());
+            names.map(|name| is_host_name(name).then(|| name.to_owned())).collect::<Option<Vec<_>>>()
+        };
+        let allowed = "host names separated by ; or commas, without ports or wildcards";
+        self.parsed(name, Vec::new(), allowed, parse, |names| names.join(";"))
     }
 
     /// Reads a value of any type. `parse` returns `None` for invalid text, `allowed` describes the valid

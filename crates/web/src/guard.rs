@@ -14,7 +14,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use serde_json::json;
 
-/// The host names that a node accepts, in addition to IP addresses and `localhost`.
+/// The host names that a server accepts, in addition to IP addresses and `localhost`.
 pub type AllowedHosts = Arc<Vec<String>>;
 
 /// Middleware that rejects cross-site requests to routes that change state. Install it with
@@ -44,8 +44,8 @@ fn cross_site_reason(headers: &HeaderMap, names: &[String]) -> Option<String> {
     let host = host?;
     (!is_allowed_host(host, names)).then(|| {
         format!(
-            "refused: {host:?} is not a name of this node (possible DNS rebinding); use its IP address, or \
-             one of {names:?}"
+            "refused: {host:?} is not a name of this server (possible DNS rebinding); use its IP address or one \
+             of {names:?}, or add the name to httpNames"
         )
     })
 }

@@ -1,10 +1,11 @@
 //! HTTP support shared by the broker, the name server and the proxy: a server with connection limits on top
-//! of `platform::Net`, JSON responses, metrics, and a cross-site request guard. It also has the client side:
-//! a small HTTP client, and the status documents ("views") as types.
+//! of `platform::Net`, JSON responses, metrics, the log filter's endpoint, and a cross-site request guard. It
+//! also has the client side: a small HTTP client, and the status documents ("views") as types.
 
 pub mod client;
 mod connection;
 mod guard;
+pub mod log_filter;
 pub mod metrics;
 pub mod views;
 

@@ -13,6 +13,7 @@ const ENDPOINTS: &str = "\
 /status           role, term, log, disk, peers, alarms
 /access           access control mode and recent denials
 /events           this node's event log
+/log/filter       the log filter in effect
 /metrics          Prometheus metrics
 /healthz          200 while the process is alive
 /readyz           200 while the node can serve clients

@@ -9,6 +9,7 @@ mod diagnostics;
 mod health;
 mod index;
 mod leader;
+mod log_filter;
 mod status;
 
 use std::io;
@@ -30,8 +31,9 @@ pub async fn serve(
     node: Arc<Node>,
     shutdown: watch::Receiver<bool>,
 ) -> io::Result<()> {
-    let names: web::AllowedHosts =
-        Arc::new(vec![node.config.network.advertised_host.clone(), node.config.host_name().to_owned()]);
+    let mut names = vec![node.config.network.advertised_host.clone(), node.config.host_name().to_owned()];
+    names.extend_from_slice(&node.config.identity.http_names);
+    let names: web::AllowedHosts = Arc::new(names);
     let origin_guard = middleware::from_fn_with_state(names, web::reject_cross_site);
     let authorize = middleware::from_fn_with_state(Arc::clone(&node), access::require_permission);
     let mutations = Router::new()
@@ -39,6 +41,7 @@ pub async fn serve(
         .route("/drain", post(leader::drain))
         .route("/group/found", post(leader::bootstrap))
         .route("/access/clear", post(access::clear))
+        .route(web::log_filter::PATH, post(log_filter::change))
         .route_layer(authorize)
         .route_layer(origin_guard);
     let router = Router::new()
@@ -52,6 +55,7 @@ pub async fn serve(
         .route("/events", get(diagnostics::events))
         .route("/metrics", get(diagnostics::metrics))
         .route("/debug/digest", get(diagnostics::debug_digest))
+        .route(web::log_filter::PATH, get(log_filter::read))
         .merge(mutations)
         .with_state(node);
     web::serve(listener, router, shutdown).await
