@@ -37,6 +37,8 @@ pub(crate) enum Command {
     Broker(BrokerArgs),
     /// Run a proxy that hides failovers from clients
     Proxy(ProxyArgs),
+    /// Check whether a server on this machine is ready; for health checks
+    Ready(ReadyArgs),
     /// Inspect and manage a cluster (mqadmin)
     #[command(disable_help_flag = true)]
     Admin(ForwardedArgs),
@@ -56,6 +58,45 @@ pub(crate) enum Command {
     },
     /// Print the version
     Version,
+}
+
+impl Command {
+    /// Whether the command runs until it is stopped, and writes a log.
+    pub(crate) fn is_server(&self) -> bool {
+        match self {
+            Self::Up(_) => true,
+            Self::Namesrv(args) => !args.print_all,
+            Self::Proxy(args) => !args.print_all,
+            Self::Broker(args) => !args.print_all && !args.print_important,
+            _ => false,
+        }
+    }
+}
+
+/// `trireme ready`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Requests /readyz from a node, a name server or a proxy, over TLS if the server requires it. It needs no \
+credentials.
+
+Exit status: 0 if the server is ready, or else 1, with the reason on standard error.")]
+#[command(help_template = with_examples("\
+Examples:
+  trireme ready -c conf/broker.conf --wait 60
+  # a name server
+  trireme ready --port 9879
+  # the proxy of trireme up, which is ready while the group has a leader
+  trireme ready --port 30903"))]
+pub(crate) struct ReadyArgs {
+    /// The server's HTTP port; by default, that of the node in FILE, or 10913
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub port: Option<u16>,
+    /// Keep trying for this long
+    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+    pub wait: u32,
+    /// The server's property file, for its address and its TLS certificate
+    #[arg(short = 'c', long = "configFile", value_name = "FILE")]
+    pub config: Option<PathBuf>,
 }
 
 /// `trireme migrate`.
@@ -89,7 +130,7 @@ pub(crate) struct ForwardedArgs {
 #[command(after_help = "\
 Ports (before --port-offset):
   name server     9876          HTTP 9879
-  proxy  clients 30899, 30901   HTTP 30903
+  proxy  clients 30899, 30901   HTTP 30903   routes 30905 (with --advertise)
   n0     clients 30909, 30911   HTTP 30913   peers 30915
   n1     clients 30919, 30921   HTTP 30923   peers 30925
   n2     clients 30929, 30931   HTTP 30933   peers 30935
@@ -103,6 +144,8 @@ the running processes and their addresses. The data is kept between runs.")]
 Examples:
   trireme up
   trireme up --dir /tmp/second --port-offset 1000
+  # in a container that is run with -p 9876:9876 -p 40000:30901
+  trireme up --advertise mq.example.com:40000
   trireme up --set fileReservedTime=12 --set autoCreateTopicEnable=false"))]
 pub(crate) struct UpArgs {
     /// Directory for data, logs and configuration; created if missing
@@ -115,9 +158,13 @@ pub(crate) struct UpArgs {
     /// tolerance
     #[arg(long, value_name = "N", value_parser = ["1", "3"])]
     pub nodes: Option<String>,
-    /// Address to listen on and advertise; with 0.0.0.0, the machine's outbound address is advertised
-    #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
-    pub host: std::net::IpAddr,
+    /// Address to listen on and advertise; with 0.0.0.0, the machine's outbound address is advertised.
+    /// Default 127.0.0.1, or all addresses with --advertise
+    #[arg(long, value_name = "IP")]
+    pub host: Option<std::net::IpAddr>,
+    /// Address that routes send clients to, such as a container's published port; PORT defaults to the proxy's
+    #[arg(long, value_name = "HOST[:PORT]", env = "TRIREME_ADVERTISE", hide_env_values = true)]
+    pub advertise: Option<String>,
     /// Override a property on every broker; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
@@ -135,7 +182,8 @@ pub(crate) struct UpArgs {
 #[command(help_template = with_examples("\
 Example:
   trireme namesrv -c conf/namesrv.conf"))]
-#[command(after_help = "SIGTERM and Ctrl-C shut down cleanly. Set TRIREME_LOG=debug for more logging.")]
+#[command(after_help = "SIGTERM and Ctrl-C shut down cleanly. Set TRIREME_LOG=debug for more logging, and \
+     TRIREME_LOG_FORMAT=json for JSON lines.")]
 pub(crate) struct NamesrvArgs {
     /// Property file, in RocketMQ's format
     #[arg(short = 'c', long = "configFile", value_name = "FILE")]
@@ -209,7 +257,7 @@ Examples:
   trireme broker -c conf/broker-a-n0.conf -p"))]
 #[command(
     after_help = "An unknown property is a warning; an invalid value is an error. SIGTERM and Ctrl-C shut down cleanly. \
-     Set TRIREME_LOG=debug for more logging."
+     Set TRIREME_LOG=debug for more logging, and TRIREME_LOG_FORMAT=json for JSON lines."
 )]
 pub(crate) struct BrokerArgs {
     /// Property file, in RocketMQ's format

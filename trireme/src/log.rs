@@ -1,15 +1,21 @@
 //! Logging for the long-running commands. Events go to standard error, and a blocked reader never stalls the
 //! process.
 
+mod json;
+
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::IsTerminal;
 use std::time::Duration;
 
 use platform::Sink;
-use tracing_subscriber::EnvFilter;
+use tracing::Level;
 #[cfg(test)]
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, reload};
 
+const FORMAT_VAR: &str = "TRIREME_LOG_FORMAT";
 /// Environment variables that hold the log filter. The first one that is set wins.
 const FILTER_VARS: [&str; 2] = ["TRIREME_LOG", "RUST_LOG"];
 /// Silences openraft, which logs several lines per election step and repeats its warnings while a peer is
@@ -19,26 +25,60 @@ const DEFAULT_FILTER: &str = "info";
 /// How long an exiting process waits for its output to be read.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Initializes logging, at `info` level unless the environment sets a filter. Uses colors only on a terminal.
+/// The format of a server's output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Format {
+    /// Lines for people.
+    Text,
+    /// One JSON object per line, on both standard error and standard output.
+    Json,
+}
+
+/// Reads the format from the environment, and applies it to everything that is printed from now on.
 ///
 /// # Errors
-/// If the filter cannot be parsed.
+/// If the format is unknown.
+pub(crate) fn select_format() -> anyhow::Result<Format> {
+    let value = std::env::var_os(FORMAT_VAR).unwrap_or_default();
+    match value.to_string_lossy().trim().to_ascii_lowercase().as_str() {
+        "" | "text" => Ok(Format::Text),
+        "json" => {
+            for sink in [Sink::stderr(), Sink::stdout()] {
+                sink.set_line_format(json::format_line);
+            }
+            Ok(Format::Json)
+        }
+        other => anyhow::bail!("invalid value {other:?} for {FORMAT_VAR}; expected text or json"),
+    }
+}
+
+/// Initializes logging, at `info` level unless the environment sets a filter. Uses colors only on a terminal.
+///
+/// Replacing the filter rebuilds `tracing`'s cache of enabled call sites, so a disabled line never reaches
+/// the filter's lock.
+///
+/// # Errors
+/// If the filter or the format is invalid.
 pub(crate) fn init() -> anyhow::Result<()> {
-    let directives = FILTER_VARS.iter().find_map(|name| {
+    let configured = FILTER_VARS.iter().find_map(|name| {
         let filter = std::env::var(name).ok().filter(|filter| !filter.trim().is_empty())?;
-        Some((name, filter))
+        Some((*name, filter))
     });
-    let filter = match directives {
-        None => filter(DEFAULT_FILTER)?,
-        Some((name, directives)) => filter(&directives).map_err(|error| {
-            anyhow::anyhow!("invalid log filter {name}={directives}: {error}; expected something like info or broker=debug")
-        })?,
-    };
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(Sink::stderr)
-        .with_ansi(std::io::stderr().is_terminal())
-        .init();
+    let (name, directives) = configured.unwrap_or_else(|| (FILTER_VARS[0], DEFAULT_FILTER.to_owned()));
+    let (startup_filter, handle) = reload::Layer::new(filter(&directives).map_err(|error| {
+        anyhow::anyhow!(
+            "invalid log filter {name}={directives}: {error}; expected something like info or broker=debug"
+        )
+    })?);
+    let subscriber = tracing_subscriber::registry().with(startup_filter);
+    match select_format()? {
+        Format::Json => subscriber.with(json::JsonLayer).init(),
+        Format::Text => {
+            let text = tracing_subscriber::fmt::layer().with_writer(Sink::stderr);
+            subscriber.with(text.with_ansi(std::io::stderr().is_terminal())).init();
+        }
+    }
+    web::log_filter::install(directives, move |directives| Ok(handle.reload(filter(directives)?)?));
     Ok(())
 }
 
@@ -56,7 +96,7 @@ pub(crate) fn abort_on_panic() {
             BacktraceStatus::Captured => format!("\n{trace}"),
             _ => String::new(),
         };
-        Sink::stderr().line(&format!("thread '{name}' {panic}{trace}"));
+        Sink::stderr().line_at(Level::ERROR, &format!("thread '{name}' {panic}{trace}"));
         flush();
         std::process::abort();
     }));

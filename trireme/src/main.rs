@@ -1,5 +1,5 @@
-//! The `trireme` binary. It parses the command line and dispatches to the other crates. Only `up`, `migrate`,
-//! `conf` and process concerns such as signals and logging live here.
+//! The `trireme` binary. It parses the command line and dispatches to the other crates. Only `up`, `ready`,
+//! `migrate`, `conf` and process concerns such as signals and logging live here.
 
 mod cli;
 mod java_options;
@@ -8,14 +8,18 @@ mod machine;
 mod migrate;
 mod parent_watch;
 mod property_file;
+mod ready;
 mod samples;
 mod serve;
 mod up;
+mod volume;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Parser;
 use platform::Sink;
+use tracing::Level;
 
 use cli::{Cli, Command};
 
@@ -25,12 +29,40 @@ use cli::{Cli, Command};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse_from(cli::expand_aliases(std::env::args_os()));
-    let result = match &cli.command {
+    let args = cli::expand_aliases(std::env::args_os());
+    let status = match Cli::try_parse_from(&args) {
+        Ok(cli) => run(&cli.command).unwrap_or_else(|error| {
+            Sink::stderr().line_at(Level::ERROR, &format!("trireme: {error:#}"));
+            ExitCode::FAILURE
+        }),
+        Err(error) => report_usage(&error, args.get(1)),
+    };
+    log::flush();
+    status
+}
+
+/// Prints the help or a usage error. A server's usage error goes to its log collector, in the log format.
+fn report_usage(error: &clap::Error, subcommand: Option<&OsString>) -> ExitCode {
+    let is_server =
+        ["up", "namesrv", "broker", "proxy"].iter().any(|name| subcommand.is_some_and(|given| given == name));
+    if !(is_server && error.use_stderr() && matches!(log::select_format(), Ok(log::Format::Json))) {
+        error.exit();
+    }
+    Sink::stderr().line_at(Level::ERROR, error.to_string().trim_end());
+    ExitCode::from(2)
+}
+
+fn run(command: &Command) -> anyhow::Result<ExitCode> {
+    if command.is_server() {
+        log::select_format()?;
+        log::abort_on_panic();
+    }
+    match command {
         Command::Up(args) => up::run(args),
         Command::Namesrv(args) => serve::namesrv(args),
         Command::Broker(args) => serve::broker(args),
         Command::Proxy(args) => serve::proxy(args),
+        Command::Ready(args) => ready::run(args),
         Command::Admin(forwarded) => {
             let program = std::env::var_os(samples::CALLED_AS).or_else(|| std::env::args_os().next());
             let name = std::iter::once(cli::admin_name(program.as_deref()).into());
@@ -44,11 +76,5 @@ fn main() -> ExitCode {
             Sink::stdout().line(&format!("trireme {}", cli::VERSION));
             Ok(ExitCode::SUCCESS)
         }
-    };
-    let status = result.unwrap_or_else(|error| {
-        Sink::stderr().line(&format!("trireme: {error:#}"));
-        ExitCode::FAILURE
-    });
-    log::flush();
-    status
+    }
 }

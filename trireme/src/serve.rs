@@ -1,6 +1,7 @@
 //! Runs a name server, a broker or a proxy in this process until it receives a signal.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use settings::{Notice, Place, Properties};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::{BrokerArgs, NamesrvArgs, ProxyArgs};
-use crate::{java_options, log, machine, parent_watch, property_file};
+use crate::{java_options, log, machine, parent_watch, property_file, volume};
 
 /// How long a server may take to shut down before the process exits anyway. Longer than the server's own
 /// deadlines.
@@ -50,6 +51,7 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
     for warning in args.ignored_warnings() {
         tracing::warn!("{warning}");
     }
+    volume::check_node(&*platform.disk, &config)?;
     let shutdown_timeout = if config.failover.drain_on_stop {
         broker::DRAINED_WITHIN + SHUTDOWN_TIMEOUT
     } else {
@@ -82,6 +84,11 @@ pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
     }
     for arg in &args.rest {
         tracing::warn!("ignoring the argument {arg}");
+    }
+    // Only a warning: routes are kept in memory, so most clusters never write this file.
+    let kv_dir = config.kv_config_path.parent().unwrap_or(&config.kv_config_path);
+    if let Err(error) = volume::check_writable(&*platform.disk, kv_dir, "kvConfigPath") {
+        tracing::warn!("updateKvConfig, updateOrderConf and wipeWritePerm will fail: {error}");
     }
     serve(platform, SHUTDOWN_TIMEOUT, async |platform, mut shutdown| {
         let stop = async move {
@@ -195,9 +202,10 @@ fn serve(
     shutdown_timeout: Duration,
     server: impl AsyncFnOnce(Platform, watch::Receiver<bool>) -> anyhow::Result<()>,
 ) -> anyhow::Result<ExitCode> {
-    log::abort_on_panic();
     raise_file_limit();
-    if let Err(error) = broker::time_zone() {
+    // A minimal container has no time zone at all, which means UTC.
+    let has_time_zone = std::env::var_os("TZ").is_some() || platform.disk.exists(Path::new("/etc/localtime"));
+    if has_time_zone && let Err(error) = broker::time_zone() {
         tracing::warn!(%error, "failed to determine the local time zone; using UTC for deleteWhen and all timestamps");
     }
     let (stop, shutdown) = watch::channel(false);

@@ -102,6 +102,24 @@ impl Storage {
         read_ignored(reader);
         storage
     }
+
+    /// The directory of the segment files. It is empty or missing until the node's first successful start.
+    pub fn segments_dir(&self) -> PathBuf {
+        self.commitlog.join("commitlog/commitlog")
+    }
+
+    /// The main files and directories in the store that a node writes to.
+    pub fn written_paths(&self) -> Vec<PathBuf> {
+        let in_log =
+            ["raft", "checkpoints", "commitlog", "commitlog/run"].map(|name| self.commitlog.join(name));
+        let others = [
+            self.root.join("lock"),
+            self.consume_queues.clone(),
+            self.key_index.clone(),
+            self.segments_dir(),
+        ];
+        others.into_iter().chain(in_log).collect()
+    }
 }
 
 fn read_path(reader: &mut Reader, name: &'static str, default: &Path) -> PathBuf {

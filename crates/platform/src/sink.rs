@@ -10,9 +10,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use tracing::Level;
 
 /// Capacity of the queue, in bytes.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
+
+/// Turns a message into a log record, without the final newline.
+type LineFormat = fn(Level, &str) -> String;
 
 /// A line writer that never blocks. Clones share the destination.
 #[derive(Clone)]
@@ -23,6 +27,8 @@ pub struct Sink {
 struct Shared {
     /// The stream's name, used when reporting lost lines.
     name: &'static str,
+    /// Unset for plain text.
+    format: OnceLock<LineFormat>,
     state: Mutex<State>,
     /// Signaled when there is something to write.
     filled: Condvar,
@@ -58,6 +64,7 @@ impl Sink {
     pub fn new(name: &'static str, out: Box<dyn Write + Send>) -> Self {
         let shared = Arc::new(Shared {
             name,
+            format: OnceLock::new(),
             state: Mutex::default(),
             filled: Condvar::new(),
             emptied: Condvar::new(),
@@ -81,9 +88,20 @@ impl Sink {
         self.shared.filled.notify_one();
     }
 
+    /// Passes every later [`line`](Self::line), and the reports of lost lines, through `format`. Only the
+    /// first call has an effect.
+    pub fn set_line_format(&self, format: LineFormat) {
+        self.shared.format.get_or_init(|| format);
+    }
+
     /// Queues `line`, followed by a newline.
     pub fn line(&self, line: &str) {
-        self.push(format!("{line}\n").as_bytes());
+        self.line_at(Level::INFO, line);
+    }
+
+    /// Like [`line`](Self::line), with a severity for the line format. Plain text does not show it.
+    pub fn line_at(&self, level: Level, line: &str) {
+        self.push(self.shared.render(level, line).as_bytes());
     }
 
     /// The number of lines dropped so far.
@@ -124,12 +142,19 @@ impl Shared {
         self.state.lock()
     }
 
+    fn render(&self, level: Level, line: &str) -> String {
+        self.format.get().map_or_else(|| line.to_owned(), |format| format(level, line)) + "\n"
+    }
+
     fn write_all(&self, mut out: Box<dyn Write + Send>) {
         loop {
             let (line, unreported) = self.next();
             let reported = match unreported {
                 0 => Ok(()),
-                lost => writeln!(out, "{lost} lines lost: {} was not being read", self.name),
+                lost => {
+                    let report = format!("{lost} lines lost: {} was not being read", self.name);
+                    out.write_all(self.render(Level::WARN, &report).as_bytes())
+                }
             };
             let written = reported.and_then(|()| out.write_all(&line)).and_then(|()| out.flush());
             let mut state = self.lock();
@@ -212,6 +237,18 @@ mod tests {
         });
         assert_eq!(reported.sum::<u64>(), lost, "the loss is reported");
         assert!(text.ends_with("after\n"));
+    }
+
+    #[test]
+    fn the_line_format_also_applies_to_the_report_of_lost_lines() {
+        let (sink, let_pass, written) = gated();
+        drop(let_pass);
+        sink.set_line_format(|level, line| format!("<{level} {line}>"));
+        sink.push(&vec![b'x'; QUEUED_BYTES_MAX + 1]);
+        sink.line("next");
+        sink.flush(LONG);
+        let text: String = written.try_iter().collect();
+        assert_eq!(text, "<WARN 1 lines lost: test was not being read>\n<INFO next>\n");
     }
 
     /// A closed standard error must not kill the process.

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use settings::Endpoint;
 use tls::{ClientAuth, ClientSettings, Identity, Mode, ServerSettings};
 
 /// Smaller than RocketMQ's 1 GiB: each node allocates two of them in full, and this is often a laptop.
@@ -33,7 +34,7 @@ pub(crate) fn namesrv(addr: SocketAddr, http: SocketAddr, store: &Path) -> Strin
 pub(crate) fn broker(
     id: &str,
     bind: IpAddr,
-    remoting: SocketAddr,
+    remoting: &Endpoint,
     http: SocketAddr,
     store: &Path,
     namesrv: SocketAddr,
@@ -45,7 +46,7 @@ pub(crate) fn broker(
          brokerName = RaftNode00\n\
          namesrvAddr = {namesrv}\n\
          bindAddress = {bind}\n\
-         brokerIP1 = {ip}\n\
+         brokerIP1 = {host}\n\
          listenPort = {port}\n\
          httpAddress = {bind}\n\
          httpPort = {http_port}\n\
@@ -54,36 +55,37 @@ pub(crate) fn broker(
          enableDLegerCommitLog = true\n\
          dLegerPeers = {peers}\n\
          dLegerSelfId = {id}\n",
-        ip = remoting.ip(),
-        port = remoting.port(),
+        host = remoting.host,
+        port = remoting.port,
         http_port = http.port(),
         store = escape(&store.display().to_string()),
     )
 }
 
 /// The lines that put the proxy at `address` into a node's routes. Its connections come from `source`.
-pub(crate) fn behind_proxy(address: SocketAddr, source: IpAddr) -> String {
+pub(crate) fn behind_proxy(address: &Endpoint, source: IpAddr) -> String {
     format!("groupAddress = {address}\ntrustedProxies = {source}\n")
 }
 
-/// The proxy's file, without its TLS settings. It serves one group and does not stand in for the name server.
+/// The proxy's file, without its TLS settings. It serves one group, and stands in for the name server only
+/// on `routes`.
 pub(crate) fn proxy(
     bind: IpAddr,
     remoting: SocketAddr,
     http: SocketAddr,
     namesrv: SocketAddr,
+    routes: Option<SocketAddr>,
     group: &str,
 ) -> String {
     format!(
         "{HEADER}.\n\
          namesrvAddr = {namesrv}\n\
          bindAddress = {bind}\n\
-         advertiseHost = {ip}\n\
-         listenPort = 0\n\
+         listenPort = {routes_port}\n\
          httpPort = {http_port}\n\
          groupPorts = {group}={port}\n\
          groupPortRange = none\n",
-        ip = remoting.ip(),
+        routes_port = routes.map_or(0, |addr| addr.port()),
         port = remoting.port(),
         http_port = http.port(),
         group = escape(group),

@@ -5,6 +5,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use platform::Sink;
+use tracing::Level;
 
 use super::leader_watch::Leader;
 use super::plan::Plan;
@@ -15,8 +16,8 @@ pub(crate) fn line(text: &str) {
 }
 
 /// Prints an event, with the time since the start.
-pub(crate) fn event(since_start: Duration, text: &str) {
-    line(&format!("[{:>8.2} s] {text}", since_start.as_secs_f64()));
+pub(crate) fn event(level: Level, since_start: Duration, text: &str) {
+    Sink::stdout().line_at(level, &format!("[{:>8.2} s] {text}", since_start.as_secs_f64()));
 }
 
 /// Describes an exit status: `killed by signal 9`, `exited with status 1`.
@@ -69,17 +70,52 @@ pub(crate) fn welcome(
         lines.push(format!("  {name:<12} {:<18} HTTP {:<18} {pid}", node.remoting, node.http));
     }
     let cwd = std::env::current_dir().unwrap_or_default();
-    lines.extend(next_steps(plan, pids, leader, &cwd));
+    lines.extend(match plan.hosts.advertised {
+        Some(_) => next_steps_when_advertised(plan, &program(plan, &cwd)),
+        None => next_steps(plan, pids, leader, &cwd),
+    });
     lines.join("\n")
+}
+
+/// This executable, as a shell in `cwd` would name it.
+fn program(plan: &Plan, cwd: &Path) -> String {
+    let program = Path::new(&plan.namesrv.command[0]);
+    match program.strip_prefix(cwd) {
+        Ok(relative) => format!("./{}", relative.display()),
+        Err(_) => program.display().to_string(),
+    }
+}
+
+/// The advice for a group that probably runs in a container. It relies on no shell and no other program, and
+/// names no process id, which would be a different process on the host.
+fn next_steps_when_advertised(plan: &Plan, program: &str) -> Vec<String> {
+    let namesrv_port = plan.namesrv_addr.port();
+    let (routed_to, ports) = if let Some(proxy) = &plan.proxy {
+        (proxy.advertised.to_string(), vec![(proxy.advertised.port, proxy.remoting.port())])
+    } else {
+        let nodes = || format!("the nodes at {}", plan.hosts.for_clients());
+        let ports = plan.nodes.iter().map(|node| (node.registered.port, node.remoting.port()));
+        (plan.group_address.clone().unwrap_or_else(nodes), ports.collect())
+    };
+    let ports = std::iter::once((namesrv_port, namesrv_port)).chain(ports);
+    let published: Vec<_> = ports.map(|(outside, inside)| format!("-p {outside}:{inside}")).collect();
+    let namesrv = plan.proxy.as_ref().and_then(|proxy| proxy.routes).unwrap_or(plan.namesrv_addr);
+    vec![
+        String::new(),
+        format!("The name server on port {namesrv_port} routes clients to {routed_to}."),
+        format!("In a container, publish: {}", published.join(" ")),
+        String::new(),
+        "Try this on the same machine, or in the container with docker exec:".to_owned(),
+        format!("  {program} admin sendMessage -n {namesrv} -t TopicTest -p Hello"),
+        format!("  {program} admin consumeMessage -n {namesrv} -t TopicTest"),
+        format!("  {program} admin status -n {namesrv}"),
+        "\nCtrl-C or SIGTERM stops everything. The directory keeps the data.\n".to_owned(),
+    ]
 }
 
 fn next_steps(plan: &Plan, pids: &[Option<u32>], leader: Leader, cwd: &Path) -> Vec<String> {
     let (addr, http) = (plan.namesrv_addr, plan.nodes[leader.node].http);
-    let program = Path::new(&plan.namesrv.command[0]);
-    let program = match program.strip_prefix(cwd) {
-        Ok(relative) => format!("./{}", relative.display()),
-        Err(_) => program.display().to_string(),
-    };
+    let program = program(plan, cwd);
     let mut lines = vec![
         String::new(),
         "Try this in another terminal:".to_owned(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use platform::watch;
 use platform::{Net, Sink};
+use tracing::Level;
 use web::views::{self, Consistency, RoutedLeader};
 
 use super::plan::Plan;
@@ -74,7 +75,7 @@ pub(crate) async fn follow(net: Arc<dyn Net>, plan: Plan, leader: watch::Sender<
 
 /// Whether the name server lists `leader` as the group's leader.
 async fn routes_to(net: &dyn Net, plan: &Plan, leader: Leader) -> bool {
-    let addr = plan.nodes[leader.node].remoting.to_string();
+    let addr = plan.nodes[leader.node].registered.to_string();
     let routed = RoutedLeader::fetch(net, &plan.namesrv_http.to_string(), &plan.group, REQUEST_TIMEOUT).await;
     routed.is_ok_and(|routed| routed.leader == Some(addr))
 }
@@ -88,7 +89,7 @@ async fn check_group_address(net: &dyn Net, plan: &Plan) -> bool {
         return false;
     };
     if routed.group_address != plan.group_address {
-        Sink::stdout().line(&format!(
+        Sink::stdout().line_at(Level::WARN, &format!(
             "warning: clients are sent to {}, because groupAddress was set with updateBrokerConfig. To undo that:\n  \
              trireme admin updateBrokerConfig -n {} -c {} -k groupAddress -v {}",
             routed.group_address.as_deref().unwrap_or("the nodes themselves"),

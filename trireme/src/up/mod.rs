@@ -4,6 +4,7 @@
 //! and restarts them. Everything runs on the main thread, because the parent-death signal fires when the
 //! *thread* that spawned the child exits.
 
+mod addresses;
 mod child;
 mod conf;
 mod console;
@@ -22,10 +23,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use broker::ForeignStore;
 use platform::{Disk, DiskLock, OpenMode, Platform};
 
 use crate::cli::UpArgs;
+use crate::volume;
 use plan::Plan;
+use signals::StopSignals;
 use supervisor::Supervisor;
 
 /// Runs the cluster until a signal stops it.
@@ -36,11 +40,22 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
         .with_context(|| format!("{} is not a directory", args.dir.display()))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
+        // Process 1 of a container drops the signals that it has no handler for, so install them first.
+        let stop = StopSignals::new()?;
         let disk = &*platform.disk;
-        foreign::check(disk, &dir)?;
+        let writable = volume::check_writable(disk, &dir, "--dir");
+        match foreign::check(disk, &dir) {
+            // The volume's error names the remedy.
+            Err(error)
+                if writable.is_err()
+                    && matches!(error.downcast_ref(), Some(ForeignStore::Unreadable { .. })) => {}
+            result => result?,
+        }
+        writable?;
         if !args.direct {
             foreign::check_proxy_conf(disk, &dir)?;
         }
+        volume::check_entries(&["up.lock", "conf", "logs"].map(|name| dir.join(name)), &dir, "--dir")?;
         disk.create_dir_all(&dir)
             .with_context(|| format!("cannot create the directory {}", dir.display()))?;
         let _lock = lock(disk, &dir)?;
@@ -56,7 +71,7 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
             ));
         }
         prepare(disk, &plan)?;
-        Supervisor::new(platform.clone(), plan, !args.no_restart).run().await
+        Supervisor::new(platform.clone(), plan, !args.no_restart).run(stop).await
     })
 }
 
@@ -80,22 +95,8 @@ fn lock(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Box<dyn DiskLock>> {
 
 /// Creates the directories and property files, after checking that there is enough disk space.
 fn prepare(disk: &dyn Disk, plan: &Plan) -> anyhow::Result<()> {
-    /// A node preallocates the current segment and the next one.
-    const SEGMENTS: u64 = 2;
-    let new_nodes = plan.nodes.iter().filter(|node| !disk.exists(&node.store)).count() as u64;
-    let needed = new_nodes * SEGMENTS * plan.segment_bytes;
-    let space = disk
-        .space(&plan.dir)
-        .with_context(|| format!("cannot check the free space in {}", plan.dir.display()))?;
-    if space.available_bytes < needed {
-        bail!(
-            "{} has {} MiB free, but {new_nodes} new nodes need {} MiB; free some space, choose another \
-             --dir, or use smaller segments with --set mappedFileSizeCommitLog=BYTES",
-            plan.dir.display(),
-            space.available_bytes >> 20,
-            needed.div_ceil(1 << 20),
-        );
-    }
+    let new_nodes = plan.nodes.iter().filter(|node| !volume::has_segments(disk, &node.segments_dir)).count();
+    volume::check_space(disk, &plan.dir, new_nodes as u64, plan.segment, "--set ")?;
     members::record(disk, &plan.dir, plan.nodes.len() as u16)?;
     let dirs = ["conf", "logs"].map(|name| plan.dir.join(name));
     for dir in dirs.iter().chain(plan.nodes.iter().map(|node| &node.store)) {
@@ -132,9 +133,9 @@ mod tests {
         let cli = crate::cli::Cli::parse_from(["trireme", "up"]);
         let crate::cli::Command::Up(args) = cli.command else { panic!() };
         let (mut plan, _) = Plan::new(&args, dir.path(), Path::new("/bin/trireme"), 3).unwrap();
-        plan.segment_bytes = 1 << 40; // six of these exceed any test machine's disk
+        plan.segment.bytes = 1 << 40; // seven of these exceed any test machine's disk
         let error = prepare(&OsDisk, &plan).unwrap_err().to_string();
-        assert!(error.contains("3 new nodes need 6291456 MiB"), "{error}");
+        assert!(error.contains("3 new nodes need 7340032 MiB"), "{error}");
         assert!(!dir.path().join("n0").exists());
     }
 }

@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 use anyhow::bail;
 use broker::BrokerConfig;
 use broker::config::Machine;
-use settings::{Notice, Properties};
+use settings::{Endpoint, Notice, Properties};
 
+use super::addresses::Hosts;
 use super::conf;
 use crate::cli::UpArgs;
+use crate::volume::SegmentSize;
 use crate::{java_options, machine};
 
 /// Ports before `--port-offset`. The client ports match RocketMQ's fast-try. All are below 32768, where the
@@ -17,6 +19,8 @@ use crate::{java_options, machine};
 const NAMESRV_PORT: u16 = 9876;
 const NAMESRV_HTTP_PORT: u16 = 9879;
 const PROXY_PORT: u16 = 30901;
+/// The proxy's name server port, which is only open with `--advertise`.
+const PROXY_ROUTES_PORT: u16 = 30905;
 const CLIENT_PORT: u16 = 30911;
 const NODE_PORT_STRIDE: u16 = 10;
 /// Relative to the client port. The VIP port, which old clients use, is the same distance below it.
@@ -50,12 +54,16 @@ pub(crate) struct Node {
     pub process: Process,
     /// The client address.
     pub remoting: SocketAddr,
+    /// The client address that the node registers, which is `remoting` unless clients bypass the proxy.
+    pub registered: Endpoint,
     /// The peer address.
     pub raft: SocketAddr,
     /// The HTTP address.
     pub http: SocketAddr,
     /// The store directory.
     pub store: PathBuf,
+    /// The directory of its segment files.
+    pub segments_dir: PathBuf,
 }
 
 /// The proxy in front of the nodes.
@@ -63,8 +71,13 @@ pub(crate) struct Node {
 pub(crate) struct Proxy {
     /// The process.
     pub process: Process,
-    /// The group's address in topic routes.
+    /// The client address.
     pub remoting: SocketAddr,
+    /// The group's address in topic routes.
+    pub advertised: Endpoint,
+    /// With `--advertise`, a name server for clients that cannot reach the advertised address. Its routes
+    /// repeat the host that the client connected to.
+    pub routes: Option<SocketAddr>,
     /// The HTTP address, for readiness and metrics.
     pub http: SocketAddr,
 }
@@ -74,6 +87,8 @@ pub(crate) struct Proxy {
 pub(crate) struct Plan {
     /// The absolute path of the directory.
     pub dir: PathBuf,
+    /// The addresses to listen on and to advertise.
+    pub hosts: Hosts,
     /// The name server's process.
     pub namesrv: Process,
     /// The name server's address for brokers and clients.
@@ -87,7 +102,7 @@ pub(crate) struct Plan {
     /// `groupAddress` in the nodes' files.
     pub group_address: Option<String>,
     /// The effective segment size.
-    pub segment_bytes: u64,
+    pub segment: SegmentSize,
     /// TLS settings for connecting to the nodes, if they require TLS.
     pub tls: Option<tls::ClientSettings>,
     /// Ordered by id.
@@ -101,111 +116,45 @@ impl Plan {
     /// for the operator.
     ///
     /// # Errors
-    /// If a `--set` is malformed, is invalid for a broker, or overrides something that the plan decides.
+    /// If a `--set` is malformed, is invalid for a broker, or overrides something that the plan decides, or
+    /// if the addresses are unusable.
     pub(crate) fn new(
         args: &UpArgs,
         dir: &Path,
         exe: &Path,
         node_count: u16,
     ) -> anyhow::Result<(Self, Vec<Notice>)> {
-        let advertised = advertised_host(args.host, || machine::detect().local_ip)?;
-        // All peers are on this machine, so the peer ports stay on loopback even with a wildcard host.
-        let peer_host = if args.host.is_unspecified() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { args.host };
-        let address = |port: u16| SocketAddr::new(advertised, port + args.port_offset);
-        let bound = |addr: SocketAddr| SocketAddr::new(args.host, addr.port());
-        let (namesrv_addr, namesrv_http) = (address(NAMESRV_PORT), address(NAMESRV_HTTP_PORT));
-        let namesrv = Process {
-            name: "namesrv".to_owned(),
-            command: command(exe, "namesrv", &dir.join("conf/namesrv.conf")),
-            conf: dir.join("conf/namesrv.conf"),
-            conf_text: conf::namesrv(bound(namesrv_addr), bound(namesrv_http), &dir.join("namesrv")),
-            log: dir.join("logs/namesrv.log"),
-            listeners: vec![("name server", bound(namesrv_addr)), ("name server, HTTP", bound(namesrv_http))],
-        };
-        let peer_port = |index| address(CLIENT_PORT + NODE_PORT_STRIDE * index + PEER_PORT_OFFSET).port();
-        let peers: Vec<_> =
-            (0..node_count).map(|index| (index, SocketAddr::new(peer_host, peer_port(index)))).collect();
-        let peer_list: Vec<_> = peers.iter().map(|(index, addr)| format!("n{index}-{addr}")).collect();
-        let mut nodes = Vec::new();
-        let mut effective = None;
-        let mut direct_reason = None;
-        let (proxy_addr, proxy_source) = (address(PROXY_PORT), machine::source_address(advertised));
-        for (index, raft) in peers {
-            let remoting = address(CLIENT_PORT + NODE_PORT_STRIDE * index);
-            let http = SocketAddr::new(advertised, remoting.port() + HTTP_PORT_OFFSET);
-            let vip = SocketAddr::new(advertised, remoting.port() - HTTP_PORT_OFFSET);
-            let (id, store) = (format!("n{index}"), dir.join(format!("n{index}")));
-            let conf = dir.join(format!("conf/broker-{id}.conf"));
-            let mut base_conf =
-                conf::broker(&id, args.host, remoting, http, &store, namesrv_addr, &peer_list.join(";"));
-            let mut config = parse_config(&base_conf, &args.set, advertised)?;
-            direct_reason = direct_mode_reason(&config, &args.set);
-            if !args.direct && direct_reason.is_none() {
-                base_conf.push_str(&conf::behind_proxy(proxy_addr, proxy_source));
-                config = parse_config(&base_conf, &args.set, advertised)?;
-                check_proxy_is_trusted(&config, proxy_source)?;
-            }
-            let mut listeners = vec![("clients", bound(remoting)), ("VIP channel", bound(vip))];
-            let second = config.network.second_listen.into_iter().flatten();
-            listeners.extend(["second name", "second name, VIP channel"].into_iter().zip(second));
-            listeners.extend([("peers", raft), ("HTTP", bound(http))]);
-            let process = Process {
-                command: command(exe, "broker", &conf),
-                conf,
-                conf_text: conf::with_set(base_conf, &args.set),
-                log: dir.join(format!("logs/{id}.log")),
-                listeners,
-                name: id,
-            };
-            let node = Node { process, remoting, raft, http, store };
-            if !matches_plan(&config, &node, args.host, namesrv_addr, node_count) {
-                bail!(
-                    "--set must not change addresses, ports, peers or store paths, because trireme up \
-                     manages them; use --port-offset, --host or --dir"
-                );
-            }
-            nodes.push(node);
-            effective = Some(config);
+        let hosts = Hosts::new(args, || machine::detect().local_ip)?;
+        let layout = Layout { args, dir, exe, hosts: &hosts, node_count };
+        let (namesrv_addr, namesrv_http) = (layout.local(NAMESRV_PORT), layout.local(NAMESRV_HTTP_PORT));
+        let (_, config) = layout.node(0, false)?;
+        let direct_reason = direct_mode_reason(&config, &args.set).filter(|_| !args.direct);
+        let has_proxy = !args.direct && direct_reason.is_none();
+        if !has_proxy && hosts.advertised_port().is_some() {
+            bail!(
+                "--advertise cannot have a port with {}, because clients then connect to each node's own port; \
+                 pass only the host",
+                direct_reason.unwrap_or("--direct")
+            );
         }
-        let mut config = effective.expect("a group has at least one node");
-        let tls = client_tls(&config);
-        let proxy = (!args.direct && direct_reason.is_none()).then(|| {
-            let http = address(PROXY_PORT + HTTP_PORT_OFFSET);
-            let vip = address(PROXY_PORT - HTTP_PORT_OFFSET);
-            let conf = dir.join(PROXY_CONF);
-            let process = Process {
-                name: "proxy".to_owned(),
-                command: command(exe, "proxy", &conf),
-                conf,
-                conf_text: conf::proxy(
-                    args.host,
-                    proxy_addr,
-                    http,
-                    namesrv_addr,
-                    &config.identity.broker_name,
-                ) + &conf::proxy_tls(&config.tls, tls.as_ref()),
-                log: dir.join("logs/proxy.log"),
-                listeners: vec![
-                    ("clients", bound(proxy_addr)),
-                    ("VIP channel", bound(vip)),
-                    ("HTTP", bound(http)),
-                ],
-            };
-            Proxy { process, remoting: proxy_addr, http }
-        });
-        if let Some(reason) = direct_reason.filter(|_| !args.direct) {
+        let nodes = (0..node_count).map(|index| layout.node(index, has_proxy));
+        let (nodes, mut configs): (Vec<_>, Vec<_>) = nodes.collect::<anyhow::Result<_>>()?;
+        let mut config = configs.pop().expect("a group has at least one node");
+        if let Some(reason) = direct_reason {
             config.notices.push(Notice::Note(format!("{reason} implies --direct: no proxy is started")));
         }
+        let (namesrv, proxy) = (layout.namesrv(), has_proxy.then(|| layout.proxy(&config)));
         let plan = Self {
             dir: dir.to_owned(),
-            tls,
+            hosts,
+            tls: client_tls(&config),
+            segment: SegmentSize::of(&config),
             namesrv,
             namesrv_addr,
             namesrv_http,
             cluster: config.identity.cluster,
             group: config.identity.broker_name,
             group_address: config.network.group_address,
-            segment_bytes: config.storage.segment_bytes,
             nodes,
             proxy,
         };
@@ -216,6 +165,123 @@ impl Plan {
     pub(crate) fn processes(&self) -> impl Iterator<Item = &Process> {
         let nodes = self.nodes.iter().map(|node| &node.process);
         std::iter::once(&self.namesrv).chain(nodes).chain(self.proxy.iter().map(|proxy| &proxy.process))
+    }
+}
+
+/// What the command line decides about every process.
+struct Layout<'a> {
+    args: &'a UpArgs,
+    dir: &'a Path,
+    exe: &'a Path,
+    hosts: &'a Hosts,
+    node_count: u16,
+}
+
+impl Layout<'_> {
+    /// The address at which this machine reaches `port`, which does not include the offset yet.
+    fn local(&self, port: u16) -> SocketAddr {
+        SocketAddr::new(self.hosts.local, port + self.args.port_offset)
+    }
+
+    /// Like [`Self::local`], for listening.
+    fn bound(&self, port: u16) -> SocketAddr {
+        SocketAddr::new(self.hosts.bind, port + self.args.port_offset)
+    }
+
+    /// All peers are on this machine, so the peer ports stay on loopback even with a wildcard host.
+    fn peer(&self, index: u16) -> SocketAddr {
+        let addr = self.bound(CLIENT_PORT + NODE_PORT_STRIDE * index + PEER_PORT_OFFSET);
+        if addr.ip().is_unspecified() {
+            SocketAddr::new(Ipv4Addr::LOCALHOST.into(), addr.port())
+        } else {
+            addr
+        }
+    }
+
+    /// The proxy's address in topic routes.
+    fn group_address(&self) -> Endpoint {
+        let port = self.hosts.advertised_port().unwrap_or(self.local(PROXY_PORT).port());
+        Endpoint { host: self.hosts.for_clients(), port }
+    }
+
+    fn namesrv(&self) -> Process {
+        let (addr, http) = (self.bound(NAMESRV_PORT), self.bound(NAMESRV_HTTP_PORT));
+        let conf = self.dir.join("conf/namesrv.conf");
+        Process {
+            name: "namesrv".to_owned(),
+            command: command(self.exe, "namesrv", &conf),
+            conf,
+            conf_text: conf::namesrv(addr, http, &self.dir.join("namesrv")),
+            log: self.dir.join("logs/namesrv.log"),
+            listeners: vec![("name server", addr), ("name server, HTTP", http)],
+        }
+    }
+
+    /// Plans a node, and returns it with its effective configuration.
+    fn node(&self, index: u16, has_proxy: bool) -> anyhow::Result<(Node, BrokerConfig)> {
+        let Self { args, dir, hosts, .. } = self;
+        let port = CLIENT_PORT + NODE_PORT_STRIDE * index;
+        let (remoting, http) = (self.local(port), self.local(port + HTTP_PORT_OFFSET));
+        // The proxy connects to the registered address, so behind it that has to be a local one.
+        let host = if has_proxy { hosts.local.to_string() } else { hosts.for_clients() };
+        let registered = Endpoint { host, port: remoting.port() };
+        let (id, raft, namesrv) = (format!("n{index}"), self.peer(index), self.local(NAMESRV_PORT));
+        let (store, conf) = (dir.join(&id), dir.join(format!("conf/broker-{id}.conf")));
+        let peers: Vec<_> =
+            (0..self.node_count).map(|index| format!("n{index}-{}", self.peer(index))).collect();
+        let mut base_conf =
+            conf::broker(&id, hosts.bind, &registered, http, &store, namesrv, &peers.join(";"));
+        let proxy_source = has_proxy.then(|| machine::source_address(hosts.local));
+        base_conf.extend(proxy_source.map(|source| conf::behind_proxy(&self.group_address(), source)));
+        let config = parse_config(&base_conf, &args.set, hosts.local)?;
+        if let Some(source) = proxy_source {
+            check_proxy_is_trusted(&config, source)?;
+        }
+        let mut listeners =
+            vec![("clients", self.bound(port)), ("VIP channel", self.bound(port - HTTP_PORT_OFFSET))];
+        let second = config.network.second_listen.into_iter().flatten();
+        listeners.extend(["second name", "second name, VIP channel"].into_iter().zip(second));
+        listeners.extend([("peers", raft), ("HTTP", self.bound(port + HTTP_PORT_OFFSET))]);
+        let process = Process {
+            command: command(self.exe, "broker", &conf),
+            conf,
+            conf_text: conf::with_set(base_conf, &args.set),
+            log: dir.join(format!("logs/{id}.log")),
+            listeners,
+            name: id,
+        };
+        let segments_dir = config.storage.segments_dir();
+        let node = Node { process, remoting, registered, raft, http, store, segments_dir };
+        if !matches_plan(&config, &node, hosts.bind, namesrv, self.node_count) {
+            bail!(
+                "--set must not change addresses, ports, peers or store paths, because trireme up manages \
+                 them; use --port-offset, --host, --advertise or --dir"
+            );
+        }
+        Ok((node, config))
+    }
+
+    /// Plans the proxy for nodes with this configuration.
+    fn proxy(&self, config: &BrokerConfig) -> Proxy {
+        let (remoting, http) = (self.local(PROXY_PORT), self.local(PROXY_PORT + HTTP_PORT_OFFSET));
+        let routes = self.hosts.advertised.as_ref().map(|_| self.local(PROXY_ROUTES_PORT));
+        let mut listeners = vec![
+            ("clients", self.bound(PROXY_PORT)),
+            ("VIP channel", self.bound(PROXY_PORT - HTTP_PORT_OFFSET)),
+            ("HTTP", self.bound(PROXY_PORT + HTTP_PORT_OFFSET)),
+        ];
+        listeners.extend(routes.map(|_| ("routes", self.bound(PROXY_ROUTES_PORT))));
+        let (conf, group) = (self.dir.join(PROXY_CONF), &config.identity.broker_name);
+        let process = Process {
+            name: "proxy".to_owned(),
+            command: command(self.exe, "proxy", &conf),
+            conf,
+            conf_text: conf::proxy(self.hosts.bind, remoting, http, self.local(NAMESRV_PORT), routes, group)
+                + &conf::proxy_tls(&config.tls, client_tls(config).as_ref()),
+            log: self.dir.join("logs/proxy.log"),
+            listeners,
+        };
+        Proxy { process, remoting, advertised: self.group_address(), routes, http }
     }
 }
 
@@ -252,21 +318,6 @@ fn client_tls(config: &BrokerConfig) -> Option<tls::ClientSettings> {
         .then(|| tls::ClientSettings { trust: None, identity: own.or_else(|| config.tls.identity.clone()) })
 }
 
-/// The address to advertise to clients: `host` itself, or the machine's own address if `host` is a wildcard.
-fn advertised_host(host: IpAddr, local: impl FnOnce() -> IpAddr) -> anyhow::Result<IpAddr> {
-    if !host.is_unspecified() {
-        return Ok(host);
-    }
-    let local = local();
-    if local.is_loopback() || local.is_unspecified() {
-        bail!(
-            "--host {host} listens on every interface, but this machine has no external address to \
-             advertise; pass the address that clients will use"
-        );
-    }
-    Ok(local)
-}
-
 fn command(exe: &Path, role: &str, conf: &Path) -> Vec<String> {
     vec![exe.display().to_string(), role.to_owned(), "-c".to_owned(), conf.display().to_string()]
 }
@@ -294,7 +345,7 @@ fn matches_plan(
     let (network, quorum) = (&config.network, &config.quorum);
     network.listen == SocketAddr::new(host, node.remoting.port())
         && network.http_listen == Some(SocketAddr::new(host, node.http.port()))
-        && network.advertised_addr() == node.remoting.to_string()
+        && network.advertised_addr() == node.registered.to_string()
         && network.namesrv_addrs == [namesrv.to_string()]
         && quorum.is_group
         && quorum.self_id == node.process.name
@@ -377,20 +428,30 @@ mod tests {
     }
 
     #[test]
-    fn a_wildcard_address_is_never_advertised() {
-        let advertised = |host: &str, local: &str| {
-            advertised_host(host.parse().unwrap(), || local.parse().unwrap())
-                .map_err(|error| error.to_string())
-        };
-        let ip = |text: &str| Ok(text.parse::<IpAddr>().unwrap());
-        assert_eq!(advertised("10.0.0.7", "10.0.0.8"), ip("10.0.0.7"));
-        assert_eq!(advertised("0.0.0.0", "10.0.0.8"), ip("10.0.0.8"));
-        assert_eq!(advertised("::", "10.0.0.8"), ip("10.0.0.8"));
-        assert!(
-            advertised("0.0.0.0", "127.0.0.1")
-                .unwrap_err()
-                .contains("pass the address that clients will use")
+    fn routes_carry_the_advertised_address_and_the_processes_stay_on_loopback() {
+        for (advertise, expected) in
+            [("mq", "mq:31001"), ("mq:40000", "mq:40000"), ("fd00::1", "[fd00::1]:31001")]
+        {
+            let (plan, notices) = plan(&["--advertise", advertise, "--port-offset", "100"], 3).unwrap();
+            assert_eq!((plan.group_address.as_deref(), notices), (Some(expected), vec![]));
+            assert_eq!(plan.nodes[0].registered.to_string(), "127.0.0.1:31011");
+            for (purpose, addr) in plan.processes().flat_map(|process| &process.listeners) {
+                assert_eq!(addr.ip().is_unspecified(), *purpose != "peers", "{purpose} {addr}");
+            }
+        }
+    }
+
+    #[test]
+    fn without_a_proxy_the_nodes_advertise_the_host_with_their_own_ports() {
+        let (direct, _) = plan(&["--advertise", "mq", "--direct"], 3).unwrap();
+        assert_eq!(
+            (direct.nodes[2].registered.to_string(), direct.group_address),
+            ("mq:30931".to_owned(), None)
         );
+        for (option, cause) in [("--direct", "--direct"), ("--set=secondName=true", "secondName=true")] {
+            let error = plan(&["--advertise", "mq:1", option], 3).unwrap_err().to_string();
+            assert!(error.contains(&format!("cannot have a port with {cause},")), "{error}");
+        }
     }
 
     #[test]

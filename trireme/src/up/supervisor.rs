@@ -1,6 +1,6 @@
 //! The supervisor, which starts and restarts the children, reports leader changes, and shuts everything down.
 
-use std::io;
+use std::io::{self, IsTerminal};
 use std::ops::Range;
 use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
@@ -9,6 +9,7 @@ use anyhow::{Context, bail};
 use platform::Platform;
 use platform::watch as channel;
 use tokio::task::JoinSet;
+use tracing::Level;
 
 use super::child::Child;
 use super::leader_watch::{self, Leader};
@@ -75,11 +76,12 @@ impl Supervisor {
     /// # Errors
     /// If a child cannot be spawned, or exits before the group has had a leader. All children are stopped
     /// first.
-    pub(crate) async fn run(mut self) -> anyhow::Result<ExitCode> {
-        let mut stop = StopSignals::new()?;
+    pub(crate) async fn run(mut self, mut stop: StopSignals) -> anyhow::Result<ExitCode> {
         self.write_state()?;
         let result = self.supervise(&mut stop).await;
-        console::line("");
+        if io::stdout().is_terminal() {
+            console::line(""); // ends the line on which the terminal echoed ^C
+        }
         self.stop_all(&mut stop).await;
         self.try_write_state();
         result.map(|()| ExitCode::SUCCESS)
@@ -133,7 +135,11 @@ impl Supervisor {
     }
 
     fn report(&self, text: &str) {
-        console::event(self.now().saturating_sub(self.started), text);
+        console::event(Level::INFO, self.now().saturating_sub(self.started), text);
+    }
+
+    fn warn(&self, text: &str) {
+        console::event(Level::WARN, self.now().saturating_sub(self.started), text);
     }
 
     fn name(&self, index: usize) -> &str {
@@ -166,7 +172,7 @@ impl Supervisor {
     /// Like [`Self::write_state`], but only reports a failure: a full disk must not stop a running group.
     fn try_write_state(&self) {
         if let Err(error) = self.write_state() {
-            self.report(&format!("{error:#}"));
+            self.warn(&format!("{error:#}"));
         }
     }
 
@@ -233,12 +239,12 @@ impl Supervisor {
             let delay = exit.restart_at.saturating_sub(now);
             let restart_note =
                 if delay.is_zero() { "restarting now".into() } else { format!("restarting in {delay:?}") };
-            self.report(&format!("{subject} is down ({cause} after {uptime:.1} s); {restart_note}{log}"));
+            self.warn(&format!("{subject} is down ({cause} after {uptime:.1} s); {restart_note}{log}"));
             if delay.is_zero() {
                 self.restart(index);
             }
         } else {
-            self.report(&format!(
+            self.warn(&format!(
                 "{subject} is down ({cause} after {uptime:.1} s); not restarting (--no-restart){log}"
             ));
         }
@@ -254,7 +260,7 @@ impl Supervisor {
             }
             Err(error) => {
                 self.children[index].restart_at = Some(self.now() + SPAWN_RETRY_INTERVAL);
-                self.report(&format!("{error:#}; retrying in {SPAWN_RETRY_INTERVAL:?}"));
+                self.warn(&format!("{error:#}; retrying in {SPAWN_RETRY_INTERVAL:?}"));
             }
         }
         self.try_write_state();
@@ -319,7 +325,7 @@ impl Supervisor {
             // The first leader counts only once the proxy has found it.
             let behind =
                 if self.leader.is_none() && self.proxy().is_some() { " behind the proxy" } else { "" };
-            self.report(&format!("no leader{behind} for {since:.0} s ({detail}); see {}", logs.display()));
+            self.warn(&format!("no leader{behind} for {since:.0} s ({detail}); see {}", logs.display()));
         }
     }
 
@@ -357,7 +363,7 @@ impl Supervisor {
         let alive: Vec<_> =
             (0..self.children.len()).filter(|index| self.children[*index].pid().is_some()).collect();
         for index in &alive {
-            self.report(&format!("killing {}", self.name(*index)));
+            self.warn(&format!("killing {}", self.name(*index)));
             self.children[*index].kill();
         }
         self.wait_for_exit(&alive).await;
