@@ -1,0 +1,92 @@
+# A name server, a group of three nodes, and a proxy. docs/docker.md walks through it.
+#   docker compose up --wait
+#   docker compose exec namesrv mqadmin leader
+#   docker compose kill n0
+# Applications use 127.0.0.1:9876 as their namesrvAddr on this machine, and namesrv:9876 in a container on this network.
+name: trireme
+
+x-service: &service
+  image: ${TRIREME_IMAGE:-trireme:0.2.0}
+  pull_policy: never
+  environment:
+    NAMESRV_ADDR: namesrv:9876
+  restart: unless-stopped
+  stop_grace_period: 90s
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: [no-new-privileges:true]
+
+x-healthcheck: &healthcheck
+  interval: 3s
+  timeout: 10s
+  # Recovery after a crash can take minutes on a large store.
+  start_period: 10m
+
+x-node: &node
+  <<: *service
+  # The properties that all nodes share. Each node's `command` adds its own.
+  entrypoint:
+    - trireme
+    - broker
+    - --set=brokerClusterName=DefaultCluster
+    - --set=brokerName=broker-a
+    - --set=enableDLegerCommitLog=true
+    - --set=dLegerPeers=n0-n0:20911;n1-n1:20911;n2-n2:20911
+    - --set=groupAddress=proxy:10911
+    - --set=httpNames=n0;n1;n2
+    - --set=drainOnStop=true
+    - --set=storePathRootDir=/var/lib/trireme/store
+    # 128 MiB. A store keeps the segment size of its first start.
+    - --set=mappedFileSizeCommitLog=134217728
+  depends_on: [namesrv]
+  healthcheck:
+    <<: *healthcheck
+    test: [CMD, trireme, ready]
+
+services:
+  namesrv:
+    <<: *service
+    # Builds the image for all services, unless it exists.
+    build: ..
+    command: [namesrv]
+    volumes: [namesrv:/var/lib/trireme]
+    healthcheck:
+      <<: *healthcheck
+      test: [CMD, trireme, ready, --port=9879]
+
+  n0:
+    <<: *node
+    command: [--set=dLegerSelfId=n0, --set=brokerIP1=n0]
+    volumes: [n0:/var/lib/trireme]
+    ports: ["127.0.0.1:10913:10913"]
+
+  n1:
+    <<: *node
+    command: [--set=dLegerSelfId=n1, --set=brokerIP1=n1]
+    volumes: [n1:/var/lib/trireme]
+    ports: ["127.0.0.1:10923:10913"]
+
+  n2:
+    <<: *node
+    command: [--set=dLegerSelfId=n2, --set=brokerIP1=n2]
+    volumes: [n2:/var/lib/trireme]
+    ports: ["127.0.0.1:10933:10913"]
+
+  proxy:
+    <<: *service
+    command: [proxy, --bind=0.0.0.0, --group=broker-a=10911, "--advertise=${TRIREME_ADVERTISE:-127.0.0.1}"]
+    # The group has no users, so these ports accept only local connections by default.
+    ports:
+      - "${TRIREME_BIND:-127.0.0.1}:9876:9876"
+      - "${TRIREME_BIND:-127.0.0.1}:10909:10909"
+      - "${TRIREME_BIND:-127.0.0.1}:10911:10911"
+    depends_on: [namesrv]
+    healthcheck:
+      <<: *healthcheck
+      test: [CMD, trireme, ready, --port=9878]
+
+volumes:
+  namesrv:
+  n0:
+  n1:
+  n2:

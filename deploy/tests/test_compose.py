@@ -1,0 +1,140 @@
+"""deploy/compose.yaml: Compose parses it, and the test runs each service from the image as the engine would."""
+
+import json
+import re
+import unittest
+import urllib.request
+
+from suite.waiting import wait_for
+from support.containers import Container, new_volume
+from support.image import build_image
+from support.load import StockLoad, violations
+from support.network import Network
+from support.tools import ROOT, VERSION, run
+
+NODES = ["n0", "n1", "n2"]
+TIMEOUT_S = 90
+# A service that uses any other key would not be run faithfully.
+KNOWN_KEYS = {"build", "cap_drop", "command", "depends_on", "entrypoint", "environment", "healthcheck", "image", "networks", "ports",
+              "pull_policy", "read_only", "restart", "security_opt", "stop_grace_period", "volumes"}
+
+
+def read_services(**variables):
+    return json.loads(run("docker-compose", "config", "--format", "json", cwd=ROOT / "deploy", env=variables))["services"]
+
+
+def seconds(duration):
+    return sum(int(number) * {"m": 60, "s": 1}[unit] for number, unit in re.findall(r"(\d+)([ms])", duration))
+
+
+class Project:
+    """The verbs of `docker compose`. A service has a name only while it runs, and a new address after each start."""
+
+    def __init__(self):
+        self.services = read_services()
+        self.image = build_image()
+        self.network = Network(isolated=True)
+        self.volumes = {volume["source"]: new_volume(self.image, volume["target"])
+                        for service in self.services.values() for volume in service.get("volumes", [])}
+        self.containers = {}
+
+    def start(self, name):
+        service = self.services[name]
+        host = self.network.add_host()
+        self.network.set_record(name, [host.address])
+        for port in service.get("ports", []):
+            self.network.forward(port["host_ip"], int(port["published"]), [(host.address, port["target"])])
+        args = (service["entrypoint"] or self.image.entrypoint) + service["command"]
+        mounts = [self.volumes[volume["source"]] for volume in service.get("volumes", [])]
+        self.containers[name] = Container(self.image, host, args, environment=service["environment"], mounts=mounts)
+
+    def is_healthy(self, name):
+        kind, *args = self.services[name]["healthcheck"]["test"]
+        assert kind == "CMD", "the image has no shell"
+        assert self.containers[name].is_running(), self.containers[name].logs()
+        return self.containers[name].exec(*args).returncode == 0
+
+    def wait_until_healthy(self):
+        for name in self.services:
+            wait_for(f"{name} to be healthy", lambda name=name: self.is_healthy(name), TIMEOUT_S)
+
+    def kill(self, name):
+        self.containers[name].kill()
+        self.unplug(name)
+
+    def stop(self, name):
+        status = self.containers[name].stop(seconds(self.services[name]["stop_grace_period"]))
+        self.unplug(name)
+        return status
+
+    def unplug(self, name):
+        self.containers.pop(name).host.remove()
+        self.network.set_record(name, [])
+        for port in self.services[name].get("ports", []):
+            self.network.forward(port["host_ip"], int(port["published"]), [])
+
+    def mqadmin(self, *args):
+        return self.containers["namesrv"].output_of("mqadmin", *args)
+
+    def leader(self):
+        return wait_for("a leader", lambda: [name for name in NODES if name in self.containers and self.is_leader(name)], TIMEOUT_S)[0]
+
+    def is_leader(self, name):
+        url = f"http://127.0.0.1:{self.services[name]['ports'][0]['published']}/is-leader"
+        try:
+            with urllib.request.urlopen(url, timeout=5):
+                return True
+        except OSError:
+            return False
+
+    def close(self):
+        for container in self.containers.values():
+            container.kill()
+        self.network.close()
+
+
+class Compose(unittest.TestCase):
+    def test_every_service_runs_this_version_and_publishes_only_to_this_machine(self):
+        for name, service in read_services().items():
+            self.assertLessEqual(set(service), KNOWN_KEYS, name)
+            self.assertEqual(service["image"], f"trireme:{VERSION}")
+            self.assertLessEqual({port["host_ip"] for port in service.get("ports", [])}, {"127.0.0.1"}, name)
+
+    def test_variables_open_the_proxy_to_other_machines(self):
+        proxy = read_services(TRIREME_BIND="0.0.0.0", TRIREME_ADVERTISE="mq.test", TRIREME_IMAGE="mine:1")["proxy"]
+        self.assertEqual(({port["host_ip"] for port in proxy["ports"]}, proxy["image"]), ({"0.0.0.0"}, "mine:1"))
+        self.assertIn("--advertise=mq.test", proxy["command"])
+
+    def test_killing_the_leader_fails_no_send(self):
+        project = Project()
+        self.addCleanup(project.close)
+        for name in ("namesrv", "proxy", *NODES):
+            project.start(name)
+        project.wait_until_healthy()
+        load = StockLoad()
+        self.addCleanup(load.kill)
+        for topic in [*load.topics(), "TopicTest"]:
+            project.mqadmin("updateTopic", "-c", "DefaultCluster", "-t", topic, "-r", "4", "-w", "4")
+        load.start("127.0.0.1:9876", retries=False)
+
+        # The second kill leaves a majority only if the first node has rejoined at its new address.
+        for _ in range(2):
+            leader = project.leader()
+            self.assertIn(leader, project.mqadmin("leader"))
+            project.kill(leader)
+            load.wait_until_flowing()
+            self.assertIn(project.leader(), project.mqadmin("leader"))
+            self.assertIn("SEND_OK", project.mqadmin("sendMessage", "-t", "TopicTest", "-p", f"after-{leader}"))
+            project.start(leader)
+            project.wait_until_healthy()
+        results = load.finish()
+        self.assertEqual(violations(results), [])
+        print(f"slowest send {max(result.slowest_send_s for result in results.values()):.2f} s", end=" ")
+
+        # `docker compose down`, and `up` again with the same volumes.
+        self.assertEqual([project.stop(name) for name in ("proxy", *NODES, "namesrv")], [0] * 5)
+        for name in ("namesrv", *NODES, "proxy"):
+            project.start(name)
+        project.wait_until_healthy()
+        project.mqadmin("health", "--wait", "60")
+        self.assertEqual(project.mqadmin("printMsg", "-t", "TopicTest").count("after-n"), 2)

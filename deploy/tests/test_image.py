@@ -1,0 +1,133 @@
+"""The image, run with the `docker run` commands of docs/docker.md. Clients can reach only its published ports."""
+
+import argparse
+import contextlib
+import os
+import pathlib
+import re
+import shlex
+import signal
+import unittest
+
+from support.containers import Container, Mount, new_volume
+from support.image import build_image
+from support.load import StockLoad, violations
+from support.network import Network
+from support.tools import ROOT, scratch
+
+MANUAL = (ROOT / "docs/docker.md").read_text()
+DATA = "/var/lib/trireme"
+SMALL_SEGMENTS = shlex.split(re.search(r"`trireme:\S+ (up --set mappedFileSizeCommitLog=\d+)`", MANUAL)[1])
+# How long `docker stop` waits by default.
+GRACE_S = 10
+TIMEOUT_S = 60
+
+
+def manual_commands(prefix):
+    return [shlex.split(line.removeprefix(prefix)) for line in MANUAL.splitlines() if line.startswith(prefix)]
+
+
+def pid_of(node):
+    """The process id of one of `up`'s nodes, as `docker top` shows it."""
+    for process in pathlib.Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if f"broker-{node}.conf" in (process / "cmdline").read_text():
+                return int(process.name)
+    raise AssertionError(f"{node} is not running")
+
+
+class Image(unittest.TestCase):
+    def setUp(self):
+        self.image = build_image()
+        self.network = Network(isolated=True)
+        self.addCleanup(self.network.close)
+        self.volume = new_volume(self.image, DATA)
+
+    def docker_run(self, *args):
+        parser = argparse.ArgumentParser(exit_on_error=False)
+        parser.add_argument("-d", action="store_true")
+        for option in ("--name", "--user", "-v"):
+            parser.add_argument(option)
+        for option in ("-p", "-e"):
+            parser.add_argument(option, action="append", default=[])
+        parser.add_argument("image")
+        parser.add_argument("command", nargs=argparse.REMAINDER)
+        options = parser.parse_args(args)
+        host = self.network.add_host()
+        for address, published, port in (mapping.split(":") for mapping in options.p):
+            self.network.forward(address, int(published), [(host.address, int(port))])
+        container = Container(self.image, host, self.image.entrypoint + (options.command or self.image.command), mounts=[self.volume],
+                              environment=dict(pair.split("=", 1) for pair in options.e), user=options.user)
+        self.addCleanup(container.kill)
+        return container
+
+    def run_manual_steps(self, container):
+        """Runs the manual's `docker exec` commands, and returns the leader that the last one names."""
+        outputs = [container.output_of(*command) for command in manual_commands("docker exec trireme ")]
+        return re.search(r"\bn[012]\b", outputs[-1])[0]
+
+    def start_load(self, container, namesrv, clients=None):
+        load = StockLoad(clients)
+        self.addCleanup(load.kill)
+        for topic in load.topics():
+            container.output_of("mqadmin", "updateTopic", "-n", "127.0.0.1:9876", "-c", "RaftCluster", "-t", topic, "-r", "4", "-w", "4")
+        load.start(namesrv, retries=False)
+        return load
+
+    def test_it_holds_one_program_and_runs_as_user_3000(self):
+        self.assertEqual((self.image.user, self.image.volumes), ("3000:3000", [DATA]))
+        programs = {path.name: path.resolve().name for path in self.image.root.rglob("*bin/*")}
+        self.assertEqual(programs, dict.fromkeys(["mqadmin", "mqbroker", "mqnamesrv", "trireme"], "trireme"))
+        owned = [path for path in self.image.root.rglob("*") if path.lstat().st_uid != 0]
+        self.assertEqual(owned, [self.image.root / DATA.lstrip("/")])
+
+    def test_one_docker_run_serves_the_host_across_a_failover_and_keeps_its_data(self):
+        (command,) = manual_commands("docker run ")
+        container = self.docker_run(*command)
+        leader = self.run_manual_steps(container)
+        self.assertEqual(pathlib.Path(f"/proc/{pid_of(leader)}").stat().st_uid, 3000)
+        load = self.start_load(container, "127.0.0.1:9876")
+        os.kill(pid_of(leader), signal.SIGKILL)
+        load.wait_until_flowing()
+        self.assertEqual(violations(load.finish()), [])
+        self.assertIn(f"{leader}, the leader, is down", container.logs())
+        container.output_of("mqadmin", "sendMessage", "-n", "127.0.0.1:9876", "-t", "TopicTest", "-p", "kept-in-the-volume")
+
+        # Each new container has a new address, and finds the files of processes that had the same ids as its own.
+        self.assertEqual(container.stop(GRACE_S), 0, container.logs())
+        container = self.docker_run(*command)
+        self.run_manual_steps(container)
+        container.kill()
+        container = self.docker_run(*command)
+        self.run_manual_steps(container)
+        self.assertIn("kept-in-the-volume", container.output_of("mqadmin", "printMsg", "-n", "127.0.0.1:9876", "-t", "TopicTest"))
+
+    def test_the_ports_can_be_published_under_other_numbers(self):
+        options, namesrv = re.search(r"the ports are taken \| `(.+?)` \| `(.+?)`", MANUAL).groups()
+        container = self.docker_run(*shlex.split(options), "trireme", *SMALL_SEGMENTS)
+        self.run_manual_steps(container)
+        load = self.start_load(container, namesrv, ["go"])
+        load.wait_until_flowing()
+        self.assertEqual(violations(load.finish()), [])
+        self.assertIn("SEND_OK", container.output_of("mqadmin", "sendMessage", "-n", "127.0.0.1:30905", "-t", "TopicTest", "-p", "inside"))
+
+    def test_another_container_can_use_it_by_name(self):
+        container = self.docker_run("-e", "TRIREME_ADVERTISE=trireme", "trireme", *SMALL_SEGMENTS)
+        self.network.set_record("trireme", [container.host.address])
+        self.run_manual_steps(container)
+        client = self.docker_run("trireme", "admin", "sendMessage", "-n", "trireme:9876", "-t", "TopicTest", "-p", "from-a-neighbor")
+        self.assertEqual(client.wait(TIMEOUT_S), 0, client.logs())
+        self.assertIn("SEND_OK", client.logs())
+
+    def test_a_volume_that_root_owns_is_reported_with_the_remedy(self):
+        self.volume = Mount(scratch("bind-mount"), DATA)
+        for command in ("up", "broker"):
+            container = self.docker_run("trireme", command)
+            self.assertEqual(container.wait(TIMEOUT_S), 1)
+            self.assertRegex(container.logs(), r"chown.* 3000")
+
+    def test_a_user_without_an_account_can_run_it(self):
+        os.chown(self.volume.source, 12345, 0)
+        container = self.docker_run("--user", "12345:0", "trireme", *SMALL_SEGMENTS)
+        self.run_manual_steps(container)
+        self.assertEqual(container.stop(GRACE_S), 0, container.logs())
