@@ -20,7 +20,9 @@ Commands:
   tidy         The repository's conventions: layers, cycles, wording, links
   sim          Simulation seeds, such as `sim --seeds 1000..3000 raft`
   conformance  Stock RocketMQ clients against a real group, such as `conformance go`
-  dist         A release archive in target/dist";
+  dist         The release artifacts and their checksums:
+               dist [--binary FILE] [--output DIR] [tar] [deb] [image] [chart]
+               By default, all four are built from a release build, in target/dist";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -34,7 +36,13 @@ fn main() -> ExitCode {
         ("tidy", _) => tidy(args),
         ("sim", _) => run(command("cluster-tests/simfuzz").args(args)),
         ("conformance", _) => run(command("conformance/run").args(args)),
-        ("dist", []) => dist::build_archive(),
+        ("dist", _) => match dist::Options::parse(args) {
+            Ok(options) => dist::build(options),
+            Err(error) => {
+                eprintln!("xtask: {error:#}\n\n{USAGE}");
+                return ExitCode::from(2);
+            }
+        },
         ("help" | "--help" | "-h", _) => {
             println!("{USAGE}");
             Ok(())
