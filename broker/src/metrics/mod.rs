@@ -11,6 +11,7 @@ mod timers;
 mod traffic;
 mod values;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -37,6 +38,9 @@ fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     raft::collect(node, &view, out)?;
     let alarms = observer::alarms(node, &view).len();
     out.gauge("rocketmq_alarms", "Active alarms; /status lists them.", alarms)?;
+    let help = "When this process started, in seconds since the Unix epoch.";
+    out.gauge("rocketmq_start_time_seconds", help, node.started_ms / 1_000)?;
+    registrations(node, out)?;
     let help = "Log lines dropped because the output could not keep up.";
     out.counter("rocketmq_log_lines_lost", help, platform::Sink::stderr().lost())?;
     if let Some(not_after_ms) = node.services.tls_server.not_after_ms() {
@@ -48,4 +52,14 @@ fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     traffic::collect(node, out)?;
     timers::collect(node, out)?;
     clients::collect(node, out)
+}
+
+fn registrations(node: &Node, out: &mut Families<'_>) -> fmt::Result {
+    // A map, because a name server may be listed twice, and a series may not.
+    let addrs = node.config.network.namesrv_addrs.iter().enumerate();
+    let registered: BTreeMap<_, _> =
+        addrs.map(|(index, addr)| (addr, node.registrar.is_registered(index))).collect();
+    let rows =
+        registered.iter().map(|(addr, is_registered)| ([("namesrv", *addr)], values::flag(*is_registered)));
+    out.gauges("rocketmq_broker_registered", "1 if this node is registered with the name server.", rows)
 }

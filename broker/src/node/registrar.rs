@@ -78,6 +78,12 @@ impl Registrar {
         }
     }
 
+    /// Whether the latest registration with the name server at `index` in `namesrvAddr` succeeded. It is false
+    /// until the first one has finished.
+    pub fn is_registered(&self, index: usize) -> bool {
+        self.completed.get(index).is_some_and(|completed| !matches!(*completed.borrow(), 0 | u64::MAX))
+    }
+
     /// Returns an alarm for each name server at which registration has failed for longer than a restart would
     /// take.
     pub fn alarms(&self, now: Duration) -> Vec<String> {
@@ -136,6 +142,16 @@ impl Registrar {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_is_registered_only_after_a_success() {
+        let registrar = Registrar::new(1);
+        assert!(!registrar.is_registered(0), "the first attempt has not finished");
+        registrar.completed[0].send_replace(*registrar.requested.borrow());
+        assert!(registrar.is_registered(0));
+        registrar.completed[0].send_replace(u64::MAX);
+        assert!(!registrar.is_registered(0), "the name server is down");
+    }
 
     #[test]
     fn an_unreachable_name_server_raises_an_alarm() {

@@ -14,6 +14,7 @@ const KNOWN: &[(&str, &[&str])] = &[
     ("rocketmq_raft_quorum_ack_age_milliseconds", &[]),
     ("rocketmq_raft_fenced", &[]),
     ("rocketmq_alarms", &[]),
+    ("rocketmq_start_time_seconds", &[]),
     ("rocketmq_log_lines_lost_total", &[]),
     ("rocketmq_storage_size_bytes", &["storage_type=\"local\"", "storage_medium=\"disk\""]),
     ("rocketmq_storage_flush_behind_bytes", &["storage_type=\"local\"", "storage_medium=\"disk\""]),
