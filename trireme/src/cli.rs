@@ -50,7 +50,7 @@ pub(crate) enum Command {
     Bench(ForwardedArgs),
     /// Convert a version 1 store to the current format
     Migrate(MigrateArgs),
-    /// Print a sample configuration, systemd unit or shell completion
+    /// Print a sample configuration, systemd unit, monitoring file or shell completion
     Conf {
         /// The sample to print; omit it to list all samples
         #[arg(value_name = "NAME")]

@@ -1,5 +1,5 @@
-//! `trireme conf`: sample configurations, systemd units, wrapper scripts and shell completions, embedded in
-//! the binary.
+//! `trireme conf`: sample configurations, systemd units, monitoring files, wrapper scripts and shell
+//! completions, embedded in the binary.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -12,7 +12,7 @@ use platform::Sink;
 use crate::cli::Cli;
 
 /// Name, description and contents.
-const SAMPLES: [(&str, &str, &str); 14] = [
+const SAMPLES: [(&str, &str, &str); 16] = [
     ("broker.conf", "a standalone node, for development", include_str!("../conf/broker.conf")),
     ("broker-a-n0.conf", "node n0 of a group on three machines", include_str!("../conf/broker-a-n0.conf")),
     ("broker-a-n1.conf", "node n1 of that group", include_str!("../conf/broker-a-n1.conf")),
@@ -43,6 +43,8 @@ const SAMPLES: [(&str, &str, &str); 14] = [
         include_str!("../conf/trireme-namesrv.service"),
     ),
     ("trireme-proxy.service", "systemd unit for a proxy", include_str!("../conf/trireme-proxy.service")),
+    ("alerts", "alerting rules for Prometheus", include_str!("../conf/alerts.yaml")),
+    ("grafana", "a dashboard for Grafana", include_str!("../conf/grafana.json")),
 ];
 
 /// Scripts that stand in for RocketMQ's, with the subcommand that each runs. Unlike links, they work with

@@ -68,6 +68,8 @@ fn samples_are_embedded_in_the_binary() {
         let kind = Path::new(name).extension().and_then(std::ffi::OsStr::to_str);
         if ["haproxy.cfg", "keepalived.conf"].contains(&name) {
             assert!(String::from_utf8(sample.stdout).unwrap().contains("/is-leader"), "{name}");
+        } else if ["alerts", "grafana"].contains(&name) {
+            assert!(String::from_utf8(sample.stdout).unwrap().contains("rocketmq_raft_ready"), "{name}");
         } else if kind == Some("conf") {
             let file = dir.path().join("sample.conf");
             std::fs::write(&file, &sample.stdout).unwrap();
