@@ -127,8 +127,8 @@ impl Access {
             checks_permissions: authorization || !authentication,
             authentication_whitelist: read_codes(reader, "authenticationWhitelist"),
             authorization_whitelist: read_codes(reader, "authorizationWhitelist"),
-            initial_user: read_user(reader, "initAuthenticationUser"),
-            reset_user: read_user(reader, "resetAuthenticationUser"),
+            initial_user: read_user(reader, "initAuthenticationUser", "initAuthenticationUserFile"),
+            reset_user: read_user(reader, "resetAuthenticationUser", "resetAuthenticationUserFile"),
         }
     }
 }
@@ -138,10 +138,9 @@ fn read_codes(reader: &mut Reader, name: &'static str) -> Vec<i32> {
     reader.list(name, ',').iter().filter_map(|code| code.parse().ok()).collect()
 }
 
-fn read_user(reader: &mut Reader, name: &'static str) -> Option<BootstrapUser> {
-    let text = reader.optional_text(name)?;
-    // Keep the password out of listings.
-    reader.derive(name, "");
+/// Reads a user from the property `name`, or from the first line of the file that `file_name` points to.
+fn read_user(reader: &mut Reader, name: &'static str, file_name: &'static str) -> Option<BootstrapUser> {
+    let text = reader.confidential_text(name, file_name)?;
     let user = serde_json::from_str::<BootstrapUser>(&text).ok();
     let user = user.filter(|user| !user.username.trim().is_empty() && !user.password.is_empty());
     if user.is_none() {

@@ -17,32 +17,37 @@ impl Reader {
     /// Reads a secret from the property `name`, or from the first line of the file that the property
     /// `file_name` points to. Returns `None` if neither is set or the secret is invalid.
     pub fn secret(&mut self, name: &'static str, file_name: &'static str) -> Option<String> {
-        let written = self.optional_text(name);
-        let file = self.optional_path(file_name);
-        if written.is_some() {
-            self.derive(name, "");
-        }
-        let secret = match (written, file) {
-            (Some(_), Some(_)) => {
-                self.reject(&[file_name], format!("set either {name} or {file_name}, not both"));
-                return None;
-            }
-            (Some(secret), None) => secret,
-            (None, Some(file)) => match self.read_secret_file(&file) {
-                Ok(secret) => secret,
-                Err(error) => {
-                    self.reject_value(file_name, format!("a readable file: {error}"));
-                    return None;
-                }
-            },
-            (None, None) => return None,
-        };
+        let secret = self.confidential_text(name, file_name)?;
         let chars = secret.chars().count();
         if chars < SECRET_CHARS_MIN {
             self.reject(&[], format!("{name} has {chars} characters, but needs at least {SECRET_CHARS_MIN}"));
             return None;
         }
         Some(secret)
+    }
+
+    /// Like [`secret`](Self::secret), without a minimum length.
+    pub fn confidential_text(&mut self, name: &'static str, file_name: &'static str) -> Option<String> {
+        let written = self.optional_text(name);
+        let file = self.optional_path(file_name);
+        if written.is_some() {
+            self.derive(name, "");
+        }
+        match (written, file) {
+            (Some(_), Some(_)) => {
+                self.reject(&[file_name], format!("set either {name} or {file_name}, not both"));
+                None
+            }
+            (Some(secret), None) => Some(secret),
+            (None, Some(file)) => match self.read_secret_file(&file) {
+                Ok(secret) => Some(secret),
+                Err(error) => {
+                    self.reject_value(file_name, format!("a readable file: {error}"));
+                    None
+                }
+            },
+            (None, None) => None,
+        }
     }
 
     fn read_secret_file(&self, file: &Path) -> std::io::Result<String> {
