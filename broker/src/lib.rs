@@ -43,8 +43,8 @@ mod topics;
 mod transaction;
 
 pub use config::BrokerConfig;
+pub use housekeeping::drain::DRAINED_WITHIN;
 pub use node::local_time::time_zone;
-pub use node::routes::ROUTE_REFRESH_TIMEOUT as DRAINED_WITHIN;
 pub use open::RunError;
 pub use open::foreign::{ForeignStore, check_not_rocketmq, check_store, resolve as resolve_dir};
 pub use run::{run, run_here};

@@ -5,7 +5,7 @@ use settings::Reader;
 /// Failover settings. All of them are Trireme extensions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failover {
-    /// `drainOnStop`: on shutdown, first wait up to 35 s until no client depends on this node. Default false.
+    /// `drainOnStop`: on shutdown, first wait up to 40 s until no client depends on this node. Default false.
     pub drain_on_stop: bool,
     /// `secondName`: a follower registers the group under a second name, so that producers can continue when
     /// the leader fails. Every node then also listens on `listenPort` + 1 and - 1. Deprecated. Default false.

@@ -36,6 +36,9 @@ pub struct Network {
     pub advertised_host: String,
     /// `groupAddress`, live: the `host:port` that topic routes show instead of the nodes. Default none.
     pub group_address: Option<String>,
+    /// `drainAddress`: another `host:port` of the load balancer, which routes show instead of `groupAddress`
+    /// while this node drains. Default none.
+    pub drain_address: Option<String>,
     /// `trustedProxies`: the addresses from which the client ports accept a PROXY header. Default none.
     pub trusted_proxies: TrustedProxies,
     /// The store host in stored messages and offset message ids: `brokerIP1` if it is an IP address, or else
@@ -86,7 +89,8 @@ impl Network {
             http_listen: (http_port > 0).then(|| SocketAddr::new(http_ip, http_port)),
             store_host: SocketAddr::new(store_ip, port),
             advertised_host,
-            group_address: read_group_address(reader),
+            group_address: read_routed_address(reader, GROUP_ADDRESS),
+            drain_address: read_routed_address(reader, "drainAddress"),
             trusted_proxies: TrustedProxies::read(reader),
             ha_addr: Endpoint { host: ha_host, port: ha_port }.to_string(),
             register_period_ms: read_register_period(reader),
@@ -95,6 +99,12 @@ impl Network {
             idle_close_s: reader.integer("serverChannelMaxIdleTimeSeconds", 120, 1..=86_400, "s"),
         };
         reader.note_no_effect("brokerHeartbeatInterval");
+        if network.drain_address.is_some() && network.drain_address == network.group_address {
+            reader.reject(
+                &["drainAddress", GROUP_ADDRESS],
+                "these must differ, or clients would keep their connections",
+            );
+        }
         check_ports(reader, &network, quorum);
         network
     }
@@ -131,7 +141,7 @@ impl Network {
 }
 
 /// `none` clears the address. So does an empty value, but that is awkward on a command line.
-fn read_group_address(reader: &mut Reader) -> Option<String> {
+fn read_routed_address(reader: &mut Reader, name: &'static str) -> Option<String> {
     let is_reachable = |Endpoint { host, .. }: &Endpoint| match host.parse::<IpAddr>() {
         Ok(ip) => !ip.is_unspecified(),
         Err(_) => host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte)),
@@ -141,7 +151,7 @@ fn read_group_address(reader: &mut Reader) -> Option<String> {
         text => Endpoint::parse(text).filter(is_reachable).map(|address| Some(address.to_string())),
     };
     let allowed = format!("one {HOST_AND_PORT} that clients can connect to, or none");
-    reader.parsed(GROUP_ADDRESS, None, &allowed, parse, |address| address.clone().unwrap_or_default())
+    reader.parsed(name, None, &allowed, parse, |address| address.clone().unwrap_or_default())
 }
 
 fn read_namesrv_addrs(reader: &mut Reader) -> Vec<String> {

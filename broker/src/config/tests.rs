@@ -198,6 +198,8 @@ fn rejects_invalid_combinations() {
         ("authorizationEnabled=true".to_owned(), "any client could claim to be any user"),
         (open_group("accessMode=enforce"), "without peerSecret, anyone who can reach the peer ports"),
         (group("initAuthenticationUser=admin"), "initAuthenticationUser is not of the form"),
+        (group("initAuthenticationUserFile=/no/such/file"), "a readable file"),
+        (group("groupAddress=lb:1\ndrainAddress=lb:1"), "these must differ"),
         (
             "tls.server.certPath=/a".to_owned(),
             "tls.server.certPath and tls.server.keyPath must be set together",

@@ -2,11 +2,16 @@
 //!
 //! The node transfers leadership, keeps forwarding for clients that still think it leads, and exits once
 //! every client has refreshed its route. Behind a `groupAddress` it waits only for the load balancer.
+//!
+//! A load balancer leaves established connections where they are, and the protocol cannot close one without
+//! losing the requests that are on their way. Clients do open a new connection when the address in their
+//! route changes, so a node with a `drainAddress` puts that into the routes, and waits for them to refresh.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use platform::watch;
 use raft::node_name;
 use tokio::time::sleep;
 use tracing::info;
@@ -14,8 +19,14 @@ use tracing::info;
 use crate::housekeeping::step_down;
 use crate::housekeeping::watchdog::is_available;
 use crate::node::Node;
+use crate::node::routes::ROUTE_REFRESH_TIMEOUT;
+use crate::node::ticks::Ticks;
 use crate::pull;
 
+/// The longest that a drain takes.
+pub const DRAINED_WITHIN: Duration = REDIRECT_DELAY.saturating_add(ROUTE_REFRESH_TIMEOUT);
+/// Time for the load balancer to drop a draining node, so that redirected clients do not reach it again.
+const REDIRECT_DELAY: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The drain ends early after this long without an available peer. A busy peer can go quiet for a moment, and
 /// a transfer can fail once.
@@ -65,7 +76,41 @@ pub async fn quorum_risk(node: &Node) -> Option<String> {
 
 /// Returns how long clients may still need this node, or `None` if it is not draining.
 pub fn time_remaining(node: &Node) -> Option<Duration> {
-    node.services.routes.remaining_drain_time(node.config.failover.pull_from_followers, node.monotonic())
+    let has_readers = node.config.failover.pull_from_followers;
+    let by_route = node.services.routes.remaining_drain_time(has_readers, node.monotonic())?;
+    let by_redirect = match time_redirecting(node) {
+        Some(elapsed) if elapsed < REDIRECT_DELAY || node.connection_count() > 0 => {
+            DRAINED_WITHIN.saturating_sub(elapsed)
+        }
+        _ => Duration::ZERO,
+    };
+    Some(by_route.max(by_redirect))
+}
+
+/// Returns how long this node has been draining, if it moves its clients with a `drainAddress`. The load
+/// balancer must not send it new connections during that time.
+pub fn time_redirecting(node: &Node) -> Option<Duration> {
+    let has_addresses = node.config.network.drain_address.is_some() && node.is_behind_group_address();
+    node.services.routes.time_draining(node.monotonic()).filter(|_| has_addresses)
+}
+
+/// Returns the `drainAddress` if routes should show it now.
+pub fn redirect_address(node: &Node) -> Option<&str> {
+    let is_due = time_redirecting(node).is_some_and(|elapsed| elapsed >= REDIRECT_DELAY);
+    node.config.network.drain_address.as_deref().filter(|_| is_due)
+}
+
+/// Registers again whenever [`redirect_address`] changes, until shutdown.
+pub async fn register_redirects(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
+    let mut ticks = Ticks::new(POLL_INTERVAL, shutdown);
+    let mut registered = None;
+    while ticks.next().await {
+        let address = redirect_address(&node);
+        if std::mem::replace(&mut registered, address) != address {
+            info!(drain_address = address.unwrap_or("none"), "changing the address in topic routes");
+            node.registrar.trigger();
+        }
+    }
 }
 
 /// Drains, and returns once no client needs this node or no peer is available to take over.

@@ -20,6 +20,7 @@ use remoting::{CallError, Client, Connection};
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
 
+use crate::housekeeping::drain;
 use crate::node::Node;
 use crate::state::data_version;
 
@@ -42,6 +43,12 @@ pub async fn run(node: Arc<Node>, client: Arc<Client>, shutdown: watch::Receiver
             client,
             index,
             addr.clone(),
+            shutdown.clone(),
+        )));
+    }
+    if node.config.network.drain_address.is_some() {
+        tasks.spawn(platform::in_current_group(drain::register_redirects(
+            Arc::clone(&node),
             shutdown.clone(),
         )));
     }
@@ -240,6 +247,10 @@ pub async fn register(
             .with_body(body);
         let request =
             if is_complete { request.with(RegisterBroker::TOPICS_ARE_COMPLETE, true) } else { request };
+        let request = match drain::redirect_address(node) {
+            Some(address) => request.with(RegisterBroker::DRAIN_ADDRESS, address),
+            None => request,
+        };
         let reply = call(node, &connection, request).await?;
         if reply.code != code::SUCCESS {
             let remark = reply.remark.unwrap_or_default();

@@ -119,6 +119,11 @@ impl Routes {
         self.lock().draining_since.is_some()
     }
 
+    /// How long this node has been draining, or `None` if it is not.
+    pub fn time_draining(&self, now: Duration) -> Option<Duration> {
+        self.lock().draining_since.map(|since| now.saturating_sub(since))
+    }
+
     /// How much longer clients may depend on this node, or `None` if it is not draining.
     pub fn remaining_drain_time(&self, has_readers: bool, now: Duration) -> Option<Duration> {
         let state = self.lock();

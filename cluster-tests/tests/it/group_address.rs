@@ -84,6 +84,42 @@ async fn routes_show_the_address_through_an_election_and_cluster_views_show_the_
 }
 
 #[tokio::test]
+async fn a_draining_node_routes_clients_to_its_drain_address_and_waits_for_them() {
+    const DRAIN_ADDRESS: &str = "localhost:2";
+    let options =
+        ClusterOptions::new("redirect").with("groupAddress", ADDRESS).with("drainAddress", DRAIN_ADDRESS);
+    let group = TestGroup::start_with(options).await;
+    let [node, _] = group.followers(group.wait_for_convergence().await);
+    let cluster = &group.cluster;
+    let readiness = async || {
+        web::client::get(&TokioNet, &cluster.http_addr(node), "/readyz", REQUEST_TIMEOUT)
+            .await
+            .unwrap()
+            .status
+    };
+    let left_ms = async || cluster.status(node).await.unwrap().drained_in_ms;
+    // The first byte of a frame completes the accept.
+    let mut client = TokioNet.connect(&cluster.broker_addr(node)).await.unwrap();
+    client.writer.write_all(&[0]).await.unwrap();
+    wait_for_route(&group, ADDRESS).await;
+
+    eventually("the drain to start", WAIT_TIMEOUT, async || cluster.drain(node, true).await.ok()).await;
+    assert_eq!(readiness().await, 503);
+    wait_for_route(&group, DRAIN_ADDRESS).await;
+    assert!(left_ms().await.is_some_and(|ms| ms > 10_000), "a client is still connected");
+    drop(client);
+    eventually("the drain to end with the last connection", Duration::from_secs(10), async || {
+        (left_ms().await == Some(0)).then_some(())
+    })
+    .await;
+
+    cluster.drain(node, false).await.unwrap();
+    wait_for_route(&group, ADDRESS).await;
+    eventually("readiness", WAIT_TIMEOUT, async || (readiness().await == 200).then_some(())).await;
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_test_container_sets_its_mapped_port_and_host_one_at_a_time() {
     let options = ClusterOptions { nodes: 1, ..ClusterOptions::new("mapped") };
     let group = TestGroup::start_with(options).await;

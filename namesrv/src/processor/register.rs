@@ -27,13 +27,17 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
     if let Some(address) = group_address {
         check_addr(RegisterBroker::GROUP_ADDRESS, address)?;
     }
+    let drain_address = command.ext.get(RegisterBroker::DRAIN_ADDRESS);
+    if let Some(address) = drain_address {
+        check_addr(RegisterBroker::DRAIN_ADDRESS, address)?;
+    }
     // RocketMQ 5.3.3 compresses the body if so configured, but never sets the flag.
     header.compressed |= command.body.first() == Some(&ZLIB);
     let body = RegisterBrokerBody::decode(&command.body, &header).map_err(|error| match error {
         RegisterBodyError::Crc { .. } => RequestError::system(format!("crc32 not match: {error}")),
         _ => RequestError::system(format!("register broker failed: {error}")),
     })?;
-    let registration = registration(header, body, group_address, connection);
+    let registration = registration(header, body, group_address, drain_address, connection);
     let (group, addr, broker_id) = (registration.group.clone(), registration.addr.clone(), registration.id);
     let switches = shared.live.switches();
     let is_complete = switches.delete_topic_with_broker_registration
@@ -63,6 +67,7 @@ fn registration(
     header: RegisterBroker,
     body: RegisterBrokerBody,
     group_address: Option<&str>,
+    drain_address: Option<&str>,
     connection: u64,
 ) -> Registration {
     let wrapper = body.topic_config_serialize_wrapper;
@@ -73,6 +78,7 @@ fn registration(
         id: header.broker_id,
         addr: header.broker_addr,
         group_address: group_address.map(str::to_owned),
+        drain_address: drain_address.map(str::to_owned),
         ha_addr: header.ha_server_addr,
         zone: header.zone_name,
         acting_master: header.enable_acting_master,

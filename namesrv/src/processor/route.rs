@@ -34,8 +34,8 @@ fn route(table: &RouteTable, topic: &str) -> Option<TopicRouteData> {
     let mut route = TopicRouteData::default();
     for (group, queues) in table.route(topic)? {
         let mut broker = broker_data(group);
-        if let Some(address) = &group.address {
-            broker.broker_addrs = BTreeMap::from([(LEADER_ID, address.clone())]);
+        if let Some(address) = group.routed_address() {
+            broker.broker_addrs = BTreeMap::from([(LEADER_ID, address.to_owned())]);
         }
         route.broker_datas.push(broker);
         route.queue_datas.push(QueueData {

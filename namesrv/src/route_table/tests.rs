@@ -23,6 +23,7 @@ fn broker(id: i64, port: u16, version: DataVersion) -> Registration {
         id,
         addr: format!("h:{port}"),
         group_address: None,
+        drain_address: None,
         ha_addr: format!("h:{}", port + 1),
         zone: None,
         acting_master: Some(false),
@@ -348,6 +349,19 @@ fn the_leader_sets_the_group_address_and_it_survives_an_election() {
     fixture.register(broker(0, 3, version(3, 1)));
     fixture.register(behind("stale:1", broker(2, 2, version(3, 1))));
     assert_eq!(address(&fixture), None, "the new leader has none");
+}
+
+#[test]
+fn a_drain_address_replaces_the_group_address_until_its_node_leaves() {
+    let mut fixture = Fixture::default();
+    let routed = |fixture: &Fixture| fixture.0.route("t1").unwrap()[0].0.routed_address().map(str::to_owned);
+    fixture.register(broker(0, 1, version(1, 1)));
+    fixture.register(Registration { drain_address: Some("lb:2".into()), ..broker(2, 2, version(1, 1)) });
+    assert_eq!(routed(&fixture), None, "routes show the nodes");
+    fixture.register(behind("lb:1", broker(0, 1, version(1, 1))));
+    assert_eq!(routed(&fixture).as_deref(), Some("lb:2"));
+    fixture.0.connection_closed(2);
+    assert_eq!(routed(&fixture).as_deref(), Some("lb:1"));
 }
 
 #[test]

@@ -41,6 +41,8 @@ pub(crate) struct Registration {
     pub addr: String,
     /// The group's `groupAddress`.
     pub group_address: Option<String>,
+    /// Its `drainAddress`, while it is draining.
+    pub drain_address: Option<String>,
     pub ha_addr: String,
     pub zone: Option<String>,
     /// `None` from brokers before RocketMQ 5.0, whose followers never set topics.
@@ -148,6 +150,8 @@ pub(crate) struct Group {
 #[derive(Debug)]
 pub(crate) struct Member {
     pub addr: String,
+    /// Its `drainAddress`, while it is draining.
+    pub drain_address: Option<String>,
     pub ha_addr: String,
     pub version: DataVersion,
     pub filter_servers: Vec<String>,
@@ -201,6 +205,13 @@ impl Group {
             None if now.saturating_sub(self.led_at) > TERM_RETENTION => self.leader_version = None,
             None => {}
         }
+    }
+
+    /// Returns the address that topic routes show instead of the members: a draining member's `drainAddress`, or
+    /// else the `groupAddress`.
+    pub fn routed_address(&self) -> Option<&str> {
+        let address = self.address.as_deref()?;
+        Some(self.members.values().find_map(|member| member.drain_address.as_deref()).unwrap_or(address))
     }
 
     /// Returns the registered leader.
@@ -286,6 +297,7 @@ impl Group {
         let version = self.members.get(&new.id).filter(is_late).map_or(new.version, |member| member.version);
         let member = Member {
             addr: new.addr.clone(),
+            drain_address: new.drain_address.clone(),
             ha_addr: new.ha_addr.clone(),
             version,
             filter_servers: new.filter_servers.clone(),

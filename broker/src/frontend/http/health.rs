@@ -10,6 +10,7 @@ use raft::{View, node_name};
 use serde_json::json;
 
 use crate::events::observer;
+use crate::housekeeping::drain;
 use crate::node::Node;
 use crate::node::leader::role_name;
 
@@ -49,7 +50,9 @@ pub async fn readyz(State(node): State<Arc<Node>>) -> Response {
         (true, Some("the group bootstraps once every member has been started; start the others".to_owned()))
     } else {
         let disk_full = || node.group.is_disk_full().then(|| "the disk is full; rejecting sends".to_owned());
-        let reason = view.behind_reason().or_else(disk_full);
+        let draining =
+            || drain::time_redirecting(&node).map(|_| "draining; moving clients to drainAddress".to_owned());
+        let reason = view.behind_reason().or_else(disk_full).or_else(draining);
         (reason.is_none(), reason)
     };
     let code = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };

@@ -31,7 +31,7 @@ pub(crate) struct Drain {
     /// Broker group, if several have a node with this name
     #[arg(short = 'g', long = "group", value_name = "GROUP")]
     group: Option<String>,
-    /// Wait until no client needs the node, which takes at most 35 seconds
+    /// Wait until no client needs the node, which takes at most 40 seconds
     #[arg(long)]
     wait: bool,
     /// Cancel the drain

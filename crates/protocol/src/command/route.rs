@@ -204,6 +204,9 @@ impl RegisterBroker {
     pub const GROUP_ADDRESS: &str = "groupAddress";
     /// The value of [`GROUP_ADDRESS`](Self::GROUP_ADDRESS) for a group that has none.
     pub const NO_GROUP_ADDRESS: &str = "none";
+    /// Trireme extension: the `host:port` that replaces the group's address in topic routes for as long as this
+    /// registration stands. Only a draining node sends it.
+    pub const DRAIN_ADDRESS: &str = "drainAddress";
 }
 
 json_body! {
