@@ -1,0 +1,107 @@
+{{/* Property files. */}}
+
+{{/*
+Renders the chart's own properties (`own`) and the user's (`extra`) as a property file. The user's may not include the
+chart's, nor any that matches the regular expression `reserved`.
+*/}}
+{{- define "trireme.propertyFile" -}}
+{{- $properties := deepCopy .own -}}
+{{- range $key, $value := .extra -}}
+  {{- if kindIs "invalid" $value -}}
+    {{/* A null removes a property. */}}
+  {{- else if and (eq $key "httpNames") (hasKey $.own $key) -}}
+    {{- $_ := set $properties $key (printf "%s;%v" $.own.httpNames $value) -}}
+  {{- else if regexMatch "(Secret|AuthenticationUser|Password)$" $key -}}
+    {{- fail (printf "the property %s is a secret, but properties are stored in a ConfigMap; see existingSecret" $key) -}}
+  {{- else if and (eq $key "tls.server.need.client.auth") (eq (toString $value) "require") -}}
+    {{- fail "tls.server.need.client.auth=require would reject the kubelet's probes, which have no certificate" -}}
+  {{- else if or (hasKey $.own $key) (regexMatch (printf "^(bindAddress|listenPort|httpPort|httpAddress|tls.server.mode|%s)$" $.reserved) $key) -}}
+    {{- fail (printf "the chart sets the property %s itself; remove it from `properties`" $key) -}}
+  {{- else -}}
+    {{- $_ := set $properties $key $value -}}
+  {{- end -}}
+{{- end -}}
+{{- range $key, $value := $properties -}}
+{{/* Helm reads all numbers as floats, and only toJson prints large ones without an exponent. */}}
+{{- $text := kindIs "string" $value | ternary $value (toJson $value) -}}
+{{ $key }} = {{ $text | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" }}
+{{ end -}}
+{{- end -}}
+
+{{/* The TLS properties of a server, as YAML. With `isClient`, also those for its connections to other servers. */}}
+{{- define "trireme.tlsProperties" -}}
+{{- $tls := .root.Values.tls -}}
+tls.server.mode: {{ $tls.mode }}
+{{- if $tls.secretName }}
+tls.server.certPath: /etc/trireme/tls/tls.crt
+tls.server.keyPath: /etc/trireme/tls/tls.key
+{{- end }}
+{{- /* Already before "enforcing", so that old pods still reach new ones during the update that sets it. */}}
+{{- if and .isClient $tls.secretName }}
+tls.enable: true
+{{- end }}
+{{- if and .isClient (eq $tls.mode "enforcing") }}
+tls.client.authServer: true
+tls.client.trustCertPath: /etc/trireme/tls/ca.crt
+{{- end }}
+{{- end -}}
+
+{{/* The properties that a group's nodes share. The rest are arguments, in broker.yaml. */}}
+{{- define "trireme.brokerProperties" -}}
+{{- $values := .root.Values -}}
+{{- $peers := list -}}
+{{- range $index := until 3 -}}
+{{/* RocketMQ's customary 40911 is in the ephemeral port range. */}}
+{{- $peers = append $peers (printf "n%d-%s-%d.%s:10915" $index (include "trireme.name" $) $index (include "trireme.podDomain" $)) -}}
+{{- end -}}
+{{- $own := dict
+  "brokerClusterName" $values.clusterName
+  "brokerName" .group.name
+  "namesrvAddr" (include "trireme.nameServers" .root)
+  "enableDLegerCommitLog" true
+  "dLegerPeers" (join ";" $peers)
+  "groupAddress" (printf "%s:10911" (include "trireme.host" .))
+  "httpNames" (include "trireme.serviceNames" .)
+  "drainOnStop" true
+  "storePathRootDir" "/var/lib/trireme/store"
+  "peerSecretFile" "/etc/trireme/secrets/peer-secret"
+  "registerSecretFile" "/etc/trireme/secrets/register-secret"
+-}}
+{{- $own = merge $own (include "trireme.tlsProperties" (dict "root" .root "isClient" true) | fromYaml) -}}
+{{- if $values.auth.enabled -}}
+{{- $own = merge $own (dict "accessMode" $values.auth.mode "initAuthenticationUserFile" "/etc/trireme/secrets/admin.json") -}}
+{{- end -}}
+{{- $extra := deepCopy ($values.broker.properties | default dict) -}}
+{{- range $key, $value := .group.properties }}{{ $_ := set $extra $key $value }}{{ end -}}
+{{- $reserved := "brokerIP1|drainAddress|mappedFileSizeCommitLog|storePath.*|dLed?ger.*|enableDLedgerCommitLog|accessMode|auth(entic|oriz)ationEnabled" -}}
+{{- include "trireme.propertyFile" (dict "own" $own "extra" $extra "reserved" $reserved) -}}
+{{- end -}}
+
+{{- define "trireme.nameServerProperties" -}}
+{{- $own := dict
+  "kvConfigPath" "/var/lib/trireme/kvConfig.json"
+  "httpPort" 9879
+  "httpNames" (include "trireme.serviceNames" .)
+  "registerSecretFile" "/etc/trireme/secrets/register-secret"
+-}}
+{{- $own = merge $own (include "trireme.tlsProperties" . | fromYaml) -}}
+{{- include "trireme.propertyFile" (dict "own" $own "extra" .root.Values.nameServer.properties "reserved" "") -}}
+{{- end -}}
+
+{{- define "trireme.proxyProperties" -}}
+{{- $proxy := .root.Values.proxy -}}
+{{- $ports := list -}}
+{{- range $index, $group := .root.Values.groups -}}
+{{- $ports = append $ports (printf "%s=%d" $group.name (add $proxy.firstGroupPort (mul 10 $index))) -}}
+{{- end -}}
+{{- $own := dict
+  "namesrvAddr" (include "trireme.nameServers" .root)
+  "bindAddress" "0.0.0.0"
+  "listenPort" $proxy.nameServerPort
+  "advertiseHost" (required "set proxy.advertiseHost to the name or IP address at which clients reach the proxy" $proxy.advertiseHost)
+  "groupPorts" (join ";" $ports)
+  "groupPortRange" "none"
+-}}
+{{- $own = merge $own (include "trireme.tlsProperties" (dict "root" .root "isClient" true) | fromYaml) -}}
+{{- include "trireme.propertyFile" (dict "own" $own "extra" $proxy.properties "reserved" "") -}}
+{{- end -}}

@@ -1,0 +1,22 @@
+{{- $component := dict "root" . "component" "test" "settings" .Values.nameServer }}
+# `helm test` succeeds once every group has a leader, and all its nodes are caught up and have no alarms.
+apiVersion: v1
+kind: Pod
+metadata:
+  {{- include "trireme.metadata" $component | nindent 2 }}
+  annotations:
+    helm.sh/hook: test
+    helm.sh/hook-delete-policy: before-hook-creation
+spec:
+  {{- include "trireme.podSpec" $component | nindent 2 }}
+  restartPolicy: Never
+  containers:
+    - {{ include "trireme.container" $component | indent 6 | trim }}
+        {{- include "trireme.adminEnv" . | nindent 8 }}
+      args: [admin, health, --wait, "120"]
+  {{- with include "trireme.volumes" $component }}
+      volumeMounts:
+        {{- include "trireme.volumeMounts" $component | trim | nindent 8 }}
+  volumes:
+    {{- trim . | nindent 4 }}
+  {{- end }}

@@ -1,0 +1,146 @@
+# The manual's page docs/kubernetes.md explains how to install, secure and upgrade this chart.
+
+# There is no public image. Load your own into the cluster, or push it to a registry and name that here.
+image:
+  repository: trireme
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets with registry credentials.
+  pullSecrets: []
+
+# The prefix of all object names. Defaults to one derived from the release name. It cannot change after the install.
+fullnameOverride: ""
+# RocketMQ's brokerClusterName.
+clusterName: DefaultCluster
+# The DNS suffix of the Kubernetes cluster.
+clusterDomain: cluster.local
+# How long cluster DNS may return a pod's previous address. A node or name server is not ready any sooner after its
+# start, so that a rolling update proceeds only once all others can reach it.
+dnsCacheSeconds: 30
+# The time zone of deleteWhen and of daily statistics, such as Asia/Shanghai.
+timeZone: UTC
+
+log:
+  # json or text
+  format: json
+  filter: info
+
+# With "required", the pods of one group run on different machines, and so do the name servers. Use "preferred" on a
+# cluster with fewer than three machines, such as kind or minikube.
+antiAffinity: required
+
+# The broker groups, each a StatefulSet of three nodes. An entry may have its own `properties` and `storage`, which
+# override those under `broker`. Add groups at the end, because the position determines the proxy's port.
+groups:
+  - name: broker-a
+
+broker:
+  # A group always has three nodes. To add capacity, add a group.
+  replicas: 3
+  storage:
+    size: 20Gi
+    # Defaults to the cluster's default StorageClass.
+    className: ""
+    # mappedFileSizeCommitLog, such as 256Mi. Defaults to the largest power of two that fits 16 times into `size`, up
+    # to 1Gi. It cannot change after the install.
+    segmentSize: ""
+  # Any other property, such as `fileReservedTime: 48`.
+  properties: {}
+  # How long a node may take to recover its store before it is restarted.
+  startupSeconds: 1800
+  # A CPU limit stalls heartbeats and causes elections. A memory limit also bounds the page cache.
+  resources:
+    requests:
+      cpu: 250m
+      memory: 256Mi
+  nodeSelector: {}
+  tolerations: []
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podLabels: {}
+  podAnnotations: {}
+
+nameServer:
+  replicas: 2
+  # A name server stores only the entries of updateKvConfig and updateOrderConf. Without a size, it loses them when
+  # its pod is replaced. This cannot change after the install.
+  storage:
+    size: ""
+    className: ""
+  properties: {}
+  resources:
+    requests:
+      cpu: 50m
+      memory: 64Mi
+  nodeSelector: {}
+  tolerations: []
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podLabels: {}
+  podAnnotations: {}
+
+# Proxies for clients outside the cluster.
+proxy:
+  enabled: false
+  replicas: 2
+  # Required: the name or IP address at which those clients reach the proxy's Service.
+  advertiseHost: ""
+  # Clients use advertiseHost and this port as their namesrvAddr.
+  nameServerPort: 9876
+  # The port of the first group; each further group's is 10 higher. The VIP channel uses the port two below each.
+  firstGroupPort: 10911
+  service:
+    # LoadBalancer, NodePort or ClusterIP. With NodePort, the ports above must be in the cluster's node port range.
+    type: ClusterIP
+    annotations: {}
+    loadBalancerSourceRanges: []
+  properties: {}
+  resources:
+    requests:
+      cpu: 100m
+      memory: 128Mi
+  nodeSelector: {}
+  tolerations: []
+  topologySpreadConstraints: []
+  priorityClassName: ""
+  podLabels: {}
+  podAnnotations: {}
+
+# A Secret to use instead of the generated one; required with `helm template` and Argo CD. Its keys are peer-secret
+# and register-secret, admin.json with `auth`, and tools.yml with `auth` or enforced TLS.
+existingSecret: ""
+
+auth:
+  # Creates the super user `admin`, and checks every request.
+  enabled: false
+  # "enforce" rejects unauthorized requests, and "observe" only reports them.
+  mode: enforce
+
+tls:
+  # A Secret with tls.crt and tls.key. Without one, each process generates a self-signed certificate.
+  secretName: ""
+  # "enforcing" rejects plaintext connections, and also needs ca.crt in the Secret.
+  mode: permissive
+
+# For all pods. On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 3000
+  runAsGroup: 3000
+  fsGroup: 3000
+  # Otherwise the kubelet would visit every file of the store at each start.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+# These need the Prometheus Operator. Set the labels by which your Prometheus selects them.
+podMonitor:
+  enabled: false
+  interval: 15s
+  labels: {}
+prometheusRule:
+  enabled: false
+  # The address of your copy of the manual's docs directory, for each alert's runbook_url.
+  runbookBaseUrl: ""
+  labels: {}

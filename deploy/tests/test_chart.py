@@ -1,0 +1,196 @@
+"""The Helm chart against a real control plane. No pod runs here; test_chart_pods.py does that."""
+
+import base64
+import json
+import re
+import unittest
+
+from kubernetes import volumes
+from kubernetes.control_plane import MACHINES, ControlPlane
+from kubernetes.kubelet import environment
+from kubernetes.namespace import CHART, Namespace, values_file
+from suite.waiting import wait_for
+from support.tools import ROOT, VERSION, run, scratch, trireme
+
+TIMEOUT_S = 60
+SCHEDULING = {
+    "nodeSelector": {"disk": "ssd"},
+    "tolerations": [{"key": "dedicated", "operator": "Exists"}],
+    "topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule"}],
+    "podLabels": {"team": "007"},
+    "podAnnotations": {"note": "true"},
+    "resources": {"limits": {"memory": "1Gi"}},
+}
+EVERY_OPTION = {
+    "image": {"repository": "registry.example.com/trireme", "tag": "1.0", "pullSecrets": ["registry"]},
+    "clusterDomain": "example.internal",
+    "antiAffinity": "preferred",
+    "groups": [{"name": "RaftNode_00", "storage": {"size": "2G"}}, {"name": "g" * 20, "properties": {"fileReservedTime": 1}}],
+    "broker": {**SCHEDULING, "storage": {"className": "fast", "segmentSize": "128Mi"}, "priorityClassName": "system-cluster-critical"},
+    "nameServer": {**SCHEDULING, "replicas": 3, "storage": {"size": "1Gi", "className": "fast"}},
+    "proxy": {**SCHEDULING, "enabled": True, "advertiseHost": "mq.example.com",
+              "service": {"type": "LoadBalancer", "annotations": {"internal": "true"}, "loadBalancerSourceRanges": ["10.0.0.0/8"]}},
+    "auth": {"enabled": True},
+    "tls": {"secretName": "certificate", "mode": "enforcing"},
+    "podSecurityContext": {"runAsUser": None, "runAsGroup": None, "fsGroup": None},
+    "podMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
+    "prometheusRule": {"enabled": True, "labels": {"release": "prometheus"}, "runbookBaseUrl": "https://example.com/manual/"},
+}
+
+
+class ChartTest(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.control_plane = ControlPlane()
+        cls.addClassCleanup(cls.control_plane.close)
+
+    def namespace(self, name):
+        return Namespace(self.control_plane, name)
+
+    def wait_for_pods(self, namespace, count):
+        wait_for(f"{count} pods", lambda: len(namespace.all("pods")) == count, TIMEOUT_S)
+        return namespace.all("pods")
+
+    def segment_mib(self, namespace, name="trireme-broker-a"):
+        args = namespace.get("statefulsets", name)["spec"]["template"]["spec"]["containers"][0]["args"]
+        return int(re.search(r"mappedFileSizeCommitLog=(\d+)$", " ".join(args))[1]) / 2**20
+
+    def test_the_defaults_give_five_restricted_pods_on_separate_machines(self):
+        namespace = self.namespace("defaults")
+        with self.assertRaisesRegex(RuntimeError, 'violates PodSecurity "restricted'):
+            namespace.kubectl("run", "unrestricted", "--image=trireme")
+        notes = namespace.deploy({})
+        self.assertIn("trireme-namesrv.defaults.svc.cluster.local:9876", notes)
+        self.assertIn("upgrade hold", notes)
+        self.wait_for_pods(namespace, 5)
+        self.assertEqual(sorted(namespace.all("persistentvolumeclaims")), [f"data-trireme-broker-a-{index}" for index in range(3)])
+        self.assertEqual(self.segment_mib(namespace), 1024)
+
+        def machines(namespace, component):
+            volumes.provision(namespace)
+            return sorted(pod["spec"].get("nodeName", "pending") for name, pod in namespace.all("pods").items() if component in name)
+
+        wait_for("a node on each machine", lambda: machines(namespace, "broker") == MACHINES, TIMEOUT_S)
+        for pod in namespace.all("pods").values():
+            (container,) = pod["spec"]["containers"]
+            self.assertEqual(container["image"], f"trireme:{VERSION}")
+            self.assertTrue(container["securityContext"]["readOnlyRootFilesystem"])
+
+        def budgets():
+            return {name: (budget["spec"]["maxUnavailable"], budget["status"]["expectedPods"])
+                    for name, budget in namespace.all("poddisruptionbudgets").items()}
+
+        wait_for("the budgets to select their pods", lambda: budgets() == {"trireme-broker-a": (1, 3), "trireme-namesrv": (1, 2)}, TIMEOUT_S)
+
+        single = self.namespace("one-machine")
+        for rule in ("required", "preferred"):
+            single.deploy({"antiAffinity": rule, "broker": {"nodeSelector": {"kubernetes.io/hostname": MACHINES[0]}}}, release=rule)
+        wait_for("all relaxed nodes to be scheduled", lambda: machines(single, "preferred-trireme-broker") == [MACHINES[0]] * 3, TIMEOUT_S)
+        self.assertEqual(machines(single, "required-trireme-broker"), [MACHINES[0], "pending", "pending"])
+
+    def test_the_packaged_chart_is_valid_with_every_option_and_the_longest_names(self):
+        namespace = self.namespace("n" * 63)
+        namespace.kubectl("apply", "--filename", ROOT / "deploy/tests/kubernetes/monitoring_crds.yaml")
+        namespace.kubectl("wait", "--for=condition=Established", "crd", "--all")
+        directory = scratch("package")
+        namespace.helm("package", CHART, "--destination", directory)
+        package = directory / f"trireme-{VERSION}.tgz"
+        self.assertIn(f"appVersion: {VERSION}\n", namespace.helm("show", "chart", package))
+        namespace.helm("lint", "--strict", package, "--values", values_file(EVERY_OPTION))
+
+        release = "1." + "r" * 51
+        manifests = namespace.helm("template", release, package, "--values", values_file(EVERY_OPTION))
+        validate = ["apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "--filename=-"]
+        namespace.kubectl(*validate, stdin=manifests)
+        with self.assertRaisesRegex(RuntimeError, "unknown field"):
+            namespace.kubectl(*validate, stdin=manifests.replace("podMetricsEndpoints", "podMetricEndpoints"))
+
+        namespace.deploy(EVERY_OPTION, release, package)
+        self.wait_for_pods(namespace, 3 + 3 + 3 + 2)
+        (rule,) = json.loads(namespace.kubectl("get", "prometheusrules", "--output=json"))["items"]
+        links = [alert["annotations"]["runbook_url"] for group in rule["spec"]["groups"] for alert in group["rules"]]
+        source = re.findall(r"runbook_url: docs/(\S+)", (ROOT / "conf/alerts.yaml").read_text())
+        self.assertEqual(links, [f"https://example.com/manual/{link}" for link in source])
+        (directory / "rules.json").write_text(json.dumps(rule["spec"]))
+        self.assertIn(f"{len(source)} rules found", run("promtool", "check", "rules", directory / "rules.json"))
+
+    def test_mistakes_in_values_are_rejected_with_their_cause(self):
+        for values, cause in [
+            ({"brokers": {}}, "brokers"),
+            ({"broker": {"storage": {"sise": "1Gi"}}}, "sise"),
+            ({"groups": [{"name": "a", "replicas": 5}]}, "replicas"),
+            ({"broker": {"replicas": 5}}, "replicas"),
+            ({"broker": {"replicas": 1}}, "replicas"),
+            ({"groups": []}, "groups"),
+            ({"groups": [{"name": "a_1"}, {"name": "A-1"}]}, "same names"),
+            ({"groups": [{"name": "namesrv"}]}, "same names"),
+            ({"broker": {"storage": {"size": "100Mi"}}}, "at least 1Gi"),
+            ({"broker": {"storage": {"size": "2Gi", "segmentSize": "1Gi"}}}, "a quarter"),
+            ({"broker": {"properties": {"a\nb": 1}}}, "propert"),
+            ({"broker": {"properties": {"dLedgerPeers": "n0-a:1"}}}, "the chart sets"),
+            ({"broker": {"properties": {"mappedFileSizeCommitLog": 1}}}, "the chart sets"),
+            ({"broker": {"properties": {"peerSecret": "three banks of oars"}}}, "is a secret"),
+            ({"proxy": {"enabled": True}}, "proxy.advertiseHost"),
+            ({"tls": {"mode": "enforcing"}}, "tls.secretName"),
+        ]:
+            with self.subTest(values), self.assertRaises(RuntimeError) as raised:
+                run("helm", "template", CHART, "--values", values_file(values))
+            self.assertIn(cause, str(raised.exception).split("\n", 1)[1])
+
+    def test_properties_reach_the_node_as_written(self):
+        namespace = self.namespace("properties")
+        text = r"C:\users\n $(POD_NAME) {{ .Values }} '订单'"
+        properties = {"busyBytesPerCore": 134217728, "regionId": text, "traceOn": False, "fileReservedTime": 48, "deleteWhen": "04;16",
+                      "unknownNote": "a\nflushDiskType=ASYNC_FLUSH\rbrokerPermission=2\\", "httpNames": "mq.example.com"}
+        namespace.deploy({"broker": {"properties": properties}, "log": {"filter": "$(TZ)$$"},
+                          "groups": [{"name": "a", "properties": {"fileReservedTime": 0, "deleteWhen": None}}]})
+        pod = self.wait_for_pods(namespace, 5)["trireme-a-1"]
+        self.assertEqual(environment(pod)["TRIREME_LOG"], "$(TZ)$$")
+
+        directory = scratch("properties")
+        (directory / "secret").write_text("three banks of oars")
+        (directory / "broker.conf").write_text(namespace.get("configmaps", "trireme-a")["data"]["broker.conf"])
+        listing = run(trireme(), "broker", "-c", directory / "broker.conf", "-p", "--set=dLegerSelfId=n1",
+                      *(f"--set={name}SecretFile={directory}/secret" for name in ("peer", "register")))
+        effective = dict(line.split("=", 1) for line in listing.splitlines() if "=" in line)
+        expected = {"busyBytesPerCore": "134217728", "traceOn": "false", "fileReservedTime": "0", "deleteWhen": "04",
+                    "flushDiskType": "SYNC_FLUSH", "brokerPermission": "6", "regionId": text.replace("\\", "\\\\")}
+        self.assertEqual({name: effective[name] for name in expected}, expected)
+        self.assertLessEqual({"mq.example.com", "trireme-a.properties.svc"}, set(re.split("[;,]", effective["httpNames"])))
+
+    def test_secrets_and_the_segment_size_last_as_long_as_the_volumes(self):
+        namespace = self.namespace("lasting")
+
+        def state():
+            return namespace.get("secrets", "trireme")["data"], self.segment_mib(namespace)
+
+        def templates():
+            return {name: workload["spec"]["template"] for name, workload in namespace.all("statefulsets").items()}
+
+        def storage(size, **more):
+            return {"broker": {"storage": {"size": size, **more}}}
+
+        namespace.deploy(storage("2048Mi"))
+        self.wait_for_pods(namespace, 5)
+        installed, before = state(), templates()
+        self.assertEqual(installed[1], 128)
+        self.assertEqual(len(base64.b64decode(installed[0]["peer-secret"])), 32)
+        namespace.deploy(storage("2Gi"))
+        self.assertEqual((state(), templates()), (installed, before), "an upgrade without changes must restart nothing")
+        namespace.deploy({**storage("2Gi"), "groups": [{"name": "broker-a", "properties": {"traceOn": False}}]})
+        self.assertEqual([name for name, template in templates().items() if template != before[name]], ["trireme-broker-a"])
+
+        with self.assertRaisesRegex(RuntimeError, "Grow the volumes"):
+            namespace.deploy(storage("40Gi"))
+        with self.assertRaisesRegex(RuntimeError, "cannot change to 256Mi"):
+            namespace.deploy(storage("2Gi", segmentSize="256Mi"))
+        offline = namespace.helm("template", "trireme", CHART, "--no-hooks", "--values", values_file(storage("2Gi", segmentSize="256Mi")))
+        with self.assertRaisesRegex(RuntimeError, r"(?s)field is immutable.*updates to statefulset spec"):
+            namespace.kubectl("apply", "--dry-run=server", "--filename=-", stdin=offline)
+
+        namespace.kubectl("delete", "statefulset", "trireme-broker-a", "--cascade=orphan")
+        namespace.deploy(storage("40Gi"))
+        self.assertEqual(state(), installed)
+        namespace.helm("uninstall", "trireme")
+        namespace.deploy({})
+        self.assertEqual(state(), installed)

@@ -1,0 +1,228 @@
+"""The chart's pods, run from the image with their own commands and probes, under the real controllers."""
+
+import base64
+import contextlib
+import dataclasses
+import http.client
+import json
+import re
+import time
+import unittest
+import urllib.request
+
+from kubernetes.control_plane import ControlPlane
+from kubernetes.kubelet import Kubelet
+from kubernetes.loop import Loop
+from kubernetes.namespace import Namespace
+from kubernetes.services import DNS_CACHE_S, Services
+from suite.waiting import wait_for
+from support.image import build_image
+from support.load import StockLoad, violations
+from support.network import Network
+from support.tools import VERSION, run, scratch, trireme
+
+TIMEOUT_S = 300
+DOMAIN = "example.internal"
+VALUES = {"clusterDomain": DOMAIN, "dnsCacheSeconds": DNS_CACHE_S, "broker": {"storage": {"size": "1Gi"}}}
+NODES = [f"trireme-broker-a-{index}" for index in range(3)]
+# The manual's definition: a node is caught up if it has applied all that was committed this long ago.
+CAUGHT_UP_WITHIN_S = 2.5
+SEND_COUNT = re.compile(r'^rocketmq_rpc_latency_milliseconds_count{.*request_code="send_message.*} (\d+)$', re.MULTILINE)
+BACKLOG_MB = 20
+CATCH_UP_MB_PER_S = 2
+
+
+@dataclasses.dataclass
+class Sample:
+    """The state of the nodes that responded, read after the time `at`. A pod that is being deleted has no log indexes."""
+
+    at: float
+    applied: dict[str, int]
+    committed: int
+    # For each pod that is being deleted, how many sends it has received.
+    sends: dict[str, int] = dataclasses.field(default_factory=dict)
+
+
+def caught_up_nodes(samples):
+    """The names of the nodes that were caught up in each sample."""
+    for sample in samples:
+        required = max((earlier.committed for earlier in samples if earlier.at <= sample.at - CAUGHT_UP_WITHIN_S), default=0)
+        yield {name for name, applied in sample.applied.items() if applied >= required}
+
+
+class CaughtUpTest(unittest.TestCase):
+    def test_a_node_that_responds_but_lags_does_not_count(self):
+        samples = [Sample(0, {"a": 9, "b": 9, "c": 9}, 9), Sample(3, {"a": 20, "c": 8}, 20), Sample(4, {"a": 30, "c": 9}, 30)]
+        self.assertEqual(list(caught_up_nodes(samples)), [{"a", "b", "c"}, {"a"}, {"a", "c"}])
+
+
+class PodTest(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.control_plane = ControlPlane()
+        cls.addClassCleanup(cls.control_plane.close)
+
+    def start_cluster(self, name):
+        self.namespace = Namespace(self.control_plane, name)
+        self.network = Network()
+        self.addCleanup(self.network.close)
+        self.services = Services(self.namespace, self.network, DOMAIN)
+        self.addCleanup(self.services.loop.stop)
+        self.kubelet = Kubelet(self.namespace, self.network, {f"trireme:{VERSION}": build_image()}, DOMAIN)
+        self.addCleanup(self.kubelet.close)
+
+    def wait_for(self, what, condition):
+        def look():
+            self.kubelet.check()
+            self.services.loop.check()
+            return condition()
+        wait_for(what, look, TIMEOUT_S)
+
+    def wait_for_rollout(self):
+        """Waits until all pods are up to date and ready, and the Services lead to them."""
+        def is_done(workload):
+            status, replicas = workload["status"], workload["spec"]["replicas"]
+            return (status.get("observedGeneration") == workload["metadata"]["generation"]
+                    and status.get("updatedReplicas") == status.get("readyReplicas") == replicas)
+
+        def is_routed():
+            forwards = dict(self.network.forwards)
+            services = [service["spec"] for service in self.namespace.all("services").values() if service["spec"]["clusterIP"] != "None"]
+            return all(forwards.get((service["clusterIP"], port["port"])) for service in services for port in service["ports"])
+
+        for kind in ("statefulsets", "deployments"):
+            self.wait_for(f"the {kind}", lambda kind=kind: all(map(is_done, self.namespace.all(kind).values())))
+        self.wait_for("the Services", is_routed)
+
+    def admin(self, *args):
+        """Like `kubectl exec POD -- trireme admin ...`."""
+        return self.kubelet.pods()[NODES[0]].container.output_of("trireme", "admin", *args)
+
+    def http(self, host, path, method="GET"):
+        with urllib.request.urlopen(urllib.request.Request(f"http://{host}:10913{path}", method=method), timeout=5) as response:
+            return response.read().decode()
+
+    def sample(self):
+        sample = Sample(time.monotonic(), {}, 0)
+        for name, pod in self.kubelet.pods().items():
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                if name in NODES and pod.is_terminating():
+                    sample.sends[name] = sum(map(int, SEND_COUNT.findall(self.http(pod.host.address, "/metrics"))))
+                elif name in NODES:
+                    status = json.loads(self.http(pod.host.address, "/status"))
+                    sample.applied[name] = status["appliedIndex"] or 0
+                    sample.committed = max(sample.committed, status["commitIndex"] or 0)
+        return sample
+
+    def test_a_rolling_update_fails_no_send_and_keeps_two_nodes_caught_up(self):
+        self.start_cluster("update")
+        self.namespace.deploy(VALUES)
+        self.wait_for_rollout()
+        self.admin("health", "--wait", "120")
+        self.kubelet.pods()[NODES[0]].container.output_of("trireme", "bench", "--size=100000", f"--rate={BACKLOG_MB * 10}", "--duration=1",
+                                                          "--warmup=0")
+        # Go's orderly consumers take a minute to share their queues.
+        loads = {"": StockLoad(["java-5.5.0"]), "http://": StockLoad(["go"], workloads=("plain",))}
+        for prefix, load in loads.items():
+            self.addCleanup(load.kill)
+            for topic in load.topics():
+                self.admin("updateTopic", "-c", "DefaultCluster", "-t", topic, "-r", "4", "-w", "4")
+            load.start(f"{prefix}trireme-namesrv.update.svc.{DOMAIN}:9876", retries=False)
+
+        # The first node to be replaced comes back with an empty volume, and copies the log slowly.
+        def throttle(name, host):
+            if name == NODES[2]:
+                run("ip", "netns", "exec", host.name, "nft", "--file", "-", stdin=f"""
+                    add table ip throttle
+                    add chain ip throttle input {{ type filter hook input priority 0; }}
+                    add rule ip throttle input ip length > 2000 limit rate over {CATCH_UP_MB_PER_S} mbytes/second drop""")
+
+        self.kubelet.on_new_host = throttle
+        self.namespace.kubectl("delete", "persistentvolumeclaim", f"data-{NODES[2]}", "--wait=false")
+        old_addresses = {pod.host.address for pod in self.kubelet.pods().values()}
+        samples = []
+        sampler = Loop(lambda: samples.append(self.sample()))
+        self.addCleanup(sampler.stop)
+        self.namespace.deploy({**VALUES, "timeZone": "Asia/Shanghai", "broker": {**VALUES["broker"], "properties": {"regionId": "new"}}})
+        self.wait_for_rollout()
+        sampler.stop()
+        results = {name: result for load in loads.values() for name, result in load.finish().items()}
+        self.namespace.helm("test", "trireme")
+
+        caught_up = list(caught_up_nodes(samples))
+        lagging_at = [sample.at for sample, nodes in zip(samples, caught_up) if NODES[2] in sample.applied.keys() - nodes]
+        print(f"\n{len(samples)} samples in {samples[-1].at - samples[0].at:.0f} s")
+        for name, result in results.items():
+            print(f"{name}: {result.sent} sends, {len(result.failures)} failed, slowest {result.slowest_send_s:.1f} s, "
+                  f"longest delivery delay {result.longest_wait_s:.1f} s, {result.redeliveries} redeliveries")
+        self.assertEqual([sample for sample, nodes in zip(samples, caught_up) if len(nodes) < 2][:3], [])
+        self.assertEqual(violations(results), [])
+        self.assertGreater(max(lagging_at, default=0) - min(lagging_at, default=0), 2 * DNS_CACHE_S, "the empty node must lag for a while")
+        # At this rate, sends would rarely meet a closing connection. So also check that none could have.
+        draining = [[(sample.at, sample.sends[name]) for sample in samples if name in sample.sends] for name in NODES]
+        self.assertTrue(any(counts[0][1] < counts[-1][1] for counts in draining), "some node must have had producers to move")
+        for name, counts in zip(NODES, draining):
+            self.assertIn(counts[-1][1], [count for at, count in counts if at < counts[-1][0] - 1], f"{name} got sends until it exited")
+        self.assertFalse(old_addresses & {pod.host.address for pod in self.kubelet.pods().values()})
+        for name in NODES:
+            pod = self.kubelet.pods()[name]
+            self.assertIn("new", self.admin("getBrokerConfig", "-b", f"{pod.host.address}:10911", "-k", "regionId"))
+            self.assertIn("+08:00", self.http(pod.host.address, "/events?limit=1"))
+            self.assertTrue([json.loads(line) for line in pod.container.logs().splitlines()])
+        self.http(f"trireme-broker-a.update.svc.{DOMAIN}", "/access/clear", "POST")
+
+    def test_two_groups_with_users_and_tls_serve_an_outside_client_and_survive_a_reinstall(self):
+        self.start_cluster("secure")
+        directory = scratch("secure")
+        names = ["mq.example.com", f"*.secure.svc.{DOMAIN}",
+                 *(f"*.trireme-{name}-headless.secure.svc.{DOMAIN}" for name in ("broker-a", "broker-b", "namesrv"))]
+        request = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "90"]
+        run(*request, "-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.crt", cwd=directory)
+        run(*request, "-subj", "/CN=trireme", "-keyout", "tls.key", "-out", "tls.crt", "-CA", "ca.crt", "-CAkey", "ca.key",
+            "-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName={','.join(f'DNS:{name}' for name in names)}", cwd=directory)
+        self.namespace.kubectl("create", "secret", "generic", "certificate",
+                               *(f"--from-file={directory / name}" for name in ("ca.crt", "tls.crt", "tls.key")))
+        values = {**VALUES, "groups": [{"name": "broker-a"}, {"name": "broker-b"}], "auth": {"enabled": True},
+                  "tls": {"secretName": "certificate", "mode": "enforcing"},
+                  "proxy": {"enabled": True, "replicas": 1, "advertiseHost": "mq.example.com"}}
+
+        def deploy(values):
+            self.namespace.deploy(values)
+            self.wait_for_rollout()
+            self.namespace.helm("test", "trireme")
+            self.network.set_record("mq.example.com", [self.namespace.get("services", "trireme-proxy")["spec"]["clusterIP"]])
+
+        def outside(tools, *args):
+            home = scratch("client")
+            (home / "conf").mkdir()
+            (home / "conf/tools.yml").write_text(tools)
+            return run(trireme(), "admin", "-n", "mq.example.com:9876", *args, env={"ROCKETMQ_HOME": str(home)})
+
+        deploy(values)
+        password = base64.b64decode(self.namespace.get("secrets", "trireme")["data"]["admin-password"]).decode()
+        user, tls = f"accessKey: admin\nsecretKey: {password}\n", f"tls: true\ntrustCertPath: {directory}/ca.crt\n"
+        self.admin("updateTopic", "-c", "DefaultCluster", "-t", "orders", "-r", "1", "-w", "1")
+        route = outside(user + tls, "topicRoute", "-t", "orders")
+        for group, port in (("broker-a", 10911), ("broker-b", 10921)):
+            self.assertIn(f"mq.example.com:{port}", route)
+            outside(user + tls, "sendMessage", "-t", "orders", "-p", f"order for {group}", "-b", group, "-i", "0")
+        with self.assertRaisesRegex(RuntimeError, "code 16"):
+            outside(tls, "sendMessage", "-t", "orders", "-p", "unsigned")
+        with self.assertRaises(RuntimeError):
+            outside(user, "topicRoute", "-t", "orders")
+        self.admin("upgrade", "hold")
+        self.admin("upgrade", "finalize")
+
+        # The second install brings its own Secret, with the password that the volumes hold.
+        self.namespace.helm("uninstall", "trireme")
+        self.wait_for("the pods to stop", lambda: list(self.kubelet.pods()) == ["trireme-test"])
+        secret = {"peer-secret": "three banks of oars", "register-secret": "a ram of cast bronze",
+                  "admin.json": json.dumps({"username": "admin", "password": password}),
+                  "tools.yml": f"{user}tls: true\ntrustCertPath: /etc/trireme/tls/ca.crt\n"}
+        self.namespace.kubectl("delete", "secret", "trireme")
+        self.namespace.kubectl("create", "secret", "generic", "own", *(f"--from-literal={key}={text}" for key, text in secret.items()))
+        deploy({**values, "existingSecret": "own"})
+        self.assertNotIn("trireme", self.namespace.all("secrets"))
+        messages = outside(user + tls, "printMsg", "-t", "orders")
+        self.assertIn("order for broker-a", messages)
+        self.assertIn("order for broker-b", messages)
