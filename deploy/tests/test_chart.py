@@ -80,7 +80,7 @@ class ChartTest(unittest.TestCase):
             return {name: (budget["spec"]["maxUnavailable"], budget["status"]["expectedPods"])
                     for name, budget in namespace.all("poddisruptionbudgets").items()}
 
-        wait_for("the budgets to select their pods", lambda: budgets() == {"trireme-broker-a": (1, 3), "trireme-namesrv": (1, 2)}, TIMEOUT_S)
+        wait_for("the disruption budgets", lambda: budgets() == {"trireme-broker-a": (1, 3), "trireme-namesrv": (1, 2)}, TIMEOUT_S)
 
         single = self.namespace("one-machine")
         for rule in ("required", "preferred"):
