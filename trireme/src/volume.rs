@@ -99,6 +99,8 @@ fn check_access(path: &Path, dir: &Path, setting: &str) -> anyhow::Result<()> {
     let search =
         if FileType::from_raw_mode(stat.st_mode).is_dir() { Access::EXEC_OK } else { Access::EXISTS };
     let must_create = !path.starts_with(dir);
+    // A directory that cannot be written to at all may be the wrong one, such as /etc.
+    let recursive = if path == dir { "" } else { "-R " };
     let action = if must_create { "create" } else { "write to" };
     let (shown, dir) = (path.display(), dir.display());
     match rustix::fs::accessat(CWD, path, Access::WRITE_OK | search, AtFlags::EACCESS) {
@@ -110,9 +112,9 @@ fn check_access(path: &Path, dir: &Path, setting: &str) -> anyhow::Result<()> {
             let command = if must_create {
                 format!("mkdir -p {dir} && chown {uid}:{gid} {dir}")
             } else if stat.st_uid == uid {
-                format!("chmod -R u+rwX {dir}")
+                format!("chmod {recursive}u+rwX {dir}")
             } else {
-                format!("chown -R {uid}:{gid} {dir}")
+                format!("chown {recursive}{uid}:{gid} {dir}")
             };
             bail!(
                 "cannot {action} {dir}: this process runs as user {uid}, but {shown} has owner {}:{} and mode {:o}. \

@@ -12,9 +12,14 @@ mod bench;
 mod examples;
 mod foreign;
 mod help;
+mod isolated;
+mod logs;
+mod ready;
+mod server;
 mod settings;
 mod unread;
 mod up;
+mod volumes;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

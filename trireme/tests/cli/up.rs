@@ -1,5 +1,6 @@
 //! `trireme up` with and without its proxy: routes, restarts, TLS, and directories of the last release.
 
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -116,6 +117,43 @@ async fn direct_puts_the_leader_into_routes() {
     assert_eq!(send(&producer).await, 0);
 }
 
+/// Forwards connections to `target`, as a container engine does for a published port.
+fn publish(listener: TcpListener, target: String) {
+    std::thread::spawn(move || {
+        for client in listener.incoming().map_while(Result::ok) {
+            let server = TcpStream::connect(&target).unwrap();
+            for (mut from, mut to) in
+                [(client.try_clone().unwrap(), server.try_clone().unwrap()), (server, client)]
+            {
+                std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+            }
+        }
+    });
+}
+
+#[tokio::test]
+async fn clients_use_the_advertised_address_and_local_tools_do_not_need_it() {
+    let published = TcpListener::bind("127.0.0.1:0").unwrap();
+    let advertised = format!("localhost:{}", published.local_addr().unwrap().port());
+    let group = start(&["--advertise", &advertised, "--nodes", "1"]);
+    let proxy_port = 30_901 + group.port_offset;
+    let mapping = format!("-p {}:{proxy_port}", published.local_addr().unwrap().port());
+    assert!(group.wait_for_line("publish").ends_with(&mapping));
+
+    // Nothing responds at the advertised address yet.
+    let suggested = group.wait_for_line("admin sendMessage");
+    let args: Vec<_> = suggested.split(' ').skip_while(|word| *word != "admin").collect();
+    check(&args, 0, "SEND_OK", "");
+
+    // Another local address shows that the proxy listens on all of them.
+    publish(published, format!("127.0.0.2:{proxy_port}"));
+    create_topic(&group).await;
+    let producer = producer(&group, 0).await;
+    assert_eq!(route(&producer).await, json!([["RaftNode00", advertised]]));
+    assert_eq!(send(&producer).await, 0);
+    assert_eq!(admin(&group, "logLevel debug -g RaftNode00").await[0]["filter"], "debug");
+}
+
 #[tokio::test]
 async fn the_proxy_requires_tls_and_a_client_certificate_if_the_nodes_do() {
     let dir = tempfile::tempdir().unwrap();
@@ -149,7 +187,7 @@ async fn the_proxy_requires_tls_and_a_client_certificate_if_the_nodes_do() {
 }
 
 /// A certificate that is its own trust anchor.
-fn self_signed(dir: &Path, name: &str) -> TlsIdentity {
+pub(crate) fn self_signed(dir: &Path, name: &str) -> TlsIdentity {
     let (certificate, key) = (dir.join(format!("{name}.pem")), dir.join(format!("{name}.key")));
     let request = format!(
         "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} \
