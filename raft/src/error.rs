@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use store::LogPoint;
+use store::codec::LEVEL_ADVICE;
 
 use crate::config::ConfigError;
 use crate::state::apply::ApplyError;
@@ -43,7 +44,9 @@ pub enum ProposeError {
         left: u64,
     },
     /// The proposal combines messages and effects, which not every member supports yet.
-    #[error("messages with effects need feature level {needed}, but the group is at level {group}")]
+    #[error(
+        "messages with effects need feature level {needed}, but the group is at level {group}; {LEVEL_ADVICE}"
+    )]
     FeatureLevel {
         /// The required feature level.
         needed: u16,

@@ -224,7 +224,9 @@ impl Observer {
         let applied_index =
             halted.as_ref().map_or_else(|| index(&metrics.last_applied), |halted| halted.applied_index);
         let members = metrics.membership_config.nodes().map(|(id, _)| *id);
+        let is_level_held = self.level.is_held();
         let awaits_level = !self.holds_level
+            && !is_level_held
             && self.level.group() < codec::NUMBERED_SINCE
             && self.network.common_level(members) >= codec::NUMBERED_SINCE;
         let lease_start = quorum_acked.filter(|_| matches!(serving, Serving::Since { .. }) && !awaits_level);
@@ -253,6 +255,7 @@ impl Observer {
             configuration_differs: warnings.configuration,
             feature_level: codec::feature_level(),
             group_feature_level: self.level.group(),
+            is_level_held,
             members: metrics.membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect(),
             fatal,
         }

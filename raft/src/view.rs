@@ -121,6 +121,8 @@ pub struct View {
     pub feature_level: u16,
     /// The feature level that all members support, and that the group therefore writes.
     pub group_feature_level: u16,
+    /// Whether the applied state holds that level, whichever node leads.
+    pub is_level_held: bool,
     /// The members according to the log.
     pub members: BTreeMap<NodeId, Member>,
     /// Why the node has stopped, such as a failed write or a violated invariant. The process should exit. It

@@ -39,7 +39,7 @@ const _: () = assert!(BODY_AT == 12);
 /// | 6 | `taken`: send sequence numbers in log entries; a dedicated connection for forwarded sends |
 /// | 7 | `pop-give-back`: returning a popped message without using up a delivery attempt |
 /// | 8 | `set-user`, `users`: access control; TLS between nodes that share a secret |
-/// | 9 | a replicated log start; peer health polling |
+/// | 9 | a replicated log start; peer health polling; `identity` 2: the store records the level |
 pub const FEATURE_LEVEL: u16 = 9;
 /// The first feature level at which entries can carry effects, and every command is an effect.
 pub const EFFECTS_SINCE: u16 = 3;
@@ -61,6 +61,9 @@ pub const USERS_SINCE: u16 = 8;
 
 /// The first feature level at which nodes that share a secret use TLS.
 pub const TLS_SINCE: u16 = 8;
+
+/// The advice that ends every refusal caused by the group's feature level.
+pub const LEVEL_ADVICE: &str = "upgrade every node, then run `trireme admin upgrade finalize`";
 
 /// The feature level of this process: [`FEATURE_LEVEL`], unless a mixed-version test lowers it.
 pub fn feature_level() -> u16 {
@@ -191,7 +194,9 @@ pub enum CodecError {
         limit: usize,
     },
     /// Some members of the group cannot read this version yet.
-    #[error("{name} version {version} requires feature level {since}, but the group is at level {level}")]
+    #[error(
+        "{name} version {version} requires feature level {since}, but the group is at level {level}; {LEVEL_ADVICE}"
+    )]
     Level {
         /// The name of the record.
         name: &'static str,

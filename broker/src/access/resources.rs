@@ -7,11 +7,11 @@ use protocol::command::admin::{
 };
 use protocol::command::heartbeat::{CheckClientConfig, HeartbeatData, LockBatch};
 use protocol::command::pop::BatchAckRequest;
-use protocol::{Command, JsonError, RequestCode as code};
+use protocol::{Command, JsonError, RequestCode as code, names};
 
 use crate::node::services::access::denied::ResourceAccess;
 use crate::request::permissions::{Permission, RequiredPermissions, Resource};
-use crate::state::ResourceKind;
+use crate::state::{Action, ResourceKind};
 
 /// Header fields that name topics, except in requests with one-letter field names.
 const TOPIC_FIELDS: [&str; 2] = ["topic", "topicList"];
@@ -58,6 +58,11 @@ pub fn requested_access(
             Resource::Groups => requested.push(access(ResourceKind::Group, None)),
             Resource::Cluster => requested.push(access(ResourceKind::Cluster, Some(cluster))),
         }
+    }
+    // The hold on the feature level is named like a topic and a group, but concerns the whole cluster.
+    for access in requested.iter_mut().filter(|access| access.name.as_deref() == Some(names::UPGRADE_HOLD)) {
+        (access.kind, access.name) = (ResourceKind::Cluster, Some(cluster.to_owned()));
+        access.actions = &[Action::Update];
     }
     if requested.len() > 1 {
         let mut seen = BTreeSet::new();
@@ -148,10 +153,7 @@ fn names_in_fields<'a>(request: &'a Command, fields: &'a [&str]) -> impl Iterato
 
 #[cfg(test)]
 mod tests {
-    use protocol::names;
-
     use super::*;
-    use crate::state::Action;
 
     const PUB: RequiredPermissions = &[Permission(Resource::Topic, &[Action::Pub])];
     const SUB: RequiredPermissions =
@@ -180,6 +182,13 @@ mod tests {
             (PUB, request(code::END_TRANSACTION).with("topic", names::HALF_TOPIC), Some(vec![])),
             (SUB, pull.clone().with("topic", "T"), Some(vec!["Topic:T [Sub]", "Group:g [Sub]"])),
             (SUB, pull.clone().with("topic", "%RETRY%g"), Some(vec!["Group:g [Sub]"])),
+            (
+                SUB,
+                request(code::UPDATE_AND_GET_GROUP_FORBIDDEN)
+                    .with("group", names::UPGRADE_HOLD)
+                    .with("topic", names::UPGRADE_HOLD),
+                Some(vec!["Cluster:C [Update]"]),
+            ),
             (SUB, pull.with("topic", "%RETRY%h+T"), Some(vec!["Group:h [Sub]", "Group:g [Sub]"])),
             (
                 SUB,

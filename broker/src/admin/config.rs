@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::num::NonZero;
 
 use serde_json::json;
-use store::codec::USERS_SINCE;
+use store::codec::{LEVEL_ADVICE, USERS_SINCE};
 
 use crate::access::users;
 use crate::config::live::SetError;
@@ -53,8 +53,13 @@ pub enum ConfigError {
     BlackListed,
     #[error("the value of {name} has {bytes} bytes, which exceeds the limit of {VALUE_BYTES_MAX} bytes")]
     TooLong { name: String, bytes: usize },
-    #[error("accessMode={0} requires users, which are available once every node of the group is upgraded")]
+    #[error("accessMode={0} requires users, which need feature level {USERS_SINCE}; {LEVEL_ADVICE}")]
     UsersUnsupported(String),
+    #[error(
+        "holdFeatureLevel is read only from a node's file; on a running group, use `trireme admin upgrade \
+         hold` and `trireme admin upgrade finalize`"
+    )]
+    HoldFeatureLevel,
     #[error(
         "accessMode=enforce would lock everyone out because there is no super user; create one with \
          createUser -t Super"
@@ -82,6 +87,9 @@ pub async fn set(
 ) -> Result<(), ConfigError> {
     if properties.keys().any(|key| BLACK_LIST.contains(&key.as_str())) {
         return Err(ConfigError::BlackListed);
+    }
+    if properties.contains_key("holdFeatureLevel") {
+        return Err(ConfigError::HoldFeatureLevel);
     }
     if let Some((name, value)) = properties.iter().find(|(_, value)| value.len() > VALUE_BYTES_MAX) {
         return Err(ConfigError::TooLong { name: name.clone(), bytes: value.len() });

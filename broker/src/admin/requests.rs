@@ -41,6 +41,7 @@ impl From<ConfigError> for RequestError {
             ConfigError::BlackListed => code::NO_PERMISSION,
             ConfigError::TooLong { .. }
             | ConfigError::UsersUnsupported(_)
+            | ConfigError::HoldFeatureLevel
             | ConfigError::NoSuperUser
             | ConfigError::MemberAddress(_)
             | ConfigError::NotSettable(_) => code::SYSTEM_ERROR,

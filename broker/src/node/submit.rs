@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use protocol::names;
 use raft::{CallError, Priority, Proposal, ProposeError, Receipt};
 use store::codec::{self, CodecError, MESSAGING_SINCE};
 
@@ -146,6 +147,10 @@ fn with_change(proposal: Proposal, change: &Change, level: u16) -> Result<Propos
         }
         // An operator must be able to shorten retention on a full disk.
         Change::SetProperties { .. } => Ok(proposal.with_priority(Priority::Control)),
+        // Finalizing an upgrade may be what enables a group to free its disks.
+        Change::Forbid { group, .. } if group == names::UPGRADE_HOLD => {
+            Ok(proposal.with_priority(Priority::Control))
+        }
         _ => Ok(proposal),
     }
 }

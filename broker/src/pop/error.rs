@@ -48,7 +48,7 @@ pub enum PopError {
     #[error("{0}")]
     Unknown(String),
     /// A member of the group cannot decode the log records that pops write.
-    #[error("every member of the group must be upgraded first: {0}")]
+    #[error("pop is not available yet: {0}")]
     FeatureLevel(CodecError),
 }
 

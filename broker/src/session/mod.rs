@@ -17,7 +17,7 @@ use protocol::ResponseCode as code;
 use protocol::command::session::{OpenRequest, OpenResponse, WATCH_HOLD_MS, WatchRequest, WatchResponse};
 use rand::Rng;
 use remoting::Connection;
-use store::codec::NUMBERED_SINCE;
+use store::codec::{LEVEL_ADVICE, NUMBERED_SINCE};
 use tokio::time::{sleep, timeout};
 
 use crate::node::Node;
@@ -199,11 +199,11 @@ pub async fn open(
 }
 
 fn check_level(node: &Node) -> Result<(), Rejection> {
-    let remark = "the group's feature level is too low for proxy sessions";
-    node.group
-        .supports_sequences()
-        .then_some(())
-        .ok_or_else(|| Rejection::new(code::REQUEST_CODE_NOT_SUPPORTED, remark))
+    if node.group.supports_sequences() {
+        return Ok(());
+    }
+    let remark = format!("the group's feature level is too low for proxy sessions; {LEVEL_ADVICE}");
+    Err(Rejection::new(code::REQUEST_CODE_NOT_SUPPORTED, remark))
 }
 
 fn not_leader() -> Rejection {

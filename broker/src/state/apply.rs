@@ -457,6 +457,10 @@ impl Apply for BrokerApply {
             && store::has_valid_positions(entry, &self.queues)
     }
 
+    fn holds_feature_level(&self) -> bool {
+        self.tables.read().holds_feature_level()
+    }
+
     fn checkpoint(&mut self) -> (ReadSeal, WriteSections) {
         let tables = self.tables.read().clone();
         let queues = Arc::clone(&self.queues);

@@ -373,6 +373,12 @@ impl Tables {
         self.forbidden.groups.get(group).is_none_or(|topics| !topics.contains(topic))
     }
 
+    /// Whether `trireme admin upgrade hold` is in force. The hold is an entry in the table of forbidden topics,
+    /// because releases that know nothing of holds must be able to write and keep it.
+    pub fn holds_feature_level(&self) -> bool {
+        !self.may_read(names::UPGRADE_HOLD, names::UPGRADE_HOLD)
+    }
+
     /// The topics that each group is forbidden to read.
     pub fn forbidden(&self) -> &BTreeMap<String, BTreeSet<String>> {
         &self.forbidden.groups

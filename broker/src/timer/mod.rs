@@ -33,7 +33,7 @@ use protocol::ResponseCode as code;
 use protocol::command::recall::RecallHandle;
 use protocol::message::{MessageView, properties};
 use protocol::names;
-use store::codec::MESSAGING_SINCE;
+use store::codec::{LEVEL_ADVICE, MESSAGING_SINCE};
 
 use crate::delay;
 use crate::node::Node;
@@ -115,7 +115,7 @@ fn check_capacity(node: &Node) -> Result<(), Rejection> {
     if level < MESSAGING_SINCE {
         let remark = format!(
             "accurate timer message is not enabled: it requires feature level {MESSAGING_SINCE}, but the \
-             group is at {level}"
+             group is at {level}; {LEVEL_ADVICE}"
         );
         return Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, remark));
     }

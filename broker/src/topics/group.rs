@@ -161,13 +161,20 @@ pub async fn delete(
 /// See [`SubmitError`].
 pub async fn forbid(
     node: &Node,
-    ticket: Ticket,
+    request: &Request,
     requested: &UpdateGroupForbidden,
 ) -> Result<bool, SubmitError> {
     if let Some(readable) = requested.readable {
         let (group, topic) = (requested.group.clone(), requested.topic.clone());
         let change = Change::Forbid { group, topic, readable, now_ms: node.now_ms() };
-        node.group.submit_with(ticket, vec![change]).await?;
+        let was_held = node.group.tables().holds_feature_level();
+        node.group.submit_with(request.ticket(), vec![change]).await?;
+        let is_held = node.group.tables().holds_feature_level();
+        if is_held != was_held {
+            let client = request.origin.client();
+            let text = format!("{client} {} the feature level", if is_held { "held" } else { "released" });
+            node.events.record("operator", text, json!({"by": client.to_string(), "held": is_held}));
+        }
     }
     Ok(node.group.tables().may_read(&requested.group, &requested.topic))
 }

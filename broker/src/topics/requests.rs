@@ -165,7 +165,7 @@ pub async fn group(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
 /// Handles `UPDATE_AND_GET_GROUP_FORBIDDEN` (353).
 pub async fn forbid(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = UpdateGroupForbidden::read(&request)?;
-    let readable = group::forbid(&node, request.ticket(), &header).await?;
+    let readable = group::forbid(&node, &request, &header).await?;
     let body = GroupForbidden { group: header.group, readable, topic: header.topic };
     Ok(success(&request).with_body(body.to_bytes()).into())
 }

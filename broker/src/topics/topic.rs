@@ -6,6 +6,7 @@ use protocol::command::admin::{CreateTopic, TopicOffset, TopicStatsTable};
 use protocol::names::{self, NameError};
 use protocol::route::TopicConfig as TopicJson;
 use serde_json::json;
+use store::codec::LEVEL_ADVICE;
 
 use crate::lookup::store_time_at;
 use crate::node::Node;
@@ -45,7 +46,7 @@ pub enum TopicError {
     Perm(i32),
     #[error(transparent)]
     Attribute(#[from] AttributeError),
-    #[error("the attribute {WINDOW_ATTRIBUTE} requires every member of the group to be upgraded")]
+    #[error("the attribute {WINDOW_ATTRIBUTE} requires a higher feature level; {LEVEL_ADVICE}")]
     DedupUnsupported,
     #[error(transparent)]
     Submit(#[from] SubmitError),

@@ -2,7 +2,7 @@
 
 use protocol::ResponseCode as code;
 use protocol::message::properties;
-use store::codec::MESSAGING_SINCE;
+use store::codec::{LEVEL_ADVICE, MESSAGING_SINCE};
 
 use crate::delay;
 use crate::node::Node;
@@ -51,8 +51,8 @@ pub fn check_half(node: &Node, sent: &str, reconsume_times: i32) -> Result<bool,
     let level = node.group.views.borrow().group_feature_level;
     if level < MESSAGING_SINCE {
         let remark = format!(
-            "transaction messages require feature level {MESSAGING_SINCE}, but the group is at {level} \
-             because some nodes run an older version"
+            "transaction messages require feature level {MESSAGING_SINCE}, but the group is at {level}; \
+             {LEVEL_ADVICE}"
         );
         return Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, remark));
     }

@@ -52,6 +52,10 @@ pub const SYNC_MEMBER_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
 /// The suffix of a cluster's reply topic.
 pub const REPLY_TOPIC_SUFFIX: &str = "_REPLY_TOPIC";
 
+/// Reserved for `trireme admin upgrade hold`: a broker group holds its feature level while a consumer group
+/// of this name is forbidden to read a topic of this name. The dots keep it apart from every valid name.
+pub const UPGRADE_HOLD: &str = "trireme.upgrade.hold";
+
 /// The key-value namespace for the order configuration of topics.
 pub const ORDER_TOPIC_NAMESPACE: &str = "ORDER_TOPIC_CONFIG";
 

@@ -293,12 +293,16 @@ pub struct Status {
 
 /// Feature levels, which determine the formats that may be written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(rename_all = "camelCase", default)]
 pub struct FeatureLevel {
     /// The highest level that this build supports.
     pub build: u16,
     /// The level that the group runs at, which all members support.
     pub group: u16,
+    /// Whether `trireme admin upgrade hold` is in force. `None` from a build that ignores such holds.
+    pub held: Option<bool>,
+    /// Whether this node's file sets `holdFeatureLevel`. `None` from a build that does not report it.
+    pub held_by_file: Option<bool>,
 }
 
 /// A member as recorded in the log. An address is `None` until the log has it.

@@ -33,6 +33,7 @@ pub(crate) struct MembershipSync {
     pub(crate) own_member: Member,
     /// The initial membership, from `dLegerPeers`.
     pub(crate) configured: BTreeMap<NodeId, String>,
+    /// Whether this node's configuration holds the feature level.
     pub(crate) hold_level: bool,
     pub(crate) network: Arc<Network>,
     pub(crate) raft: RaftHandle,
@@ -100,7 +101,9 @@ impl MembershipSync {
     async fn raise_level(&self, membership: &Membership, term: u64) {
         let supported = self.network.common_level(membership.nodes().map(|(id, _)| *id));
         let current = self.level.group();
-        if supported <= current || self.hold_level {
+        // A ready leader has applied all entries of earlier terms, and so knows of any hold among them. Do not
+        // await between this check and the write: a hold applied in between would be overtaken.
+        if supported <= current || self.hold_level || self.level.is_held() {
             return;
         }
         let change = match codec::encode(&GroupChange::RaiseLevel(supported)) {

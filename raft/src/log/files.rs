@@ -19,7 +19,7 @@ use platform::mutants::is_active;
 use platform::{Platform, Tasks};
 use rand::Rng;
 use serde::{Deserialize, Serialize};
-use store::codec::{self, Record};
+use store::codec::{self, CodecError, Record};
 use store::slot::{ATOMIC_BYTES_MAX, VALUE_BYTES_MAX};
 use store::{
     Checkpoint, Checkpoints, CommitLog, FlushMode, LogOptions, LogPoint, LogReader, Recovery, SlotFile,
@@ -31,7 +31,7 @@ use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::log::blockers::Blockers;
 use crate::membership::identity::{DirectoryState, GroupId, Incarnation, PeerClaim, PeerRecord};
-use crate::membership::level::FeatureLevel;
+use crate::membership::level::{self, FeatureLevel};
 use crate::types::Vote;
 
 /// The open files, shared by the log store and the state machine. Both run on the Raft thread, and no lock is
@@ -86,12 +86,31 @@ struct Identity {
     directory_state: DirectoryState,
     /// Inode and creation time of the identity file, if the file system reports them. They differ in a copy.
     file_id: Option<(u64, u128)>,
+    /// The highest feature level that this node has applied, or 1 while that is below [`Self::SINCE`]. Every
+    /// build reads the identity before it recovers the log, so one that is too old stops before it writes.
+    feature_level: u16,
 }
 
 impl Record for Identity {
     const KIND: u16 = 0x0201;
     const NAME: &'static str = "identity";
+    /// Version 2 added `feature_level`.
+    const VERSION: u16 = 2;
+    const OLDEST: u16 = 1;
+    const SINCE: u16 = 9;
     const BYTES_MAX: usize = VALUE_BYTES_MAX;
+
+    fn encode_old(&self, _level: u16) -> Result<(u16, Vec<u8>), CodecError> {
+        let old =
+            (&self.group, self.node, self.group_id, self.incarnation, self.directory_state, self.file_id);
+        Ok((1, codec::encode_body(Self::NAME, &old, Self::BYTES_MAX)?))
+    }
+
+    fn decode_old(_version: u16, body: &[u8]) -> Result<Self, CodecError> {
+        let (group, node, group_id, incarnation, directory_state, file_id) =
+            codec::decode_body(Self::NAME, body, Self::BYTES_MAX)?;
+        Ok(Self { group, node, group_id, incarnation, directory_state, file_id, feature_level: 1 })
+    }
 }
 
 impl Identity {
@@ -110,6 +129,7 @@ impl Identity {
             incarnation,
             directory_state,
             file_id,
+            feature_level: 1,
         }
     }
 
@@ -181,6 +201,15 @@ impl<T: Record> Slot<T> {
     }
 }
 
+impl Slot<Identity> {
+    /// Writes and flushes the identity, in a version that every build of its feature level can read.
+    fn write_identity(&mut self, identity: Identity) -> io::Result<()> {
+        self.file.write(&codec::encode_at(&identity, identity.feature_level)?, true)?;
+        self.value = Some(identity);
+        Ok(())
+    }
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock()
 }
@@ -219,7 +248,9 @@ impl Files {
                     "the vote file is missing",
                 )));
             }
-            _ => {}
+            Some(found) => level::check(found.feature_level)
+                .map_err(|error| file_error(&config.dir)(io::Error::other(error)))?,
+            None => {}
         }
         let vote: Slot<VoteRecord> = Slot::open(platform, &vote_path)?;
         let snapshot: Slot<SnapshotRecord> = Slot::open(platform, &raft_dir.join("snapshot"))?;
@@ -247,7 +278,7 @@ impl Files {
         // If the latest vote is lost, the node may have voted in a later term than the one it now knows.
         let nonce = (identity.file.has_damaged_slot(), platform.rng.rng("life").random());
         let owner = owner.on_start(config, file_id, has_lost_vote, nonce);
-        identity.write(owner).map_err(file_error(&raft_dir))?;
+        identity.write_identity(owner).map_err(file_error(&raft_dir))?;
         let peer_records = Slot::open(platform, &raft_dir.join("peers"))?;
         let files = Self {
             reader: log.reader(),
@@ -270,6 +301,15 @@ impl Files {
     /// The group's feature level.
     pub(crate) fn level(&self) -> &FeatureLevel {
         &self.level
+    }
+
+    /// Raises the group's feature level, after durably closing this directory to builds that lack it.
+    pub(crate) fn raise_level(&self, level: u16) -> io::Result<()> {
+        if level >= Identity::SINCE {
+            self.update_identity(|identity| identity.feature_level = identity.feature_level.max(level))?;
+        }
+        self.level.raise(level);
+        Ok(())
     }
 
     /// The log damage that currently blocks this node.
@@ -362,7 +402,7 @@ impl Files {
         let mut slot = lock(&self.identity);
         let mut identity = slot.value.clone().expect("the identity is written when the files are opened");
         change(&mut identity);
-        if slot.value.as_ref() == Some(&identity) { Ok(()) } else { slot.write(identity) }
+        if slot.value.as_ref() == Some(&identity) { Ok(()) } else { slot.write_identity(identity) }
     }
 
     /// Durably records that this directory has caught up with the group.
@@ -494,19 +534,35 @@ mod tests {
     }
 
     #[test]
+    fn a_directory_of_a_higher_feature_level_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = NodeConfig::new("g", 1, BTreeMap::new(), "127.0.0.1:0".parse().unwrap(), dir.path());
+        let (files, _) = Files::open(&config, &Platform::os()).unwrap();
+        files.raise_level(900).unwrap();
+        drop(files);
+        let Err(StartError::File { source, .. }) = Files::open(&config, &Platform::os()) else {
+            panic!("the directory was not refused for its level");
+        };
+        assert!(source.to_string().contains("feature level is 900"), "{source}");
+    }
+
+    #[test]
     fn slot_records_match_the_golden_bytes() {
         let incarnation = Incarnation { generation: 2, starts: 5, directory: 0xd1 };
         let group_id = Some(GroupId(0x9d));
-        golden(
-            &[Identity {
-                group: "RaftNode00".into(),
-                node: 2,
-                group_id,
-                incarnation,
-                directory_state: DirectoryState::RolledBack,
-                file_id: Some((7, 8)),
-            }],
-            &[],
+        let identity = |feature_level| Identity {
+            group: "RaftNode00".into(),
+            node: 2,
+            group_id,
+            incarnation,
+            directory_state: DirectoryState::RolledBack,
+            file_id: Some((7, 8)),
+            feature_level,
+        };
+        golden(&[identity(9)], &[(1, &[identity(1)])]);
+        assert_eq!(
+            codec::encode_at(&identity(1), 8).unwrap(),
+            include_bytes!("../../testdata/identity-v1.bin")
         );
         let record =
             PeerRecord { incarnation, last_acknowledged: Some(LogPoint { term: 3, log_index: 700 }) };

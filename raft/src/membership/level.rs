@@ -1,8 +1,8 @@
 //! The group's feature level, which determines the formats that members may write. The leader raises it once
-//! every member supports a higher one.
+//! every member supports a higher one, unless it is held.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 
 use serde::{Deserialize, Serialize};
 use store::codec::{self, Record};
@@ -13,30 +13,50 @@ pub(crate) const MEMBERS_HAVE_ADDRESSES: u16 = 2;
 
 /// The group's feature level as of this node's last applied entry.
 #[derive(Clone, Debug)]
-pub(crate) struct FeatureLevel(Arc<(AtomicU16, Notify)>);
+pub(crate) struct FeatureLevel(Arc<LevelState>);
+
+#[derive(Debug)]
+struct LevelState {
+    level: AtomicU16,
+    is_held: AtomicBool,
+    raised: Notify,
+}
 
 impl Default for FeatureLevel {
     /// Every group starts at level 1.
     fn default() -> Self {
-        Self(Arc::new((AtomicU16::new(1), Notify::new())))
+        Self(Arc::new(LevelState {
+            level: AtomicU16::new(1),
+            is_held: AtomicBool::new(false),
+            raised: Notify::new(),
+        }))
     }
 }
 
 impl FeatureLevel {
     pub(crate) fn group(&self) -> u16 {
-        self.0.0.load(Ordering::Relaxed)
+        self.0.level.load(Ordering::Relaxed)
+    }
+
+    /// Whether the applied state holds the level; see [`Apply::holds_feature_level`](crate::Apply::holds_feature_level).
+    pub(crate) fn is_held(&self) -> bool {
+        self.0.is_held.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_held(&self, is_held: bool) {
+        self.0.is_held.store(is_held, Ordering::Relaxed);
     }
 
     /// Raises the level. It never decreases.
     pub(crate) fn raise(&self, level: u16) {
-        self.0.0.fetch_max(level, Ordering::Relaxed);
-        self.0.1.notify_waiters();
+        self.0.level.fetch_max(level, Ordering::Relaxed);
+        self.0.raised.notify_waiters();
     }
 
     /// Waits until the group has reached `level`.
     pub(crate) async fn reached(&self, level: u16) {
         loop {
-            let raised = self.0.1.notified();
+            let raised = self.0.raised.notified();
             if self.group() >= level {
                 return;
             }

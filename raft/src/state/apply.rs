@@ -75,6 +75,14 @@ pub trait Apply: Send + 'static {
         false
     }
 
+    /// Whether the state forbids raising the group's feature level. It is called after every entry.
+    ///
+    /// A raise that the leader proposed before it applied the hold still takes effect. It precedes every entry
+    /// that is proposed afterward, so the level is final once such an entry has been applied.
+    fn holds_feature_level(&self) -> bool {
+        false
+    }
+
     /// Called after each batch of entries, when everything up to and including `upto` is applied. This is the
     /// place to start writes and wake readers.
     fn applied(&mut self, upto: LogPoint) {

@@ -108,7 +108,7 @@ impl StateMachine {
         match checkpoint {
             Some(checkpoint) => {
                 let (stored, level) = raft_state_of(&checkpoint).map_err(ApplyError::new)?;
-                files.level().raise(level);
+                files.raise_level(level).map_err(ApplyError::new)?;
                 membership = stored;
                 (applied, next_offset) = (Some(checkpoint.last), checkpoint.next_offset);
                 if is_active("apply-twice") {
@@ -120,6 +120,7 @@ impl StateMachine {
             }
             None => apply.restore(None, files.reader())?,
         }
+        files.level().set_held(apply.holds_feature_level());
         Ok(Self {
             apply: Mutex::new(Some(apply)),
             pending,
@@ -159,6 +160,7 @@ impl StateMachine {
         if restored.map_err(io::Error::other)? {
             self.pending = Some(checkpoint);
         } else {
+            self.refresh_hold();
             info!(last = ?self.applied, "log repaired; rebuilt the consume queues and the key index");
         }
         Ok(())
@@ -276,6 +278,7 @@ impl StateMachine {
             }
             if matches!(stored.header.kind, EntryKind::Units | EntryKind::Command) {
                 reply = self.apply().apply(stored)?;
+                self.refresh_hold();
             }
             if stored.header.kind == EntryKind::Group {
                 self.apply_group_change(stored)?;
@@ -300,11 +303,16 @@ impl StateMachine {
         match change {
             GroupChange::RaiseLevel(level) => {
                 level::check(level).map_err(|error| Halt::Entry(error.to_string()))?;
-                self.files.level().raise(level);
+                self.files.raise_level(level).map_err(|error| Halt::Disk(error.to_string()))?;
                 info!(log_index = entry.header.log_index, level, "raised the group's feature level");
             }
         }
         Ok(())
+    }
+
+    fn refresh_hold(&mut self) {
+        let is_held = self.apply().holds_feature_level();
+        self.files.level().set_held(is_held);
     }
 
     fn notify_applied(&mut self) {
@@ -407,7 +415,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.applied = Some(checkpoint.last);
         self.next_offset = checkpoint.next_offset;
         self.membership = membership;
-        self.files.level().raise(level);
+        self.files.raise_level(level)?;
+        self.refresh_hold();
         self.since_checkpoint_bytes = 0;
         self.apply().applied(checkpoint.last);
         self.files.set_installed(checkpoint); // openraft purges up to it next

@@ -46,7 +46,12 @@ fn build_status(node: &Node) -> Status {
         fatal: view.fatal.clone(),
         checkpoint_error: view.checkpoint_error.clone(),
         configuration_differs: view.configuration_differs.clone(),
-        feature_level: FeatureLevel { build: view.feature_level, group: view.group_feature_level },
+        feature_level: FeatureLevel {
+            build: view.feature_level,
+            group: view.group_feature_level,
+            held: Some(view.is_level_held),
+            held_by_file: Some(node.config.quorum.hold_feature_level),
+        },
         membership: view.members.iter().map(|(id, member)| membership(*id, member)).collect(),
         last_log_index: view.last_log_index,
         commit_index: view.commit_index,
