@@ -19,6 +19,7 @@ mod export;
 mod ha_status;
 mod kv_config;
 mod leader;
+mod log_level;
 mod namesrv_config;
 mod period;
 mod query_cq;
@@ -38,6 +39,7 @@ mod topic_status;
 mod trace;
 mod track;
 mod update_topic;
+mod upgrade;
 mod write_perm;
 
 use clap::{ArgMatches, Command, FromArgMatches};
@@ -77,7 +79,9 @@ commands! {
         status::Health,
         leader::TransferLeader,
         drain::Drain,
+        upgrade::Upgrade,
         bootstrap::Bootstrap,
+        log_level::LogLevel,
         ha_status::HaStatus,
         broker::BrokerStatus,
         broker_config::GetBrokerConfig,

@@ -145,22 +145,22 @@ fn health(rows: &[NodeRow], problems: &[String]) -> Report {
 
 /// One voter, or a node that was named on the command line.
 #[derive(Debug, Default)]
-struct NodeRow {
+pub(super) struct NodeRow {
     /// The node's id, such as `n0`. Empty if unknown.
-    node: String,
-    group: String,
+    pub(super) node: String,
+    pub(super) group: String,
     /// The HTTP address. Empty if unknown.
-    http: String,
+    pub(super) http: String,
     /// The node's own status, or `None` if it did not respond.
-    status: Option<views::Status>,
+    pub(super) status: Option<views::Status>,
     /// How many entries it is behind, according to the leader.
     lag: Option<u64>,
     contact_ms: Option<u64>,
-    problems: Vec<String>,
+    pub(super) problems: Vec<String>,
 }
 
 /// Queries the selected nodes, and then any other nodes that they mention.
-async fn collect_rows(context: &Context, nodes: &NodeSelector) -> anyhow::Result<Vec<NodeRow>> {
+pub(super) async fn collect_rows(context: &Context, nodes: &NodeSelector) -> anyhow::Result<Vec<NodeRow>> {
     let addrs = nodes.find(context).await?;
     let mut responses = query_status(context, addrs).await;
     let queried: BTreeSet<String> = responses.iter().map(|(addr, _, _)| addr.clone()).collect();

@@ -1,0 +1,141 @@
+//! The output of `upgrade`.
+
+use serde_json::{Value, json};
+
+use super::group::{Confirmed, GroupState};
+use crate::report::{Report, Table};
+
+const UNKNOWN: &str = "unknown";
+
+/// What users gain at a feature level, or `None` if it only changes internals.
+fn features_of(level: u16) -> Option<&'static str> {
+    Some(match level {
+        0..=4 => return None,
+        5 => "transactions, timer messages, pop consumers and deduplication",
+        6 => "ordered sends across a failover, and proxy sessions",
+        7 => "returning a popped message without using up an attempt",
+        8 => "users, and TLS between nodes",
+        9 => "group-wide retention, freeing full disks by relocation, and the shared client registry",
+        _ => "features that are newer than this tool",
+    })
+}
+
+/// The features above `level`, up to and including those of `target`.
+fn features_between(level: u16, target: u16) -> Vec<&'static str> {
+    let mut features: Vec<_> = (level..=target).skip(1).filter_map(features_of).collect();
+    features.dedup();
+    features
+}
+
+/// A table of nodes and a summary for each group.
+pub(super) fn status(groups: &[GroupState]) -> Report {
+    let (mut sections, mut values) = (Vec::new(), Vec::new());
+    for group in groups {
+        let level = group.confirmed.as_ref().map(|confirmed| confirmed.level);
+        let features_off = level.map(|level| features_between(level, group.highest_level()));
+        sections.push(("summary", Report::Done(summary(group, features_off.as_deref().unwrap_or_default()))));
+        sections.push(("nodes", Report::Table(nodes(group, &json!(UNKNOWN)))));
+        values.push(json!({
+            "group": group.name,
+            "leader": group.confirmed.as_ref().map(|confirmed| &confirmed.leader),
+            "level": level,
+            "held": group.is_held(),
+            "heldByCommand": group.confirmed.as_ref().map(|confirmed| confirmed.is_held),
+            "canRollBack": group.can_roll_back(),
+            "featuresOff": features_off,
+            "nodes": nodes(group, &Value::Null).to_value(),
+            "error": group.error,
+        }));
+    }
+    Report::WithJson(Box::new(Report::Sections(sections)), values.into())
+}
+
+fn nodes(group: &GroupState, unknown: &Value) -> Table {
+    let mut table = Table::new(&[
+        ("node", "Node"),
+        ("version", "Version"),
+        ("supportedLevel", "Supports level"),
+        ("heldByFile", "File holds"),
+        ("error", "Error"),
+    ]);
+    let or_unknown = |value: Value| if value.is_null() { unknown.clone() } else { value };
+    for node in &group.nodes {
+        table.push(vec![
+            json!(node.name),
+            or_unknown(json!(node.build.as_ref().map(|build| &build.version))),
+            or_unknown(json!(node.build.as_ref().map(|build| build.level))),
+            or_unknown(json!(node.file_holds)),
+            json!(node.error),
+        ]);
+    }
+    table
+}
+
+fn summary(group: &GroupState, features_off: &[&str]) -> String {
+    let name = &group.name;
+    let Some(confirmed @ Confirmed { level, .. }) = &group.confirmed else {
+        return format!("{name}: the feature level and the hold are {UNKNOWN}");
+    };
+    let rollback = match (group.can_roll_back(), group.is_held()) {
+        (Some(true), Some(true)) => format!("possible, to a build that supports level {level}"),
+        (Some(true), _) => "possible only until the level rises; run `upgrade hold` to keep it so".to_owned(),
+        (Some(false), _) => format!("not possible to a build below level {level}"),
+        (None, _) => UNKNOWN.to_owned(),
+    };
+    let mut lines = vec![
+        format!("{name} writes feature level {level}"),
+        format!("held:      {}", describe_hold(group, confirmed)),
+        format!("rollback:  {rollback}"),
+    ];
+    lines.extend(features_off.iter().map(|features| format!("kept off:  {features}")));
+    lines.join("\n  ")
+}
+
+fn describe_hold(group: &GroupState, confirmed: &Confirmed) -> String {
+    let mut sources = Vec::from_iter(confirmed.is_held.then(|| "`upgrade hold`".to_owned()));
+    let files = group.file_holders();
+    if !files.is_empty() {
+        sources.push(format!("holdFeatureLevel on {}", files.join(", ")));
+    }
+    let by = sources.join(" and ");
+    match group.is_held() {
+        Some(true) => format!("yes, by {by}"),
+        Some(false) if sources.is_empty() => "no".to_owned(),
+        Some(false) => format!("not reliably: by {by}, which does not bind every node that could lead"),
+        None if sources.is_empty() => UNKNOWN.to_owned(),
+        None => format!("{UNKNOWN}: by {by}, which may not bind every node that could lead"),
+    }
+}
+
+/// Describes a hold that was set, or would be.
+pub(super) fn held(group: &GroupState, before: &Confirmed, is_plan: bool) -> String {
+    let verb = match (before.is_held, is_plan) {
+        (true, _) => "is already",
+        (false, true) => "would be",
+        (false, false) => "is now",
+    };
+    format!(
+        "{} {verb} held at feature level {}: until `upgrade finalize`, its nodes can run any build that \
+         supports that level",
+        group.name, before.level
+    )
+}
+
+/// Describes an upgrade that was finalized at `target`, or would be.
+pub(super) fn finalized(group: &GroupState, before: &Confirmed, target: u16, is_plan: bool) -> String {
+    let (name, level) = (&group.name, before.level);
+    if level >= target {
+        let hold = match (before.is_held, is_plan) {
+            (false, _) => "it is not held",
+            (true, true) => "the hold would be released",
+            (true, false) => "the hold is released",
+        };
+        return format!("{name} stays at feature level {level}, the highest that its nodes support; {hold}");
+    }
+    let (rise, refuse) = if is_plan { ("would rise", "would then refuse") } else { ("rose", "now refuse") };
+    let mut lines = vec![format!(
+        "{name} {rise} from feature level {level} to {target}; older builds {refuse} its stores"
+    )];
+    lines.extend(features_between(level, target).iter().map(|features| format!("enables:  {features}")));
+    lines.join("\n  ")
+}

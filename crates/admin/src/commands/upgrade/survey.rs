@@ -1,0 +1,115 @@
+//! Queries each group for its nodes' builds, its feature level and its holds.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use protocol::names::UPGRADE_HOLD;
+use tokio::time::sleep;
+use web::views::{Consistency, Leader, Role, Status};
+
+use super::group::{Build, Confirmed, GroupState, NodeState};
+use crate::commands::leader::NodeSelector;
+use crate::commands::status::{NodeRow, collect_rows};
+use crate::context::Context;
+
+/// The timeout for one HTTP request, and for a node to apply what the leader has confirmed.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Surveys the selected groups, including their nodes that are down.
+pub(super) async fn groups(
+    context: &Context,
+    nodes: &NodeSelector,
+    only: Option<&str>,
+) -> anyhow::Result<Vec<GroupState>> {
+    let mut rows_by_group = BTreeMap::<String, Vec<NodeRow>>::new();
+    for row in collect_rows(context, nodes).await? {
+        // An address that does not respond may belong to a group of its own.
+        let name = if row.group.is_empty() { &row.http } else { &row.group };
+        rows_by_group.entry(name.clone()).or_default().push(row);
+    }
+    if let Some(only) = only {
+        let known = rows_by_group.keys().cloned().collect::<Vec<_>>().join(", ");
+        rows_by_group.retain(|name, _| name == only);
+        ensure!(!rows_by_group.is_empty(), "unknown group {only:?}; known groups are {known}");
+    }
+    let mut groups = Vec::new();
+    for (name, rows) in rows_by_group {
+        let mut nodes = Vec::new();
+        for row in rows {
+            nodes.push(node_state(context, row).await);
+        }
+        let (confirmed, error) = match confirm(context, &nodes).await {
+            Ok(confirmed) => (Some(confirmed), None),
+            Err(error) => (None, Some(format!("{error:#}"))),
+        };
+        groups.push(GroupState { name, nodes, confirmed, error });
+    }
+    Ok(groups)
+}
+
+async fn node_state(context: &Context, row: NodeRow) -> NodeState {
+    let name = if row.node.is_empty() { row.http.clone() } else { row.node };
+    let node = NodeState { name, http: row.http, ..NodeState::default() };
+    let Some(status) = row.status else {
+        return NodeState { error: row.problems.into_iter().next(), ..node };
+    };
+    let (file_holds, error) = match file_holds(context, &status).await {
+        Ok(file_holds) => (Some(file_holds), None),
+        Err(error) => (None, Some(format!("{error:#}"))),
+    };
+    let build = Build {
+        version: status.version,
+        level: status.feature_level.build,
+        obeys_hold: status.feature_level.held.is_some(),
+    };
+    NodeState { build: Some(build), is_leader: status.role == Role::Leader, file_holds, error, ..node }
+}
+
+async fn file_holds(context: &Context, status: &Status) -> anyhow::Result<bool> {
+    if let Some(file_holds) = status.feature_level.held_by_file {
+        return Ok(file_holds);
+    }
+    let config = context.admin().await?.broker_config_at(&status.remoting).await;
+    Ok(config.context("cannot read its configuration")?.lines().any(|line| line == "holdFeatureLevel=true"))
+}
+
+/// Reads the group's level and hold linearizably, from the leader if possible.
+pub(super) async fn confirm(context: &Context, nodes: &[NodeState]) -> anyhow::Result<Confirmed> {
+    let mut responsive: Vec<_> = nodes.iter().filter(|node| node.build.is_some()).collect();
+    responsive.sort_by_key(|node| !node.is_leader);
+    let mut first_error = None;
+    for node in responsive {
+        match confirm_at(context, &node.http).await {
+            Ok(confirmed) => return Ok(confirmed),
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+    Err(first_error.unwrap_or_else(|| anyhow!("no node responds")))
+}
+
+async fn confirm_at(context: &Context, http: &str) -> anyhow::Result<Confirmed> {
+    let net = context.config().platform.net;
+    let leader = Leader::fetch(&*net, http, Consistency::Quorum, REQUEST_TIMEOUT).await;
+    let leader = leader.context("no majority confirms a leader")?;
+    let (leader, read_index) =
+        leader.leader.zip(leader.read_index).context("no majority confirms a leader")?;
+    let deadline = context.monotonic() + REQUEST_TIMEOUT;
+    let status = loop {
+        let status = Status::fetch(&*net, http, REQUEST_TIMEOUT).await?;
+        if status.applied_index >= read_index {
+            break status;
+        }
+        ensure!(context.monotonic() < deadline, "{} has not caught up with the leader", status.node);
+        sleep(APPLY_POLL_INTERVAL).await;
+    };
+    let is_held = if let Some(is_held) = status.feature_level.held {
+        is_held
+    } else {
+        let groups = context.admin().await?.group_configs_at(&status.remoting).await;
+        let forbidden = groups.context("cannot read the hold")?.forbidden_table;
+        forbidden.get(UPGRADE_HOLD).is_some_and(|topics| topics.contains_key(UPGRADE_HOLD))
+    };
+    Ok(Confirmed { leader, client_addr: status.remoting, level: status.feature_level.group, is_held })
+}
