@@ -38,4 +38,5 @@ mod restart;
 mod second_name;
 mod tls;
 mod transfer;
+mod upgrade;
 mod wipe;

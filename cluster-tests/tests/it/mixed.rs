@@ -7,8 +7,6 @@ use crate::fixture::TestGroup;
 
 /// The feature level of this build.
 const NEWEST: u16 = 9;
-/// The feature level of the last release.
-const RELEASED: u16 = 8;
 /// An older feature level, at which sends have no sequence numbers.
 const OLDER: u16 = 5;
 
@@ -95,8 +93,8 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
     cluster.wait_for("the old build to end", |_| cluster.crashed_nodes().into_iter().next()).await;
     let logs =
         (1..9).filter_map(|start| harness::files::read(&cluster.dir().join(format!("n2.{start}.log"))).ok());
-    let message = format!("feature level is {NEWEST}, this build has {OLDER}; a newer build is required");
-    assert!(logs.into_iter().any(|log| log.contains(&message)), "{message:?} is nowhere");
+    let message = "use a newer build";
+    assert!(logs.into_iter().any(|log| log.contains(message)), "{message:?} is nowhere");
     group.cluster.set_feature_level_max(2, None);
     group.cluster.start_node(2).await.unwrap();
     group.wait_for_convergence().await;
@@ -110,30 +108,14 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
 async fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     let mut options = ClusterOptions::new("upgrade");
     options.old_nodes = (0..3).map(|node| (node, OLDER)).collect();
-    upgrade(options, OLDER, |group, node| group.cluster.set_feature_level_max(node, None)).await;
-}
-
-/// The upgrade test, starting from the binary of the last release.
-#[tokio::test]
-#[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
-async fn an_upgrade_from_the_released_program_loses_and_doubles_nothing() {
-    let released = harness::binary::released().unwrap();
-    let current = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
-    let mut options = ClusterOptions::new("released");
-    options.binary = Some(released);
-    upgrade(options, RELEASED, |group, node| group.cluster.set_binary(node, current.clone())).await;
-}
-
-/// Starts old nodes, and upgrades them one by one while clients send to all of them.
-async fn upgrade(options: ClusterOptions, old_level: u16, upgrade_node: impl Fn(&TestGroup, usize)) {
     let group = TestGroup::start_with(options).await;
     let nodes = (0..3).map(|node| group.cluster.broker_addr(node)).collect();
     let load = group.keyed_load_to(nodes);
     load.wait_for_acks(100).await;
-    wait_for_group_level(&group, old_level).await;
+    wait_for_group_level(&group, OLDER).await;
     for node in 0..3 {
         group.cluster.stop(node).await.unwrap();
-        upgrade_node(&group, node);
+        group.cluster.set_feature_level_max(node, None);
         group.cluster.start_node(node).await.unwrap();
         group.wait_for_convergence().await;
         load.wait_for_acks(100).await;

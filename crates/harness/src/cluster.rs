@@ -274,6 +274,10 @@ impl Cluster {
     pub fn set_binary(&self, id: usize, binary: PathBuf) {
         self.nodes[id].state().binary = Some(binary);
     }
+    /// Makes the name server run this binary from its next start.
+    pub fn set_namesrv_binary(&self, binary: PathBuf) {
+        self.namesrv.state().binary = Some(binary);
+    }
     /// Starts a stopped node, without waiting for it to serve.
     ///
     /// # Errors

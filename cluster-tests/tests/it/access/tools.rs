@@ -59,6 +59,30 @@ async fn each_role_is_enough_for_its_application() {
 }
 
 #[tokio::test]
+async fn a_hold_needs_the_permission_to_update_the_cluster() {
+    let (group, root, _) = start_guarded(ClusterOptions::new("access-hold"), "enforce").await;
+    let (cluster, addr) = (&group.cluster, group.leader_addr().await);
+    let grant_update = async |resources: &[&str]| {
+        let mut acl = allowed(resources);
+        for entry in &mut acl.policies[0].entries {
+            entry.actions = vec!["Update".to_owned(), "Get".to_owned()];
+        }
+        root.set_acl_at(&addr, &acl).await.unwrap();
+    };
+    let upgrade = |action| format!("$TRIREME admin upgrade {action} -a {} 2>&1", cluster.http_addr(0));
+    write_tools_yml(cluster, "accessKey: app\nsecretKey: pw\n").await;
+    grant_update(&["Topic:*", "Group:*"]).await;
+    let refusal = shell(cluster, &format!("! {}", upgrade("hold"))).await;
+    assert!(refusal.contains("refused") && refusal.contains("Cluster:"), "{refusal}");
+    assert!(shell(cluster, &upgrade("status")).await.contains("held:      no"));
+    grant_update(&["Cluster:*"]).await;
+    assert!(shell(cluster, &upgrade("hold")).await.contains("is now held"));
+    write_tools_yml(cluster, "accessKey: app\nsecretKey: wrong\n").await;
+    assert!(shell(cluster, &format!("! {}", upgrade("finalize"))).await.contains("refused"));
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
 async fn an_import_does_what_its_plan_says_and_widens_nothing() {
     let group = TestGroup::start_with(ClusterOptions::new("access-import")).await;
     let (cluster, addr) = (&group.cluster, group.cluster.broker_addr(group.wait_for_convergence().await));
