@@ -174,35 +174,48 @@ async fn sends_that_reach_a_wiped_node_at_its_start_keep_their_order() {
     group.cluster.finish().await.unwrap();
 }
 
+/// Of the two followers, one comes back 30 MB behind and the other without its disk. The leader goes last, when
+/// those two are all that is left.
 #[tokio::test]
-async fn a_restarted_follower_is_ready_and_healthy_only_once_it_has_the_log() {
+async fn a_rolling_restart_that_waits_only_for_readyz_or_health_keeps_two_nodes_caught_up() {
     let group = TestGroup::start("ready-late").await;
-    let leader = group.wait_for_convergence().await;
-    let [follower, _] = group.followers(leader);
     let (cluster, queue) = (&group.cluster, &TestGroup::queues()[0]);
     for uses_health in [false, true] {
-        cluster.kill(follower).await.unwrap();
-        let pipeline = Pipeline::open(&group.client, &cluster.broker_addr(leader)).await.unwrap();
-        for number in 0..300 {
-            pipeline
-                .start_send(queue, vec![1; 100 << 10], &format!("{number:032X}"), REQUEST_TIMEOUT)
-                .await
+        let leader = group.wait_for_convergence().await;
+        let [behind, wiped] = group.followers(leader);
+        let mut committed = 0;
+        for node in [behind, wiped, leader] {
+            cluster.stop(node).await.unwrap();
+            if node == behind {
+                let pipeline = Pipeline::open(&group.client, &cluster.broker_addr(leader)).await.unwrap();
+                for number in 0..300 {
+                    let key = format!("{number:032X}");
+                    pipeline.start_send(queue, vec![1; 100 << 10], &key, REQUEST_TIMEOUT).await.await;
+                }
+                committed = cluster.status(leader).await.unwrap().commit_index;
+                // Slow acknowledgments give a check that passes too early the time to do so.
+                cluster.links().delay_one_way(node, leader, Duration::from_millis(50));
+            } else if node == wiped {
+                cluster.wipe(node).await.unwrap();
+            }
+            cluster.start_node(node).await.unwrap();
+            if uses_health {
+                let (is_healthy, output) =
+                    admin(&format!("health --wait 60 -a {}", cluster.http_addr(behind))).await;
+                assert!(is_healthy, "{output}");
+            } else {
+                eventually("/readyz", WAIT_TIMEOUT, async || {
+                    readyz(cluster, node).await.filter(|(code, _)| *code == 200)
+                })
                 .await;
+            }
+            let status = cluster.status(node).await.unwrap();
+            assert!(
+                status.applied_index >= committed && !status.fenced,
+                "{committed} is committed: {status:?}"
+            );
+            cluster.links().heal();
         }
-        let committed = cluster.status(leader).await.unwrap().commit_index;
-        cluster.links().delay_one_way(follower, leader, Duration::from_millis(50));
-        cluster.start_node(follower).await.unwrap();
-        if uses_health {
-            let (is_healthy, output) =
-                admin(&format!("health --wait 60 -a {}", cluster.http_addr(leader))).await;
-            assert!(is_healthy, "{output}");
-        } else {
-            eventually("/readyz", WAIT_TIMEOUT, async || {
-                readyz(cluster, follower).await.filter(|(code, _)| *code == 200)
-            })
-            .await;
-        }
-        assert!(cluster.status(follower).await.unwrap().applied_index >= committed);
     }
     group.cluster.finish().await.unwrap();
 }
