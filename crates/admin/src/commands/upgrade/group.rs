@@ -1,4 +1,4 @@
-//! What is known about a group's upgrade, and the decisions that follow from it.
+//! The upgrade state of one group, and the decisions that follow from it.
 
 /// The highest feature level of any release that ignores `upgrade hold`.
 const IGNORES_HOLD_LEVEL_MAX: u16 = 8;
