@@ -14,6 +14,8 @@ use crate::cli::ReadyArgs;
 use crate::{java_options, machine, property_file};
 
 const PATH: &str = "/readyz";
+/// Servers other than nodes ignore the query.
+const STRICT_PATH: &str = "/readyz?strict";
 /// A node's default HTTP port, relative to its client port.
 const HTTP_PORT_OFFSET: u16 = 2;
 /// A server that takes longer is paused or overloaded.
@@ -98,13 +100,13 @@ impl Target {
     /// Tries plaintext first, and TLS if the server accepts the connection but does not speak HTTP on it.
     async fn get(&self, platform: &Platform) -> anyhow::Result<HttpResponse> {
         if !self.requires_tls {
-            match client::get(&*platform.net, &self.addr, PATH, REQUEST_TIMEOUT).await {
+            match client::get(&*platform.net, &self.addr, STRICT_PATH, REQUEST_TIMEOUT).await {
                 Err(error) if matches!(error.reason, TransportError::Http(_)) => {}
                 result => return Ok(result?),
             }
         }
         let net = tls::wrap_client(platform.net.clone(), &self.tls, platform)?;
-        let response = client::get(&*net, &self.addr, PATH, REQUEST_TIMEOUT).await;
+        let response = client::get(&*net, &self.addr, STRICT_PATH, REQUEST_TIMEOUT).await;
         if self.requires_tls {
             return Ok(response?);
         }

@@ -258,6 +258,8 @@ fn a_node_is_ready_when_only_the_others_are_missing() {
         let _ = connection.read_to_end(&mut bytes);
         response = String::from_utf8(bytes).unwrap();
     }
+    // The node might as well be a wiped member that is cut off, so the strict check must fail.
+    check(&["ready", "--port", &http.to_string()], 1, "", "start the others");
     drop(child.stdin.take());
     child.wait().unwrap();
 }

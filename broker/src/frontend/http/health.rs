@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use raft::{View, node_name};
@@ -44,10 +44,17 @@ fn is_waiting_for_members(node: &Node, view: &View) -> bool {
         && node.monotonic() >= LEADER_CONTACT_TIMEOUT
 }
 
-pub async fn readyz(State(node): State<Arc<Node>>) -> Response {
+/// Readiness check. With `?strict`, a node that is waiting for the other members is not ready: it cannot tell
+/// a new group from one that it is cut off from.
+pub async fn readyz(State(node): State<Arc<Node>>, RawQuery(query): RawQuery) -> Response {
     let view = node.group.raft.view();
+    let is_strict =
+        query.is_some_and(|query| query.split('&').any(|pair| matches!(pair, "strict" | "strict=true")));
     let (is_ready, reason) = if is_waiting_for_members(&node, &view) {
-        (true, Some("the group bootstraps once every member has been started; start the others".to_owned()))
+        (
+            !is_strict,
+            Some("the group bootstraps once every member has been started; start the others".to_owned()),
+        )
     } else {
         let disk_full = || node.group.is_disk_full().then(|| "the disk is full; rejecting sends".to_owned());
         let draining =

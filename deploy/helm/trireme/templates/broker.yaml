@@ -88,7 +88,7 @@ spec:
             failureThreshold: {{ div $settings.startupSeconds 2 }}
           # Tolerates an election, but drops a draining node within the 5 s before it redirects its clients.
           readinessProbe:
-            {{- include "trireme.probe" (list $ "/readyz") | nindent 12 }}
+            {{- include "trireme.probe" (list $ "/readyz?strict") | nindent 12 }}
             initialDelaySeconds: {{ $.Values.dnsCacheSeconds }}
             periodSeconds: 1
             failureThreshold: 3
