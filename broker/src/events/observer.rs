@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tracing::{error, info, warn};
 
 use super::failover::{self, FailoverTimer};
+use crate::housekeeping::drain;
 use crate::node::Node;
 use crate::node::events::peers::{self, Outage};
 use crate::node::leader::role_name;
@@ -341,6 +342,7 @@ pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
         }));
     }
     alarms.extend(members_mismatch(node, view));
+    alarms.extend(drain::alarm(node));
     alarms
 }
 

@@ -100,6 +100,15 @@ pub fn redirect_address(node: &Node) -> Option<&str> {
     node.config.network.drain_address.as_deref().filter(|_| is_due)
 }
 
+/// Reports a node that has drained with its `drainAddress` but was not stopped, and so is not ready.
+pub fn alarm(node: &Node) -> Option<String> {
+    let is_drained = time_redirecting(node).is_some() && time_remaining(node) == Some(Duration::ZERO);
+    is_drained.then(|| {
+        let name = node_name(node.group.node_id());
+        format!("drained, and out of the load balancer; stop this node, or run `trireme admin drain {name} --off`")
+    })
+}
+
 /// Registers again whenever [`redirect_address`] changes, until shutdown.
 pub async fn register_redirects(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(POLL_INTERVAL, shutdown);

@@ -112,6 +112,8 @@ async fn a_draining_node_routes_clients_to_its_drain_address_and_waits_for_them(
         (left_ms().await == Some(0)).then_some(())
     })
     .await;
+    let alarms = cluster.status(node).await.unwrap().alarms;
+    assert!(alarms.iter().any(|alarm| alarm.starts_with("drained")), "{alarms:?}");
 
     cluster.drain(node, false).await.unwrap();
     wait_for_route(&group, ADDRESS).await;

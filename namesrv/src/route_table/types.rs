@@ -150,8 +150,8 @@ pub(crate) struct Group {
 #[derive(Debug)]
 pub(crate) struct Member {
     pub addr: String,
-    /// Its `drainAddress`, while it is draining.
-    pub drain_address: Option<String>,
+    /// While it is draining: since when, on the caller's clock, and its `drainAddress`.
+    pub drain: Option<(Duration, String)>,
     pub ha_addr: String,
     pub version: DataVersion,
     pub filter_servers: Vec<String>,
@@ -207,11 +207,12 @@ impl Group {
         }
     }
 
-    /// Returns the address that topic routes show instead of the members: a draining member's `drainAddress`, or
-    /// else the `groupAddress`.
+    /// Returns the address that topic routes show instead of the members: the `drainAddress` of the member
+    /// that most recently began to drain, or else the `groupAddress`.
     pub fn routed_address(&self) -> Option<&str> {
         let address = self.address.as_deref()?;
-        Some(self.members.values().find_map(|member| member.drain_address.as_deref()).unwrap_or(address))
+        let newest = self.members.values().filter_map(|member| member.drain.as_ref()).max();
+        Some(newest.map_or(address, |(_, drain_address)| drain_address))
     }
 
     /// Returns the registered leader.
@@ -295,9 +296,11 @@ impl Group {
                 && before.counter > after.counter
         };
         let version = self.members.get(&new.id).filter(is_late).map_or(new.version, |member| member.version);
+        let previous = self.members.values().find(|member| member.addr == new.addr);
+        let draining_since = previous.and_then(|member| member.drain.as_ref()).map_or(now, |(since, _)| *since);
         let member = Member {
             addr: new.addr.clone(),
-            drain_address: new.drain_address.clone(),
+            drain: new.drain_address.clone().map(|address| (draining_since, address)),
             ha_addr: new.ha_addr.clone(),
             version,
             filter_servers: new.filter_servers.clone(),
