@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use platform::Sink;
 use tracing::Level;
-#[cfg(test)]
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -78,12 +77,26 @@ pub(crate) fn init() -> anyhow::Result<()> {
             subscriber.with(text.with_ansi(std::io::stderr().is_terminal())).init();
         }
     }
+    for word in bare_words(&directives).filter(|word| !is_level(word) && !word.contains("::")) {
+        tracing::warn!("{word:?} in {name} is not a log level, so it is treated as the name of a crate");
+    }
     web::log_filter::install(directives, move |directives| Ok(handle.reload(filter(directives)?)?));
     Ok(())
 }
 
+/// Targets that the directives do not cover stay at the default level, so that a typo cannot silence the log.
 fn filter(directives: &str) -> Result<EnvFilter, tracing_subscriber::filter::ParseError> {
-    EnvFilter::try_new(format!("{OPENRAFT_FILTER},{directives}"))
+    let default = if bare_words(directives).any(is_level) { "" } else { DEFAULT_FILTER };
+    EnvFilter::try_new(format!("{default},{OPENRAFT_FILTER},{directives}"))
+}
+
+/// The directives that are only a level, or only a target.
+fn bare_words(directives: &str) -> impl Iterator<Item = &str> {
+    directives.split(',').filter(|directive| !directive.is_empty() && !directive.contains('='))
+}
+
+fn is_level(word: &str) -> bool {
+    word.parse::<LevelFilter>().is_ok()
 }
 
 /// Makes a panic in any task or thread abort the process. A group tolerates a crashed node, but not one that

@@ -107,8 +107,7 @@ pub enum InvalidChange {
 
 /// A validated filter. It needs no escaping in a URL's query.
 ///
-/// The syntax is stricter than at startup, where a misspelled level counts as a target and silences all
-/// other logs.
+/// The syntax is stricter than at startup, where a misspelled level counts as a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Filter(String);
 

@@ -51,6 +51,14 @@ fn every_line_of_every_server_is_json() {
 }
 
 #[test]
+fn a_misspelled_level_is_reported_and_silences_nothing() {
+    let mut server = Server::start("namesrv", "", &[("TRIREME_LOG", "warning")]);
+    server.wait_for("the boot line", || server.output("stdout").contains("boot success"));
+    server.stop();
+    assert_contains(&server.output("stderr"), &["\"warning\" in TRIREME_LOG is not a log level", "SIGTERM"]);
+}
+
+#[test]
 fn startup_and_usage_errors_are_json() {
     for (args, code, text) in [
         (&["broker", "--set", "listenPort=x", "--set", "flushDiskType=y"][..], 1, "flushDiskType"),
@@ -74,7 +82,7 @@ fn a_node_without_a_leader_changes_its_filter_and_reverts_it() {
     let node = Server::start("broker", group, &[("TRIREME_LOG", "warn")]);
     let addr = node.http_addr();
     let log_level = |args: &[&str], code, on_stdout, on_stderr| {
-        check(&[&["admin", "logLevel"], args, &["-a", &addr]].concat(), code, on_stdout, on_stderr);
+        check(&[&["admin", "logLevel", "-a", &addr], args].concat(), code, on_stdout, on_stderr);
     };
     let filter = || node.request("GET /log/filter", LOCAL).1["filter"].clone();
     log_level(&[], 0, "warn", "");
