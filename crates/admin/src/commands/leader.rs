@@ -139,6 +139,13 @@ impl AdminCommand for TransferLeader {
 }
 
 impl NodeSelector {
+    /// Makes `-a` take one value, for commands with a positional argument that it would otherwise swallow.
+    pub(crate) fn one_address_each(arg: clap::Arg) -> clap::Arg {
+        arg.num_args(1).value_delimiter(',').help(
+            "HTTP addresses, as host:port, separated by commas; by default, all nodes that the name server lists",
+        )
+    }
+
     /// The selected cluster, if one was given.
     pub(super) fn cluster(&self) -> Option<&str> {
         self.cluster.as_deref()

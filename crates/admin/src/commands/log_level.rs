@@ -19,6 +19,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Options of `logLevel`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("http", NodeSelector::one_address_each))]
 pub(crate) struct LogLevel {
     /// New filter, such as debug or info,broker=debug; omit it to show the current one
     #[arg(value_name = "FILTER")]

@@ -28,6 +28,7 @@ const RAISE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options of `upgrade`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("http", NodeSelector::one_address_each))]
 pub(crate) struct Upgrade {
     #[arg(value_name = "ACTION")]
     action: Action,
