@@ -37,14 +37,10 @@ impl SegmentSize {
 /// If the store is not writable, or is new and does not fit.
 pub(crate) fn check_node(disk: &dyn Disk, config: &BrokerConfig) -> anyhow::Result<()> {
     let (root, log) = (&config.storage.root, &config.storage.commitlog);
-    let writable = check_writable(disk, root, "storePathRootDir")
-        .and_then(|()| check_writable(disk, log, "storePathCommitLog"))
-        .and_then(|()| {
-            let (in_root, in_log): (Vec<_>, Vec<_>) =
-                config.storage.written_paths().into_iter().partition(|path| path.starts_with(root));
-            check_entries(&in_root, root, "storePathRootDir")?;
-            check_entries(&in_log, log, "storePathCommitLog")
-        });
+    let (in_root, in_log): (Vec<_>, Vec<_>) =
+        config.storage.written_paths().into_iter().partition(|path| path.starts_with(root));
+    let writable = check_tree(disk, root, &in_root, "storePathRootDir")
+        .and_then(|()| check_tree(disk, log, &in_log, "storePathCommitLog"));
     let result = writable.and_then(|()| {
         if has_segments(disk, &config.storage.segments_dir()) {
             Ok(())
@@ -83,13 +79,15 @@ pub(crate) fn check_writable(disk: &dyn Disk, dir: &Path, setting: &str) -> anyh
     check_access(existing, &dir, setting)
 }
 
-/// Checks that this process can write to those of `paths` that exist. They are in `dir`, and belong to another
-/// user if the server once ran as root.
+/// Like [`check_writable`], but also checks those of `entries` that exist. They are in `dir`, and belong to
+/// another user if the server once ran as root.
 ///
 /// # Errors
-/// If it cannot.
-pub(crate) fn check_entries(paths: &[PathBuf], dir: &Path, setting: &str) -> anyhow::Result<()> {
-    paths.iter().try_for_each(|path| check_access(path, dir, setting))
+/// If one of them is not writable.
+pub(crate) fn check_tree(disk: &dyn Disk, dir: &Path, entries: &[PathBuf], setting: &str) -> anyhow::Result<()> {
+    // Entries first, because their remedy is recursive and so covers the directory too.
+    entries.iter().try_for_each(|path| check_access(path, dir, setting))?;
+    check_writable(disk, dir, setting)
 }
 
 /// Checks the permissions of `path`, which is `dir`, something in it, or its nearest existing ancestor.

@@ -43,7 +43,7 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
         // Process 1 of a container drops the signals that it has no handler for, so install them first.
         let stop = StopSignals::new()?;
         let disk = &*platform.disk;
-        let writable = volume::check_writable(disk, &dir, "--dir");
+        let writable = volume::check_tree(disk, &dir, &["up.lock", "conf", "logs"].map(|name| dir.join(name)), "--dir");
         match foreign::check(disk, &dir) {
             // The volume's error names the remedy.
             Err(error)
@@ -55,7 +55,6 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
         if !args.direct {
             foreign::check_proxy_conf(disk, &dir)?;
         }
-        volume::check_entries(&["up.lock", "conf", "logs"].map(|name| dir.join(name)), &dir, "--dir")?;
         disk.create_dir_all(&dir)
             .with_context(|| format!("cannot create the directory {}", dir.display()))?;
         let _lock = lock(disk, &dir)?;

@@ -63,7 +63,7 @@ fn a_volume_that_is_not_writable_is_reported_with_the_remedy() {
         fails as_user up --dir volume
         as_user namesrv --set kvConfigPath=volume/namesrv/kv.json &
         as_user ready --port 9879 --wait 60
-        chmod 755 volume && mkdir -p volume/store/consumequeue && chown 3000 volume/store
+        chmod 755 volume && mkdir -p volume/store/consumequeue
         fails node
         touch volume/store/abort
         fails node
