@@ -202,8 +202,11 @@ groups:
             its log.
           runbook_url: docs/troubleshooting.md#the-log-is-damaged
 
+      # The second half covers a repair at startup, before the first scrape.
       - alert: TriremeLogRepaired
-        expr: increase(rocketmq_storage_repaired_total[1h]) > 0
+        expr: |
+          increase(rocketmq_storage_repaired_total[1h]) > 0
+          or rocketmq_storage_repaired_total > 0 and time() - rocketmq_start_time_seconds < 3600
         labels: {severity: warning}
         annotations:
           summary: >-
@@ -316,8 +319,11 @@ groups:
           runbook_url: docs/troubleshooting.md#a-proxy-is-down
 
       # If the group has no leader at all, TriremeNoLeader is the alert to act on.
+      # A proxy knows only the group's name. If several groups share it, all of them must have a leader.
       - alert: TriremeProxyHasNoLeader
-        expr: rocketmq_proxy_leader == 0 and on (node_id) rocketmq_raft_ready == 1
+        expr: |
+          rocketmq_proxy_leader == 0 and on (node_id) rocketmq_raft_ready == 1
+          unless on (node_id) ALERTS{alertname=~"Trireme(NoLeader|GroupDown)"}
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -363,9 +369,11 @@ groups:
         expr: |
           rocketmq_alarms > 0
           unless on (job, namespace, cluster, exported_cluster, node_id) (
-            ALERTS{alertname=~"Trireme(NoLeader|Node(Down|Fenced|Halted)|FollowerBehind|DiskFull|LogDamaged)"}
-            or ALERTS{alertname=~"Trireme(IndexWritesFailing|UnreadMessagesDeleted|NameServerDown|Certificate.+)"}
+            ALERTS{alertname=~"Trireme(NoLeader|Node(Down|Fenced|Halted)|FollowerBehind)"}
+            or ALERTS{alertname=~"Trireme(UnreadMessagesDeleted|NameServerDown)"}
           )
+          unless on (job, namespace, cluster, exported_cluster, node_id, peer_id)
+            ALERTS{alertname=~"Trireme(DiskFull|LogDamaged|IndexWritesFailing|Certificate.+)"}
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -349,3 +349,39 @@ tests:
       - {series: 'rocketmq_rpc_latency_milliseconds_bucket{node_id="g", request_code="send_message", le="+Inf"}', values: 0+9x80}
     promql_expr_test:
       - {eval_time: 80m, expr: 'count_over_time(ALERTS[2h])', exp_samples: []}
+
+  - name: one node's certificate does not hide another node's alarm
+    interval: 1m
+    input_series:
+      - {series: 'rocketmq_raft_ready{node_id="g", peer_id="n0"}', values: 1x20}
+      - {series: 'rocketmq_tls_certificate_left_seconds{node_id="g", peer_id="n0"}', values: 1000000x20}
+      - {series: 'rocketmq_alarms{node_id="g", peer_id="n1"}', values: 1x20}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *firing
+        exp_samples:
+          - {value: 1, labels: '{alertname="TriremeCertificateExpiring", severity="warning", node_id="g", peer_id="n0"}'}
+          - {value: 1, labels: '{alertname="TriremeNodeAlarm", severity="warning", node_id="g", peer_id="n1"}'}
+
+  - name: a new pod repairs its log before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'rocketmq_raft_ready{node_id="g", peer_id="n0"}', values: 1x70}
+      - {series: 'rocketmq_storage_repaired_total{node_id="g", peer_id="n0"}', values: 1x70}
+      - {series: 'rocketmq_start_time_seconds{node_id="g", peer_id="n0"}', values: 0x70}
+    alert_rule_test:
+      - {eval_time: 65m, alertname: TriremeLogRepaired}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: *firing
+        exp_samples:
+          - {value: 1, labels: '{alertname="TriremeLogRepaired", severity="warning", node_id="g", peer_id="n0"}'}
+
+  - name: a proxy is not blamed when its group is down and a namesake has a leader
+    interval: 1m
+    input_series:
+      - {series: 'rocketmq_raft_ready{job="prod", node_id="g", peer_id="n0"}', values: 1x10}
+      - {series: 'rocketmq_raft_ready{job="staging", node_id="g", peer_id="n0"}', values: 0x10}
+      - {series: 'rocketmq_proxy_leader{job="staging", node_id="g"}', values: 0x10}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: TriremeProxyHasNoLeader}
