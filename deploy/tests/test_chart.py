@@ -32,6 +32,7 @@ EVERY_OPTION = {
               "service": {"type": "LoadBalancer", "annotations": {"internal": "true"}, "loadBalancerSourceRanges": ["10.0.0.0/8"]}},
     "auth": {"enabled": True},
     "tls": {"secretName": "certificate", "mode": "enforcing"},
+    "test": {"podLabels": {"mesh": "off"}, "podAnnotations": {"mesh/inject": "false"}},
     "podSecurityContext": {"runAsUser": None, "runAsGroup": None, "fsGroup": None},
     "podMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
     "prometheusRule": {"enabled": True, "labels": {"release": "prometheus"}, "runbookBaseUrl": "https://example.com/manual/"},
@@ -131,11 +132,15 @@ class ChartTest(unittest.TestCase):
             ({"broker": {"properties": {"mappedFileSizeCommitLog": 1}}}, "the chart sets"),
             ({"broker": {"properties": {"peerSecret": "three banks of oars"}}}, "is a secret"),
             ({"proxy": {"enabled": True}}, "proxy.advertiseHost"),
+            ({"proxy": {"enabled": True, "advertiseHost": "mq", "nameServerPort": 10909}}, "one of the groups also uses"),
             ({"tls": {"mode": "enforcing"}}, "tls.secretName"),
         ]:
             with self.subTest(values), self.assertRaises(RuntimeError) as raised:
                 run("helm", "template", CHART, "--values", values_file(values))
             self.assertIn(cause, str(raised.exception).split("\n", 1)[1])
+
+    def test_a_build_number_is_a_valid_image_tag(self):
+        self.assertIn('"trireme:20261226"', run("helm", "template", CHART, "--values", values_file({"image": {"tag": 20261226}})))
 
     def test_properties_reach_the_node_as_written(self):
         namespace = self.namespace("properties")

@@ -123,6 +123,14 @@ tls:
   # "enforcing" rejects plaintext connections, and also needs ca.crt in the Secret.
   mode: permissive
 
+# An existing ServiceAccount for all pods. They do not use the Kubernetes API, and mount no token.
+serviceAccountName: ""
+
+# The pod of `helm test`. A service mesh must not inject a sidecar into it, or the test never ends.
+test:
+  podLabels: {}
+  podAnnotations: {}
+
 # For all pods. On OpenShift, set the three ids to null.
 podSecurityContext:
   runAsNonRoot: true

@@ -11,6 +11,9 @@ annotations:
 {{- define "trireme.podSpec" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
+{{- with .root.Values.serviceAccountName }}
+serviceAccountName: {{ quote . }}
+{{- end }}
 securityContext:
   {{- toYaml .root.Values.podSecurityContext | nindent 2 }}
 {{- with .root.Values.image.pullSecrets }}
@@ -51,8 +54,9 @@ topologySpreadConstraints:
 {{/* Ends with the `env` list, which the caller may continue. */}}
 {{- define "trireme.container" -}}
 {{- $values := .root.Values -}}
+{{- $tag := $values.image.tag | default .root.Chart.AppVersion -}}
 name: {{ .component }}
-image: {{ printf "%s:%s" $values.image.repository ($values.image.tag | default .root.Chart.AppVersion) | quote }}
+image: {{ printf "%s:%s" $values.image.repository (kindIs "string" $tag | ternary $tag (toJson $tag)) | quote }}
 imagePullPolicy: {{ $values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
@@ -79,7 +83,7 @@ env:
 
 {{/* A probe's request. Takes a list of the root and the path. */}}
 {{- define "trireme.probe" -}}
-httpGet: {path: {{ last . }}, port: http, scheme: {{ eq (first .).Values.tls.mode "enforcing" | ternary "HTTPS" "HTTP" }}}
+httpGet: {path: {{ last . | quote }}, port: http, scheme: {{ eq (first .).Values.tls.mode "enforcing" | ternary "HTTPS" "HTTP" }}}
 timeoutSeconds: 5
 {{- end -}}
 

@@ -2,11 +2,14 @@
 {{- $settings := .Values.proxy }}
 {{- $component := dict "root" . "component" "proxy" "settings" $settings }}
 {{- $_ := set $component "config" (include "trireme.proxyProperties" $component) }}
-{{- $ports := dict "namesrv" (int $settings.nameServerPort) }}
+{{- $ports := dict "namesrv" (int64 $settings.nameServerPort) }}
 {{- range $index := until (len .Values.groups) }}
 {{- $port := add $settings.firstGroupPort (mul 10 $index) }}
 {{- $_ := set $ports (printf "group-%d" $index) $port }}
 {{- $_ := set $ports (printf "group-%d-vip" $index) (sub $port 2) }}
+{{- end }}
+{{- if ne (values $ports | uniq | len) (len $ports) }}
+{{- fail (printf "proxy.nameServerPort is %v, which one of the groups also uses; see proxy.firstGroupPort" $settings.nameServerPort) }}
 {{- end }}
 {{- include "trireme.configAndBudget" $component }}
 ---

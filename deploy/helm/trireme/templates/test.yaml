@@ -4,7 +4,13 @@ apiVersion: v1
 kind: Pod
 metadata:
   {{- include "trireme.metadata" $component | nindent 2 }}
+    {{- with .Values.test.podLabels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
   annotations:
+    {{- with .Values.test.podAnnotations }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
 spec:
