@@ -1,7 +1,9 @@
 # The Trireme image: one binary and its shared libraries, without a shell. docs/docker.md describes it.
 #   docker build -t trireme .
 
-FROM rust:1.95-bookworm AS compile
+ARG RUST_IMAGE=rust:1.95-bookworm
+
+FROM ${RUST_IMAGE} AS compile
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --package trireme \

@@ -6,7 +6,6 @@ binary under test. With TRIREME_COMPILE=1 the real toolchain compiles the source
 
 import os
 import pathlib
-import re
 import shutil
 import unittest
 
@@ -15,6 +14,7 @@ from support.image import Store
 from support.network import Network
 from support.tools import ROOT, VERSION, run, scratch, trireme
 
+BASE_IMAGE = "localhost/toolchain"
 PREBUILT_CARGO = """#!/bin/sh
 [ "$*" = "build --release --locked --package trireme" ] && [ -f Cargo.lock ] && [ -d trireme/conf/ ] && [ ! -e target ] &&
   install -D /opt/trireme target/release/trireme
@@ -33,7 +33,7 @@ def clean_checkout():
     return checkout
 
 
-def add_base_image(store, name):
+def add_base_image(store):
     """Creates the stand-in for the Rust image; returns the volumes that it needs."""
     container = store.buildah("from", "scratch").strip()
     root = pathlib.Path(store.buildah("mount", container).strip())
@@ -51,16 +51,15 @@ def add_base_image(store, name):
         (root / "opt/cargo").chmod(0o755)
     store.buildah("config", "--env", "PATH=/opt:/toolchain/bin:/usr/bin", "--env", "CARGO_HOME=/cargo", "--env", "CARGO_NET_OFFLINE=true",
                   container)
-    store.buildah("commit", "--quiet", "--rm", container, f"localhost/{name}")
+    store.buildah("commit", "--quiet", "--rm", container, BASE_IMAGE)
     return volumes
 
 
 class Dockerfile(unittest.TestCase):
     def test_a_clean_checkout_builds_an_image_that_runs(self):
         store = Store()
-        base = re.search(r"^FROM (\S+) AS compile$", (ROOT / "Dockerfile").read_text(), re.MULTILINE)[1]
-        volumes = [f"--volume={volume}" for volume in add_base_image(store, base)]
-        store.buildah("build", "--isolation", "chroot", "--pull-never", *volumes, "--tag", "built", clean_checkout(), timeout_s=3600)
+        options = [f"--volume={volume}" for volume in add_base_image(store)] + [f"--build-arg=RUST_IMAGE={BASE_IMAGE}"]
+        store.buildah("build", "--isolation", "chroot", "--pull-never", *options, "--tag", "built", clean_checkout(), timeout_s=3600)
 
         image = store.unpack("localhost/built")
         network = Network()
