@@ -6,10 +6,14 @@ use std::path::Path;
 use platform::{Disk, OpenMode};
 
 /// Replaces the file atomically. A reader sees either the old or the new contents, even after a crash.
+/// An unchanged file is not written, so it needs no free space.
 ///
 /// # Errors
 /// On an I/O error, which leaves the old file intact.
 pub(crate) fn replace(disk: &dyn Disk, path: &Path, text: &str) -> io::Result<()> {
+    if has_contents(disk, path, text).unwrap_or(false) {
+        return Ok(());
+    }
     let temp = path.with_extension("tmp");
     let file = disk.open(&temp, OpenMode::Create)?;
     file.set_len(0)?;
@@ -17,6 +21,13 @@ pub(crate) fn replace(disk: &dyn Disk, path: &Path, text: &str) -> io::Result<()
     file.sync_data()?;
     disk.rename(&temp, path)?;
     path.parent().map_or(Ok(()), |dir| disk.sync_dir(dir))
+}
+
+fn has_contents(disk: &dyn Disk, path: &Path, text: &str) -> io::Result<bool> {
+    let file = disk.open(path, OpenMode::Read)?;
+    let mut contents = vec![0; text.len()];
+    file.read_exact_at(&mut contents, 0)?;
+    Ok(file.len()? == text.len() as u64 && contents == text.as_bytes())
 }
 
 /// The last `lines` non-blank lines of a file. Empty if the file cannot be read.

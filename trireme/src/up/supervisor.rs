@@ -77,13 +77,13 @@ impl Supervisor {
     /// If a child cannot be spawned, or exits before the group has had a leader. All children are stopped
     /// first.
     pub(crate) async fn run(mut self, mut stop: StopSignals) -> anyhow::Result<ExitCode> {
-        self.write_state()?;
+        self.write_state();
         let result = self.supervise(&mut stop).await;
         if io::stdout().is_terminal() {
             console::line(""); // ends the line on which the terminal echoed ^C
         }
         self.stop_all(&mut stop).await;
-        self.try_write_state();
+        self.write_state();
         result.map(|()| ExitCode::SUCCESS)
     }
 
@@ -104,7 +104,7 @@ impl Supervisor {
         // The proxy first: its address is in the routes as soon as a node registers.
         for index in self.proxy().into_iter().chain(self.nodes()) {
             self.start(index)?;
-            self.write_state()?;
+            self.write_state();
         }
         let (leader, mut leaders) = channel::channel(None);
         let net = match &self.plan.tls {
@@ -164,15 +164,11 @@ impl Supervisor {
         self.children[self.proxy()?].pid()
     }
 
-    fn write_state(&self) -> anyhow::Result<()> {
-        let result = state::write(&*self.platform.disk, &self.plan, &self.pids(), self.proxy_pid());
-        result.with_context(|| format!("cannot write {}", self.plan.dir.join("up.json").display()))
-    }
-
-    /// Like [`Self::write_state`], but only reports a failure: a full disk must not stop a running group.
-    fn try_write_state(&self) {
-        if let Err(error) = self.write_state() {
-            self.warn(&format!("{error:#}"));
+    /// Only reports a failure, because the group must be able to run on a full disk in order to free space.
+    fn write_state(&self) {
+        let written = state::write(&*self.platform.disk, &self.plan, &self.pids(), self.proxy_pid());
+        if let Err(error) = written {
+            self.warn(&format!("cannot write {}: {error}", self.plan.dir.join("up.json").display()));
         }
     }
 
@@ -218,7 +214,7 @@ impl Supervisor {
     fn on_exit(&mut self, index: usize, status: &io::Result<ExitStatus>) -> anyhow::Result<()> {
         let now = self.now();
         let exit = self.children[index].on_exit(now);
-        self.try_write_state();
+        self.write_state();
         let cause = console::describe_exit(status);
         let exited_itself = status.as_ref().is_ok_and(|status| status.code().is_some());
         if exited_itself && self.leader.is_none() {
@@ -263,7 +259,7 @@ impl Supervisor {
                 self.warn(&format!("{error:#}; retrying in {SPAWN_RETRY_INTERVAL:?}"));
             }
         }
-        self.try_write_state();
+        self.write_state();
     }
 
     fn on_leader(&mut self, leader: Option<Leader>) {

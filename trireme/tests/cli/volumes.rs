@@ -55,6 +55,24 @@ fn up_on_a_small_volume_starts_with_the_suggested_segment_size() {
 
 #[test]
 #[ignore = "mounts a tmpfs, which needs root"]
+fn up_restarts_on_a_full_volume() {
+    let output = run_isolated(
+        r"
+        mount_volume size=100m
+        up() { exec ./trireme up --dir volume --set mappedFileSizeCommitLog=8388608; }
+        up &
+        ./trireme ready --port 30903 --wait 60
+        kill $! && wait $!
+        fails dd if=/dev/zero of=volume/filler bs=64k
+        up &
+        ./trireme ready --port 30903 --wait 60
+        ",
+    );
+    assert_contains(&output, &["up.json: No space left on device"]);
+}
+
+#[test]
+#[ignore = "mounts a tmpfs, which needs root"]
 fn a_volume_that_is_not_writable_is_reported_with_the_remedy() {
     let output = run_isolated(
         r"
