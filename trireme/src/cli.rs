@@ -130,7 +130,7 @@ pub(crate) struct ForwardedArgs {
 #[command(after_help = "\
 Ports (before --port-offset):
   name server     9876          HTTP 9879
-  proxy  clients 30899, 30901   HTTP 30903   routes 30905 (with --advertise)
+  proxy  clients 30899, 30901   HTTP 30903   name server 30905 (with --advertise)
   n0     clients 30909, 30911   HTTP 30913   peers 30915
   n1     clients 30919, 30921   HTTP 30923   peers 30925
   n2     clients 30929, 30931   HTTP 30933   peers 30935

@@ -137,7 +137,7 @@ async fn clients_use_the_advertised_address_and_local_tools_do_not_need_it() {
     let advertised = format!("localhost:{}", published.local_addr().unwrap().port());
     let group = start(&["--advertise", &advertised, "--nodes", "1"]);
     let proxy_port = 30_901 + group.port_offset;
-    let mapping = format!("-p {}:{proxy_port}", published.local_addr().unwrap().port());
+    let mapping = format!("-p 127.0.0.1:{}:{proxy_port}", published.local_addr().unwrap().port());
     assert!(group.wait_for_line("publish").ends_with(&mapping));
 
     // Nothing responds at the advertised address yet.
