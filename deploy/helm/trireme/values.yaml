@@ -15,8 +15,8 @@ fullnameOverride: ""
 clusterName: DefaultCluster
 # The DNS suffix of the Kubernetes cluster.
 clusterDomain: cluster.local
-# How long cluster DNS may return a pod's previous address. A node or name server is not ready any sooner after its
-# start, so that a rolling update proceeds only once all others can reach it.
+# How long cluster DNS may return a pod's previous address. A new node or name server waits this long, plus 5 s,
+# before it reports ready, so that a rolling update proceeds only once all others can reach it.
 dnsCacheSeconds: 30
 # The time zone of deleteWhen and of daily statistics, such as Asia/Shanghai.
 timeZone: UTC

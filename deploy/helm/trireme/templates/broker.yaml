@@ -89,7 +89,7 @@ spec:
           # Tolerates an election, but drops a draining node within the 5 s before it redirects its clients.
           readinessProbe:
             {{- include "trireme.probe" (list $ "/readyz?strict") | nindent 12 }}
-            initialDelaySeconds: {{ $.Values.dnsCacheSeconds }}
+            initialDelaySeconds: {{ add $.Values.dnsCacheSeconds 5 }}
             periodSeconds: 1
             failureThreshold: 3
           livenessProbe:

@@ -19,7 +19,18 @@ spec:
   containers:
     - {{ include "trireme.container" $component | indent 6 | trim }}
         {{- include "trireme.adminEnv" . | nindent 8 }}
-      args: [admin, health, --wait, "120"]
+      # Name servers forget a group whose nodes are all down, so the nodes are listed here.
+      args:
+        - admin
+        - health
+        - --wait=120
+        - -a
+        {{- range $group := .Values.groups }}
+        {{- $nodes := dict "root" $ "component" "broker" "group" $group }}
+        {{- range $index := until 3 }}
+        - {{ include "trireme.name" $nodes }}-{{ $index }}.{{ include "trireme.podDomain" $nodes }}:10913
+        {{- end }}
+        {{- end }}
   {{- with include "trireme.volumes" $component }}
       volumeMounts:
         {{- include "trireme.volumeMounts" $component | trim | nindent 8 }}
