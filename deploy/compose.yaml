@@ -75,7 +75,7 @@ services:
   proxy:
     <<: *service
     command: [proxy, --bind=0.0.0.0, --group=broker-a=10911, "--advertise=${TRIREME_ADVERTISE:-127.0.0.1}"]
-    # The group has no users, so these ports accept only local connections by default.
+    # Authentication is off, so these ports accept only local connections by default.
     ports:
       - "${TRIREME_BIND:-127.0.0.1}:9876:9876"
       - "${TRIREME_BIND:-127.0.0.1}:10909:10909"

@@ -71,7 +71,7 @@ async fn a_hold_lasts_through_the_upgrade_and_finalize_needs_every_node() {
         succeed(cluster, "upgrade finalize --plan").await.contains("would rise from feature level 5 to 9")
     );
     assert_eq!(state(cluster).await, json!([OLDER, true, true]));
-    assert!(succeed(cluster, "upgrade status").await.contains("kept off:  users"));
+    assert!(succeed(cluster, "upgrade status").await.contains("disabled:  users"));
     let metrics =
         web::client::get(&TokioNet, &cluster.http_addr(0), "/metrics", REQUEST_TIMEOUT).await.unwrap();
     let metrics = String::from_utf8_lossy(&metrics.body);

@@ -29,7 +29,7 @@ pub(crate) struct NodeSelector {
     /// HTTP addresses of the nodes, as host:port; by default, all nodes that the name server lists
     #[arg(short = 'a', long = "httpAddr", value_name = "ADDR", num_args = 1..)]
     http: Vec<String>,
-    /// Query only this cluster
+    /// Only this cluster
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: Option<String>,
 }

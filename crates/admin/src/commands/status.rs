@@ -136,7 +136,8 @@ fn health(rows: &[NodeRow], problems: &[String]) -> Report {
             Some(format!("{} leads {} in term {}", row.node, row.group, status.term))
         };
         let leaders: Vec<_> = rows.iter().filter_map(describe_leader).collect();
-        format!("healthy: {} nodes; {}", rows.len(), leaders.join("; "))
+        let nodes = if rows.len() == 1 { "node" } else { "nodes" };
+        format!("healthy: {} {nodes}; {}", rows.len(), leaders.join("; "))
     } else {
         format!("unhealthy:\n  {}", problems.join("\n  "))
     };

@@ -55,7 +55,7 @@ fn nodes(group: &GroupState, unknown: &Value) -> Table {
         ("node", "Node"),
         ("version", "Version"),
         ("supportedLevel", "Supports level"),
-        ("heldByFile", "File holds"),
+        ("heldByFile", "Held by file"),
         ("error", "Error"),
     ]);
     let or_unknown = |value: Value| if value.is_null() { unknown.clone() } else { value };
@@ -79,7 +79,7 @@ fn summary(group: &GroupState, features_off: &[&str]) -> String {
     let rollback = match (group.can_roll_back(), group.is_held()) {
         (Some(true), Some(true)) => format!("possible, to a build that supports level {level}"),
         (Some(true), _) => "possible only until the level rises; run `upgrade hold` to keep it so".to_owned(),
-        (Some(false), _) => format!("not possible to a build below level {level}"),
+        (Some(false), _) => format!("only to a build that supports level {level}"),
         (None, _) => UNKNOWN.to_owned(),
     };
     let mut lines = vec![
@@ -87,7 +87,7 @@ fn summary(group: &GroupState, features_off: &[&str]) -> String {
         format!("held:      {}", describe_hold(group, confirmed)),
         format!("rollback:  {rollback}"),
     ];
-    lines.extend(features_off.iter().map(|features| format!("kept off:  {features}")));
+    lines.extend(features_off.iter().map(|features| format!("disabled:  {features}")));
     lines.join("\n  ")
 }
 
