@@ -15,7 +15,7 @@ use crate::{java_options, machine, property_file};
 
 const PATH: &str = "/readyz";
 /// Servers other than nodes ignore the query.
-const STRICT_PATH: &str = "/readyz?strict";
+const STRICT_PATH: &str = "/readyz?strict=1";
 /// A node's default HTTP port, relative to its client port.
 const HTTP_PORT_OFFSET: u16 = 2;
 /// A server that takes longer is paused or overloaded.

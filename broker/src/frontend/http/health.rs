@@ -44,12 +44,17 @@ fn is_waiting_for_members(node: &Node, view: &View) -> bool {
         && node.monotonic() >= LEADER_CONTACT_TIMEOUT
 }
 
+/// Any value but an explicit no counts, so that a probe is never more lenient than its author meant.
+fn asks_for_strict(parameter: &str) -> bool {
+    let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+    name == "strict" && !matches!(value, "false" | "0")
+}
+
 /// Readiness check. With `?strict`, a node that is waiting for the other members is not ready: it cannot tell
 /// a new group from one that it is cut off from.
 pub async fn readyz(State(node): State<Arc<Node>>, RawQuery(query): RawQuery) -> Response {
     let view = node.group.raft.view();
-    let is_strict =
-        query.is_some_and(|query| query.split('&').any(|pair| matches!(pair, "strict" | "strict=true")));
+    let is_strict = query.is_some_and(|query| query.to_ascii_lowercase().split('&').any(asks_for_strict));
     let (is_ready, reason) = if is_waiting_for_members(&node, &view) {
         (
             !is_strict,
