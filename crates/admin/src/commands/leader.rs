@@ -27,7 +27,7 @@ const HTTP_PORT_OFFSET: u16 = 2;
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct NodeSelector {
     /// HTTP addresses of the nodes, as host:port; by default, all nodes that the name server lists
-    #[arg(short = 'a', long = "httpAddr", value_name = "ADDR", num_args = 1..)]
+    #[arg(short = 'a', long = "httpAddr", value_name = "ADDR", num_args = 1.., value_delimiter = ',')]
     http: Vec<String>,
     /// Only this cluster
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
@@ -141,7 +141,7 @@ impl AdminCommand for TransferLeader {
 impl NodeSelector {
     /// Makes `-a` take one value, for commands with a positional argument that it would otherwise swallow.
     pub(crate) fn one_address_each(arg: clap::Arg) -> clap::Arg {
-        arg.num_args(1).value_delimiter(',').help(
+        arg.num_args(1).help(
             "HTTP addresses, as host:port, separated by commas; by default, all nodes that the name server lists",
         )
     }
