@@ -61,7 +61,8 @@ class Services:
                 continue
             records[f"{name}{self.suffix}"] = [address]
             for port in service["spec"]["ports"]:
-                forwards[address, port["port"]] = sorted((endpoint["addresses"][0], ports[port["name"]]) for endpoint, ports in ready)
+                forwards[address, port["port"]] = sorted((endpoint["addresses"][0], ports[port["name"]])
+                                                         for endpoint, ports in ready if port["name"] in ports)
 
         due_forwards = self.forwards.update(forwards)
         for key in {*self.network.forwards, *due_forwards}:
