@@ -457,7 +457,8 @@ mod tests {
         let text = concat!(
             r#"{"cluster":"C","group":"broker-a","node":"n0","version":"1","role":"leader","term":3,"leader":"n0","#,
             r#""ready":true,"groupId":"ab","fenced":false,"halted":"h","waitsFor":"w","fatal":"f","#,
-            r#""checkpointError":"c","configurationDiffers":"d","featureLevel":{"build":2,"group":1},"#,
+            r#""checkpointError":"c","configurationDiffers":"d","#,
+            r#""featureLevel":{"build":2,"group":1,"held":true,"heldByFile":false},"#,
             r#""membership":[{"id":"n0","raft":"h:1","remoting":"h:2","http":"h:3"}],"lastLogIndex":9,"#,
             r#""commitIndex":8,"appliedIndex":7,"purgedIndex":1,"#,
             r#""commitlog":{"min":1,"flushed":2,"committed":3,"appended":4},"flush":"SYNC_FLUSH","#,
