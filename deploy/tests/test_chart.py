@@ -140,7 +140,9 @@ class ChartTest(unittest.TestCase):
             self.assertIn(cause, str(raised.exception).split("\n", 1)[1])
 
     def test_a_build_number_is_a_valid_image_tag(self):
-        self.assertIn('"trireme:20261226"', run("helm", "template", CHART, "--values", values_file({"image": {"tag": 20261226}})))    def test_helm_test_checks_every_node_even_if_its_group_is_not_registered(self):
+        self.assertIn('"trireme:20261226"', run("helm", "template", CHART, "--values", values_file({"image": {"tag": 20261226}})))
+
+    def test_helm_test_checks_every_node_even_if_its_group_is_not_registered(self):
         pod = run("helm", "template", "trireme", CHART, "--show-only", "templates/test.yaml",
                   "--values", values_file({"groups": [{"name": "a"}, {"name": "b"}]}))
         for name in (f"trireme-{group}-{index}.trireme-{group}-headless" for group in "ab" for index in range(3)):

@@ -84,7 +84,12 @@ pub(crate) fn check_writable(disk: &dyn Disk, dir: &Path, setting: &str) -> anyh
 ///
 /// # Errors
 /// If one of them is not writable.
-pub(crate) fn check_tree(disk: &dyn Disk, dir: &Path, entries: &[PathBuf], setting: &str) -> anyhow::Result<()> {
+pub(crate) fn check_tree(
+    disk: &dyn Disk,
+    dir: &Path,
+    entries: &[PathBuf],
+    setting: &str,
+) -> anyhow::Result<()> {
     // Entries first, because their remedy is recursive and so covers the directory too.
     entries.iter().try_for_each(|path| check_access(path, dir, setting))?;
     check_writable(disk, dir, setting)

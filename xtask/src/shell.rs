@@ -48,7 +48,8 @@ pub fn run(command: &mut Command) -> Result<()> {
 /// Like [`run`], but returns the standard output, without its trailing newline.
 pub fn output(command: &mut Command) -> Result<String> {
     let line = announce(command);
-    let output = command.stderr(Stdio::inherit()).output().with_context(|| format!("failed to start `{line}`"))?;
+    let output =
+        command.stderr(Stdio::inherit()).output().with_context(|| format!("failed to start `{line}`"))?;
     ensure!(output.status.success(), "`{line}` failed with {}", output.status);
     Ok(String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
 }

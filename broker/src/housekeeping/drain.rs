@@ -105,7 +105,9 @@ pub fn alarm(node: &Node) -> Option<String> {
     let is_drained = time_redirecting(node).is_some() && time_remaining(node) == Some(Duration::ZERO);
     is_drained.then(|| {
         let name = node_name(node.group.node_id());
-        format!("drained, and out of the load balancer; stop this node, or run `trireme admin drain {name} --off`")
+        format!(
+            "drained, and out of the load balancer; stop this node, or run `trireme admin drain {name} --off`"
+        )
     })
 }
 

@@ -97,7 +97,8 @@ async fn a_follower_that_is_cut_off_sends_its_consumers_away() {
     let [follower, other] = group.followers(leader);
     let (cluster, addr) = (&group.cluster, group.cluster.broker_addr(follower));
     // The first pull creates the consumer group, and fails if the leader is slow to do so.
-    let first_pull = async || group.client.pull(&addr, &TestGroup::queues()[0], 0, 1, REQUEST_TIMEOUT).await.ok();
+    let first_pull =
+        async || group.client.pull(&addr, &TestGroup::queues()[0], 0, 1, REQUEST_TIMEOUT).await.ok();
     let end = eventually("a first pull", WAIT_TIMEOUT, first_pull).await.max as i64;
     let cut = async {
         eventually("the pull to wait", WAIT_TIMEOUT, async || {

@@ -370,7 +370,8 @@ fn the_newest_drain_wins_the_route() {
     fixture.register(behind("lb:1", broker(0, 1, version(1, 1))));
     // The forgotten drain of member 2 registers again after member 3 began to drain.
     for (id, seconds) in [(2, 1), (3, 2), (2, 3)] {
-        let draining = Registration { drain_address: Some(format!("lb:{id}")), ..broker(id, id as u16, version(1, 1)) };
+        let draining =
+            Registration { drain_address: Some(format!("lb:{id}")), ..broker(id, id as u16, version(1, 1)) };
         fixture.0.register(draining, false, NOW + Duration::from_secs(seconds)).unwrap();
     }
     assert_eq!(fixture.0.route("t1").unwrap()[0].0.routed_address(), Some("lb:3"));

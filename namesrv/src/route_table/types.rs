@@ -297,7 +297,8 @@ impl Group {
         };
         let version = self.members.get(&new.id).filter(is_late).map_or(new.version, |member| member.version);
         let previous = self.members.values().find(|member| member.addr == new.addr);
-        let draining_since = previous.and_then(|member| member.drain.as_ref()).map_or(now, |(since, _)| *since);
+        let draining_since =
+            previous.and_then(|member| member.drain.as_ref()).map_or(now, |(since, _)| *since);
         let member = Member {
             addr: new.addr.clone(),
             drain: new.drain_address.clone().map(|address| (draining_since, address)),

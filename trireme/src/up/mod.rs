@@ -43,7 +43,8 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
         // Process 1 of a container drops the signals that it has no handler for, so install them first.
         let stop = StopSignals::new()?;
         let disk = &*platform.disk;
-        let writable = volume::check_tree(disk, &dir, &["up.lock", "conf", "logs"].map(|name| dir.join(name)), "--dir");
+        let writable =
+            volume::check_tree(disk, &dir, &["up.lock", "conf", "logs"].map(|name| dir.join(name)), "--dir");
         match foreign::check(disk, &dir) {
             // The volume's error names the remedy.
             Err(error)

@@ -32,13 +32,19 @@ pub fn build(release: &Release) -> Result<String> {
     write(&tree.join("DEBIAN/control"), control)?;
     let scripts = ["conffiles", "postinst", "postrm", "prerm"].map(|name| format!("deploy/debian/{name}"));
     copy_into(&tree.join("DEBIAN"), scripts)?;
-    let checksums = output(command("find").args(["usr", "-type", "f", "-exec", "md5sum", "{}", "+"]).current_dir(&tree))?;
+    let checksums =
+        output(command("find").args(["usr", "-type", "f", "-exec", "md5sum", "{}", "+"]).current_dir(&tree))?;
     write(&tree.join("DEBIAN/md5sums"), checksums + "\n")?;
     normalize_modes(&tree)?;
 
     let file = format!("trireme_{version}_{}.deb", architecture());
     // Every dpkg reads gzip. Ubuntu's default is zstd, which older Debian releases do not.
-    output(command("dpkg-deb").args(["--root-owner-group", "-Zgzip", "-z6", "--build"]).arg(&tree).arg(release.output.join(&file)))?;
+    output(
+        command("dpkg-deb")
+            .args(["--root-owner-group", "-Zgzip", "-z6", "--build"])
+            .arg(&tree)
+            .arg(release.output.join(&file)),
+    )?;
     Ok(file)
 }
 
@@ -70,7 +76,9 @@ fn dependencies(release: &Release) -> Result<String> {
     write(&source.join("debian/control"), "Source: trireme\n")?;
     let libraries = output(command("dpkg-shlibdeps").arg("-O").arg(&release.binary).current_dir(source))?;
     // It prints nothing for a static binary.
-    Ok(libraries.strip_prefix("shlibs:Depends=").map_or("passwd".to_owned(), |list| format!("{list}, passwd")))
+    Ok(libraries
+        .strip_prefix("shlibs:Depends=")
+        .map_or("passwd".to_owned(), |list| format!("{list}, passwd")))
 }
 
 fn read(path: &str) -> Result<String> {

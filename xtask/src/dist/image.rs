@@ -30,7 +30,9 @@ pub fn build(release: &Release) -> Result<String> {
             .arg(&staged),
     )?;
     let tar = scratch.join("image.tar");
-    output(buildah().args(["push", "--quiet", &built]).arg(format!("docker-archive:{}:{tag}", tar.display())))?;
+    output(
+        buildah().args(["push", "--quiet", &built]).arg(format!("docker-archive:{}:{tag}", tar.display())),
+    )?;
     // Without root, only buildah can delete the files that belong to the image's user.
     output(buildah().args(["rmi", "--all"]))?;
 
