@@ -30,10 +30,14 @@ jobs:
         with:
           go-version: stable
           cache: false
+      # The deployment tests take Helm and Kubernetes from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - uses: actions/cache@v4
         with:
           path: ~/.cache/trireme
-          key: tools-${{ hashFiles('.ci/released', '.ci/setup') }}
+          key: tools-${{ hashFiles('.ci/released', '.ci/setup', 'deploy/tests/support/tools.py') }}
       - run: .ci/run
 
   # Separate, because a new advisory can appear without any change here.
