@@ -19,7 +19,6 @@ class Image:
     user: str
     working_dir: str
     volumes: list[str]
-    exposed_ports: list[str]
     labels: dict[str, str]
 
 
@@ -46,7 +45,6 @@ class Store:
             user=config["User"],
             working_dir=config["WorkingDir"],
             volumes=list(config["Volumes"]),
-            exposed_ports=list(config["ExposedPorts"]),
             labels=config["Labels"])
 
 

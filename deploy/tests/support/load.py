@@ -68,7 +68,7 @@ class StockLoad:
             load.kill()
 
 
-def violations(results: dict[str, Result], allows_failed_sends: bool = False, allows_duplicates: bool = False) -> list[str]:
-    """One line for each loss, reordering, failed send and duplicate that is not allowed."""
-    limits = Limits(None, allows_failed_sends, allows_duplicates)
+def violations(results: dict[str, Result]) -> list[str]:
+    """One line for each loss, reordering, failed send and duplicate."""
+    limits = Limits(wait_s=None, allows_failed_sends=False, allows_duplicates=False)
     return [f"{name}: {violation}" for name, result in results.items() for violation in result.violations(limits)]
