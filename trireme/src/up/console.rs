@@ -98,7 +98,7 @@ fn next_steps_when_advertised(plan: &Plan, program: &str) -> Vec<String> {
         (plan.group_address.clone().unwrap_or_else(nodes), ports.collect())
     };
     let ports = std::iter::once((namesrv_port, namesrv_port)).chain(ports);
-    // Without an address, Docker opens the port to other machines, which a loopback route is useless to.
+    // By default Docker also opens a port to other machines, although they cannot follow a loopback route.
     let is_loopback = matches!(plan.hosts.for_clients().as_str(), "127.0.0.1" | "localhost");
     let bind = if is_loopback { "127.0.0.1:" } else { "" };
     let published: Vec<_> = ports.map(|(outside, inside)| format!("-p {bind}{outside}:{inside}")).collect();
