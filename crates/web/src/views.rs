@@ -6,6 +6,8 @@
 //! without them is not ours.
 
 mod access;
+mod events;
+mod rates;
 
 use std::fmt;
 use std::time::Duration;
@@ -16,6 +18,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::{self, HttpError, HttpResponse};
 pub use access::{Access, Denial};
+pub use events::{Event, Events, Failover};
+pub use rates::{Rates, Sample};
 
 /// A failure to fetch a view.
 #[derive(Debug, thiserror::Error)]

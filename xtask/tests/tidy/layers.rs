@@ -36,6 +36,7 @@ pub const LAYERS: &[(&str, &[&str])] = &[
     ("client", &["platform", "protocol", "remoting", "tls"]),
     ("client/alias", &["protocol", "trireme_client"]),
     ("crates/admin", &["client", "platform", "protocol", "web"]),
+    ("crates/console", &["client", "platform", "protocol", "web"]),
     ("crates/harness", &["platform", "protocol", "remoting", "web"]),
     ("crates/bench", &["admin", "harness", "platform", "protocol"]),
     ("jepsen", &["admin", "harness", "platform", "protocol"]),
@@ -43,8 +44,8 @@ pub const LAYERS: &[(&str, &[&str])] = &[
     (
         "trireme",
         &[
-            "admin", "bench", "broker", "client", "harness", "jepsen", "namesrv", "platform", "proxy",
-            "settings", "store", "tls", "web",
+            "admin", "bench", "broker", "client", "console", "harness", "jepsen", "namesrv", "platform",
+            "proxy", "settings", "store", "tls", "web",
         ],
     ),
     ("xtask", &[]),
