@@ -301,6 +301,24 @@ super::table::codes! {
     AUTH_GET_ACL = 3009,
     /// To the broker.
     AUTH_LIST_ACL = 3010,
+    /// To the broker. A Trireme extension.
+    LIST_TOPICS = 7120,
+    /// To the broker. A Trireme extension.
+    DESCRIBE_TOPIC = 7121,
+    /// To the broker. A Trireme extension.
+    LIST_GROUPS = 7122,
+    /// To the broker. A Trireme extension.
+    DESCRIBE_GROUP = 7123,
+    /// To the broker. A Trireme extension.
+    LIST_CLIENTS = 7124,
+    /// To the broker. A Trireme extension.
+    PREVIEW_RESET = 7125,
+    /// To the broker. A Trireme extension.
+    RESET_QUEUE_OFFSETS = 7126,
+    /// To the broker. A Trireme extension.
+    CREATE_NEW_TOPIC = 7127,
+    /// To the broker. A Trireme extension.
+    GET_NODE_SHARE = 7129,
     /// To the broker.
     POP_MESSAGE = 200_050,
     /// To the broker.

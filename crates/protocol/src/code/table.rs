@@ -6,7 +6,7 @@ macro_rules! codes {
     ($($(#[$meta:meta])* $name:ident = $number:literal,)+) => {
         $($(#[$meta])* pub const $name: i32 = $number;)+
 
-        /// Returns the name of a code, or `None` if RocketMQ 5.3.3 does not define it.
+        /// Returns the name of a code, or `None` if the table does not have it.
         #[deny(unreachable_patterns)]
         pub fn name(code: i32) -> Option<&'static str> {
             Some(match code {

@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod admin;
+pub mod catalog;
 mod envelope;
 pub mod heartbeat;
 pub(crate) mod macros;

@@ -175,6 +175,8 @@ trait Present: FromJson {}
 impl Present for String {}
 impl Present for i32 {}
 impl Present for i64 {}
+impl Present for u64 {}
+impl Present for f64 {}
 impl Present for bool {}
 
 impl<T: Present> FromJson for Option<T> {
