@@ -22,6 +22,8 @@ use crate::route::TopicRoute;
 use crate::route_cache::{MissingTopic, RouteCache};
 use crate::transport::{Transport, invalid_response};
 
+const LOOPBACK: std::net::IpAddr = std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
 /// Makes client ids unique within the process.
 static INSTANCES: AtomicU64 = AtomicU64::new(0);
 
@@ -80,11 +82,21 @@ impl ClientCore {
             .await
             .ok()
             .flatten()
-            .unwrap_or(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST));
+            .unwrap_or(LOOPBACK);
+        Ok(Self::new(config, transport, ip))
+    }
+
+    /// Creates a client that never registers with a broker, and so needs no address or name server.
+    pub(crate) fn detached(config: ClientConfig, credentials: Option<Credentials>) -> Arc<Self> {
+        let transport = Arc::new(Transport::new(&config, credentials, None));
+        Self::new(config, transport, LOOPBACK)
+    }
+
+    fn new(config: ClientConfig, transport: Arc<Transport>, ip: std::net::IpAddr) -> Arc<Self> {
         let client_id = client_id(&config, ip);
         let namesrv = NameServers::new(config.namesrv.clone(), config.namesrv_timeout, transport.clone());
         let routes = RouteCache::new(namesrv);
-        Ok(Arc::new(Self {
+        Arc::new(Self {
             config,
             transport,
             routes,
@@ -92,7 +104,7 @@ impl ClientCore {
             ip,
             next_id: AtomicU64::new(0),
             stop: watch::Sender::new(false),
-        }))
+        })
     }
 
     pub(crate) fn platform(&self) -> &Platform {

@@ -28,7 +28,6 @@ pub(crate) struct NameServers {
 
 impl NameServers {
     pub(crate) fn new(addrs: Vec<String>, timeout: Duration, transport: Arc<Transport>) -> Self {
-        assert!(!addrs.is_empty(), "the configuration was checked for at least one name server");
         let avoided = Mutex::new(vec![None; addrs.len()]);
         Self { addrs, timeout, transport, current: AtomicUsize::new(0), avoided }
     }
@@ -57,7 +56,7 @@ impl NameServers {
         Err(ClientError::NameServers {
             addrs: self.addrs.join(";"),
             request: crate::transport::request_name(request.code),
-            source: Box::new(last.expect("there is at least one name server")),
+            source: Box::new(last.ok_or(ClientError::NoNameServer)?),
         })
     }
 

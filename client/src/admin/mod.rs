@@ -78,6 +78,12 @@ impl Admin {
         Ok(Self { core: ClientCore::start(config.into(), Some(credentials), None).await? })
     }
 
+    /// Creates an admin client without contacting a name server. If none is configured, only the methods that
+    /// end in `_at` work.
+    pub fn new(config: ClientConfig, credentials: Option<Credentials>) -> Self {
+        Self { core: ClientCore::detached(config, credentials) }
+    }
+
     /// The configured name servers.
     pub fn namesrv_addrs(&self) -> &[String] {
         self.core.routes.namesrv().addrs()
