@@ -319,6 +319,10 @@ super::table::codes! {
     CREATE_NEW_TOPIC = 7127,
     /// To the broker. A Trireme extension.
     GET_NODE_SHARE = 7129,
+    /// To the broker. A Trireme extension.
+    RESEND_DEAD_LETTERS = 7130,
+    /// To the broker. A Trireme extension.
+    PLAN_DEAD_LETTERS = 7131,
     /// To the broker.
     POP_MESSAGE = 200_050,
     /// To the broker.

@@ -3,6 +3,7 @@
 pub mod access;
 pub mod admin;
 pub mod catalog;
+pub mod dead_letter;
 mod envelope;
 pub mod heartbeat;
 pub(crate) mod macros;
