@@ -71,7 +71,7 @@ pub trait Host: Send + Sync + 'static {
     fn authenticate(&self, login: Login<'_>, from: SocketAddr) -> Result<(), Denied>;
 
     /// Checks that an authenticated user has `Sub` on a topic, even in `observe` mode. As for a consumer, a
-    /// retry or dead-letter topic needs `Sub` on its group instead.
+    /// retry topic needs `Sub` on its group instead.
     ///
     /// # Errors
     /// If the rules do not allow it.
@@ -91,7 +91,6 @@ pub trait Host: Send + Sync + 'static {
     /// If the node is shutting down, or too many connections are waiting.
     fn connect(&self, from: SocketAddr) -> io::Result<Connection>;
 
-    /// The network for reaching the other nodes' HTTP ports and the name servers, with the node's client TLS
-    /// settings.
+    /// The network for reaching the other nodes' HTTP ports and the name servers, with TLS where they need it.
     fn net(&self) -> Arc<dyn Net>;
 }

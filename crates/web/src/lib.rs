@@ -12,7 +12,6 @@ pub mod views;
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -22,20 +21,16 @@ use axum::response::{IntoResponse, Response};
 use axum::serve::IncomingStream;
 use platform::watch;
 use serde::Serialize;
-use tokio::sync::Semaphore;
 
-use connection::LimitedConnection;
+use connection::{Connections, LimitedConnection};
 pub use guard::{AllowedHosts, reject_cross_site};
 
 /// The delay after a failed accept. If file descriptors have run out, an immediate retry would fail too.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The maximum number of open connections. Monitoring needs only a few, and each takes a file descriptor away
-/// from clients.
-const CONNECTIONS_MAX: usize = 256;
 
 struct ListenerAdapter {
     listener: Box<dyn platform::Listener>,
-    permits: Arc<Semaphore>,
+    connections: Connections,
 }
 
 impl axum::serve::Listener for ListenerAdapter {
@@ -45,16 +40,10 @@ impl axum::serve::Listener for ListenerAdapter {
     async fn accept(&mut self) -> (Self::Io, Self::Addr) {
         loop {
             match self.listener.accept_with_encryption().await {
-                // Close an excess connection immediately instead of queuing it.
-                Ok((socket, is_encrypted)) => match Arc::clone(&self.permits).try_acquire_owned() {
-                    Ok(permit) => {
-                        let caller = Caller { addr: socket.peer, is_encrypted };
-                        return (LimitedConnection::new(socket, permit), caller);
-                    }
-                    Err(_) => {
-                        tracing::debug!(peer = %socket.peer, CONNECTIONS_MAX, "too many HTTP connections");
-                    }
-                },
+                Ok((socket, is_encrypted)) => {
+                    let caller = Caller { addr: socket.peer, is_encrypted };
+                    return (self.connections.admit(socket), caller);
+                }
                 Err(error) => {
                     tracing::debug!(%error, "failed to accept an HTTP connection");
                     tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
@@ -83,8 +72,8 @@ impl Connected<IncomingStream<'_, ListenerAdapter>> for Caller {
     }
 }
 
-/// Serves `router` on `listener` until `shutdown` becomes true, then finishes the requests in flight. Allows
-/// at most 256 connections, and closes any that is idle for a minute.
+/// Serves `router` on `listener` until `shutdown` becomes true, then finishes the requests in flight. Keeps
+/// at most 256 connections open, and closes any that is idle or stalled for a minute.
 ///
 /// # Errors
 /// If the listener fails permanently.
@@ -97,7 +86,7 @@ pub async fn serve(
         // An error means that the sender was dropped, which is also a reason to stop.
         let _ = shutdown.wait_for(|stop| *stop).await;
     };
-    let adapter = ListenerAdapter { listener, permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)) };
+    let adapter = ListenerAdapter { listener, connections: Connections::default() };
     let router = router.into_make_service_with_connect_info::<Caller>();
     axum::serve(adapter, router).with_graceful_shutdown(stop).await
 }
@@ -125,29 +114,24 @@ mod tests {
 
     /// Without a limit, idle connections could use up every file descriptor.
     #[tokio::test]
-    async fn connections_are_limited_and_permits_are_reused() {
+    async fn a_full_server_closes_an_old_connection_for_a_new_one() {
         let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().to_string();
         let (stop, stopped) = watch::channel(false);
         let router = Router::new().route("/", get(|| async { "here" }));
         let served = tokio::spawn(serve(listener, router, stopped));
         let mut idle = Vec::new();
-        for _ in 0..CONNECTIONS_MAX {
+        for _ in 0..connection::CONNECTIONS_MAX {
             idle.push(TokioNet.connect(&addr).await.unwrap());
         }
-        let get_root = async || {
-            let mut socket = TokioNet.connect(&addr).await?;
-            socket.writer.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
-            let mut response = String::new();
-            socket.reader.read_to_string(&mut response).await?;
-            io::Result::Ok(response)
-        };
-        assert!(get_root().await.unwrap_or_default().is_empty(), "an excess connection is closed");
+        let mut socket = TokioNet.connect(&addr).await.unwrap();
+        socket.writer.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
+        let mut response = String::new();
+        socket.reader.read_to_string(&mut response).await.unwrap();
+        assert!(response.ends_with("here"), "{response}");
+        let oldest = tokio::time::timeout(Duration::from_secs(30), idle[0].reader.read_u8()).await;
+        assert!(matches!(oldest, Ok(Err(_))), "{oldest:?}");
         idle.clear();
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
-        while !get_root().await.unwrap_or_default().ends_with("here") {
-            assert!(tokio::time::Instant::now() < deadline, "no permit was released");
-        }
         stop.send_replace(true);
         served.await.unwrap().unwrap();
     }

@@ -28,7 +28,7 @@ pub struct Sample {
     pub messages_in: f64,
     /// Messages delivered to consumers per second.
     pub messages_out: f64,
-    /// The median time from a send's arrival to its acknowledgement; `None` if there were no sends.
+    /// The median time that the leader took to store and replicate a send; `None` if there were no sends.
     pub send_p50_ms: Option<f64>,
     /// The 99th percentile of that time.
     pub send_p99_ms: Option<f64>,
