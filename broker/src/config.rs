@@ -6,7 +6,8 @@
 //! RocketMQ's default could lose acknowledged messages, the default here is the safe one (`flushDiskType`).
 
 pub(crate) mod access;
-pub(crate) mod failover;
+pub(crate) mod console;
+mod failover;
 pub(crate) mod identity;
 pub(crate) mod live;
 pub(crate) mod machine;
@@ -22,6 +23,7 @@ use ::tls::{ClientSettings, PeerSettings, ServerSettings};
 use settings::{EffectiveValue, Notice, Properties, Reader, SettingErrors};
 
 pub use access::{Access, AccessMode, BootstrapUser, HttpAccess};
+pub use console::{Console, ConsoleMode};
 pub use failover::Failover;
 pub use identity::Identity;
 pub(crate) use live::LiveConfig;
@@ -42,6 +44,8 @@ pub struct BrokerConfig {
     pub quorum: Quorum,
     /// Authentication and authorization.
     pub access: Access,
+    /// The web console.
+    pub console: Console,
     /// TLS settings for its ports.
     pub tls: ServerSettings,
     /// TLS settings for connections to name servers, if enabled.
@@ -79,6 +83,7 @@ impl BrokerConfig {
         let storage = Storage::read(&mut reader, machine);
         let messages = Messages::read(&mut reader, storage.segment_bytes);
         let access = Access::read(&mut reader, &quorum);
+        let console = Console::read(&mut reader);
         let (tls, tls_client) = (ServerSettings::read(&mut reader), ClientSettings::read(&mut reader));
         if quorum.checks_certificates && (tls.identity.is_none() || tls.trust.is_none()) {
             let reason = "this requires tls.server.certPath, tls.server.keyPath and tls.server.trustCertPath";
@@ -92,6 +97,7 @@ impl BrokerConfig {
             network,
             quorum,
             access,
+            console,
             tls,
             tls_client,
             failover,

@@ -10,6 +10,7 @@ use raft::node_name;
 use remoting::{Handler, Server, ServerConfig};
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
+use web::host::Mount;
 
 use crate::access::bootstrap_user;
 use crate::clients;
@@ -24,8 +25,8 @@ use crate::frontend::session::SessionService;
 use crate::handlers;
 use crate::housekeeping::watchdog::{Watchdog, is_available, successor};
 use crate::housekeeping::{
-    access_changes, disk, drain, log_start, pause_detector, periodic, queue_flush, registration, repair,
-    scrub, second_name, step_down, system_topics,
+    access_changes, disk, drain, log_start, pause_detector, periodic, queue_flush, rates, registration,
+    repair, scrub, second_name, step_down, system_topics,
 };
 use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
@@ -42,12 +43,14 @@ use crate::transaction;
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a node until `shutdown` becomes true. Returns once everything has stopped and been flushed.
+/// `console` builds the routes under `/ui`.
 ///
 /// # Errors
 /// See [`RunError`].
 pub fn run(
     config: BrokerConfig,
     platform: Platform,
+    console: Option<Mount>,
     shutdown: watch::Receiver<bool>,
 ) -> BoxFuture<'static, Result<(), RunError>> {
     let on_serving = |node: &Arc<Node>| {
@@ -60,11 +63,11 @@ pub fn run(
         watchdog
     };
     // Boxed, so that it is compiled with this crate's settings and not with the caller's.
-    Box::pin(async move { run_until_shutdown(open(config, &platform)?, shutdown, on_serving).await })
+    Box::pin(async move { run_until_shutdown(open(config, &platform)?, console, shutdown, on_serving).await })
 }
 
-/// Like [`run`], but entirely on the caller's runtime, and without the watchdog or the boot line. Used by
-/// simulations. `on_serving` is called once the node is serving.
+/// Like [`run`], but entirely on the caller's runtime, and without the console, the watchdog or the boot line.
+/// Used by simulations. `on_serving` is called once the node is serving.
 ///
 /// # Errors
 /// See [`RunError`].
@@ -74,13 +77,14 @@ pub async fn run_here(
     shutdown: watch::Receiver<bool>,
     on_serving: impl FnOnce(&Arc<Node>),
 ) -> Result<(), RunError> {
-    run_until_shutdown(Box::pin(open_here(config, &platform)).await?, shutdown, on_serving).await
+    run_until_shutdown(Box::pin(open_here(config, &platform)).await?, None, shutdown, on_serving).await
 }
 
 /// Runs an opened node until `shutdown` becomes true. The value that `on_serving` returns is held for as long
 /// as the node serves.
 async fn run_until_shutdown<Guard>(
     opened: OpenedNode,
+    console: Option<Mount>,
     mut shutdown: watch::Receiver<bool>,
     on_serving: impl FnOnce(&Arc<Node>) -> Guard,
 ) -> Result<(), RunError> {
@@ -127,7 +131,7 @@ async fn run_until_shutdown<Guard>(
     tasks.spawn(platform::in_current_group(register_on_topic_changes(Arc::clone(&node), topics)));
     let registration =
         platform::spawn(registration::run(Arc::clone(&node), Arc::clone(&client), stopping.clone()));
-    let servers = match serve(&node, &mut tasks, stopping).await {
+    let servers = match serve(&node, console, &mut tasks, stopping).await {
         Ok(servers) => servers,
         Err(error) => {
             stop.send_replace(true);
@@ -181,6 +185,7 @@ async fn run_until_shutdown<Guard>(
 /// Binds the node's ports and starts the client and HTTP servers.
 async fn serve(
     node: &Arc<Node>,
+    console: Option<Mount>,
     tasks: &mut JoinSet<()>,
     stopping: watch::Receiver<bool>,
 ) -> Result<Vec<Server>, RunError> {
@@ -188,13 +193,17 @@ async fn serve(
     let tls = &node.services.tls_server;
     tasks.spawn(platform::in_current_group(Arc::clone(tls).watch_files()));
     let net = tls.wrap(Arc::clone(&node.platform.net));
+    let mut servers = Vec::new();
     if let Some(addr) = network.http_listen {
         let listener = net.listen(addr).await;
         let listener =
             listener.map_err(|source| RunError::Listen { addr, what: "HTTP, httpPort", source })?;
+        tasks.spawn(platform::in_current_group(rates::run(Arc::clone(node), stopping.clone())));
+        let (console, server) = http::console::start(node, handlers::spec_for, console);
+        servers.extend(server);
         let node = Arc::clone(node);
         tasks.spawn(platform::in_current_group(async move {
-            if let Err(error) = http::serve(listener, node, stopping).await {
+            if let Err(error) = http::serve(listener, node, console, stopping).await {
                 error!(%error, "the HTTP server failed");
             }
         }));
@@ -222,7 +231,6 @@ async fn serve(
     });
     let net =
         tls.wrap(tls::proxy_protocol::wrap(Arc::clone(&node.platform.net), network.trusted_proxies.clone()));
-    let mut servers = Vec::new();
     for (addr, what, handler) in primary.into_iter().chain(second) {
         let server = Server::start(&*net, addr, handler, config.clone()).await;
         servers.push(server.map_err(|source| RunError::Listen { addr, what, source })?);

@@ -57,7 +57,7 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
     } else {
         SHUTDOWN_TIMEOUT
     };
-    let run = async |platform, shutdown| Ok(broker::run(config, platform, shutdown).await?);
+    let run = async |platform, shutdown| Ok(broker::run(config, platform, None, shutdown).await?);
     serve(platform, shutdown_timeout, run)
 }
 

@@ -48,6 +48,7 @@ pub(super) const VOCABULARY: Vocabulary = Vocabulary {
         "aclEnable",
         "authenticationEnabled",
         "authorizationEnabled",
+        "consoleMode",
         "httpAccess",
         "peerSecret",
         "peerSecretFile",

@@ -14,6 +14,7 @@
 //! | `periodic.rs` | runs the ten-second tasks, in order |
 //! | `prefer_leader.rs` | transfers leadership to the preferred node |
 //! | `queue_flush.rs` | writes the consume queues and the key index to disk |
+//! | `rates.rs` | samples traffic, latency and consumer lag every second |
 //! | `registration.rs` | registers with the name servers |
 //! | `relocate.rs` | copies half messages and popped messages out of expiring segments |
 //! | `repair.rs` | repairs damaged log entries from peers |
@@ -37,6 +38,7 @@ pub mod peer_clocks;
 pub mod periodic;
 pub mod prefer_leader;
 pub mod queue_flush;
+pub mod rates;
 pub mod registration;
 mod relocate;
 pub mod repair;

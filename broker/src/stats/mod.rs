@@ -5,6 +5,7 @@
 mod counter;
 mod create_times;
 mod days;
+mod history;
 mod put_times;
 pub mod rpc_times;
 mod topic_ingress;
@@ -21,6 +22,7 @@ pub use counter::{Counter, Rate, SAMPLE_SECS};
 use counter::{FINE_PER_COARSE, FINE_PER_MINUTE};
 pub use create_times::CreateTimes;
 pub use days::{DailyTotals, Totals};
+pub use history::{History, Reading};
 pub use put_times::PutTimes;
 pub use topic_ingress::{MessageType, TopicIngress};
 
@@ -67,6 +69,8 @@ pub struct Stats {
     pub duplicates: Counter,
     /// Send latency.
     pub put_times: PutTimes,
+    /// The samples behind `GET /rates`.
+    pub history: History,
     /// Latency of commands that create topics.
     pub topic_creates: CreateTimes,
     /// Latency of commands that create subscription groups.

@@ -1,11 +1,12 @@
 //! Send latency as RocketMQ's tools display it: thirteen buckets for the last complete minute, and the
-//! maximum since startup.
+//! maximum since startup. A finer histogram serves `GET /rates`.
 
 use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use platform::{Histogram, HistogramSnapshot};
 
 /// Exclusive upper bounds of the buckets. One more bucket holds everything slower.
 const BUCKET_ENDS_MS: [u64; 28] = [
@@ -30,15 +31,32 @@ const DISPLAY_BUCKETS: [(&str, u64); 13] = [
     ("5~10s", 10_000),
     ("10s~", u64::MAX),
 ];
+/// Inclusive upper bounds of the finer histogram.
+const FINE_BOUNDS_US: [u64; 28] = [
+    50, 100, 150, 200, 300, 500, 700, 1_000, 1_500, 2_000, 3_000, 5_000, 7_000, 10_000, 15_000, 20_000,
+    30_000, 50_000, 70_000, 100_000, 150_000, 200_000, 300_000, 500_000, 1_000_000, 2_000_000, 5_000_000,
+    10_000_000,
+];
 
 /// A histogram of send latency, from arrival to acknowledgement.
-#[derive(Default)]
 pub struct PutTimes {
     /// Counts for the current minute.
     current: [AtomicU64; BUCKETS],
     /// Counts for the last complete minute.
     minute: Mutex<[u64; BUCKETS]>,
     longest_ms: AtomicU64,
+    fine: Histogram,
+}
+
+impl Default for PutTimes {
+    fn default() -> Self {
+        Self {
+            current: Default::default(),
+            minute: Mutex::default(),
+            longest_ms: AtomicU64::new(0),
+            fine: Histogram::new(&FINE_BOUNDS_US),
+        }
+    }
 }
 
 impl PutTimes {
@@ -48,6 +66,12 @@ impl PutTimes {
         let bucket = BUCKET_ENDS_MS.partition_point(|end_ms| *end_ms <= duration_ms);
         self.current[bucket].fetch_add(1, Ordering::Relaxed);
         self.longest_ms.fetch_max(duration_ms, Ordering::Relaxed);
+        self.fine.record(duration.as_micros() as u64);
+    }
+
+    /// Returns the latency of all sends since startup, in microseconds.
+    pub fn since_startup(&self) -> HistogramSnapshot {
+        self.fine.snapshot()
     }
 
     /// Completes the current minute. Call it once a minute.

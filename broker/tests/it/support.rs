@@ -96,7 +96,7 @@ impl Node {
         let config = BrokerConfig::read(properties, &Machine::loopback(dir.path())).unwrap();
         let (stop, stopped) = watch::channel(false);
         let running = tokio::spawn(async move {
-            broker::run(config, platform, stopped).await.unwrap();
+            broker::run(config, platform, None, stopped).await.unwrap();
         });
         let (addr, http) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{http}"));
         let node = Self { addr, http, stop, running, dir, _ports: ports };

@@ -43,12 +43,21 @@ impl Server {
             .listen(addr)
             .await
             .map_err(|error| io::Error::new(error.kind(), format!("cannot listen on {addr}: {error}")))?;
+        Ok(Self::with_listener(listener, handler, config))
+    }
+
+    /// Starts serving the connections of `listener`.
+    pub fn with_listener(
+        listener: Box<dyn Listener>,
+        handler: Arc<dyn Handler>,
+        config: ServerConfig,
+    ) -> Self {
         let local = listener.local_addr();
         let registry = Arc::new(Registry::default());
         let (stop, stopped) = watch::channel(false);
         let drain_timeout = config.drain_timeout;
         let accept_task = platform::spawn(accept_loop(listener, handler, config, registry.clone(), stopped));
-        Ok(Self { local, registry, drain_timeout, stop, accept_task: Some(accept_task) })
+        Self { local, registry, drain_timeout, stop, accept_task: Some(accept_task) }
     }
 
     /// The bound address.

@@ -1,4 +1,4 @@
-//! Diagnostic endpoints: `/events`, `/metrics` and `/debug/digest`.
+//! Diagnostic endpoints: `/events`, `/rates`, `/metrics` and `/debug/digest`.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use raft::node_name;
 use serde::Deserialize;
 use serde_json::json;
 use web::metrics::Format;
+use web::views::Rates;
 
 use crate::admin::digest;
 use crate::metrics;
@@ -27,6 +28,19 @@ pub struct EventsQuery {
 pub async fn events(State(node): State<Arc<Node>>, Query(query): Query<EventsQuery>) -> Response {
     let events = node.events.since(query.since, query.limit.unwrap_or(usize::MAX));
     web::json(StatusCode::OK, &json!({"node": node_name(node.group.node_id()), "events": events}))
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RatesQuery {
+    /// Only samples after this time are returned.
+    #[serde(default)]
+    since_ms: u64,
+}
+
+pub async fn rates(State(node): State<Arc<Node>>, Query(query): Query<RatesQuery>) -> Response {
+    let samples = node.stats.history.after(query.since_ms);
+    web::json(StatusCode::OK, &Rates { node: node_name(node.group.node_id()), samples })
 }
 
 /// Renders the metrics on a blocking thread, because message ages are read from the log.

@@ -9,10 +9,12 @@ use raft::node_name;
 use crate::node::Node;
 
 const ENDPOINTS: &str = "\
+/ui/              the web console
 /leader           the current leader, confirmed by a quorum
 /status           role, term, log, disk, peers, alarms
 /access           access control mode and recent denials
 /events           this node's event log
+/rates            traffic, latency and lag over the last 15 minutes
 /log/filter       the log filter in effect
 /metrics          Prometheus metrics
 /healthz          200 while the process is alive

@@ -5,8 +5,10 @@
 //! modules and register it in [`serve`].
 
 mod access;
+pub mod console;
 mod diagnostics;
 mod health;
+mod host;
 mod index;
 mod leader;
 mod log_filter;
@@ -22,13 +24,14 @@ use platform::watch;
 
 use crate::node::Node;
 
-/// Serves the API on `listener` until `shutdown` becomes true.
+/// Serves the API and the `console`'s routes on `listener` until `shutdown` becomes true.
 ///
 /// # Errors
 /// Returns an error if the listener fails permanently.
 pub async fn serve(
     listener: Box<dyn platform::Listener>,
     node: Arc<Node>,
+    console: Router,
     shutdown: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let mut names = vec![node.config.network.advertised_host.clone(), node.config.host_name().to_owned()];
@@ -43,7 +46,7 @@ pub async fn serve(
         .route("/access/clear", post(access::clear))
         .route(web::log_filter::PATH, post(log_filter::change))
         .route_layer(authorize)
-        .route_layer(origin_guard);
+        .route_layer(origin_guard.clone());
     let router = Router::new()
         .route("/", get(index::index))
         .route("/leader", get(leader::leader))
@@ -53,10 +56,12 @@ pub async fn serve(
         .route("/readyz", get(health::readyz))
         .route("/is-leader", get(health::is_leader))
         .route("/events", get(diagnostics::events))
+        .route("/rates", get(diagnostics::rates))
         .route("/metrics", get(diagnostics::metrics))
         .route("/debug/digest", get(diagnostics::debug_digest))
         .route(web::log_filter::PATH, get(log_filter::read))
         .merge(mutations)
-        .with_state(node);
+        .with_state(node)
+        .merge(console.route_layer(origin_guard));
     web::serve(listener, router, shutdown).await
 }

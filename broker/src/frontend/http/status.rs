@@ -25,7 +25,7 @@ pub async fn status(State(node): State<Arc<Node>>) -> Response {
 }
 
 /// Collects what an operator needs first when diagnosing a node.
-fn build_status(node: &Node) -> Status {
+pub(super) fn build_status(node: &Node) -> Status {
     let view = node.group.raft.view();
     let tables = node.group.tables().sizes();
     let halves = half_messages(node);
