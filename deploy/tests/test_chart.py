@@ -152,7 +152,8 @@ class ChartTest(unittest.TestCase):
         namespace = self.namespace("properties")
         text = r"C:\users\n $(POD_NAME) {{ .Values }} '订单'"
         properties = {"busyBytesPerCore": 134217728, "regionId": text, "traceOn": False, "fileReservedTime": 48, "deleteWhen": "04;16",
-                      "unknownNote": "a\nflushDiskType=ASYNC_FLUSH\rbrokerPermission=2\\", "httpNames": "mq.example.com"}
+                      "unknownNote": "a\nflushDiskType=ASYNC_FLUSH\rbrokerPermission=2\\", "httpNames": "mq.example.com",
+                      "consoleMode": False, "consoleBodies": True}
         namespace.deploy({"broker": {"properties": properties}, "log": {"filter": "$(TZ)$$"},
                           "groups": [{"name": "a", "properties": {"fileReservedTime": 0, "deleteWhen": None}}]})
         pod = self.wait_for_pods(namespace, 5)["trireme-a-1"]
@@ -165,7 +166,8 @@ class ChartTest(unittest.TestCase):
                       *(f"--set={name}SecretFile={directory}/secret" for name in ("peer", "register")))
         effective = dict(line.split("=", 1) for line in listing.splitlines() if "=" in line)
         expected = {"busyBytesPerCore": "134217728", "traceOn": "false", "fileReservedTime": "0", "deleteWhen": "04",
-                    "flushDiskType": "SYNC_FLUSH", "brokerPermission": "6", "regionId": text.replace("\\", "\\\\")}
+                    "flushDiskType": "SYNC_FLUSH", "brokerPermission": "6", "regionId": text.replace("\\", "\\\\"),
+                    "consoleMode": "off", "consoleBodies": "true"}
         self.assertEqual({name: effective[name] for name in expected}, expected)
         self.assertLessEqual({"mq.example.com", "trireme-a.properties.svc"}, set(re.split("[;,]", effective["httpNames"])))
 

@@ -11,6 +11,9 @@ chart's, nor any that matches the regular expression `reserved`.
     {{/* A null removes a property. */}}
   {{- else if and (eq $key "httpNames") (hasKey $.own $key) -}}
     {{- $_ := set $properties $key (printf "%s;%v" $.own.httpNames $value) -}}
+  {{- else if and (eq $key "consoleMode") (eq (toString $value) "false") -}}
+    {{- /* YAML reads an unquoted off as false. */ -}}
+    {{- $_ := set $properties $key "off" -}}
   {{- else if regexMatch "(Secret|AuthenticationUser|Password)$" $key -}}
     {{- fail (printf "the property %s is a secret, but properties are stored in a ConfigMap; see existingSecret" $key) -}}
   {{- else if and (eq $key "tls.server.need.client.auth") (eq (toString $value) "require") -}}
