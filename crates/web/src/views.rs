@@ -275,6 +275,12 @@ pub struct Status {
     pub half_messages: u64,
     /// The store time of the oldest half message, in milliseconds since the epoch.
     pub oldest_half_message_ms: Option<u64>,
+    /// The number of timer and delayed messages that are not yet delivered. `None` from an older build.
+    pub pending_timers: Option<u64>,
+    /// The number of messages that are popped but not acknowledged. `None` from an older build.
+    pub leases: Option<u64>,
+    /// `fileReservedTime`. `None` from an older build.
+    pub retention_hours: Option<u64>,
     /// Whether sends are rejected because the disk is full.
     pub disk_full: bool,
     /// Consume queue and key index data that is not yet written to a file.
@@ -471,7 +477,7 @@ mod tests {
             r#""alarms":["a"],"disk":{"totalBytes":9,"availableBytes":8,"usedPercent":12},"#,
             r#""peers":[{"id":"n1","addr":"h:1","remoting":"h:2","http":"h:3","matchedIndex":4,"lagEntries":5,"#,
             r#""lastContactMs":6,"error":"e"}],"topics":1,"groups":2,"halfMessages":4,"oldestHalfMessageMs":5,"#,
-            r#""diskFull":true,"#,
+            r#""pendingTimers":6,"leases":7,"retentionHours":72,"diskFull":true,"#,
             r#""unwritten":{"bytes":3,"error":"e"},"#,
             r#""damaged":[{"from":1,"to":2,"firstIndex":3,"nextIndex":4,"reason":"r","everywhere":true}],"#,
             r#""repaired":5,"heldPulls":6,"coldReads":7,"connections":8,"startedMs":9,"remoting":"h:2"}"#,

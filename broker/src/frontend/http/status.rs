@@ -19,6 +19,7 @@ use crate::node::Node;
 use crate::node::events::peers;
 use crate::node::events::peers::lag_entries;
 use crate::node::peer_call::PeerInfo;
+use crate::timer;
 
 pub async fn status(State(node): State<Arc<Node>>) -> Response {
     web::json(StatusCode::OK, &build_status(&node))
@@ -29,6 +30,7 @@ pub(super) fn build_status(node: &Node) -> Status {
     let view = node.group.raft.view();
     let tables = node.group.tables().sizes();
     let halves = half_messages(node);
+    let leases = node.group.tables().lease_count() as u64;
     let count = |table| tables.get(table).map(|count| *count as u64);
     Status {
         cluster: node.config.identity.cluster.clone(),
@@ -71,6 +73,9 @@ pub(super) fn build_status(node: &Node) -> Status {
         groups: count("groups"),
         half_messages: halves.0,
         oldest_half_message_ms: halves.1,
+        pending_timers: Some(timer::pending_count(node) + pending_delayed(node)),
+        leases: Some(leases),
+        retention_hours: Some(node.live().storage.file_reserved_hours),
         disk_full: node.group.is_disk_full(),
         unwritten: unwritten(node),
         damaged: node.group.log.damage().into_iter().map(damage).collect(),
@@ -88,6 +93,16 @@ fn half_messages(node: &Node) -> (u64, Option<u64>) {
     let tables = node.group.tables();
     let halves = tables.half_messages();
     (halves.count() as u64, halves.oldest().map(|half| half.stored_ms.max(0) as u64))
+}
+
+/// Counts the undelivered messages of all delay levels.
+fn pending_delayed(node: &Node) -> u64 {
+    let levels = node.group.queues.ends_of(names::SCHEDULE_TOPIC).into_iter().map(|(queue_id, _)| {
+        let (min, max) = node.group.queue_ends(names::SCHEDULE_TOPIC, queue_id as i32);
+        let next = node.group.tables().delay_progress(queue_id as i32 + 1).max(min);
+        (max - next).max(0) as u64
+    });
+    levels.sum()
 }
 
 fn role(role: raft::Role) -> Role {
