@@ -1,5 +1,6 @@
 //! A listener that runs a handshake on each new connection before it hands the connection out.
 
+use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,7 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use platform::{Connection, Listener, Net};
-use tokio::sync::{Mutex, Semaphore, mpsc};
+use tokio::sync::{Mutex, mpsc};
+use tokio::task::AbortHandle;
 
 /// A connection that sends nothing for this long is closed, as RocketMQ closes idle ones.
 pub(crate) const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -35,14 +37,7 @@ impl Net for HandshakeNet {
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
             let listener = self.net.listen(addr).await?;
-            let (completed, accepted) = mpsc::channel(PENDING_MAX);
-            Ok(Box::new(HandshakeListener {
-                listener,
-                handshaker: Arc::clone(&self.handshaker),
-                permits: Arc::new(Semaphore::new(PENDING_MAX)),
-                completed,
-                accepted: Mutex::new(accepted),
-            }) as Box<dyn Listener>)
+            Ok(Box::new(HandshakeListener::new(listener, Arc::clone(&self.handshaker))) as Box<dyn Listener>)
         })
     }
 
@@ -55,22 +50,37 @@ impl Net for HandshakeNet {
 struct HandshakeListener {
     listener: Box<dyn Listener>,
     handshaker: Arc<dyn Handshaker>,
-    permits: Arc<Semaphore>,
+    /// The handshakes' tasks, oldest first. Finished ones are removed only when it is full.
+    pending: parking_lot::Mutex<VecDeque<AbortHandle>>,
     completed: mpsc::Sender<(Connection, bool)>,
     accepted: Mutex<mpsc::Receiver<(Connection, bool)>>,
 }
 
 impl HandshakeListener {
+    fn new(listener: Box<dyn Listener>, handshaker: Arc<dyn Handshaker>) -> Self {
+        let (completed, accepted) = mpsc::channel(PENDING_MAX);
+        let pending = parking_lot::Mutex::default();
+        Self { listener, handshaker, pending, completed, accepted: Mutex::new(accepted) }
+    }
+
     fn start_handshake(&self, connection: Connection) {
-        // Close connections over the limit, so that the others do not have to wait for them.
-        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else { return };
+        let mut pending = self.pending.lock();
+        if pending.len() >= PENDING_MAX {
+            pending.retain(|task| !task.is_finished());
+        }
+        // Closing the newest instead would let silent connections lock everyone out.
+        if pending.len() >= PENDING_MAX
+            && let Some(oldest) = pending.pop_front()
+        {
+            oldest.abort();
+        }
         let (handshaker, completed) = (Arc::clone(&self.handshaker), self.completed.clone());
-        platform::spawn(async move {
+        let task = platform::spawn(async move {
             if let Some(connection) = handshaker.handshake(connection).await {
                 let _ = completed.send(connection).await; // the listener may be gone
             }
-            drop(permit);
         });
+        pending.push_back(task.abort_handle());
     }
 }
 
@@ -94,5 +104,45 @@ impl Listener for HandshakeListener {
 
     fn local_addr(&self) -> SocketAddr {
         self.listener.local_addr()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use platform::TokioNet;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+
+    use super::*;
+
+    struct FirstByte;
+
+    impl Handshaker for FirstByte {
+        fn handshake(&self, mut connection: Connection) -> BoxFuture<'_, Option<(Connection, bool)>> {
+            Box::pin(async move { connection.reader.read_u8().await.ok().map(|_| (connection, false)) })
+        }
+    }
+
+    fn connect(listener: &HandshakeListener) -> DuplexStream {
+        let (server, client) = tokio::io::duplex(1);
+        let ((reader, writer), local) = (tokio::io::split(server), listener.local_addr());
+        listener.start_handshake(Connection {
+            reader: Box::new(reader),
+            writer: Box::new(writer),
+            peer: local,
+            local,
+        });
+        client
+    }
+
+    #[tokio::test]
+    async fn silent_connections_do_not_lock_out_a_new_one() {
+        let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let listener = HandshakeListener::new(listener, Arc::new(FirstByte));
+        let mut silent: Vec<_> = (0..PENDING_MAX).map(|_| connect(&listener)).collect();
+        let mut newest = connect(&listener);
+        newest.write_all(b"x").await.unwrap();
+        listener.accept().await.unwrap();
+        assert!(silent[0].read_u8().await.is_err(), "the oldest is closed");
+        assert!(silent[1].write_all(b"x").await.is_ok());
     }
 }
