@@ -13,8 +13,8 @@ use crate::request::permissions::{Permission, RequiredPermissions};
 use crate::request::{BatchHandler, HandlerFn, HandlerSpec, Request, RetryPolicy, ServedBy, success};
 use crate::state::Action::{Create, Delete, Get, List, Pub, Sub, Update};
 use crate::{
-    access, admin, assignment, clients, compat, consumer, locks, lookup, pop, pull, reply, retry, send,
-    timer, topics, transaction,
+    access, admin, assignment, catalog, clients, compat, consumer, locks, lookup, pop, pull, reply, retry,
+    send, timer, topics, transaction,
 };
 
 /// Wraps a handler that responds immediately.
@@ -68,6 +68,11 @@ const fn batched(permissions: RequiredPermissions, handler: BatchHandler) -> Han
 /// Marks a handler that may read cold data from disk.
 const fn reads_disk(spec: HandlerSpec) -> HandlerSpec {
     HandlerSpec { reads_disk: true, ..spec }
+}
+
+/// A read-only request that may go through whole tables, and therefore stays off the broker's runtime.
+const fn listing(permissions: RequiredPermissions, handler: HandlerFn) -> HandlerSpec {
+    reads_disk(leader_only(RetryPolicy::Idempotent, permissions, handler))
 }
 
 /// Marks a request that is safe to execute twice, as long as the order of requests is preserved.
@@ -355,6 +360,22 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::AUTH_LIST_ACL => {
             leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::list_acls))
         }
+        // A listing needs only a user, because it leaves out the rows that the user may not see.
+        code::LIST_TOPICS => listing(NO_PERMISSIONS, async_handler!(catalog::requests::list_topics)),
+        code::LIST_GROUPS => listing(NO_PERMISSIONS, async_handler!(catalog::requests::list_groups)),
+        code::LIST_CLIENTS => listing(NO_PERMISSIONS, sync_handler!(catalog::requests::list_clients)),
+        code::DESCRIBE_TOPIC => listing(GET_TOPIC, async_handler!(catalog::requests::describe_topic)),
+        code::DESCRIBE_GROUP => listing(GET_GROUP, async_handler!(catalog::requests::describe_group)),
+        code::PREVIEW_RESET => listing(GET_TOPIC_AND_GROUP, sync_handler!(catalog::requests::preview_reset)),
+        code::RESET_QUEUE_OFFSETS => {
+            leader_only(Never, UPDATE_TOPIC_AND_GROUP, async_handler!(catalog::requests::reset_queue_offsets))
+        }
+        code::CREATE_NEW_TOPIC => leader_only(
+            RETRY_CHANGE,
+            &[Permission(Topic, &[Create])],
+            async_handler!(topics::requests::create_new_topic),
+        ),
+        code::GET_NODE_SHARE => any_node(GET_CLUSTER, sync_handler!(catalog::requests::node_share)),
         _ => return None,
     })
 }

@@ -11,6 +11,7 @@
 mod access;
 mod admin;
 mod assignment;
+mod catalog;
 mod clients;
 mod compat;
 pub mod config;

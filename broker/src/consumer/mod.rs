@@ -1,5 +1,6 @@
 //! Consumer offsets, consumer lag and consumption rates.
 
+pub mod lag;
 pub mod offset;
 pub mod progress;
 pub mod rates;

@@ -8,10 +8,11 @@ use protocol::command::admin::{
 use protocol::command::offset::{CloneGroupOffset, QueryCorrectionOffset};
 use protocol::names::{self, NameError};
 
+use crate::consumer::lag::{Position, Unacked, latest_offset};
 use crate::lookup::store_time_at;
 use crate::node::Node;
 use crate::node::submit::SubmitError;
-use crate::state::{Change, OffsetRow, PopQueueState, PoppedQueue};
+use crate::state::{Change, OffsetRow};
 use crate::stats::name as stat;
 
 /// Returns the progress of one group. May block on the disk.
@@ -37,7 +38,7 @@ fn requested_topics(node: &Node, header: &GetConsumeStats) -> BTreeSet<String> {
 
 /// Returns the topics for which a group has offsets. While the group is online, only the ones it subscribes
 /// to count.
-fn consumed_topics(node: &Node, group: &str) -> BTreeSet<String> {
+pub fn consumed_topics(node: &Node, group: &str) -> BTreeSet<String> {
     let topics = node.group.tables().topics_consumed_by(group).map(str::to_owned).collect();
     subscribed(node, group, topics)
 }
@@ -60,35 +61,20 @@ fn stats_of_topic(node: &Node, group: &str, topic: &str) -> ConsumeStats {
     let mut stats = ConsumeStats::default();
     let queues = node.group.tables().topic(topic).map(|topic| topic.read_queue_nums);
     for queue_id in 0..queues.unwrap_or(0) {
-        let (min, broker_offset) = node.group.queue_ends(topic, queue_id);
-        // Deleted messages do not count as lag: the group resumes at the min offset.
-        let consumer_offset = latest_offset(node, group, topic, queue_id).unwrap_or(0).max(min);
+        let Position { next: consumer_offset, end: broker_offset, .. } =
+            Position::of(node, group, topic, queue_id);
         let last_timestamp = store_time_at(node, topic, queue_id, consumer_offset - 1).unwrap_or(0);
         let pulled = node.clients().pull_offsets.get((group, topic, queue_id));
         let pull_offset = pulled.unwrap_or(0).max(consumer_offset);
         // The consumer offset has already moved past popped messages, but they count as lag until they are
         // acknowledged.
-        let consumer_offset = consumer_offset - unacked_count(node, group, topic, queue_id);
+        let consumer_offset = consumer_offset - Unacked::of(node, group, topic, queue_id).below_offset;
         let offsets = OffsetWrapper { broker_offset, consumer_offset, last_timestamp, pull_offset };
         stats.offset_table.insert(node.group.message_queue(topic, queue_id), offsets);
     }
     let gets = node.stats.find(stat::GROUP_GET_NUMS, &format!("{topic}@{group}"));
     stats.consume_tps = gets.map_or(0.0, |counter| counter.rates().minute.per_second);
     stats
-}
-
-/// The number of messages in a queue that the group has popped but not acknowledged.
-fn unacked_count(node: &Node, group: &str, topic: &str, queue_id: i32) -> i64 {
-    let queue = PoppedQueue { group: group.to_owned(), topic: topic.to_owned(), queue_id };
-    let tables = node.group.tables();
-    tables.popped(&queue).map_or(0, PopQueueState::leases_below_offset)
-}
-
-/// The group's most recent offset, whether applied or still buffered.
-fn latest_offset(node: &Node, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
-    let buffered = node.group.pending_offset(group, topic, queue_id);
-    let stored = buffered.or_else(|| node.group.tables().consumer_offset(group, topic, queue_id));
-    stored.filter(|offset| *offset >= 0)
 }
 
 /// Returns the progress of all groups, optionally on ordered topics only. May block on the disk.

@@ -92,7 +92,8 @@ async fn query_peers(
     results
 }
 
-fn reachable_peers(node: &Node) -> Vec<NodeId> {
+/// Returns the peers that are likely to respond.
+pub fn reachable_peers(node: &Node) -> Vec<NodeId> {
     let view = node.group.views.borrow();
     let is_silent = |ms: Option<u64>| view.is_leader() && ms.is_none_or(|ms| ms > SILENCE_MS_MAX);
     let peers =

@@ -143,15 +143,20 @@ pub fn all_delay_offsets(node: &Arc<Node>, request: &Request) -> Response {
 /// Handles `INVOKE_BROKER_TO_RESET_OFFSET` (222).
 pub async fn reset_offsets(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let rows = offset::rows_to_reset(&node, &ResetOffset::read(&request)?)?;
+    apply_reset(&node, &request, rows).await
+}
+
+/// Resets the offsets in `rows`, records an event, and responds with the new offsets.
+pub async fn apply_reset(node: &Node, request: &Request, rows: Vec<OffsetRow>) -> HandlerResult {
     let before: Vec<_> = {
         let tables = node.group.tables();
         rows.iter().map(|row| tables.consumer_offset(&row.group, &row.topic, row.queue_id)).collect()
     };
-    offset::reset(&node, rows.clone()).await?;
-    record_reset(&node, &request, &rows, &before);
+    offset::reset(node, rows.clone()).await?;
+    record_reset(node, request, &rows, &before);
     let queue = |topic, queue_id| node.group.message_queue(topic, queue_id);
     let rows = rows.into_iter().map(|row| (queue(row.topic, row.queue_id), row.queue_offset));
-    Ok(success(&request).with_body(ResetOffsetBody { offset_table: rows.collect() }.to_bytes()).into())
+    Ok(success(request).with_body(ResetOffsetBody { offset_table: rows.collect() }.to_bytes()).into())
 }
 
 /// Records who reset the offsets, so that `queryMsgById` can explain why a message was never consumed.

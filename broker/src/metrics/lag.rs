@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 
+use crate::consumer::lag::{Position, age_ms, oldest};
 use crate::lookup::store_time_at;
 use crate::node::Node;
 use crate::node::services::lag_cache::{LagKey, LagKind};
@@ -56,12 +57,7 @@ impl TimeLookup<'_> {
 
 /// Returns the lag of every group on every topic where it has offsets, sorted by topic and group.
 pub(super) fn compute_all(node: &Node) -> Vec<Lag> {
-    let queues = node.group.queues.list().into_iter();
-    let ends: HashMap<(String, i32), (i64, i64)> = queues
-        .map(|queue| ((queue.topic, queue.queue_id as i32), (queue.min.0 as i64, queue.max.0 as i64)))
-        .collect();
     let offsets = node.group.tables().offset_table();
-    let term = node.group.views.borrow().term;
     let now_ms = node.now_ms() as i64;
     let mut ages = node.services.lag_cache.0.lock();
     let mut lookup = TimeLookup { cached: &ages, current: HashMap::new(), reads_left: READS_MAX };
@@ -76,27 +72,22 @@ pub(super) fn compute_all(node: &Node) -> Vec<Lag> {
             ready: 0,
             ready_age_ms: Some(0),
         };
-        for (queue_id, offset) in queues {
-            let Some((min, max)) = ends.get(&(topic.to_owned(), *queue_id)).copied() else { continue };
-            let offset = node.group.offsets.get(term, group, topic, *queue_id).unwrap_or(*offset);
-            // Deleted messages do not count as lag.
-            let offset = offset.max(min);
+        for queue_id in queues.keys() {
+            let Position { next: offset, end: max, .. } = Position::of(node, group, topic, *queue_id);
             if offset >= max {
                 continue;
             }
-            let mut age_ms = |first: i64, kind: LagKind| {
+            let mut age = |first: i64, kind: LagKind| {
                 let read = || store_time_at(node, topic, *queue_id, first);
                 let time = lookup.time((key.clone(), *queue_id, kind), first, read);
-                time.map(|time| now_ms.saturating_sub(time).max(0))
+                time.map(|time| age_ms(now_ms, time))
             };
-            let oldest =
-                |one: Option<i64>, other: Option<i64>| one.zip(other).map(|(one, other)| one.max(other));
             lag.messages += max - offset;
-            lag.age_ms = oldest(lag.age_ms, age_ms(offset, LagKind::Unconsumed));
+            lag.age_ms = oldest(lag.age_ms, age(offset, LagKind::Unconsumed));
             let pulled = node.clients().pull_offsets.get((group, topic, *queue_id)).unwrap_or(0).max(offset);
             if pulled < max {
                 lag.ready += max - pulled;
-                lag.ready_age_ms = oldest(lag.ready_age_ms, age_ms(pulled, LagKind::Ready));
+                lag.ready_age_ms = oldest(lag.ready_age_ms, age(pulled, LagKind::Ready));
             }
         }
         lags.push(lag);

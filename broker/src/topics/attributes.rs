@@ -34,7 +34,7 @@ pub const TOPIC_ATTRIBUTES: &[Attribute] = &[
     // A Trireme extension: the deduplication window in seconds.
     Attribute { name: WINDOW_ATTRIBUTE, is_changeable: true, values: DURATION_VALUES },
 ];
-const MESSAGE_TYPE: &str = "message.type";
+pub const MESSAGE_TYPE: &str = "message.type";
 const PRIORITY: &str = "PRIORITY";
 
 /// The group attributes, following `SubscriptionGroupAttributes` in RocketMQ 5.4.

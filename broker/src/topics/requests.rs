@@ -1,5 +1,5 @@
-//! Handlers for topic requests (codes 17, 18, 21, 202, 215, 300, 305 and 351) and group requests (200, 201,
-//! 207, 225, 352 and 353).
+//! Handlers for topic requests (codes 17, 18, 21, 202, 215, 300, 305, 351 and 7127) and group requests (200,
+//! 201, 207, 225, 352 and 353).
 
 use std::sync::Arc;
 
@@ -27,6 +27,12 @@ pub async fn update_topic(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
     Ok(success(&request).into())
 }
 
+/// Handles `CREATE_NEW_TOPIC` (7127).
+pub async fn create_new_topic(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    topic::create_new(&node, &request, CreateTopic::read(&request)?).await?;
+    Ok(success(&request).into())
+}
+
 /// Handles `UPDATE_AND_CREATE_TOPIC_LIST` (18).
 pub async fn update_topic_list(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let topics = CreateTopics::read(&request.body)?.topic_config_list;
@@ -42,6 +48,7 @@ impl From<TopicError> for RequestError {
             TopicError::InvalidName(_)
             | TopicError::Blank
             | TopicError::System(_)
+            | TopicError::Exists(_)
             | TopicError::Queues { .. }
             | TopicError::StrandsRetries { .. }
             | TopicError::AttributesTooLong { .. }

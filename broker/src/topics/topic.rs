@@ -33,6 +33,8 @@ pub enum TopicError {
     Blank,
     #[error("The topic[{0}] is conflict with system topic.")]
     System(String),
+    #[error("topic {0} already exists")]
+    Exists(String),
     /// `field` names the queue count that is out of range.
     #[error("{field} {queues} is not in 0..={QUEUES_MAX}")]
     Queues { field: &'static str, queues: i32 },
@@ -63,7 +65,22 @@ pub async fn update(node: &Node, request: &Request, requested: Vec<CreateTopic>)
         let existing = node.group.tables().topic(&requested.topic).cloned();
         topics.push(build_config(node, requested, existing.as_ref())?);
     }
-    Ok(put(node, request, topics).await?)
+    Ok(put(node, request, topics, false).await?)
+}
+
+/// Creates a topic, and never changes an existing one.
+///
+/// # Errors
+/// See [`TopicError`].
+pub async fn create_new(node: &Node, request: &Request, requested: CreateTopic) -> Result<(), TopicError> {
+    let topic = build_config(node, requested, None)?;
+    if node.group.tables().topic(&topic.name).is_some() {
+        return Err(TopicError::Exists(topic.name));
+    }
+    put(node, request, vec![topic.clone()], true).await?;
+    // Another request may have created it in the meantime.
+    let is_other = node.group.tables().topic(&topic.name).is_some_and(|stored| *stored != topic);
+    if is_other { Err(TopicError::Exists(topic.name)) } else { Ok(()) }
 }
 
 /// Converts a topic from the list request to the single-topic form.
@@ -82,7 +99,12 @@ pub fn to_create_request(config: TopicJson) -> CreateTopic {
     }
 }
 
-async fn put(node: &Node, request: &Request, topics: Vec<TopicConfig>) -> Result<(), SubmitError> {
+async fn put(
+    node: &Node,
+    request: &Request,
+    topics: Vec<TopicConfig>,
+    only_new: bool,
+) -> Result<(), SubmitError> {
     let started = node.monotonic();
     let is_unchanged = topics.iter().all(|topic| node.group.tables().topic(&topic.name) == Some(topic));
     if is_unchanged {
@@ -92,10 +114,11 @@ async fn put(node: &Node, request: &Request, topics: Vec<TopicConfig>) -> Result
     // event log.
     let description: Vec<String> = {
         let tables = node.group.tables();
-        topics.iter().filter_map(|topic| Some(describe_change(tables.topic(&topic.name)?, topic))).collect()
+        let changed = topics.iter().filter(|_| !only_new);
+        changed.filter_map(|topic| Some(describe_change(tables.topic(&topic.name)?, topic))).collect()
     };
     let is_system = topics.first().is_some_and(|topic| names::is_system_topic(&topic.name));
-    let change = Change::PutTopics { topics, only_new: false, now_ms: node.now_ms() };
+    let change = Change::PutTopics { topics, only_new, now_ms: node.now_ms() };
     let submitted = node.group.submit_with(request.ticket(), vec![change]).await;
     let elapsed = node.monotonic().saturating_sub(started);
     node.stats.topic_creates.record(submitted.is_ok(), is_system, elapsed);
@@ -193,7 +216,8 @@ fn stranded_retry(node: &Node, existing: &TopicConfig, read_queue_nums: i32) -> 
     })
 }
 
-fn is_system(node: &Node, topic: &str) -> bool {
+/// Whether a topic is one of RocketMQ's, or is named after this broker or its cluster.
+pub fn is_system(node: &Node, topic: &str) -> bool {
     let cluster = &node.config.identity.cluster;
     names::is_system_topic(topic)
         || topic == cluster

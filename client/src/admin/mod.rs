@@ -2,6 +2,7 @@
 
 mod access;
 mod broker;
+mod catalog;
 mod group;
 mod message;
 mod namesrv;

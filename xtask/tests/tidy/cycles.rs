@@ -18,6 +18,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &[
         "admin",
         "assignment",
+        "catalog",
         "clients",
         "compat",
         "consumer",

@@ -5,10 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use protocol::command::heartbeat::{ConsumeFromWhere, ConsumeType, MessageModel};
 use protocol::subscription::SubscriptionData;
 
+use super::member_subscriptions::MemberSubscriptions;
 use super::{ClientInfo, ConnectionId, Departure, Endpoint, Member};
 
 /// How long an orphan remains a member. An idle Java client reconnects with its next offset commit, which it
@@ -100,6 +102,8 @@ struct Group {
     consume_from_where: Option<ConsumeFromWhere>,
     subscriptions: BTreeMap<String, SubscriptionData>,
     members: BTreeMap<Endpoint, Member>,
+    /// For local entries in `members` that have sent a full heartbeat. Equal values are shared.
+    member_subscriptions: BTreeMap<Endpoint, Arc<MemberSubscriptions>>,
     /// Keyed by client id. An orphan is never also in `members`.
     orphans: BTreeMap<String, Orphan>,
     /// For entries in `members`: when the same client last left through another connection.
@@ -130,6 +134,9 @@ impl ConsumerGroups {
         let mut change = group.update(beat, other_topics);
         let previous =
             group.members.insert(info.endpoint, Member { info: info.clone(), last_heartbeat_ms: now_ms });
+        if let (Endpoint::Local(_), Some(subscriptions)) = (info.endpoint, beat.subscriptions) {
+            group.set_member_subscriptions(info.endpoint, MemberSubscriptions::of(subscriptions));
+        }
         let was_orphan = group.orphans.remove(&info.client_id).is_some();
         change.has_joined =
             previous.is_none() && !was_orphan && group.endpoints_of(&info.client_id).count() == 1;
@@ -172,6 +179,7 @@ impl ConsumerGroups {
     ) -> bool {
         let Some(group) = self.groups.get_mut(name) else { return false };
         let Some(Member { info, .. }) = group.members.remove(&endpoint) else { return false };
+        group.member_subscriptions.remove(&endpoint);
         let left_ms = group.left_elsewhere_ms.remove(&endpoint);
         let others: Vec<_> = group.endpoints_of(&info.client_id).collect();
         if !others.is_empty() {
@@ -295,11 +303,20 @@ impl ConsumerGroups {
         self.groups.get(group).into_iter().flat_map(|group| group.subscriptions.values())
     }
 
+    /// What the member at `endpoint` itself subscribes to. Only the node that holds the connection knows it.
+    pub fn member_subscriptions(&self, group: &str, endpoint: Endpoint) -> Option<&MemberSubscriptions> {
+        self.groups.get(group)?.member_subscriptions.get(&endpoint).map(Arc::as_ref)
+    }
+
+    /// The group's members, including orphans. Each appears once, however many connections it has.
+    pub fn clients(&self, group: &str) -> impl Iterator<Item = &ClientInfo> {
+        self.groups.get(group).into_iter().flat_map(Group::clients)
+    }
+
     /// The sorted ids of the group's members, including orphans. Each appears once, however many connections
     /// it has.
     pub fn client_ids(&self, group: &str) -> Vec<String> {
-        let clients = self.groups.get(group).into_iter().flat_map(Group::clients);
-        let mut ids: Vec<_> = clients.map(|client| client.client_id.clone()).collect();
+        let mut ids: Vec<_> = self.clients(group).map(|client| client.client_id.clone()).collect();
         ids.sort();
         ids
     }
@@ -367,6 +384,13 @@ impl Group {
         let connected = self.members.values().map(|member| &member.info);
         let all = connected.chain(self.orphans.values().map(|orphan| &orphan.info));
         all.filter(move |client| seen.insert(client.client_id.as_str()))
+    }
+
+    fn set_member_subscriptions(&mut self, endpoint: Endpoint, new: MemberSubscriptions) {
+        let mut known =
+            self.member_subscriptions.get(&endpoint).into_iter().chain(self.member_subscriptions.values());
+        let shared = known.find(|known| ***known == new).cloned();
+        self.member_subscriptions.insert(endpoint, shared.unwrap_or_else(|| Arc::new(new)));
     }
 
     /// Applies the settings and subscriptions of a heartbeat.

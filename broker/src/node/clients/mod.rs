@@ -11,6 +11,7 @@
 mod addresses;
 mod consumers;
 mod journal;
+mod member_subscriptions;
 mod mirror;
 mod pull_offsets;
 mod registry;
