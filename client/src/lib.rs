@@ -134,6 +134,7 @@ mod core;
 mod error;
 mod heartbeat;
 mod inbound;
+mod json_line;
 mod message;
 mod namesrv;
 mod producer;
@@ -142,9 +143,13 @@ mod received;
 mod retry;
 mod route;
 mod route_cache;
+mod stored;
 mod transport;
 
-pub use admin::{Admin, IdError, ResetTo, TimeRange};
+pub use admin::{
+    Admin, BrowseOrder, Browsed, Browser, IdError, MessagePlace, QueueRange, ResendOptions, Resent, ResetTo,
+    TimeRange,
+};
 pub use config::ClientConfig;
 pub use consumer::{
     Consume, ConsumeFrom, Handler, LitePullConsumer, MessageModel, PopConsumer, PopConsumerBuilder,
@@ -152,6 +157,7 @@ pub use consumer::{
     PushConsumerBuilder, Selector, Strategy,
 };
 pub use error::{ClientError, MessageError, Outcome, RequestError, SendError};
+pub use json_line::JsonLineError;
 pub use message::{BODY_BYTES_MAX, Message};
 pub use producer::{
     Compression, Decision, Producer, ProducerBuilder, QueueChoice, Recalled, Reply, SendOptions, SendResult,
@@ -164,4 +170,5 @@ pub use queue::MessageQueue;
 pub use received::ReceivedMessage;
 pub use retry::RetryPolicy;
 pub use route::TopicRoute;
+pub use stored::StoredMessage;
 pub use tls::{ClientSettings as Tls, Identity as TlsIdentity, TlsError};

@@ -2,7 +2,9 @@
 
 mod access;
 mod broker;
+mod browse;
 mod catalog;
+mod dead_letter;
 mod group;
 mod message;
 mod namesrv;
@@ -22,6 +24,8 @@ use crate::core::ClientCore;
 use crate::error::ClientError;
 use crate::transport::invalid_response;
 
+pub use browse::{BrowseOrder, Browsed, Browser, MessagePlace, QueueRange};
+pub use dead_letter::{ResendOptions, Resent};
 pub use message::{IdError, TimeRange};
 pub use offset::ResetTo;
 

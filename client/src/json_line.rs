@@ -1,0 +1,210 @@
+//! Messages as lines of JSON, the format in which the admin tool and the console export and import them.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use protocol::command::dead_letter::{DELIVERY_PROPERTIES, original_topic};
+use protocol::message::properties;
+use protocol::names;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::message::Message;
+use crate::received::ReceivedMessage;
+
+/// The properties that identify one stored message, or that a client or broker adds to every send.
+const SEND_PROPERTIES: [&str; 12] = [
+    properties::UNIQ_KEY,
+    properties::ORIGIN_MESSAGE_ID,
+    properties::WAIT,
+    properties::CLUSTER,
+    properties::MSG_REGION,
+    properties::TRACE_SWITCH,
+    properties::PRODUCER_GROUP,
+    properties::TRANSACTION_ID,
+    properties::INNER_NUM,
+    properties::INNER_BASE,
+    properties::BORN_HOST,
+    properties::BORN_TIMESTAMP,
+];
+
+/// The members that describe where and when a message was stored. They are written, and ignored when read.
+const PLACE_MEMBERS: [&str; 10] = [
+    "msgId",
+    "offsetMsgId",
+    "topic",
+    "originalTopic",
+    "brokerName",
+    "queueId",
+    "queueOffset",
+    "bornTimestampMs",
+    "storeTimestampMs",
+    "reconsumeTimes",
+];
+
+/// The reason why a line is not a message.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum JsonLineError {
+    /// The line is not a JSON object, or a member has the wrong type.
+    #[error("expected one JSON object on each line: {0}")]
+    Syntax(#[from] serde_json::Error),
+    /// The object has a member that the format does not define.
+    #[error(
+        "unknown member {0:?}; expected body or bodyBase64, and optionally tags, keys, flag and properties"
+    )]
+    UnknownMember(String),
+    /// The object has no body, or two.
+    #[error("expected exactly one of the members body and bodyBase64")]
+    Body,
+    /// `bodyBase64` is malformed.
+    #[error("bodyBase64 is not base64: {0}")]
+    Base64(String),
+    /// The body could not be decompressed when the line was written.
+    #[error("the exported body is damaged: {0}")]
+    Damaged(String),
+    /// A property is an array or an object.
+    #[error("property {0:?} is not a string, a number or a boolean")]
+    Property(String),
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", expecting = "an object")]
+struct JsonLine {
+    body: Option<String>,
+    body_base64: Option<String>,
+    body_error: Option<String>,
+    #[serde(alias = "tag")]
+    tags: Option<String>,
+    #[serde(alias = "key")]
+    keys: Option<Keys>,
+    flag: Option<i32>,
+    properties: Option<BTreeMap<String, Value>>,
+    #[serde(flatten)]
+    rest: Map<String, Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "keys must be a string or an array of strings")]
+enum Keys {
+    Text(String),
+    List(Vec<String>),
+}
+
+impl ReceivedMessage {
+    /// The message as one line of JSON, without a newline. A body that is not text is in `bodyBase64`.
+    pub fn to_json_line(&self) -> String {
+        let mut others = self.properties.clone();
+        let (tags, keys) = (others.remove(properties::TAGS), others.remove(properties::KEYS));
+        let mut line = json!({
+            "msgId": self.msg_id(),
+            "offsetMsgId": self.offset_msg_id(),
+            "topic": self.queue.topic,
+            "brokerName": self.queue.broker_name,
+            "queueId": self.queue.queue_id,
+            "queueOffset": self.queue_offset,
+            "bornTimestampMs": self.born_timestamp_ms,
+            "storeTimestampMs": self.store_timestamp_ms,
+            "reconsumeTimes": self.reconsume_times,
+            "tags": tags,
+            "keys": keys,
+            "flag": self.flag,
+            "properties": others,
+        });
+        let is_copy =
+            [names::DLQ_PREFIX, names::RETRY_PREFIX].iter().any(|p| self.queue.topic.starts_with(p));
+        if let Some(topic) = self.property(properties::RETRY_TOPIC).filter(|_| is_copy) {
+            line["originalTopic"] = original_topic(topic).into();
+        }
+        if let Some(error) = &self.body_error {
+            line["bodyError"] = error.as_str().into();
+        }
+        match std::str::from_utf8(&self.body) {
+            Ok(text) if !text.contains('\0') => line["body"] = text.into(),
+            _ => line["bodyBase64"] = BASE64.encode(&self.body).into(),
+        }
+        line.to_string()
+    }
+}
+
+impl Message {
+    /// Reads a line that [`ReceivedMessage::to_json_line`] wrote, or an object with only some of its members,
+    /// as a new message for `topic`. Its id, delays and other properties that belong to the broker are dropped.
+    ///
+    /// # Errors
+    /// See [`JsonLineError`].
+    pub fn from_json_line(topic: &str, line: &[u8]) -> Result<Self, JsonLineError> {
+        let line: JsonLine = serde_json::from_slice(line)?;
+        if let Some(name) = line.rest.keys().find(|name| !PLACE_MEMBERS.contains(&name.as_str())) {
+            return Err(JsonLineError::UnknownMember(name.clone()));
+        }
+        let body = match (line.body_error, line.body, line.body_base64) {
+            (Some(error), ..) => return Err(JsonLineError::Damaged(error)),
+            (None, Some(text), None) => text.into_bytes(),
+            (None, None, Some(text)) => {
+                BASE64.decode(text).map_err(|error| JsonLineError::Base64(error.to_string()))?
+            }
+            _ => return Err(JsonLineError::Body),
+        };
+        let mut message = Self::new(topic, body).with_flag(line.flag.unwrap_or(0));
+        for (name, value) in line.properties.into_iter().flatten() {
+            if DELIVERY_PROPERTIES.contains(&name.as_str()) || SEND_PROPERTIES.contains(&name.as_str()) {
+                continue;
+            }
+            message = match value {
+                Value::Null => message,
+                Value::String(text) => message.with_property(name, text),
+                Value::Number(_) | Value::Bool(_) => message.with_property(name, value.to_string()),
+                Value::Array(_) | Value::Object(_) => return Err(JsonLineError::Property(name)),
+            };
+        }
+        if let Some(tags) = line.tags {
+            message = message.with_tag(tags);
+        }
+        Ok(match line.keys {
+            Some(Keys::Text(keys)) => message.with_keys([keys]),
+            Some(Keys::List(keys)) => message.with_keys(keys),
+            None => message,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::received::tests::tagged;
+
+    #[test]
+    fn a_message_survives_a_round_trip_without_the_brokers_properties() {
+        for body in [&b"two\nlines \x1b[2J"[..], b"\xff\x00\xfe", "中文".as_bytes()] {
+            let mut stored = ReceivedMessage { body: body.to_vec().into(), flag: 7, ..tagged(3, "", "TagA") };
+            let added =
+                [("KEYS", "a b"), ("color", "red"), ("UNIQ_KEY", "1"), ("DELAY", "3"), ("TRAN_MSG", "true")];
+            stored.properties.extend(added.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            let line = stored.to_json_line();
+            assert!(!line.contains(char::is_control), "{line}");
+            let expected = Message::new("U", body.to_vec()).with_tag("TagA").with_keys(["a", "b"]);
+            let expected = expected.with_flag(7).with_property("color", "red");
+            assert_eq!(Message::from_json_line("U", line.as_bytes()).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn a_bad_line_is_named() {
+        for (line, reason) in [
+            ("{", "one JSON object"),
+            ("\"text\"", "expected an object"),
+            (r#"{"orderId":1}"#, "unknown member \"orderId\""),
+            (r#"{"tags":"A"}"#, "exactly one of"),
+            (r#"{"body":"a","bodyBase64":"YQ=="}"#, "exactly one of"),
+            (r#"{"body":{"a":1}}"#, "expected a string"),
+            (r#"{"bodyBase64":"!"}"#, "not base64"),
+            (r#"{"bodyBase64":"YQ==","bodyError":"corrupt"}"#, "damaged"),
+            (r#"{"body":"a","properties":{"p":[]}}"#, "property \"p\""),
+        ] {
+            let error = Message::from_json_line("T", line.as_bytes()).unwrap_err().to_string();
+            assert!(error.contains(reason), "{line}: {error}");
+        }
+    }
+}
