@@ -116,6 +116,14 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
             &[Permission(Group, &[Sub])],
             async_handler!(retry::requests::send_back),
         ),
+        code::RESEND_DEAD_LETTERS => leader_only(
+            Never,
+            &[Permission(Topic, &[Sub, Get]), Permission(Group, &[Sub])],
+            async_handler!(retry::requests::resend_letters),
+        ),
+        code::PLAN_DEAD_LETTERS => {
+            leader_only(Idempotent, GET_TOPIC, async_handler!(retry::requests::plan_letters))
+        }
         code::SEND_REPLY_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => {
             at_most_once(any_node(PRODUCE, async_handler!(reply::requests::reply)))
         }

@@ -290,6 +290,7 @@ fn open_store(
         tls_server: tls::Server::new(config.tls.clone(), platform)?,
         tls_client: tls_client.clone(),
         user_changes: tokio::sync::Mutex::default(),
+        resends: tokio::sync::Mutex::default(),
         denials: Mutex::default(),
     };
     let peers = Arc::new(PeerService::new(Spawner::current()));

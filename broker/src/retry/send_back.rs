@@ -102,7 +102,7 @@ pub async fn store_retry(
 
 /// Adds the creation of `topics` and `groups` to the proposal, so that a crash cannot separate them from the
 /// message. If the group's feature level predates effects, creates them beforehand instead.
-async fn with_missing_resources(
+pub(super) async fn with_missing_resources(
     node: &Node,
     mut proposal: Proposal,
     topics: Vec<TopicConfig>,

@@ -90,6 +90,8 @@ pub struct Services {
     pub tls_client: Option<Arc<tls::Client>>,
     /// Serializes changes to users, so that a check against the tables still holds when the change is applied.
     pub user_changes: tokio::sync::Mutex<()>,
+    /// Serializes resends of dead letters, so that each one sees the copies that the previous one made.
+    pub resends: tokio::sync::Mutex<()>,
     /// Denied requests, for the access report.
     pub denials: Mutex<DenialLog>,
 }

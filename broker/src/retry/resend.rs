@@ -1,0 +1,275 @@
+//! Resending dead letters, either to the group that failed them or to their original topic.
+//!
+//! The leader makes the copies, because clients cannot: they may not send to a pop retry topic, and what they
+//! send to the retry topic of an ordered group becomes a dead letter at once.
+//!
+//! No table records what was resent. A copy keeps the letter's unique key and names the letter in a property,
+//! so the key index finds it. It is newer than the letter, so retention never removes it first.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use protocol::command::dead_letter::{
+    DELIVERY_PROPERTIES, LetterResult, LetterStatus, RESENT_FROM, ResendLetters, original_topic,
+};
+use protocol::command::query::QueryMessage;
+use protocol::message::{self, MessageView, UnitError, UnitFields, id, java_hash_code, properties};
+use protocol::{ResponseCode as code, names, perm};
+use raft::Proposal;
+
+use crate::access;
+use crate::lookup;
+use crate::node::Node;
+use crate::request::{Rejection, Request};
+use crate::retry::send_back::with_missing_resources;
+use crate::send::SendError;
+use crate::send::leader::propose;
+use crate::state::{Action, PoppedQueue, TopicConfig};
+use crate::topics::{create, defaults};
+
+/// A request takes no further letters once it has read this much.
+const BATCH_BYTES: usize = 1 << 20;
+
+/// The reason why one letter cannot be resent.
+#[derive(Debug, thiserror::Error)]
+enum LetterError {
+    #[error("it is not a dead letter of this group, or retention has deleted it")]
+    Missing,
+    #[error("it does not name its original topic")]
+    NoOrigin,
+    #[error("topic {0} does not exist")]
+    NoTopic(String),
+    #[error("topic {0} is not writable")]
+    NotWritable(String),
+    #[error("consumer group {0} does not exist")]
+    NoGroup(String),
+    #[error(transparent)]
+    Denied(Rejection),
+    #[error("failed to check for an earlier copy: {0}")]
+    Index(#[from] io::Error),
+    #[error(transparent)]
+    Unit(#[from] UnitError),
+}
+
+/// The copies for one request, which are stored in one log entry.
+#[derive(Default)]
+pub struct Batch {
+    /// The result of each letter that the batch covers, assuming that it is stored.
+    pub results: Vec<LetterResult>,
+    units: BytesMut,
+    count: u32,
+    new_topics: Vec<TopicConfig>,
+}
+
+/// Reads the letters at the given commitlog offsets and builds their copies. `status` is the result of a
+/// letter that gets one.
+///
+/// # Errors
+/// Fails if the queue of cold reads is full.
+pub async fn prepare(
+    node: &Arc<Node>,
+    request: &Arc<Request>,
+    header: ResendLetters,
+    offsets: Vec<i64>,
+    status: LetterStatus,
+) -> Result<Batch, Rejection> {
+    let (reader, request) = (Arc::clone(node), Arc::clone(request));
+    let read = move || {
+        let resend = Resend { node: &reader, request: &request, header: &header, status };
+        resend.build(&offsets)
+    };
+    let busy =
+        || Rejection::new(code::SYSTEM_BUSY, "too many reads of old messages are waiting for the disk");
+    node.lookups.run(read).await.ok_or_else(busy)
+}
+
+/// Stores the copies, and returns once they are committed along with any retry topic that they need.
+///
+/// # Errors
+/// See [`SendError`].
+pub async fn store(node: &Node, request: &Request, batch: Batch) -> Result<Vec<LetterResult>, SendError> {
+    if batch.count == 0 {
+        return Ok(batch.results);
+    }
+    if !perm::is_writable(node.live().identity.permission as i32) {
+        let remark = format!("the broker[{}] sending message is forbidden", node.group.name());
+        return Err(Rejection::new(code::NO_PERMISSION, remark).into());
+    }
+    if node.group.is_disk_full() {
+        return Err(propose::disk_full().into());
+    }
+    let has_new_topics = !batch.new_topics.is_empty();
+    let proposal = Proposal::units(batch.units, batch.count);
+    let proposal = with_missing_resources(node, proposal, batch.new_topics, Vec::new()).await;
+    let proposal = proposal.map_err(SendError::NotCreated)?;
+    let ticket = request.ticket();
+    propose::await_commit(node, node.group.raft.propose_in(ticket.term, ticket.stamp(proposal))).await?;
+    if has_new_topics {
+        create::publish_routes(node).await;
+    }
+    Ok(batch.results)
+}
+
+/// One request, while its letters are read. Its methods may block on the disk.
+struct Resend<'a> {
+    node: &'a Node,
+    request: &'a Request,
+    header: &'a ResendLetters,
+    status: LetterStatus,
+}
+
+impl Resend<'_> {
+    fn build(&self, offsets: &[i64]) -> Batch {
+        let (mut batch, mut read_bytes) = (Batch::default(), 0);
+        for &offset in offsets {
+            let unit = lookup::named_unit(self.node, offset);
+            read_bytes += unit.as_ref().map_or(0, Bytes::len);
+            if read_bytes > BATCH_BYTES && !batch.results.is_empty() {
+                break;
+            }
+            let result = unit.ok_or(LetterError::Missing).and_then(|unit| self.add(&unit, &mut batch));
+            batch.results.push(result.unwrap_or_else(|error| LetterResult {
+                status: LetterStatus::Failed,
+                error: Some(error.to_string()),
+                ..LetterResult::default()
+            }));
+        }
+        batch
+    }
+
+    fn add(&self, unit: &[u8], batch: &mut Batch) -> Result<LetterResult, LetterError> {
+        let letter = message::parse(unit)?;
+        if letter.topic != self.header.topic {
+            return Err(LetterError::Missing);
+        }
+        let origin = letter.property(properties::RETRY_TOPIC).map(original_topic);
+        let origin =
+            origin.filter(|topic| names::validate_topic(topic).is_ok()).ok_or(LetterError::NoOrigin)?;
+        if !self.header.is_again
+            && let Some(earlier) = self.earlier_copy(&letter, origin)?
+        {
+            return Ok(earlier);
+        }
+        let target = self.target(origin)?;
+        let copy = self.copy(&letter, origin, &target)?;
+        if self.header.is_to_topic && self.status == LetterStatus::Resent {
+            // Anyone who can send to the dead-letter topic can make up a letter's origin.
+            access::permit_message(self.node, self.request, &[Action::Pub], &copy)
+                .map_err(LetterError::Denied)?;
+        }
+        batch.units.extend_from_slice(&copy);
+        batch.count += 1;
+        let name = target.name.clone();
+        let is_listed = batch.new_topics.iter().any(|topic| topic.name == name);
+        if !is_listed && self.node.group.tables().topic(&name).is_none() {
+            batch.new_topics.push(target);
+        }
+        Ok(LetterResult { status: self.status, target: Some(name), ..LetterResult::default() })
+    }
+
+    /// Looks for a copy of the letter in every topic that it may have been resent to.
+    fn earlier_copy(&self, letter: &MessageView<'_>, origin: &str) -> io::Result<Option<LetterResult>> {
+        let (group, mark) = (&self.header.consumer_group, letter.physical_offset.to_string());
+        for topic in [names::retry_topic(group), names::pop_retry_topic(group, origin), origin.to_owned()] {
+            let query = QueryMessage {
+                topic,
+                key: unique_key(letter),
+                max_num: i32::MAX,
+                begin_timestamp_ms: 0,
+                end_timestamp_ms: i64::MAX,
+                is_unique_key: false,
+            };
+            let units = lookup::by_key(self.node, &query)?;
+            let mut copies = units.iter().filter_map(|unit| message::parse(unit).ok());
+            if let Some(copy) = copies.find(|copy| copy.property(RESENT_FROM) == Some(&mark)) {
+                return Ok(Some(LetterResult {
+                    status: LetterStatus::AlreadyResent,
+                    target: Some(query.topic),
+                    resent_ms: Some(copy.store_timestamp_ms),
+                    error: None,
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The topic for the copy. A retry topic may not exist yet.
+    fn target(&self, origin: &str) -> Result<TopicConfig, LetterError> {
+        let group = &self.header.consumer_group;
+        let target = if self.header.is_to_topic {
+            let topic = self.node.group.tables().topic(origin).cloned();
+            topic.ok_or_else(|| LetterError::NoTopic(origin.to_owned()))?
+        } else {
+            let name = if self.pops(origin) {
+                names::pop_retry_topic(group, origin)
+            } else {
+                names::retry_topic(group)
+            };
+            let tables = self.node.group.tables();
+            tables.group(group).ok_or_else(|| LetterError::NoGroup(group.clone()))?;
+            tables.topic(&name).cloned().unwrap_or_else(|| defaults::retry_topic(&name, false, 1))
+        };
+        let is_reserved = names::is_not_sendable(&target.name) || target.name == names::TIMER_TOPIC;
+        if is_reserved || !target.is_writable() {
+            return Err(LetterError::NotWritable(target.name));
+        }
+        Ok(target)
+    }
+
+    /// Whether the group gets its retries of `topic` through the pop retry topic. A push consumer reads the
+    /// plain retry topic even if it pops. Consumers that are online count for more than what the group once did.
+    fn pops(&self, topic: &str) -> bool {
+        let group = &self.header.consumer_group;
+        let retry_topic = names::retry_topic(group);
+        if self.node.clients().consumers.subscription(group, &retry_topic).is_some() {
+            return false;
+        }
+        if self.node.services.pop_waiters.count(topic, group, -1) > 0 {
+            return true;
+        }
+        let tables = self.node.group.tables();
+        let queues = tables.topic(topic).map_or(0, |topic| topic.read_queue_nums);
+        let queue = |queue_id| PoppedQueue { group: group.clone(), topic: topic.to_owned(), queue_id };
+        tables.consumer_offset(group, &retry_topic, 0).is_none()
+            && (0..queues).any(|queue_id| tables.popped(&queue(queue_id)).is_some())
+    }
+
+    fn copy(
+        &self,
+        letter: &MessageView<'_>,
+        origin: &str,
+        target: &TopicConfig,
+    ) -> Result<BytesMut, UnitError> {
+        let kept =
+            properties::parse(&letter.properties).filter(|(name, _)| !DELIVERY_PROPERTIES.contains(name));
+        let mut stored = properties::to_text(kept);
+        properties::set(&mut stored, properties::UNIQ_KEY, &unique_key(letter));
+        properties::append(&mut stored, RESENT_FROM, &letter.physical_offset.to_string());
+        let queue_id = if self.header.is_to_topic {
+            let key_hash = letter.property(properties::SHARDING_KEY).map(java_hash_code);
+            let spread = key_hash.map_or(letter.queue_offset, i64::from);
+            (spread % i64::from(target.write_queue_nums.max(1))).unsigned_abs() as i32
+        } else {
+            properties::append(&mut stored, properties::RETRY_TOPIC, origin);
+            0 // one queue keeps the letters in order
+        };
+        let fields = UnitFields {
+            topic: &target.name,
+            queue_id,
+            store_host: self.node.config.network.store_host,
+            reconsume_times: 0,
+            prepared_transaction_offset: 0,
+            ..UnitFields::copy_of(letter, &stored)
+        };
+        let mut unit = BytesMut::new();
+        message::encode_unit(&fields, &mut unit)?;
+        Ok(unit)
+    }
+}
+
+/// The key under which a letter's copies are indexed. Members of a batch may have none of their own.
+fn unique_key(letter: &MessageView<'_>) -> String {
+    let own = letter.property(properties::UNIQ_KEY).map(str::to_owned);
+    own.unwrap_or_else(|| id::offset_message_id(letter.store_host, letter.physical_offset))
+}
