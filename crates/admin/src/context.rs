@@ -51,6 +51,11 @@ impl Context {
         matches!(self.output, Output::Classic(_))
     }
 
+    /// Whether the output must be JSON.
+    pub(crate) fn is_json(&self) -> bool {
+        self.output == Output::Json
+    }
+
     /// The admin client, which is started on first use.
     pub(crate) async fn admin(&self) -> anyhow::Result<&Admin> {
         self.admin.get_or_try_init(|| self.start_admin(&self.config)).await
@@ -116,13 +121,30 @@ impl Context {
         if text.is_empty() {
             return Ok(());
         }
-        print_line(&text)
+        Self::print_line(&text)
+    }
+
+    /// Prints a line to standard output, and flushes it.
+    ///
+    /// # Errors
+    /// [`OutputClosed`] if the reader has closed the pipe.
+    pub(crate) fn print_line(text: &str) -> anyhow::Result<()> {
+        check_output(terminal::print_line(text))
+    }
+
+    /// Like [`Self::print_line`], for data that may not be text.
+    pub(crate) fn print_bytes(bytes: &[u8]) -> anyhow::Result<()> {
+        check_output(terminal::print_bytes(bytes))
     }
 
     /// Prints one of several items. Text items are separated by a blank line; JSON items take one line each.
     pub(crate) fn print_item(&self, item: &Report) -> anyhow::Result<()> {
         self.print(item)?;
-        if self.output == Output::Json || matches!(item, Report::Empty) { Ok(()) } else { print_line("") }
+        if self.output == Output::Json || matches!(item, Report::Empty) {
+            Ok(())
+        } else {
+            Self::print_line("")
+        }
     }
 
     /// Runs `action` on each node, continuing after failures.
@@ -179,8 +201,8 @@ impl Context {
     }
 }
 
-fn print_line(text: &str) -> anyhow::Result<()> {
-    match terminal::print_line(text) {
+fn check_output(written: std::io::Result<()>) -> anyhow::Result<()> {
+    match written {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Err(OutputClosed.into()),
         other => Ok(other?),
     }

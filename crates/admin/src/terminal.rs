@@ -4,9 +4,37 @@
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
 
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
 /// Writes a line to standard output.
 pub(crate) fn print_line(text: &str) -> io::Result<()> {
     write_line(io::stdout().lock(), text)
+}
+
+/// Writes bytes and a newline to standard output. A terminal gets them as text.
+pub(crate) fn print_bytes(bytes: &[u8]) -> io::Result<()> {
+    let mut stream = io::stdout().lock();
+    if stream.is_terminal() {
+        return write_line(stream, &String::from_utf8_lossy(bytes));
+    }
+    stream.write_all(bytes)?;
+    stream.write_all(b"\n")
+}
+
+/// Waits until standard output is a pipe without a reader, which otherwise only the next write would reveal.
+pub(crate) async fn output_closed() {
+    if let Ok(output) = AsyncFd::with_interest(io::stdout(), Interest::ERROR)
+        && output.ready(Interest::ERROR).await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await // a regular file cannot be polled
+}
+
+/// Escapes all control characters but tabs, so that the text stays on one line even in a pipe.
+pub(crate) fn one_line(text: &str) -> String {
+    escape(text).replace('\n', "\\n")
 }
 
 /// Writes a line to standard error.

@@ -1,9 +1,11 @@
 //! Timestamp parsing and formatting, in the local time zone like RocketMQ's tools.
 
+use std::time::Duration;
+
 use anyhow::Context as _;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Span, SpanRelativeTo, Timestamp, Zoned};
 
 /// Formats a timestamp as `2026-11-21 11:23:02.123`.
 pub(crate) fn format(epoch_ms: i64) -> String {
@@ -20,6 +22,23 @@ pub(crate) fn format_or_empty(epoch_ms: i64) -> String {
 /// `Z` means UTC.
 pub(crate) fn parse(text: &str, now_ms: i64) -> anyhow::Result<i64> {
     parse_in(&TimeZone::system(), text, now_ms)
+}
+
+/// Like [`parse`], but also accepts a duration such as `15m`, which means that long ago.
+pub(crate) fn parse_or_ago(text: &str, now_ms: i64) -> anyhow::Result<i64> {
+    // jiff would read `08:00:00` as eight hours.
+    match parse_duration(text).ok().filter(|_| !text.contains(':')) {
+        Some(ago) => Ok(now_ms.saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)).max(0)),
+        None => parse(text, now_ms)
+            .with_context(|| format!("{text:?} is neither a time nor a duration such as 15m")),
+    }
+}
+
+/// Parses a duration with units, such as `500ms`, `30s`, `1h30m` or `2d`.
+pub(crate) fn parse_duration(text: &str) -> anyhow::Result<Duration> {
+    let signed = text.parse().and_then(|span: Span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+    let duration = signed.ok().and_then(|signed| Duration::try_from(signed).ok());
+    duration.context("expected a duration with a unit, such as 30s, 15m, 2h or 1d")
 }
 
 fn format_in(zone: &TimeZone, epoch_ms: i64) -> String {
@@ -88,6 +107,20 @@ mod tests {
         assert_eq!(format_in(&shanghai(), 1_700_000_000_123), "2023-11-15 06:13:20.123");
         assert_eq!(format(1_700_000_000_123), format_in(&TimeZone::system(), 1_700_000_000_123));
         assert_eq!(format_in(&TimeZone::UTC, i64::MAX), "9223372036854775807 ms");
+    }
+
+    #[test]
+    fn a_duration_means_that_long_ago() {
+        let now_ms = 1_700_000_000_000;
+        for (text, ago_ms) in
+            [("500ms", 500), ("15m", 900_000), ("1h30m", 5_400_000), ("1d", 86_400_000), ("now", 0)]
+        {
+            assert_eq!(parse_or_ago(text, now_ms).unwrap(), now_ms - ago_ms, "{text}");
+        }
+        assert_eq!(parse_or_ago("1234", now_ms).unwrap(), 1_234);
+        for invalid in ["-5m", "08:00:00", "5x", "1mo"] {
+            assert!(parse_or_ago(invalid, now_ms).is_err(), "{invalid}");
+        }
     }
 
     #[test]

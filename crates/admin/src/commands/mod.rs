@@ -13,6 +13,7 @@ mod consume_message;
 mod consume_mode;
 mod consumer_progress;
 mod consumer_status;
+mod dead_letters;
 mod delete_topic;
 mod drain;
 mod export;
@@ -22,6 +23,7 @@ mod leader;
 mod log_level;
 mod namesrv_config;
 mod period;
+mod produce;
 mod query_cq;
 mod query_msg;
 mod redeliver;
@@ -33,6 +35,7 @@ mod send_rt;
 mod stats_all;
 mod status;
 mod sub_group;
+mod tail;
 mod topic_list;
 mod topic_route;
 mod topic_status;
@@ -122,6 +125,9 @@ commands! {
         reset_offset::CloneGroupOffset,
     ]
     "Messages": [
+        tail::Tail,
+        produce::Produce,
+        dead_letters::DeadLetters,
         send_message::SendMessage,
         consume_message::ConsumeMessage,
         consume_message::PrintMsg,

@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::report::Report;
 
 /// The producer group of the admin tool.
-const GROUP: &str = "TOOLS_PRODUCER";
+pub(super) const GROUP: &str = "TOOLS_PRODUCER";
 
 /// Options of `sendMessage`.
 #[derive(Debug, clap::Args)]
