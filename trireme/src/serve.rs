@@ -57,7 +57,8 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
     } else {
         SHUTDOWN_TIMEOUT
     };
-    let run = async |platform, shutdown| Ok(broker::run(config, platform, None, shutdown).await?);
+    let console = console::mount(platform.clone());
+    let run = async |platform, shutdown| Ok(broker::run(config, platform, Some(console), shutdown).await?);
     serve(platform, shutdown_timeout, run)
 }
 

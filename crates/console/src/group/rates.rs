@@ -1,0 +1,87 @@
+//! Combines the nodes' samples into evenly spaced values for a chart.
+
+use web::views::Sample;
+
+use super::snapshot::Node;
+
+/// The number of values in a chart.
+const STEPS: u64 = 150;
+/// The latest samples of other nodes have not arrived yet, so a sum over them would be too low.
+const SETTLE_MS: u64 = 2_000;
+
+/// The period of a chart.
+#[derive(Clone, Copy, Debug)]
+pub struct Window {
+    pub from_ms: u64,
+    pub step_ms: u64,
+}
+
+impl Window {
+    /// The last `minutes`. Steps are aligned to the clock, so that a refresh shifts a chart without
+    /// reshaping it.
+    pub fn last(minutes: u64, now_ms: u64) -> Self {
+        let step_ms = (minutes * 60_000 / STEPS).max(1);
+        Self {
+            from_ms: (now_ms.saturating_sub(SETTLE_MS) / step_ms).saturating_sub(STEPS) * step_ms,
+            step_ms,
+        }
+    }
+
+    /// Adds up the nodes' average rates in each step.
+    pub fn sum(self, nodes: &[Node], value: impl Fn(&Sample) -> f64) -> Vec<Option<f64>> {
+        let mut sums = vec![None; STEPS as usize];
+        for node in nodes {
+            let mut totals = [(0.0, 0.0); STEPS as usize];
+            for sample in node.samples.iter() {
+                if let Some((total, count)) = self.step_of(sample).and_then(|step| totals.get_mut(step)) {
+                    (*total, *count) = (*total + value(sample), *count + 1.0);
+                }
+            }
+            for (sum, (total, count)) in sums.iter_mut().zip(totals).filter(|(_, (_, count))| *count > 0.0) {
+                *sum.get_or_insert(0.0) += total / count;
+            }
+        }
+        sums
+    }
+
+    /// The highest value that any node measured in each step.
+    pub fn max(self, nodes: &[Node], value: impl Fn(&Sample) -> Option<f64>) -> Vec<Option<f64>> {
+        let mut maxima = vec![None::<f64>; STEPS as usize];
+        for sample in nodes.iter().flat_map(|node| node.samples.iter()) {
+            if let (Some(max), Some(value)) =
+                (self.step_of(sample).and_then(|step| maxima.get_mut(step)), value(sample))
+            {
+                *max = Some(max.map_or(value, |max| max.max(value)));
+            }
+        }
+        maxima
+    }
+
+    fn step_of(self, sample: &Sample) -> Option<usize> {
+        usize::try_from(sample.at_ms.checked_sub(self.from_ms)? / self.step_ms).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn rates_are_averaged_per_node_and_added_across_nodes() {
+        let node = |samples: &[(u64, f64)]| {
+            let samples = samples.iter().map(|&(at_ms, messages_in)| Sample {
+                at_ms,
+                messages_in,
+                ..Sample::default()
+            });
+            Node { samples: Arc::new(samples.collect()), ..Node::default() }
+        };
+        let nodes =
+            [node(&[(9_000, 99.0), (10_000, 10.0), (11_000, 30.0)]), node(&[(11_500, 5.0), (14_000, 1.0)])];
+        let window = Window { from_ms: 10_000, step_ms: 2_000 };
+        assert_eq!(window.sum(&nodes, |sample| sample.messages_in)[..3], [Some(25.0), None, Some(1.0)]);
+        assert_eq!(window.max(&nodes, |sample| Some(sample.messages_in))[..3], [Some(30.0), None, Some(1.0)]);
+    }
+}

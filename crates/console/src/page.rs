@@ -1,0 +1,129 @@
+//! The results of pages and actions.
+
+use std::error::Error;
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use client::{ClientError, Outcome};
+use maud::{Markup, html};
+use protocol::ResponseCode;
+use web::host::Denied;
+
+use crate::ui::Lang;
+use crate::ui::widgets::{Tone, notice, visible};
+
+/// The content of a page, without the layout around it.
+#[derive(Clone)]
+pub struct Page {
+    /// The title of the browser tab.
+    pub title: String,
+    /// The markup, which starts with the page's `h1`.
+    pub body: Markup,
+    pub status: StatusCode,
+    /// How often an open tab reloads the page in place.
+    pub refresh_ms: Option<u64>,
+}
+
+impl Page {
+    pub fn new(title: impl Into<String>, body: Markup) -> Self {
+        Self { title: title.into(), body, status: StatusCode::OK, refresh_ms: None }
+    }
+
+    /// Makes the page update itself. Every open tab then repeats its requests, so they must be cheap.
+    pub fn live(self, refresh_ms: u64) -> Self {
+        Self { refresh_ms: Some(refresh_ms), ..self }
+    }
+}
+
+/// A file for the browser to save. It is never displayed, whatever it contains.
+pub struct Download {
+    /// The suggested name. Characters other than ASCII letters, digits, `-` and `.` are replaced.
+    pub file_name: String,
+    pub content: Bytes,
+}
+
+/// The reason that a page or an action failed. Messages are in the visitor's language.
+#[derive(Debug)]
+pub enum PageError {
+    /// A parameter is missing or invalid.
+    Invalid(String),
+    NotFound(String),
+    Forbidden(String),
+    /// The node cannot serve the request now, and nothing was changed.
+    Unavailable(String),
+    /// An action got no conclusive response.
+    OutcomeUnknown(String),
+    /// A request to the broker failed.
+    Broker(ClientError),
+}
+
+impl From<ClientError> for PageError {
+    fn from(error: ClientError) -> Self {
+        Self::Broker(error)
+    }
+}
+
+impl From<Denied> for PageError {
+    fn from(denied: Denied) -> Self {
+        Self::Forbidden(denied.0)
+    }
+}
+
+impl PageError {
+    /// Renders the error. `is_action` says whether the request could have changed something.
+    pub fn into_page(self, lang: Lang, is_action: bool) -> Page {
+        let (status, title, message) = match self {
+            Self::Broker(error) => return classify(&error, lang, is_action).into_page(lang, is_action),
+            Self::Invalid(message) => {
+                (StatusCode::BAD_REQUEST, lang.pick("Invalid request", "请求无效"), message)
+            }
+            Self::NotFound(message) => (StatusCode::NOT_FOUND, lang.pick("Not found", "未找到"), message),
+            Self::Forbidden(message) => {
+                (StatusCode::FORBIDDEN, lang.pick("Not allowed", "没有权限"), message)
+            }
+            Self::Unavailable(message) => {
+                (StatusCode::SERVICE_UNAVAILABLE, lang.pick("Unavailable", "暂时不可用"), message)
+            }
+            Self::OutcomeUnknown(message) => (
+                StatusCode::GATEWAY_TIMEOUT,
+                lang.pick("The change may or may not have been made", "无法确定修改是否已生效"),
+                message,
+            ),
+        };
+        let tone = if status.is_server_error() { Tone::Bad } else { Tone::Warning };
+        let body = html! {
+            h1 { (title) }
+            (notice(tone, visible(&message)))
+            p { a href="./" { (lang.pick("Go to the overview", "返回概览")) } }
+        };
+        Page { status, ..Page::new(title, body) }
+    }
+}
+
+fn classify(error: &ClientError, lang: Lang, is_action: bool) -> PageError {
+    let message = describe(error);
+    match error.code() {
+        Some(ResponseCode::NO_PERMISSION) => PageError::Forbidden(message),
+        Some(ResponseCode::TOPIC_NOT_EXIST | ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST) => {
+            PageError::NotFound(message)
+        }
+        Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => PageError::Unavailable(tr!(
+            lang,
+            "The leader runs an older build that cannot serve this page. Upgrade it, or transfer leadership.",
+            "主节点运行的是旧版本，无法提供此页面。请升级该节点，或切换主节点。"
+        )),
+        _ if is_action && error.outcome() == Outcome::Unknown => PageError::OutcomeUnknown(message),
+        _ => PageError::Unavailable(message),
+    }
+}
+
+/// A client error for a visitor: the broker's own message if there is one, or else the chain of causes.
+pub fn describe(error: &ClientError) -> String {
+    if let ClientError::Refused { remark, .. } = error
+        && !remark.is_empty()
+    {
+        return remark.clone();
+    }
+    let causes = std::iter::successors(Some(error as &dyn Error), |error| (*error).source());
+    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}

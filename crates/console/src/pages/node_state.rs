@@ -1,0 +1,116 @@
+//! A node's state in words, and the facts that its card and its page share.
+
+use maud::{Markup, html};
+use web::views::DiskSpace;
+
+use crate::group::Node;
+use crate::group::health::{Health, State};
+use crate::ui::widgets::{Tone, badge, bar, or_unknown};
+use crate::ui::{Lang, format};
+
+/// A disk that is at least this full is highlighted.
+const DISK_WARNING_PERCENT: u64 = 80;
+
+pub fn tone(state: State) -> Tone {
+    match state {
+        State::Leader => Tone::Good,
+        State::Follower => Tone::Plain,
+        State::Draining | State::CatchingUp | State::Fenced | State::Leaderless | State::Unknown => {
+            Tone::Warning
+        }
+        State::DiskFull | State::CutOff | State::Halted | State::Down | State::Unresponsive => Tone::Bad,
+    }
+}
+
+pub fn state_badge(lang: Lang, state: State) -> Markup {
+    let label = match state {
+        State::Leader => lang.pick("leader", "主节点"),
+        State::Follower => lang.pick("follower", "从节点"),
+        State::Draining => lang.pick("draining", "排空中"),
+        State::DiskFull => lang.pick("disk full", "磁盘已满"),
+        State::Leaderless => lang.pick("no leader", "无主节点"),
+        State::CutOff => lang.pick("cut off", "已失联"),
+        State::CatchingUp => lang.pick("catching up", "追赶中"),
+        State::Fenced => lang.pick("fenced", "已隔离"),
+        State::Halted => lang.pick("halted", "已停止"),
+        State::Down => lang.pick("down", "已宕机"),
+        State::Unresponsive => lang.pick("not responding", "无响应"),
+        State::Unknown => lang.pick("unknown", "状态未知"),
+    };
+    badge(tone(state), label)
+}
+
+/// A sentence about what is wrong with a node, if anything is.
+pub fn problem(lang: Lang, node: &Node, state: State) -> Option<String> {
+    let id = &node.id;
+    Some(match state {
+        State::Leader | State::Follower | State::Leaderless => return None,
+        State::Draining => tr!(lang, "{id} is draining before a shutdown.", "{id} 正在排空，准备停机。"),
+        State::DiskFull => tr!(lang, "The disk of {id} is full.", "{id} 的磁盘已满。"),
+        State::CutOff => {
+            tr!(lang, "{id} is running, but cut off from the leader.", "{id} 仍在运行，但与主节点失联。")
+        }
+        State::CatchingUp => {
+            tr!(
+                lang,
+                "{id} is catching up, and serves no clients yet.",
+                "{id} 正在追赶进度，暂不为客户端提供服务。"
+            )
+        }
+        State::Fenced => tr!(
+            lang,
+            "{id} is fenced: its store is new or may have lost data, so it cannot vote until it has copied the log.",
+            "{id} 已被隔离：其存储是新建的或可能丢失了数据，在复制完日志之前不能投票。"
+        ),
+        State::Halted => {
+            tr!(lang, "{id} has halted and needs an operator.", "{id} 已停止工作，需要人工处理。")
+        }
+        State::Down => {
+            tr!(lang, "{id} is down: nothing listens on its port.", "{id} 已宕机：其端口无人监听。")
+        }
+        State::Unresponsive => tr!(
+            lang,
+            "{id} is not responding: it is paused or hung, or the network does not reach it.",
+            "{id} 没有响应：进程已暂停或卡住，或者网络不通。"
+        ),
+        State::Unknown => tr!(
+            lang,
+            "The state of {id} is unknown, because this console cannot reach its HTTP port.",
+            "{id} 的状态未知，因为此控制台无法访问其 HTTP 端口。"
+        ),
+    })
+}
+
+/// How far a node's log is behind the leader's.
+pub fn replication_lag(lang: Lang, health: &Health<'_>, node: &Node) -> Markup {
+    if health.leader.is_some_and(|(id, _)| id == node.id) {
+        return html! { span.muted { "–" } };
+    }
+    let is_silent = matches!(health.state(node), State::Down | State::Unresponsive);
+    let entries = health.peer(node).and_then(|peer| peer.lag_entries).filter(|_| !is_silent);
+    let text = entries.map(|entries| match (entries, format::count(entries)) {
+        (1, _) => tr!(lang, "1 entry", "1 条日志"),
+        (_, count) => tr!(lang, "{count} entries", "{count} 条日志"),
+    });
+    or_unknown(lang, text)
+}
+
+pub fn disk_usage(lang: Lang, disk: Option<&DiskSpace>, is_full: bool) -> Markup {
+    let usage = disk.map(|disk| {
+        let (used, free) = (disk.used_percent, format::bytes(disk.available_bytes));
+        let tone = match (is_full, used >= DISK_WARNING_PERCENT) {
+            (true, _) => Tone::Bad,
+            (false, true) => Tone::Warning,
+            (false, false) => Tone::Plain,
+        };
+        html! { (tr!(lang, "{used}% used, {free} free", "已用 {used}%，剩余 {free}")) (bar(tone, used as f64, 100.0)) }
+    });
+    or_unknown(lang, usage)
+}
+
+/// When a node that does not respond was last seen, by this console or by another node.
+pub fn last_seen_ms(health: &Health<'_>, node: &Node) -> Option<u64> {
+    let member =
+        health.leader_status().and_then(|status| status.members.iter().find(|member| member.id == node.id));
+    member.and_then(|member| member.down_since_ms).or(node.seen_ms)
+}

@@ -1,0 +1,88 @@
+//! The overview: the verdict, a card for each node, counts and charts.
+
+use maud::{Markup, html};
+use web::views::Status;
+
+use super::{charts, node_state, verdict};
+use crate::context::Context;
+use crate::group::Node;
+use crate::group::health::Health;
+use crate::group::terms::terms;
+use crate::page::{Page, PageError};
+use crate::ui::format;
+use crate::ui::widgets::{Tone, badge, facts, or_unknown, stats};
+
+/// Short enough to show a new leader within a second.
+const REFRESH_MS: u64 = 500;
+
+pub async fn page(cx: &Context) -> Result<Page, PageError> {
+    let group = cx.group().await;
+    let (health, terms) = (Health::of(&group), terms(&group));
+    let (title, verdict) = verdict::render(cx, &group, &health, &terms);
+    let body = html! {
+        (verdict)
+        div.cards { @for node in &group.nodes { (card(cx, &health, node)) } }
+        (counts(cx, health.leader_status().or(group.statuses().find(|status| status.ready))))
+        (charts::render(cx, &group.nodes, &terms))
+    };
+    Ok(Page::new(title, body).live(REFRESH_MS))
+}
+
+fn card(cx: &Context, health: &Health<'_>, node: &Node) -> Markup {
+    let (lang, state) = (cx.lang, health.state(node));
+    let status = node.status();
+    let time = match status {
+        Some(status) => (lang.pick("Started", "启动于"), cx.time(status.started_ms as i64)),
+        None => {
+            let seen = node_state::last_seen_ms(health, node).map(|seen_ms| cx.time(seen_ms as i64));
+            (lang.pick("Last seen", "最后在线"), or_unknown(lang, seen))
+        }
+    };
+    let disk = status.and_then(|status| status.disk.as_ref());
+    let rows = [
+        (lang.pick("Lag", "复制延迟"), node_state::replication_lag(lang, health, node)),
+        (
+            lang.pick("Disk", "磁盘"),
+            node_state::disk_usage(lang, disk, status.is_some_and(|status| status.disk_full)),
+        ),
+        (
+            lang.pick("Connections", "连接数"),
+            or_unknown(lang, status.map(|status| format::count(status.connections))),
+        ),
+        (
+            lang.pick("Version", "版本"),
+            or_unknown(lang, node.last_status.as_ref().map(|status| &status.version)),
+        ),
+        time,
+    ];
+    let member = health.peer(node).and_then(|peer| peer.remoting.as_ref());
+    html! {
+        section id={ "node-" (node.id) } class={ "card " (node_state::tone(state).class()) } {
+            header {
+                h2 { a href={ "nodes/" (node.id) } { (node.id) } }
+                (node_state::state_badge(lang, state))
+                @if node.is_local { (badge(Tone::Plain, lang.pick("this console", "当前控制台"))) }
+                @if let Some(addr) = node.last_status.as_ref().map(|status| &status.remoting).or(member) {
+                    span.muted.mono { (addr) }
+                }
+            }
+            (facts(&rows))
+        }
+    }
+}
+
+/// The sizes of the replicated tables, from a node that is caught up.
+fn counts(cx: &Context, status: Option<&Status>) -> Markup {
+    let lang = cx.lang;
+    let count =
+        |value: fn(&Status) -> Option<u64>| or_unknown(lang, status.and_then(value).map(format::count));
+    let log_bytes = status.map(|status| status.commitlog.appended.saturating_sub(status.commitlog.min));
+    stats(&[
+        (lang.pick("Topics, with internal ones", "主题（含内部主题）"), count(|status| status.topics)),
+        (lang.pick("Consumer groups", "消费者组"), count(|status| status.groups)),
+        (lang.pick("Log size", "日志大小"), or_unknown(lang, log_bytes.map(format::bytes))),
+        (lang.pick("Delayed messages", "定时消息"), count(|status| status.pending_timers)),
+        (lang.pick("Open transactions", "未决事务"), count(|status| Some(status.half_messages))),
+        (lang.pick("Popped, not acked", "已 Pop 未确认"), count(|status| status.leases)),
+    ])
+}
