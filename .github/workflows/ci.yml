@@ -4,18 +4,21 @@ on:
   push:
     branches: [main]
   pull_request:
+  # Every night, with the suites that are too slow for every change.
+  schedule:
+    - cron: "17 2 * * *"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 120
     # .ci/run installs Debian packages, and some tests need root for network namespaces and mounts.
     container:
       image: rust:1.95-bookworm
@@ -38,7 +41,7 @@ jobs:
         with:
           path: ~/.cache/trireme
           key: tools-${{ hashFiles('.ci/released', '.ci/setup', 'deploy/tests/support/tools.py') }}
-      - run: .ci/run
+      - run: .ci/run ${{ github.event_name == 'schedule' && '--all' || '' }}
 
   # Separate, because a new advisory can appear without any change here.
   advisories:
