@@ -37,7 +37,7 @@ pub use commitlog::{
 };
 pub use consume_queue::{ConsumeQueue, QueueEnds, QueueInfo, QueueOptions, QueueUnit, Queues, UNIT_BYTES};
 pub use dispatch::{DispatchError, dispatch_units, has_valid_positions, payload_offset};
-pub use key_index::{KeyIndex, LastUpdate};
+pub use key_index::{Candidates, KeyIndex, LastUpdate};
 pub use lock::{DirLock, LockError};
 pub use offset::{CommitlogOffset, LogPoint, QueueOffset};
 pub use queue_repair::{check_queues, repair_around, unit_matches};

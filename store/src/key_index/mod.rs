@@ -34,6 +34,15 @@ pub struct LastUpdate {
     pub offset: CommitlogOffset,
 }
 
+/// The result of [`KeyIndex::search`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Candidates {
+    /// The messages that may match, newest first.
+    pub offsets: Vec<CommitlogOffset>,
+    /// If the search stopped early, the offset below which it may have missed messages.
+    pub cut_at: Option<CommitlogOffset>,
+}
+
 /// Backlog limit in bytes. It is only reached if the disk cannot keep up.
 const BUFFERED_BYTES_MAX: u64 = 32 << 20;
 
@@ -239,6 +248,47 @@ impl KeyIndex {
         found.dedup(); // a message may have a key twice
         found.truncate(max);
         Ok(found)
+    }
+
+    /// Returns the newest `max` candidates for any of the (topic, key) pairs in `terms`. It reads no block of
+    /// a run twice, however many pairs there are, and stops before the next run once `may_continue` returns
+    /// false. Keys are stored as hashes, so the caller must check the messages themselves.
+    ///
+    /// # Errors
+    /// If a file cannot be read.
+    pub fn search<'a>(
+        &self,
+        terms: impl IntoIterator<Item = (&'a str, &'a str)>,
+        max: usize,
+        mut may_continue: impl FnMut() -> bool,
+    ) -> io::Result<Candidates> {
+        let mut hashes: Vec<u32> = terms.into_iter().map(|(topic, key)| hash(topic, key)).collect();
+        hashes.sort_unstable();
+        hashes.dedup();
+        // Scan a copy, so that applying entries does not have to wait.
+        let (newest, full, runs) = {
+            let state = self.state.lock();
+            (state.newest.clone(), state.full.clone(), state.runs.clone())
+        };
+        let in_memory = full.iter().flat_map(|full| &full.entries).chain(&newest);
+        let matches = in_memory.filter(|entry| hashes.binary_search(&entry.hash).is_ok());
+        let mut offsets: Vec<_> = matches.map(|entry| entry.offset).collect();
+        let (mut cut_at, mut buffer) = (None, Vec::new());
+        for run in runs.iter().rev() {
+            if offsets.len() > max || !may_continue() {
+                cut_at = Some(run.header.last_offset.plus(1));
+                break;
+            }
+            match run.find_any(&*self.disk, &hashes, &mut buffer) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => break, // trimmed in the meantime
+                found => offsets.extend(found?),
+            }
+        }
+        offsets.sort_unstable_by_key(|offset| std::cmp::Reverse(*offset));
+        offsets.dedup();
+        cut_at = offsets.get(max).map(|omitted| omitted.plus(1)).or(cut_at);
+        offsets.truncate(max);
+        Ok(Candidates { offsets, cut_at })
     }
 
     /// Drops the keys at or after `end`, so that they can be replayed.

@@ -1,6 +1,7 @@
 //! One run of the key index: a file of entries sorted by hash, with every 256th hash kept in memory.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use platform::{Disk, OpenMode};
@@ -170,16 +171,46 @@ impl Run {
 
     /// The entries with this hash, oldest first.
     pub(super) fn find(&self, disk: &dyn Disk, hash: u32) -> io::Result<Vec<Entry>> {
-        // The first match may precede the first equal sample.
-        let from = self.hashes.partition_point(|sparse| *sparse < hash).saturating_sub(1) * SAMPLE_STRIDE;
-        let up_to = self.hashes.partition_point(|sparse| *sparse <= hash) * SAMPLE_STRIDE;
-        let up_to = up_to.min(self.header.entries as usize);
+        let Range { start: from, end: up_to } = self.span_of(hash);
         if from >= up_to {
             return Ok(Vec::new());
         }
         let mut entries = self.read(disk, from, up_to)?;
         entries.retain(|entry| entry.hash == hash);
         Ok(entries)
+    }
+
+    /// The messages with any of the sorted `hashes`. Adjacent blocks are read together, into `buffer`.
+    pub(super) fn find_any(
+        &self,
+        disk: &dyn Disk,
+        hashes: &[u32],
+        buffer: &mut Vec<u8>,
+    ) -> io::Result<Vec<CommitlogOffset>> {
+        let spans: Vec<_> = hashes.iter().map(|hash| (*hash, self.span_of(*hash))).collect();
+        let file = disk.open(&self.path, OpenMode::Read)?;
+        let mut offsets = Vec::new();
+        for adjacent in spans.chunk_by(|(_, one), (_, next)| next.start <= one.end) {
+            let (from, up_to) = (adjacent[0].1.start, adjacent[adjacent.len() - 1].1.end);
+            let len = (up_to - from) * ENTRY_BYTES;
+            buffer.resize(buffer.len().max(len), 0);
+            file.read_exact_at(&mut buffer[..len], (HEADER_BYTES + from * ENTRY_BYTES) as u64)?;
+            for (hash, span) in adjacent {
+                let entries = &buffer.as_chunks().0[span.start - from..span.end - from];
+                let first = entries.partition_point(|entry| Entry::from_bytes(entry).hash < *hash);
+                let rest = entries[first..].iter().map(Entry::from_bytes);
+                offsets.extend(rest.take_while(|entry| entry.hash == *hash).map(|entry| entry.offset));
+            }
+        }
+        Ok(offsets)
+    }
+
+    /// The positions of the entries that may have this hash.
+    fn span_of(&self, hash: u32) -> Range<usize> {
+        // The first match may precede the first equal sample.
+        let from = self.hashes.partition_point(|sparse| *sparse < hash).saturating_sub(1) * SAMPLE_STRIDE;
+        let up_to = self.hashes.partition_point(|sparse| *sparse <= hash) * SAMPLE_STRIDE;
+        from..up_to.min(self.header.entries as usize)
     }
 
     fn read(&self, disk: &dyn Disk, from: usize, up_to: usize) -> io::Result<Vec<Entry>> {

@@ -160,3 +160,29 @@ fn a_message_with_the_same_key_twice_is_found_once() {
     }
     assert_eq!(index.query("T", "k", 9, 0, 9).unwrap(), [CommitlogOffset(9), CommitlogOffset(5)]);
 }
+
+#[test]
+fn a_search_of_many_topics_finds_every_match_or_reports_its_cut() {
+    let index = KeyIndex::open_with(Arc::new(SimDisk::new()), "/i".into(), 1_000).unwrap();
+    let topics: Vec<_> = (0..50).map(|n| format!("topic-{n}")).collect();
+    for n in 0..5_500_u64 {
+        index.put(&topics[n as usize % 50], &format!("key-{:03}", n % 101), CommitlogOffset(n), n);
+        if n == 3_500 {
+            index.write_out().unwrap(); // leaves three runs in files, and the rest in memory
+        }
+    }
+    for count in [1, 7, 50] {
+        let terms = || topics[..count].iter().map(|topic| (topic.as_str(), "key-007"));
+        let one_by_one = terms().flat_map(|(topic, key)| index.query(topic, key, 999, 0, u64::MAX).unwrap());
+        let mut offsets: Vec<_> = one_by_one.collect();
+        offsets.sort_unstable_by_key(|offset| std::cmp::Reverse(*offset));
+        assert!(!offsets.is_empty());
+        let all = index.search(terms(), 999, || true).unwrap();
+        assert_eq!(all, Candidates { offsets: offsets.clone(), cut_at: None });
+        for cut in [index.search(terms(), offsets.len() - 1, || true), index.search(terms(), 999, || false)] {
+            let Candidates { offsets: found, cut_at } = cut.unwrap();
+            let above = offsets.iter().copied().filter(|offset| *offset >= cut_at.unwrap());
+            assert_eq!(found, above.collect::<Vec<_>>());
+        }
+    }
+}
