@@ -14,7 +14,7 @@ use crate::request::{BatchHandler, HandlerFn, HandlerSpec, Request, RetryPolicy,
 use crate::state::Action::{Create, Delete, Get, List, Pub, Sub, Update};
 use crate::{
     access, admin, assignment, catalog, clients, compat, consumer, locks, lookup, pop, pull, reply, retry,
-    send, timer, topics, transaction,
+    send, timer, topics, transaction, why,
 };
 
 /// Wraps a handler that responds immediately.
@@ -222,6 +222,12 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::QUERY_CONSUME_QUEUE => {
             reads_disk(any_node(GET_TOPIC_AND_GROUP, sync_handler!(lookup::requests::consume_queue)))
         }
+        // The handler leaves out the topics and groups that the caller may not read.
+        code::EXPLAIN_MESSAGE => leader_only(
+            Idempotent,
+            &[Permission(Topic, &[Sub, Get]), Permission(Group, &[Sub, Get])],
+            async_handler!(why::requests::explain),
+        ),
         // A delayed unlock could release a newer lock.
         code::LOCK_BATCH_MQ => replayable(leader_only(Never, CONSUME, async_handler!(locks::requests::lock))),
         code::UNLOCK_BATCH_MQ => {

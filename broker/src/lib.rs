@@ -42,6 +42,7 @@ mod stats;
 mod timer;
 mod topics;
 mod transaction;
+mod why;
 
 pub use config::BrokerConfig;
 pub use housekeeping::drain::DRAINED_WITHIN;

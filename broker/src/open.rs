@@ -269,6 +269,7 @@ fn open_store(
         in_flight_keys: Arc::default(),
         applied_changes: taken.changes,
         session_journal: taken.sessions,
+        recent_resets: taken.resets,
         write_rate: WriteRate::default(),
         held_pulls,
         throttle: Throttle::default(),

@@ -145,6 +145,7 @@ mod route;
 mod route_cache;
 mod stored;
 mod transport;
+pub mod why;
 
 pub use admin::{
     Admin, BrowseOrder, Browsed, Browser, IdError, MessagePlace, QueueRange, ResendOptions, Resent, ResetTo,

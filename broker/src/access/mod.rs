@@ -47,7 +47,7 @@ use resources::requested_access;
 pub use audit::log_change;
 
 /// System topics that hold messages on behalf of other topics.
-const HOLDING_TOPICS: [&str; 4] =
+pub const HOLDING_TOPICS: [&str; 4] =
     [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC, names::TRANS_CHECK_MAX_TIME_TOPIC];
 
 /// Authorizes a request. For a long poll, returns a guard that checks it again before the response is sent.

@@ -69,9 +69,14 @@ pub fn requested_access(
         requested.retain(|access| seen.insert(access.clone()));
     }
     // A producer's heartbeat names no resource. Old clients identify a stored message only by its offset, and
-    // `permit_message` checks its topic.
-    let may_name_none =
-        [code::HEART_BEAT, code::UNREGISTER_CLIENT, code::END_TRANSACTION, code::VIEW_MESSAGE_BY_ID];
+    // `permit_message` checks its topic. A search of all topics checks each one that it covers.
+    let may_name_none = [
+        code::HEART_BEAT,
+        code::UNREGISTER_CLIENT,
+        code::END_TRANSACTION,
+        code::VIEW_MESSAGE_BY_ID,
+        code::EXPLAIN_MESSAGE,
+    ];
     let is_complete =
         !requested.is_empty() || permissions.is_empty() || may_name_none.contains(&request.code);
     Ok(is_complete.then_some(requested))

@@ -29,7 +29,7 @@ use crate::state::legacy_delivery;
 use crate::state::lock_clock::LockClock;
 use crate::state::{
     AppliedChanges, AppliedSends, Change, Effect, LeaseRange, LevelDelivered, NumberedChange, Outcome,
-    SESSION_BIT, SendRange, SessionJournal, Tables, started_leases,
+    RecentResets, SESSION_BIT, SendRange, SessionJournal, Tables, started_leases,
 };
 
 /// Observer of committed messages. It is called on the Raft thread and must not block.
@@ -60,6 +60,8 @@ pub struct AppliedRequests {
     pub changes: Arc<AppliedChanges>,
     /// Requests of proxy sessions, whichever node they were connected to.
     pub sessions: Arc<SessionJournal>,
+    /// The offset resets, whichever node they were requested at.
+    pub resets: Arc<RecentResets>,
 }
 
 impl AppliedRequests {
@@ -70,6 +72,7 @@ impl AppliedRequests {
             sends: Arc::new(AppliedSends::new(run_id)),
             changes: Arc::new(AppliedChanges::new(run_id)),
             sessions: Arc::default(),
+            resets: Arc::default(),
         }
     }
 }
@@ -290,6 +293,9 @@ impl BrokerApply {
 
     fn apply_change(&self, change: &Change) -> Outcome {
         let mut tables = self.tables.write();
+        if let Change::ResetOffsets { rows, now_ms } = change {
+            self.applied.resets.record(&tables, rows, *now_ms);
+        }
         let retries = tables.retry_topics_deleted_by(change);
         let outcome = tables.apply(change);
         drop(tables);

@@ -30,6 +30,7 @@ mod pop_effect;
 mod pops;
 mod properties;
 mod queue_starts;
+mod recent_resets;
 mod relocations;
 mod request_modes;
 mod returned_leases;
@@ -63,6 +64,7 @@ pub use pop_effect::{
     SetPopMode,
 };
 pub use pops::{LeaseRange, PopQueueState};
+pub use recent_resets::RecentResets;
 pub use relocations::{COPY_QUEUE, RELOCATION_SINCE, Relocate};
 pub use section::SectionSink;
 pub use session_journal::{SESSION_BIT, SessionJournal, SessionWrites};

@@ -181,6 +181,23 @@ impl PopQueueState {
         if self.order.is_some() { 0 } else { self.leases.len() as i64 }
     }
 
+    /// Returns the time at which the message's lease expires, if it has one.
+    pub fn lease_end_ms(&self, offset: i64) -> Option<i64> {
+        self.leases.get(&offset).map(|lease| lease.pop_ms.saturating_add(lease.invisible_ms))
+    }
+
+    /// Returns whether the table still records an acknowledgement of the message: as an ordered delivery
+    /// behind an unacknowledged one, or as a void copy.
+    pub fn is_known_acked(&self, offset: i64) -> bool {
+        let delivery = self.order.as_ref().and_then(|order| order.deliveries.get(&offset));
+        delivery.is_some_and(|delivery| delivery.is_acked) || self.is_void(offset)
+    }
+
+    /// Returns whether the group has popped this message or a later one.
+    pub fn covers(&self, offset: i64) -> bool {
+        offset < self.end
+    }
+
     /// Returns whether the message is a void copy, which must never be delivered.
     pub fn is_void(&self, offset: i64) -> bool {
         self.voided.contains(&offset)

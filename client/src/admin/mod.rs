@@ -10,6 +10,7 @@ mod message;
 mod namesrv;
 mod offset;
 mod topic;
+mod why;
 
 use std::sync::Arc;
 use std::time::Duration;

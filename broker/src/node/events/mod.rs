@@ -139,6 +139,11 @@ impl Events {
         events[events.len().saturating_sub(limit)..].iter().map(|event| (*event).clone()).collect()
     }
 
+    /// Returns the events for which `is_match` holds, oldest first.
+    pub fn matching(&self, is_match: impl Fn(&Value) -> bool) -> Vec<Value> {
+        self.lock().events.iter().filter(|event| is_match(event)).cloned().collect()
+    }
+
     fn lock(&self) -> MutexGuard<'_, EventBuffer> {
         self.buffer.lock()
     }

@@ -36,7 +36,7 @@ use crate::node::routes::Routes;
 use crate::node::second_name::SecondName;
 use crate::node::write_rate::WriteRate;
 use crate::state::lock_clock::LockClock;
-use crate::state::{AppliedChanges, SessionJournal};
+use crate::state::{AppliedChanges, RecentResets, SessionJournal};
 
 /// Per-feature state, built in `open.rs`. None of it outlives the process.
 pub struct Services {
@@ -48,6 +48,8 @@ pub struct Services {
     pub applied_changes: Arc<AppliedChanges>,
     /// What proxy sessions have stored recently.
     pub session_journal: Arc<SessionJournal>,
+    /// The offset resets that this node has applied recently.
+    pub recent_resets: Arc<RecentResets>,
     /// How fast the log is growing.
     pub write_rate: WriteRate,
     /// Pulls that are waiting for a message.

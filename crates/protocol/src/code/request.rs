@@ -302,6 +302,8 @@ super::table::codes! {
     /// To the broker.
     AUTH_LIST_ACL = 3010,
     /// To the broker. A Trireme extension.
+    EXPLAIN_MESSAGE = 7110,
+    /// To the broker. A Trireme extension.
     LIST_TOPICS = 7120,
     /// To the broker. A Trireme extension.
     DESCRIBE_TOPIC = 7121,

@@ -1,0 +1,243 @@
+//! Finds the records of a message, within limits that do not depend on the length of the log.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use protocol::command::why::{Gap, MESSAGES_MAX, Subject};
+use protocol::message::{self, id};
+use protocol::names;
+use store::{CommitlogOffset, QueueOffset};
+
+use super::inquiry::Inquiry;
+use super::record::{Record, owner_of};
+use crate::access::HOLDING_TOPICS;
+use crate::lookup;
+use crate::node::Node;
+use crate::state::COPY_QUEUE;
+
+/// Limit on the records read through the key index, and on the relocated ones. A message has two records for
+/// each retry of each group.
+const RECORDS_MAX: usize = 2_048;
+/// No more of the key index is read this long after the request arrived.
+const INDEX_TIMEOUT: Duration = Duration::from_secs(1);
+/// No more records are read this long after the request arrived. A forwarding node waits a little longer.
+const RECORDS_TIMEOUT: Duration = Duration::from_millis(1_800);
+
+/// The result of a search.
+#[derive(Default)]
+pub struct Findings {
+    /// The records of each message, newest first.
+    pub histories: Vec<Vec<Record>>,
+    pub gaps: Vec<Gap>,
+    /// Records below this offset may have been missed.
+    complete_from: CommitlogOffset,
+}
+
+impl Findings {
+    /// Whether every later record of the same message was found.
+    pub fn has_all_after(&self, record: &Record) -> bool {
+        record.offset.plus(1) >= self.complete_from
+    }
+
+    /// Whether the search missed nothing that is still in the log.
+    pub fn is_complete(&self) -> bool {
+        self.complete_from == CommitlogOffset(0)
+    }
+
+    /// Records that records below `offset` may have been missed.
+    pub fn add_gap(&mut self, gap: Gap, offset: CommitlogOffset) {
+        self.complete_from = self.complete_from.max(offset);
+        if !self.gaps.contains(&gap) {
+            self.gaps.push(gap);
+        }
+    }
+
+    fn insert(&mut self, record: Record) {
+        let is_same = |history: &&mut Vec<Record>| history.iter().take(1).any(|r| r.is_same_message(&record));
+        if let Some(history) = self.histories.iter_mut().find(is_same) {
+            if let Err(index) = history.binary_search_by(|known| record.offset.cmp(&known.offset)) {
+                history.insert(index, record);
+            }
+        } else if self.histories.len() < MESSAGES_MAX {
+            self.histories.push(vec![record]);
+        } else {
+            self.add_gap(Gap::MoreMessages, CommitlogOffset(0));
+        }
+    }
+
+    /// Whether each message has a record other than retries and dead letters.
+    fn has_originals(&self) -> bool {
+        self.histories.iter().all(|history| history.iter().any(|record| record.owner.is_none()))
+    }
+}
+
+/// The keys to look up in the index, and the test for the records that it returns.
+enum Wanted {
+    UniqueKeys(Vec<String>),
+    Key(String),
+}
+
+impl Wanted {
+    fn keys(&self) -> &[String] {
+        match self {
+            Self::UniqueKeys(keys) => keys,
+            Self::Key(key) => std::slice::from_ref(key),
+        }
+    }
+
+    fn matches(&self, record: &Record) -> bool {
+        match self {
+            Self::UniqueKeys(ids) => {
+                ids.iter().any(|id| id == record.msg_id() || *id == record.offset_msg_id)
+            }
+            Self::Key(wanted) => record.keys().any(|key| key == wanted),
+        }
+    }
+}
+
+/// Finds the records that the question is about and that the caller may see. Blocks on the disk.
+///
+/// # Errors
+/// Fails if the key index or a consume queue cannot be read.
+pub fn search(inquiry: &Inquiry) -> io::Result<Findings> {
+    let mut findings = Findings::default();
+    let named = match &inquiry.subject {
+        Subject::Id(ids) => ids.last().and_then(|id| by_offset_id(inquiry, id, &mut findings)),
+        Subject::Key(_) => None,
+    };
+    let wanted = match (&named, &inquiry.subject) {
+        (Some(record), _) => Wanted::UniqueKeys(vec![record.msg_id().to_owned()]),
+        (None, Subject::Id(ids)) => Wanted::UniqueKeys(ids.clone()),
+        (None, Subject::Key(key)) => Wanted::Key(key.clone()),
+    };
+    let topic = named.as_ref().map(|record| record.topic.clone());
+    if let Some(record) = named {
+        findings.insert(record);
+    }
+    search_index(inquiry, &wanted, topic.as_deref(), &mut findings)?;
+    if findings.histories.is_empty() || !findings.has_originals() {
+        search_relocated(inquiry, &wanted, &mut findings)?;
+    }
+    if !findings.histories.is_empty() {
+        findings.gaps.retain(|gap| *gap != Gap::Expired);
+    } else if inquiry.node.group.lacks_retained_messages() {
+        findings.add_gap(Gap::ShortLog, inquiry.node.group.log.ends().min);
+    }
+    Ok(findings)
+}
+
+/// Reads the record that `text` names, if it is an offset message id of this broker group.
+fn by_offset_id(inquiry: &Inquiry, text: &str, findings: &mut Findings) -> Option<Record> {
+    let (node, (host, offset)) = (&*inquiry.node, id::parse_offset_message_id(text).ok()?);
+    let Some(unit) = lookup::named_unit(node, offset) else {
+        let is_purged = u64::try_from(offset).is_ok_and(|offset| offset < node.group.log.ends().min.0);
+        if is_purged && !node.group.lacks_retained_messages() && is_member(node, host) {
+            findings.add_gap(Gap::Expired, CommitlogOffset(0));
+        }
+        return None;
+    };
+    // Another broker group may have a message at the same offset.
+    visible_record(inquiry, &unit).filter(|record| record.offset_msg_id == text)
+}
+
+fn is_member(node: &Node, host: SocketAddr) -> bool {
+    let peers: Vec<_> = node.group.views.borrow().peers.iter().map(|peer| peer.id).collect();
+    let mut addrs = peers.into_iter().filter_map(|peer| node.remoting_addr_of(peer));
+    host == node.config.network.store_host || addrs.any(|addr| addr.parse() == Ok(host))
+}
+
+fn search_index(
+    inquiry: &Inquiry,
+    wanted: &Wanted,
+    known_topic: Option<&str>,
+    findings: &mut Findings,
+) -> io::Result<()> {
+    let (node, topics) = (&*inquiry.node, topics_to_search(inquiry, known_topic));
+    let terms = topics.iter().flat_map(|topic| wanted.keys().iter().map(move |key| (&**topic, &**key)));
+    let candidates = node.group.index.search(terms, RECORDS_MAX, || has_time(inquiry, INDEX_TIMEOUT))?;
+    let mut cut_at = candidates.cut_at;
+    for offset in candidates.offsets {
+        if findings.gaps.contains(&Gap::MoreMessages) && findings.has_originals() {
+            return Ok(());
+        }
+        if !has_time(inquiry, RECORDS_TIMEOUT) {
+            cut_at = Some(offset.plus(1));
+            break;
+        }
+        match lookup::unit_at(node, offset.0 as i64) {
+            Some(unit) => {
+                if let Some(record) = visible_record(inquiry, &unit).filter(|record| wanted.matches(record)) {
+                    findings.insert(record);
+                }
+            }
+            // The index keeps entries for purged messages for a while.
+            None if offset < node.group.log.ends().min => {}
+            None => findings.add_gap(Gap::Damaged, offset.plus(1)),
+        }
+    }
+    if let Some(offset) = cut_at.filter(|offset| *offset > node.group.log.ends().min) {
+        findings.add_gap(Gap::SearchLimit, offset);
+    }
+    Ok(())
+}
+
+/// The topics that may hold a record of the message. Deleted topics are included, so that a message in one is
+/// not mistaken for one that was never delivered.
+fn topics_to_search(inquiry: &Inquiry, known_topic: Option<&str>) -> BTreeSet<String> {
+    let queues = inquiry.node.group.queues.list().into_iter().filter(|queue| queue.max.0 > 0);
+    let mut topics: BTreeSet<_> = queues.map(|queue| queue.topic).collect();
+    topics.retain(|topic| {
+        HOLDING_TOPICS.contains(&&**topic)
+            || owner_of(topic).is_some_and(|group| inquiry.covers_group(group))
+            || known_topic.is_none_or(|known| known == topic) && inquiry.covers_topic(topic)
+    });
+    topics
+}
+
+/// Searches the half messages and popped messages that were moved out of a purged segment. Their copies are
+/// not in the key index.
+fn search_relocated(inquiry: &Inquiry, wanted: &Wanted, findings: &mut Findings) -> io::Result<()> {
+    let node = &*inquiry.node;
+    let Some(queue) = node.group.queues.get(names::TIMER_TOPIC, COPY_QUEUE) else { return Ok(()) };
+    let (min, max, log_start) = (queue.min().0, queue.max().0, node.group.log.ends().min);
+    let first = min.max(max.saturating_sub(RECORDS_MAX as u64));
+    if first > min {
+        findings.add_gap(Gap::SearchLimit, log_start);
+    }
+    for copy in queue.read(QueueOffset(first), RECORDS_MAX)?.into_iter().rev() {
+        if !has_time(inquiry, RECORDS_TIMEOUT) {
+            findings.add_gap(Gap::SearchLimit, log_start);
+            break;
+        }
+        // Verify only a match, which takes much longer than parsing.
+        let is_wanted = |unit: &[u8]| visible_record(inquiry, unit).filter(|record| wanted.matches(record));
+        let Some(record) =
+            node.group.log.slice(copy.offset, copy.size).ok().and_then(|unit| is_wanted(&unit))
+        else {
+            continue;
+        };
+        if lookup::unit_at(node, copy.offset.0 as i64).is_some() {
+            findings.insert(record);
+        } else {
+            findings.add_gap(Gap::Damaged, log_start);
+        }
+    }
+    Ok(())
+}
+
+/// Parses a unit, unless it is outside the question or the caller may not see it.
+fn visible_record(inquiry: &Inquiry, unit: &[u8]) -> Option<Record> {
+    let mut view = message::parse(unit).ok()?;
+    if (view.topic, view.queue_id) == (names::TIMER_TOPIC, COPY_QUEUE as i32) {
+        view = message::parse(view.body).ok()?;
+    }
+    let record = Record::new(&view, inquiry.topic.as_deref());
+    let is_group_covered = record.owner.as_deref().is_none_or(|group| inquiry.covers_group(group));
+    (is_group_covered && inquiry.covers_topic(&record.topic)).then_some(record)
+}
+
+fn has_time(inquiry: &Inquiry, timeout: Duration) -> bool {
+    inquiry.node.monotonic() < inquiry.received_at + timeout
+}

@@ -1,0 +1,187 @@
+//! The answer for one message in one consumer group.
+
+use protocol::command::why::{Blocker, GroupAnswer, MessageState, Retry, Uncertainty, Verdict};
+use protocol::message::properties;
+use protocol::{names, perm};
+
+use super::inquiry::{Inquiry, abbreviate};
+use super::membership::{Membership, Selection};
+use super::record::Record;
+use super::resets::Resets;
+use super::search::Findings;
+use super::state::state_of;
+use crate::state::{LockedQueue, PopQueueState, PoppedQueue};
+
+/// One message and one group.
+pub struct Case<'a> {
+    pub inquiry: &'a Inquiry,
+    pub findings: &'a Findings,
+    /// The resets across `record`.
+    pub resets: &'a Resets,
+    pub group: &'a str,
+    /// The message in its topic or, if that record is gone, its oldest copy.
+    pub record: &'a Record,
+    /// The group's newest retry or dead letter.
+    pub copy: Option<&'a Record>,
+}
+
+impl Case<'_> {
+    pub fn answer(&self) -> GroupAnswer {
+        let membership = Membership::of(self.inquiry, self.group, self.record);
+        let verdict = match self.copy {
+            Some(copy) => self.of_copy(copy, &membership),
+            None if self.inquiry.tables.group(self.group).is_none() => Verdict::NoSuchGroup,
+            None if self.record.is_in_topic() => self.of_original(&membership),
+            None if self.findings.is_complete() => unknown(Uncertainty::Expired),
+            None => unknown(Uncertainty::IncompleteSearch),
+        };
+        GroupAnswer {
+            group: abbreviate(self.group),
+            verdict,
+            retry: self.copy.filter(|copy| !is_dead_letter(copy)).map(|copy| self.retry(copy)),
+            consumer_offset: self.offset_in(self.copy.unwrap_or(self.record)),
+            members: self.inquiry.knows_all_clients.then_some(membership.members),
+        }
+    }
+
+    fn of_original(&self, membership: &Membership) -> Verdict {
+        let record = self.record;
+        if let Some(verdict) = self.pop_verdict(record) {
+            return verdict;
+        }
+        let has_passed = !membership.is_broadcasting && self.has_passed(record);
+        let obstacle =
+            if has_passed { self.resets.skipped(self.group) } else { self.blocker(record, membership) };
+        if let Some(verdict) = obstacle {
+            return verdict;
+        }
+        let has_offsets = self.inquiry.tables.consumer_offsets(self.group, &record.topic).next().is_some();
+        match &membership.selection {
+            Selection::Rejects(verdict) => verdict.clone(),
+            Selection::Invalid if !has_passed => Verdict::Blocked { by: Blocker::InvalidFilter },
+            Selection::NotSubscribed if !has_passed => Verdict::NotSubscribed,
+            _ if membership.is_broadcasting => unknown(Uncertainty::Broadcasting),
+            Selection::Unknown if !has_offsets => unknown(Uncertainty::NoOffset),
+            selection if has_passed => self.passed(record, matches!(selection, Selection::Accepts)),
+            _ => self.not_reached(record),
+        }
+    }
+
+    /// Filters do not apply to retries.
+    fn of_copy(&self, copy: &Record, membership: &Membership) -> Verdict {
+        match state_of(self.inquiry, self.findings, copy) {
+            MessageState::Stored { .. } if is_dead_letter(copy) => {
+                let retries = copy.reconsume_times.saturating_sub(1).max(0);
+                Verdict::DeadLetter { at_ms: copy.stored_ms, retries }
+            }
+            _ if self.inquiry.tables.group(self.group).is_none() => Verdict::NoSuchGroup,
+            MessageState::Delayed { due_ms, .. } => Verdict::RetryScheduled { due_ms },
+            MessageState::Stored { .. } => self.pop_verdict(copy).unwrap_or_else(|| {
+                if self.has_passed(copy) {
+                    let skipped = Resets::across(&self.inquiry.node, copy).skipped(self.group);
+                    skipped.unwrap_or_else(|| self.passed(copy, true))
+                } else {
+                    self.blocker(copy, membership).unwrap_or_else(|| self.not_reached(copy))
+                }
+            }),
+            MessageState::Unknown { reason } => unknown(reason),
+            _ => unknown(Uncertainty::Undelivered),
+        }
+    }
+
+    fn retry(&self, copy: &Record) -> Retry {
+        let is_pop_retry = names::parts_of_pop_retry_topic(&copy.stored_in).is_some();
+        let of_group = || Some(self.inquiry.tables.group(self.group)?.retry_max_times);
+        let attempts_max = copy.number(properties::MAX_RECONSUME_TIMES).or_else(of_group);
+        let attempt = copy.reconsume_times;
+        Retry { attempt, attempts_max: attempts_max.filter(|max| !is_pop_retry && attempt <= *max) }
+    }
+
+    /// The group's offset in the queue of `record`, including a commit that is still buffered.
+    fn offset_in(&self, record: &Record) -> Option<i64> {
+        let (topic, queue_id, tables) = (&record.stored_in, record.queue_id, &self.inquiry.tables);
+        let offset = tables
+            .pending_reset(self.group, topic, queue_id)
+            .or_else(|| self.inquiry.node.group.pending_offset(self.group, topic, queue_id))
+            .or_else(|| tables.consumer_offset(self.group, topic, queue_id));
+        offset.filter(|offset| *offset >= 0)
+    }
+
+    fn has_passed(&self, record: &Record) -> bool {
+        self.offset_in(record).is_some_and(|offset| offset > record.queue_offset)
+    }
+
+    fn popped(&self, record: &Record) -> Option<&PopQueueState> {
+        let (group, topic) = (self.group.to_owned(), record.stored_in.clone());
+        self.inquiry.tables.popped(&PoppedQueue { group, topic, queue_id: record.queue_id })
+    }
+
+    /// What the pop table records about this very message, if anything.
+    fn pop_verdict(&self, record: &Record) -> Option<Verdict> {
+        let popped = self.popped(record)?;
+        let invisible =
+            popped.lease_end_ms(record.queue_offset).map(|until_ms| Verdict::Invisible { until_ms });
+        invisible.or_else(|| popped.is_known_acked(record.queue_offset).then_some(Verdict::Acknowledged))
+    }
+
+    /// The verdict for a record below the group's offset, for which no later copy was found.
+    fn passed(&self, record: &Record, is_filter_known: bool) -> Verdict {
+        if !self.findings.has_all_after(record) {
+            unknown(Uncertainty::IncompleteSearch)
+        } else if record.unique_key().is_none() {
+            unknown(Uncertainty::NoUniqueKey)
+        } else if is_filter_known
+            && self.popped(record).is_some_and(|popped| popped.covers(record.queue_offset))
+        {
+            Verdict::Acknowledged
+        } else {
+            Verdict::Passed { is_filter_known }
+        }
+    }
+
+    fn not_reached(&self, record: &Record) -> Verdict {
+        let (node, topic, queue_id) = (&self.inquiry.node, &record.stored_in, record.queue_id);
+        let min = node.group.queue_ends(topic, queue_id).0;
+        if record.queue_offset < min {
+            return Verdict::DeletedUnread;
+        }
+        let behind = record.queue_offset.saturating_sub(self.offset_in(record).unwrap_or(0).max(min)).max(0);
+        let queue = LockedQueue { topic: topic.clone(), broker_name: node.group.name().to_owned(), queue_id };
+        if let Some(holder) = self.inquiry.tables.lock_holder(self.group, &queue, node.lock_ms()) {
+            return Verdict::Locked { behind, client_id: abbreviate(holder) };
+        }
+        let clients = node.clients();
+        let pulled = clients.pull_offsets.get((self.group, topic, queue_id));
+        let is_pulled = clients.consumers.is_online(self.group)
+            && self.inquiry.tables.pending_reset(self.group, topic, queue_id).is_none()
+            && pulled.is_some_and(|offset| offset > record.queue_offset);
+        Verdict::NotReached { behind, is_pulled }
+    }
+
+    /// The first setting for which the broker would reject a pull or a pop of `record`.
+    fn blocker(&self, record: &Record, membership: &Membership) -> Option<Verdict> {
+        let tables = &self.inquiry.tables;
+        // A pop of the topic itself also reads its retry topic.
+        let name =
+            names::parts_of_pop_retry_topic(&record.stored_in).map_or(&*record.stored_in, |(_, name)| name);
+        let (topic, group) = (tables.topic(name)?, tables.group(self.group)?);
+        let permission = self.inquiry.node.live().identity.permission as i32;
+        let checks = [
+            (perm::is_readable(permission), Blocker::BrokerNotReadable),
+            (group.consume_enable, Blocker::ConsumeDisabled),
+            (topic.is_readable(), Blocker::TopicNotReadable),
+            (record.queue_id < topic.read_queue_nums, Blocker::QueueNotReadable),
+            (group.consume_broadcast_enable || !membership.is_broadcasting, Blocker::BroadcastDisabled),
+            (tables.may_read(self.group, name), Blocker::Forbidden),
+        ];
+        checks.into_iter().find(|(is_allowed, _)| !is_allowed).map(|(_, by)| Verdict::Blocked { by })
+    }
+}
+
+fn is_dead_letter(copy: &Record) -> bool {
+    names::group_of_dlq_topic(&copy.stored_in).is_some()
+}
+
+fn unknown(reason: Uncertainty) -> Verdict {
+    Verdict::Unknown { reason }
+}

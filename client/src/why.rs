@@ -1,0 +1,247 @@
+//! The answers of [`Admin::why_at`](crate::Admin::why_at) in English, and the commands that help next.
+//!
+//! The wording may change between releases. It contains text from clients, which callers must escape.
+
+use protocol::command::why::{
+    Blocker, Gap, GroupAnswer, Loss, MESSAGES_MAX, MemberSubscription, MessageAnswer, MessageState, Retry,
+    Uncertainty, Verdict, WhyResponse,
+};
+
+/// Formats a time in milliseconds since the epoch.
+pub type FormatTime<'a> = &'a dyn Fn(i64) -> String;
+
+const UNRECOGNIZED: &str = "the broker runs a newer build, whose answer this one cannot read";
+
+/// A short label for a message's state, and the details.
+pub fn describe_state(state: &MessageState, time: FormatTime<'_>) -> (&'static str, String) {
+    match state {
+        MessageState::Stored { queue_id, queue_offset } => {
+            ("stored", format!("queue {queue_id}, offset {queue_offset}"))
+        }
+        MessageState::Delayed { due_ms, level } => {
+            let level = level.map(|level| format!(" (delay level {level})")).unwrap_or_default();
+            ("delayed", format!("no group can see it until {}{level}", time(*due_ms)))
+        }
+        MessageState::Recalled => ("recalled", "it was cancelled before its delivery time".to_owned()),
+        MessageState::Half { producer_group, checks, checks_max } => (
+            "half message",
+            format!(
+                "producer group {producer_group} has neither committed it nor rolled it back; {checks} of \
+                 {checks_max} check-backs have reached a producer"
+            ),
+        ),
+        MessageState::RolledBack => ("rolled back", "its transaction ended without a commit".to_owned()),
+        MessageState::Discarded { checks } => {
+            ("discarded", format!("its transaction was still open after {}", plural(*checks, "check-back")))
+        }
+        MessageState::TopicDeleted => ("topic deleted", "the message was deleted with its topic".to_owned()),
+        MessageState::Expired => {
+            ("expired", "retention has deleted it; only retries or dead letters remain".to_owned())
+        }
+        MessageState::Unknown { reason } => ("unknown", uncertainty(*reason).to_owned()),
+        MessageState::Unrecognized => ("unknown", UNRECOGNIZED.to_owned()),
+    }
+}
+
+/// A short label for a group's answer, and the details.
+pub fn describe_answer(answer: &GroupAnswer, time: FormatTime<'_>) -> (&'static str, String) {
+    let it = answer.retry.map_or_else(|| "it".to_owned(), retry);
+    let at = answer.consumer_offset.map(|offset| format!(" (now at offset {offset})")).unwrap_or_default();
+    match &answer.verdict {
+        Verdict::Passed { is_filter_known: true } => {
+            ("passed", format!("the group has moved past {it}{at}, and no retry is pending"))
+        }
+        Verdict::Passed { is_filter_known: false } => (
+            "passed",
+            format!(
+                "the group has moved past {it}{at}; whether it was filtered out is unknown, because no \
+                 online member has registered a filter for the topic"
+            ),
+        ),
+        Verdict::Acknowledged => ("acknowledged", format!("a member popped and acknowledged {it}")),
+        Verdict::NotReached { is_pulled: true, behind } => (
+            "in progress",
+            format!("a member has pulled {it}, but not committed past it; {}", ahead(*behind, "it")),
+        ),
+        Verdict::NotReached { behind, .. } => {
+            ("not reached", format!("{}; {}", ahead(*behind, &it), members(answer.members)))
+        }
+        Verdict::Locked { behind, client_id } => (
+            "queue locked",
+            format!("member {client_id} holds the queue to consume in order; {}", ahead(*behind, &it)),
+        ),
+        Verdict::FilteredByTag { expression } => {
+            ("filtered by tag", format!("the group's current subscription is {expression}"))
+        }
+        Verdict::FilteredBySql { expression } => {
+            ("filtered by SQL92", format!("the group's latest expression is {expression}"))
+        }
+        Verdict::Skipped { at_ms, by } => {
+            let by = by.as_ref().map(|by| format!(" from {by}")).unwrap_or_default();
+            ("skipped", format!("an offset reset{by} moved the group past {it} at {}", time(*at_ms)))
+        }
+        Verdict::Invisible { until_ms } => {
+            ("popped", format!("{it} is unacknowledged, and invisible until {}", time(*until_ms)))
+        }
+        Verdict::RetryScheduled { due_ms } => {
+            ("waiting for a retry", format!("a member sent it back; {it} is due at {}", time(*due_ms)))
+        }
+        Verdict::DeadLetter { at_ms, retries } => {
+            let noun = if *retries == 1 { "retry" } else { "retries" };
+            ("dead letter", format!("the group gave up on it at {}, after {retries} {noun}", time(*at_ms)))
+        }
+        Verdict::Blocked { by } => ("blocked", blocker(*by).to_owned()),
+        Verdict::SubscriptionsDiffer { examples } => {
+            let examples: Vec<_> = examples.iter().map(subscription).collect();
+            ("subscriptions differ", format!("such a group loses messages; {}", examples.join("; ")))
+        }
+        Verdict::NotSubscribed => ("not subscribed", "its members do not subscribe to the topic".to_owned()),
+        Verdict::NoSuchGroup => ("no such group", "this broker group has no group of that name".to_owned()),
+        Verdict::DeletedUnread => {
+            ("deleted unread", format!("retention deleted {it} before the group got there"))
+        }
+        Verdict::Unknown { reason } => ("unknown", uncertainty(*reason).to_owned()),
+        Verdict::Unrecognized => ("unknown", UNRECOGNIZED.to_owned()),
+    }
+}
+
+/// The reason why a search may have missed messages.
+pub fn describe_gap(gap: Gap) -> String {
+    match gap {
+        Gap::MoreMessages => return format!("more messages match; these are the newest {MESSAGES_MAX}"),
+        Gap::SearchLimit => {
+            "the search stopped before the start of the log; name a topic and a group to narrow it"
+        }
+        Gap::Damaged => "a record that may match is damaged; try again once it has been repaired",
+        Gap::Expired => "the id points before the start of the log, so retention has deleted the message",
+        Gap::ShortLog => "the leader lacks old messages that another node still has",
+        Gap::Unrecognized => UNRECOGNIZED,
+    }
+    .to_owned()
+}
+
+/// What retention did to a group.
+pub fn describe_loss(Loss { group, count }: &Loss) -> String {
+    format!("retention has deleted {} of the topic that {group} had not read", plural(*count, "message"))
+}
+
+/// Whether the search covered the whole log, so that a message it did not find is not there.
+pub fn is_conclusive(response: &WhyResponse) -> bool {
+    response.gaps.iter().all(|gap| *gap == Gap::Expired)
+}
+
+/// The arguments of a `trireme admin` command that helps with a message that has not reached its topic.
+pub fn next_for_state(message: &MessageAnswer) -> Option<Vec<String>> {
+    Some(match &message.state {
+        MessageState::Half { producer_group, .. } => {
+            words(&["producerConnection", "-g", producer_group, "-t", &message.topic])
+        }
+        MessageState::Discarded { .. } => words(&["queryMsgById", "-i", &message.offset_msg_id]),
+        _ => return None,
+    })
+}
+
+/// The arguments of a `trireme admin` command that helps with a group's answer.
+pub fn next_for_answer(message: &MessageAnswer, answer: &GroupAnswer) -> Option<Vec<String>> {
+    let (topic, group) = (message.topic.as_str(), answer.group.as_str());
+    let is_online = answer.members.is_some_and(|members| members > 0);
+    Some(match &answer.verdict {
+        Verdict::NotReached { is_pulled: true, .. } | Verdict::SubscriptionsDiffer { .. } => {
+            words(&["consumerStatus", "-g", group])
+        }
+        Verdict::NotReached { .. } => words(&["consumerProgress", "-g", group]),
+        Verdict::Locked { client_id, .. } => words(&["consumerStatus", "-g", group, "-i", client_id]),
+        Verdict::FilteredByTag { .. } | Verdict::FilteredBySql { .. } | Verdict::NotSubscribed
+            if is_online =>
+        {
+            words(&["consumerConnection", "-g", group])
+        }
+        Verdict::Skipped { .. } if answer.retry.is_none() => {
+            words(&["resetOffsetByTime", "-g", group, "-t", topic, "-s", &message.stored_ms.to_string()])
+        }
+        Verdict::DeadLetter { .. } => words(&["deadLetters", "resend", "-g", group, "--id", &message.msg_id]),
+        Verdict::Blocked { by: Blocker::TopicNotReadable | Blocker::QueueNotReadable } => {
+            words(&["topicRoute", "-t", topic])
+        }
+        Verdict::Blocked { by: Blocker::ConsumeDisabled | Blocker::BroadcastDisabled } => {
+            words(&["getConsumerConfig", "-g", group])
+        }
+        Verdict::NoSuchGroup => words(&["consumerProgress"]),
+        Verdict::Unknown { reason: Uncertainty::IncompleteSearch } => {
+            words(&["why", &message.msg_id, "-t", topic, "-g", group])
+        }
+        _ => return None,
+    })
+}
+
+fn words(words: &[&str]) -> Vec<String> {
+    words.iter().map(|word| (*word).to_owned()).collect()
+}
+
+fn plural(count: impl Into<i128>, noun: &str) -> String {
+    let count = count.into();
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+fn retry(Retry { attempt, attempts_max }: Retry) -> String {
+    match attempts_max {
+        _ if attempt <= 0 => "its redelivery".to_owned(),
+        Some(max) => format!("retry {attempt} of {max}"),
+        None => format!("retry {attempt}"),
+    }
+}
+
+fn ahead(behind: i64, it: &str) -> String {
+    match behind {
+        0 => format!("{it} is next in its queue"),
+        _ => format!("the group is {} behind {it}", plural(behind, "message")),
+    }
+}
+
+fn members(members: Option<usize>) -> String {
+    match members {
+        None => "it is not known yet whether a member is online".to_owned(),
+        Some(0) => "no member is online".to_owned(),
+        Some(1) => "1 member is online".to_owned(),
+        Some(members) => format!("{members} members are online"),
+    }
+}
+
+fn subscription(MemberSubscription { client_id, expression }: &MemberSubscription) -> String {
+    match expression {
+        Some(expression) => format!("{client_id} subscribes to {expression}"),
+        None => format!("{client_id} does not subscribe to the topic"),
+    }
+}
+
+fn blocker(blocker: Blocker) -> &'static str {
+    match blocker {
+        Blocker::BrokerNotReadable => "the broker's brokerPermission does not allow reading",
+        Blocker::TopicNotReadable => "the topic's permission does not allow reading",
+        Blocker::QueueNotReadable => "no consumer reads its queue; raise the topic's readQueueNums",
+        Blocker::ConsumeDisabled => "consumption is disabled for the group (consumeEnable)",
+        Blocker::BroadcastDisabled => "the group broadcasts, which is disabled (consumeBroadcastEnable)",
+        Blocker::Forbidden => "the group is forbidden to read the topic",
+        Blocker::InvalidFilter => "the group's SQL92 expression is invalid, or enablePropertyFilter is off",
+        Blocker::Unrecognized => UNRECOGNIZED,
+    }
+}
+
+fn uncertainty(reason: Uncertainty) -> &'static str {
+    match reason {
+        Uncertainty::Broadcasting => "the group broadcasts, so its offsets are on the clients",
+        Uncertainty::NoOffset => {
+            "the group has no offset in the topic and no known subscription; it has never read the topic, \
+             or it broadcasts"
+        }
+        Uncertainty::NoUniqueKey => {
+            "the group has moved past it, but its retries cannot be found because it has no unique key"
+        }
+        Uncertainty::IncompleteSearch => "the search did not cover all of its records",
+        Uncertainty::Expired => "retention has deleted the record that would tell",
+        Uncertainty::Undelivered => {
+            "it left a system queue without arriving in its topic; see the broker's log"
+        }
+        Uncertainty::Unrecognized => UNRECOGNIZED,
+    }
+}
