@@ -3,9 +3,10 @@
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd as _;
 
 use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::unix::pipe;
 
 /// Writes a line to standard output.
 pub(crate) fn print_line(text: &str) -> io::Result<()> {
@@ -24,12 +25,14 @@ pub(crate) fn print_bytes(bytes: &[u8]) -> io::Result<()> {
 
 /// Waits until standard output is a pipe without a reader, which otherwise only the next write would reveal.
 pub(crate) async fn output_closed() {
-    if let Ok(output) = AsyncFd::with_interest(io::stdout(), Interest::ERROR)
+    // The checked constructor would make standard output nonblocking.
+    if let Ok(output) =
+        io::stdout().as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked)
         && output.ready(Interest::ERROR).await.is_ok()
     {
         return;
     }
-    std::future::pending().await // a regular file cannot be polled
+    std::future::pending::<()>().await; // a regular file cannot be polled
 }
 
 /// Escapes all control characters but tabs, so that the text stays on one line even in a pipe.
@@ -59,6 +62,15 @@ fn escape(text: &str) -> String {
         }
     }
     escaped
+}
+
+/// Quotes `text` as one shell word. Clients choose these names, so they are untrusted.
+pub(crate) fn shell_quote(text: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.:/".contains(&byte);
+    if !text.is_empty() && text.bytes().all(is_plain) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

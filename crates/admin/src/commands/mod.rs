@@ -43,6 +43,7 @@ mod trace;
 mod track;
 mod update_topic;
 mod upgrade;
+mod why;
 mod write_perm;
 
 use clap::{ArgMatches, Command, FromArgMatches};
@@ -132,6 +133,7 @@ commands! {
         consume_message::ConsumeMessage,
         consume_message::PrintMsg,
         consume_message::PrintMsgByQueue,
+        why::Why,
         query_msg::QueryMsgById,
         query_msg::QueryMsgByKey,
         query_msg::QueryMsgByUniqueKey,

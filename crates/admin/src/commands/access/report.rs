@@ -13,6 +13,7 @@ use crate::command::AdminCommand;
 use crate::commands::leader::{NodeSelector, post, query_all};
 use crate::context::Context;
 use crate::report::{Report, Table};
+use crate::terminal::shell_quote;
 use crate::time;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -273,15 +274,6 @@ async fn commands(
 /// Formats `text` as a single-line shell comment, regardless of what a client put in it.
 fn comment(text: &str) -> String {
     format!("# {}", text.replace(char::is_control, " "))
-}
-
-/// Quotes `text` as one shell word. Clients choose these names, so they are untrusted.
-fn shell_quote(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.:/".contains(&byte);
-    if !text.is_empty() && text.bytes().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

@@ -1,0 +1,147 @@
+//! `why`, which tells what became of a message in each consumer group.
+
+mod report;
+
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, bail};
+use client::protocol::command::why::{WhyRequest, WhyResponse};
+use client::protocol::route::BrokerData;
+use client::protocol::{ResponseCode, names};
+use client::{Admin, ClientError};
+use futures_util::future::join_all;
+
+use self::report::{Answers, Outcome};
+use crate::command::AdminCommand;
+use crate::context::Context;
+use crate::report::Report;
+
+/// How often a broker group is asked again while it has no leader.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Options of `why`.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("subject").required(true))]
+pub(crate) struct Why {
+    /// Message id, as a send result shows it, or an offset message id
+    #[arg(value_name = "ID", group = "subject", value_parser = parse_id)]
+    id: Option<String>,
+    /// Search by message key instead
+    #[arg(short = 'k', long = "key", value_name = "KEY", group = "subject", value_parser = parse_key)]
+    key: Option<String>,
+    /// Search only this topic; by default, every topic that you may read
+    #[arg(short = 't', long = "topic", value_name = "TOPIC")]
+    topic: Option<String>,
+    /// Report only this consumer group; by default, every group that consumes the topic
+    #[arg(short = 'g', long = "group", value_name = "GROUP")]
+    group: Option<String>,
+    /// Ask only the broker group of this node, as host:port
+    #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
+    broker: Option<String>,
+}
+
+fn parse_id(id: &str) -> anyhow::Result<String> {
+    WhyRequest { id: Some(id.to_owned()), ..WhyRequest::default() }.subject()?;
+    Ok(id.to_owned())
+}
+
+fn parse_key(key: &str) -> anyhow::Result<String> {
+    WhyRequest { key: Some(key.to_owned()), ..WhyRequest::default() }.subject()?;
+    Ok(key.to_owned())
+}
+
+impl AdminCommand for Why {
+    const NAME: &'static str = "why";
+    const ABOUT: &'static str = "Explain why a message was or was not consumed";
+    const EXAMPLES: &'static [&'static str] = &[
+        "7F00000100002A9F18B4AAC2049C0000",
+        "7F00000100002A9F18B4AAC2049C0000 -t TopicTest -g my_consumers",
+        "-k order-1 --json",
+    ];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let request = WhyRequest { id: self.id, key: self.key, topic: self.topic, group: self.group };
+        request.subject()?;
+        let admin = context.admin().await?;
+        let groups = match self.broker {
+            Some(addr) => vec![(addr.clone(), vec![addr])],
+            None => broker_groups(admin).await?,
+        };
+        let results = join_all(groups.iter().map(|(name, addrs)| ask(context, name, addrs, &request))).await;
+        let mut answers = Answers::default();
+        for ((name, _), result) in groups.into_iter().zip(results) {
+            match result {
+                Ok(response) => answers.responses.push(response),
+                Err(error) => answers.unanswered.push((name, format!("{error:#}"))),
+            }
+        }
+        let failure = match answers.outcome() {
+            Outcome::Found => return Ok(answers.report()),
+            Outcome::NotFound if request.id.is_some() => "no message has this id; to search by key, use -k",
+            Outcome::NotFound => "no message has this key",
+            Outcome::Unknown => "the search was incomplete, so the message may still exist",
+        };
+        context.print(&answers.report())?;
+        bail!(failure)
+    }
+}
+
+/// The name of each registered broker group, and its nodes with the leader first.
+async fn broker_groups(admin: &Admin) -> anyhow::Result<Vec<(String, Vec<String>)>> {
+    let groups = admin.cluster_info().await?.broker_addr_table.into_iter();
+    let groups = groups.filter(|(name, _)| names::first_name(name).is_none());
+    let groups: Vec<_> =
+        groups.map(|(name, group)| (name, group.broker_addrs.into_values().collect())).collect();
+    if groups.is_empty() {
+        bail!("no broker is registered with the name server");
+    }
+    Ok(groups)
+}
+
+/// Asks the nodes of one broker group in turn, until one has an answer or the timeout has passed. Followers
+/// forward the request, so this works before the name server knows of a new leader.
+async fn ask(
+    context: &Context,
+    name: &str,
+    addrs: &[String],
+    request: &WhyRequest,
+) -> anyhow::Result<WhyResponse> {
+    let admin = context.admin().await?;
+    let deadline = context.monotonic() + admin.config().call_timeout;
+    let (mut addrs, mut has_route) = (addrs.to_vec(), false);
+    loop {
+        let mut errors = Vec::new();
+        for addr in &addrs {
+            match admin.why_at(addr, request).await {
+                Ok(response) => return Ok(response),
+                Err(error) if is_final(&error) => return Err(error.into()),
+                Err(error) => errors.push(error),
+            }
+        }
+        let is_old = |error: &ClientError| error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED);
+        let is_electing = |error: &ClientError| error.code() == Some(ResponseCode::SERVICE_NOT_AVAILABLE);
+        if errors.iter().any(is_old) && !errors.iter().any(is_electing) {
+            bail!("it runs a build that does not support this command; queryMsgById gives a shorter answer");
+        }
+        if !std::mem::replace(&mut has_route, true) {
+            addrs.extend(group_address(admin, name).await.filter(|addr| !addrs.contains(addr)));
+        } else if context.monotonic() >= deadline {
+            // A node's own refusal says more than the failure to reach another.
+            let error = errors.into_iter().max_by_key(|error| error.code().is_some());
+            return Err(anyhow!(error.context("it has no registered node")?));
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+fn is_final(error: &ClientError) -> bool {
+    matches!(error.code(), Some(ResponseCode::NO_PERMISSION | ResponseCode::INVALID_PARAMETER))
+}
+
+/// The address that clients use for a broker group, for callers that cannot reach its nodes directly.
+async fn group_address(admin: &Admin, name: &str) -> Option<String> {
+    // Every broker group has a topic named after it.
+    let route = admin.topic_route(name).await.ok()?;
+    let group = route.broker_datas.iter().find(|group| group.broker_name == name);
+    group.and_then(BrokerData::leader_addr).map(str::to_owned)
+}
