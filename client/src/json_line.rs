@@ -121,11 +121,17 @@ impl ReceivedMessage {
             line["bodyError"] = error.as_str().into();
         }
         match std::str::from_utf8(&self.body) {
-            Ok(text) if !text.contains('\0') => line["body"] = text.into(),
+            Ok(text) if is_text(text) => line["body"] = text.into(),
             _ => line["bodyBase64"] = BASE64.encode(&self.body).into(),
         }
         line.to_string()
     }
+}
+
+/// Whether valid UTF-8 is meant as text. Escaping control characters would make a line up to six times as long.
+fn is_text(body: &str) -> bool {
+    let escapes = body.bytes().filter(|byte| *byte < b' ' && !byte.is_ascii_whitespace()).count();
+    !body.contains('\0') && escapes <= body.len() / 8
 }
 
 impl Message {

@@ -91,7 +91,7 @@ async fn list_groups(admin: &Admin) -> anyhow::Result<Report> {
             .topic_stats(topic)
             .await
             .with_context(|| format!("failed to count the letters of {group}"))?;
-        let queues = || stats.offset_table.iter().map(|(_, queue)| queue);
+        let queues = || stats.offset_table.values();
         let count: i64 = queues().map(|queue| queue.max_offset - queue.min_offset).sum();
         let newest_ms = queues().map(|queue| queue.last_update_timestamp).max().unwrap_or(0);
         if count > 0 {
@@ -184,7 +184,9 @@ impl DeadLetters {
             }
             _ => anyhow!("{summary}; stopped early: {error}"),
         })?;
-        problems.iter().for_each(|problem| terminal::print_error(problem));
+        for problem in &problems {
+            terminal::print_error(problem);
+        }
         ensure!(failed + unknown == 0, "{summary}");
         terminal::print_error(&summary);
         Ok(Report::Empty)

@@ -78,7 +78,7 @@ impl Selection {
                     match browsed.message {
                         Ok(message) => messages.push(message),
                         Err(error) => {
-                            problems.push(format!("failed to read offset {offset} of {queue}: {error}"))
+                            problems.push(format!("failed to read offset {offset} of {queue}: {error}"));
                         }
                     }
                 }
