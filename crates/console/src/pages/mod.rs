@@ -1,11 +1,19 @@
 //! The pages, each with its actions. `routes.rs` maps paths to them.
 
+pub mod access;
+pub mod clients;
 pub mod configuration;
+pub mod dead_letters;
+pub mod groups;
+pub mod messages;
 pub mod node;
 pub mod overview;
 pub mod timeline;
+pub mod topics;
+pub mod why;
 
 mod charts;
 mod events;
+mod listing;
 mod node_state;
 mod verdict;

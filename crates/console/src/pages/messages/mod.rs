@@ -1,0 +1,222 @@
+//! The messages page: browse or search a topic, or look up a message by key or id.
+
+mod content;
+pub mod detail;
+pub mod listing;
+
+use client::{BrowseOrder, TimeRange};
+use maud::{Markup, html};
+use protocol::command::catalog::ListTopics;
+
+use self::content::{ReadAccess, is_holding_topic};
+use self::listing::{Listing, Row};
+use crate::context::{Context, NODE};
+use crate::page::{Page, PageError};
+use crate::ui::format;
+use crate::ui::widgets::{self, command, empty, user_text};
+
+/// The number of topics that the topic field suggests.
+const SUGGESTIONS_MAX: i32 = 200;
+/// The number of those that the page without a topic links to.
+const LINKS_MAX: usize = 12;
+/// The most messages that the broker returns for one key.
+const KEY_MESSAGES_MAX: usize = 64;
+
+pub async fn page(cx: &Context) -> Result<Page, PageError> {
+    let topic = cx.param("topic");
+    let results = match (cx.param("id"), topic) {
+        (Some(id), _) => {
+            let mut found = cx.admin().stored_messages_by_id_at(NODE, topic, id).await?;
+            if found.is_empty() && topic.is_some() {
+                // The offset id of a delayed or transactional send points into a holding topic.
+                found = cx.admin().stored_messages_by_id_at(NODE, None, id).await?;
+            }
+            match found.as_slice() {
+                [] => Ok(unknown_id(cx, id)),
+                [message] => return Ok(detail::page(cx, message)),
+                copies => Ok(table(cx, &Listing::of(cx, copies))),
+            }
+        }
+        (None, Some(topic)) => match cx.param("key") {
+            Some(key) => by_key(cx, topic, key).await,
+            None => browse(cx, topic).await,
+        },
+        (None, None) => Ok(html! {}),
+    };
+    let topics = suggestions(cx).await;
+    let results = match results {
+        Ok(_) if topic.is_none() && cx.param("id").is_none() => choose_topic(cx, &topics),
+        Ok(results) => results,
+        // Keep the form, so that the visitor can correct it.
+        Err(error) => {
+            let page = error.into_page(cx.lang, false);
+            return Ok(Page { body: html! { (page.body) (form(cx, &topics)) }, ..page });
+        }
+    };
+    let title = cx.lang.pick("Messages", "消息");
+    let body = html! {
+        div.heading {
+            h1 { (title) }
+            @if let Some(topic) = topic { a href=(format::url("topics", &[("name", topic)])) { (user_text(topic)) } }
+        }
+        (form(cx, &topics))
+        section.panel aria-label=(cx.lang.pick("Results", "结果")) { (results) }
+    };
+    Ok(Page::new(title, body))
+}
+
+/// Some topics that have messages. The page works without them.
+async fn suggestions(cx: &Context) -> Vec<String> {
+    let query = ListTopics { only_non_empty: true, limit: SUGGESTIONS_MAX, ..ListTopics::default() };
+    let topics = cx.admin().list_topics_at(NODE, &query).await.map(|page| page.topics).unwrap_or_default();
+    topics.into_iter().map(|topic| topic.name).collect()
+}
+
+fn form(cx: &Context, topics: &[String]) -> Markup {
+    let lang = cx.lang;
+    let has_range = ["from", "to", "queue", "offset"].iter().any(|name| cx.param(name).is_some());
+    let is_oldest = listing::order(cx) == BrowseOrder::OldestFirst;
+    html! {
+        form.panel method="get" action="messages" role="search" {
+            div.fields {
+                label.wide { (lang.pick("Topic", "主题")) input name="topic" value=[cx.param("topic")] list="topics" autocomplete="off"; }
+                datalist #topics { @for topic in topics { option value=(topic) {} } }
+                label.wide { (lang.pick("Text in body or properties", "消息体或属性中的文本")) input name="q" value=[cx.param("q")]; }
+                label { (lang.pick("Key", "键")) input name="key" value=[cx.param("key")]; }
+                label { (lang.pick("Message id", "消息 ID")) input name="id" value=[cx.param("id")]; }
+                button.primary { (lang.pick("Find", "查询")) }
+            }
+            details open[has_range || is_oldest] {
+                summary { (lang.pick("Time, queue and order", "时间、队列和顺序")) }
+                div.fields {
+                    label.time { (lang.pick("From", "开始时间")) input type="datetime-local" step="1" name="from" value=[cx.param("from")]; }
+                    label.time { (lang.pick("To", "结束时间")) input type="datetime-local" step="1" name="to" value=[cx.param("to")]; }
+                    label { (lang.pick("Queue", "队列")) input type="number" min="0" name="queue" value=[cx.param("queue")]; }
+                    label { (lang.pick("Start at offset", "起始位点")) input type="number" min="0" name="offset" value=[cx.param("offset")]; }
+                    label { (lang.pick("Order", "顺序")) select name="order" {
+                        option value="" { (lang.pick("Newest first", "最新的在前")) }
+                        option value="oldest" selected[is_oldest] { (lang.pick("Oldest first", "最早的在前")) }
+                    } }
+                }
+            }
+        }
+    }
+}
+
+fn choose_topic(cx: &Context, topics: &[String]) -> Markup {
+    let hint = html! {
+        @if topics.is_empty() {
+            p { (cx.lang.pick("Enter a topic or an id above. To send some messages:", "请在上方输入主题或消息 ID。发送消息：")) }
+            (command(&["produce", "-t", "TopicTest"]))
+        }
+        @for topic in topics.iter().take(LINKS_MAX) {
+            a.button.choice href=(format::url("messages", &[("topic", topic)])) { (user_text(topic)) }
+        }
+    };
+    empty(cx.lang.pick("Choose a topic", "请选择主题"), hint)
+}
+
+fn unknown_id(cx: &Context, id: &str) -> Markup {
+    let lang = cx.lang;
+    let hint = html! {
+        @if cx.param("topic").is_none() {
+            (lang.pick("Without a topic, only offset message ids are found here. ", "未指定主题时，此处只能按位点消息 ID 查询。"))
+        }
+        a href=(format::url("why", &[("id", id)])) { (lang.pick("Look for it in all topics", "在所有主题中查找")) }
+    };
+    empty(lang.pick("No message with this id", "没有此 ID 的消息"), hint)
+}
+
+/// Checks that the visitor may search a topic, since even a hit reveals content. In a holding topic, a user's
+/// permissions are checked for each message instead.
+fn may_search(cx: &Context, topic: &str) -> Result<(), PageError> {
+    if is_holding_topic(topic) && cx.user().is_some() { Ok(()) } else { cx.may_read(topic) }
+}
+
+async fn by_key(cx: &Context, topic: &str, key: &str) -> Result<Markup, PageError> {
+    may_search(cx, topic)?;
+    let (lang, times, queue_id) = (cx.lang, listing::times(cx)?, cx.number::<i32>("queue")?);
+    let mut messages = cx.admin().stored_messages_by_key_at(NODE, topic, key, times).await?;
+    if messages.is_empty() {
+        cx.admin().queue_ranges_at(NODE, topic, TimeRange::ALL).await?; // names a topic that does not exist
+    }
+    if cx.param("q").is_some() || cx.param("offset").is_some() {
+        return Err(PageError::Invalid(tr!(
+            lang,
+            "A key cannot be combined with a text or an offset.",
+            "键不能与文本或位点同时使用。"
+        )));
+    }
+    let (is_cut, mut access) = (messages.len() >= KEY_MESSAGES_MAX, ReadAccess::new(cx));
+    messages.retain(|message| {
+        access.allows(message) && queue_id.is_none_or(|id| id == message.head.queue.queue_id)
+    });
+    if listing::order(cx) == BrowseOrder::OldestFirst {
+        messages.reverse();
+    }
+    Ok(html! {
+        @if messages.is_empty() {
+            (empty(lang.pick("No message with this key", "没有此键的消息"), lang.pick("A key must match exactly.", "键必须完全一致。")))
+        } @else {
+            (table(cx, &Listing::of(cx, &messages)))
+            @if is_cut {
+                p.muted { (tr!(
+                    lang,
+                    "These are the newest {KEY_MESSAGES_MAX}. Set an end time to see earlier ones.",
+                    "仅显示最新的 {KEY_MESSAGES_MAX} 条。设置结束时间可查看更早的消息。"
+                )) }
+            }
+        }
+        (command(&["queryMsgByKey", "-t", topic, "-k", key]))
+    })
+}
+
+async fn browse(cx: &Context, topic: &str) -> Result<Markup, PageError> {
+    let (lang, search) = (cx.lang, cx.param("q"));
+    if search.is_some() {
+        may_search(cx, topic)?;
+    }
+    let listing = Listing::read(cx, topic, search).await?;
+    if listing.total == 0 {
+        let hint = html! {
+            p { (lang.pick("Widen the selection, or send some:", "请扩大查询范围，或发送消息：")) }
+            (command(&["produce", "-t", topic]))
+        };
+        return Ok(empty(lang.pick("No messages", "没有消息"), hint));
+    }
+    Ok(html! {
+        @if listing.rows.is_empty() && search.is_some() {
+            (listing.notices(cx))
+            @let title = if listing.is_last() { lang.pick("No match", "没有匹配的消息") } else { lang.pick("No match so far", "暂未找到匹配的消息") };
+            (empty(title, lang.pick("The search is case-sensitive.", "搜索区分大小写。")))
+        } @else {
+            (table(cx, &listing))
+        }
+        (listing.pager(cx, search.is_some()))
+        (command(&["tail", "-t", topic]))
+    })
+}
+
+fn table(cx: &Context, listing: &Listing) -> Markup {
+    let columns = cx.lang.pick(
+        ["Message id", "Stored", ">Queue", ">Offset", "Tag", "Keys", "Body", ">Size"],
+        ["消息 ID", "存储时间", ">队列", ">位点", "标签", "键", "消息体", ">大小"],
+    );
+    let row = |row: &Row| {
+        let (tag, keys) = row.content.as_ref().map_or(("", ""), |content| (&content.tag, &content.keys));
+        html! { tr {
+            th scope="row" { (row.link()) }
+            td { (cx.time(row.store_ms)) }
+            td.num { (row.queue_id) }
+            td.num { (format::count(row.queue_offset)) }
+            td { span.clip.short { (user_text(tag)) } }
+            td { span.clip.short { (user_text(keys)) } }
+            td { (row.preview(cx)) }
+            td.num { (format::bytes(row.stored_bytes as u64)) }
+        } }
+    };
+    html! {
+        (listing.notices(cx))
+        (widgets::table(cx.lang.pick("Messages", "消息"), &columns, html! { @for one in &listing.rows { (row(one)) } }))
+    }
+}
