@@ -46,6 +46,17 @@ fn is_internal(group: &str) -> bool {
     names::is_system_group(group) || names::SYSTEM_GROUPS.contains(&group)
 }
 
+/// Sums the lag of all groups but the internal ones. It reads only memory, and yields after each group.
+pub async fn total_lag(node: &Node) -> u64 {
+    let names: Vec<_> = node.group.tables().groups().map(|group| group.name.clone()).collect();
+    let mut total = 0_u64;
+    for name in names.iter().filter(|name| !is_internal(name)) {
+        total = total.saturating_add_signed(lag_messages(node, name).unwrap_or(0));
+        tokio::task::yield_now().await;
+    }
+    total
+}
+
 fn lag_messages(node: &Node, group: &str) -> Option<i64> {
     let topics = backlog::topics_of(node, group);
     let queues = topics.iter().flat_map(|topic| backlog::backlogs(node, group, topic));

@@ -22,3 +22,5 @@ pub mod shares;
 mod topics;
 mod viewer;
 mod window;
+
+pub use groups::total_lag;
