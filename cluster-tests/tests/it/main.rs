@@ -10,6 +10,7 @@ mod access;
 mod catch_up;
 mod client_registry;
 mod compatibility;
+mod console;
 mod damage;
 mod delay;
 mod drain;
