@@ -25,6 +25,7 @@ mod hang;
 mod haproxy;
 mod kill;
 mod manual;
+mod message_tools;
 mod mixed;
 mod namesrv;
 mod offsets;
