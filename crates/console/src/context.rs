@@ -116,13 +116,23 @@ impl Context {
 
     /// The index of the first row of the requested page of a list.
     pub fn first_row(&self) -> Result<usize, PageError> {
-        Ok(self.number::<u32>("page")?.unwrap_or(1).saturating_sub(1) as usize * PAGE_SIZE)
+        self.first_row_of("page")
+    }
+
+    /// Like [`Self::first_row`], for one of several lists. The parameter `name` holds its page number.
+    pub fn first_row_of(&self, name: &str) -> Result<usize, PageError> {
+        Ok(self.number::<u32>(name)?.unwrap_or(1).saturating_sub(1) as usize * PAGE_SIZE)
     }
 
     /// The position within a list of `total` rows, with links to the adjacent pages.
     pub fn pager(&self, total: usize) -> Markup {
-        let first = self.first_row().unwrap_or(0);
-        let link = |page: usize| self.url_with(&[("page", &page.to_string())]);
+        self.pager_of("page", total)
+    }
+
+    /// Like [`Self::pager`], for the list of [`Self::first_row_of`].
+    pub fn pager_of(&self, name: &str, total: usize) -> Markup {
+        let first = self.first_row_of(name).unwrap_or(0);
+        let link = |page: usize| self.url_with(&[(name, &page.to_string())]);
         let (page, pages) = (first / PAGE_SIZE + 1, total.div_ceil(PAGE_SIZE).max(1));
         let [from, to, total] =
             [total.min(first + 1), total.min(first + PAGE_SIZE), total].map(format::count);

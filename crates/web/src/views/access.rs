@@ -1,5 +1,6 @@
 //! `GET /access`: the requests that a node denies, or would deny.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use platform::Net;
@@ -52,6 +53,30 @@ pub struct Denial {
     pub first_ms: u64,
     /// The time of the last one.
     pub last_ms: u64,
+}
+
+impl Denial {
+    /// The actions and the resource, such as `Sub|Get Topic:orders`.
+    pub fn request(&self) -> String {
+        format!("{} {}", self.actions.join("|"), self.resource).trim().to_owned()
+    }
+
+    /// Merges the denials of several nodes into one per client and request, sorted by user and address.
+    pub fn merge(denials: impl IntoIterator<Item = Self>) -> Vec<Self> {
+        let mut merged: BTreeMap<_, Self> = BTreeMap::new();
+        for denial in denials {
+            let key = (denial.user.clone(), denial.addr.clone(), denial.client_id.clone(), denial.request());
+            match merged.get_mut(&key) {
+                Some(existing) => {
+                    existing.count = existing.count.saturating_add(denial.count);
+                    existing.first_ms = existing.first_ms.min(denial.first_ms);
+                    existing.last_ms = existing.last_ms.max(denial.last_ms);
+                }
+                None => drop(merged.insert(key, denial)),
+            }
+        }
+        merged.into_values().collect()
+    }
 }
 
 impl Access {
