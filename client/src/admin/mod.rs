@@ -119,7 +119,7 @@ impl Admin {
     /// # Errors
     /// Fails if the cluster is unknown, or a group has no leader within the call timeout.
     pub async fn leaders_of_cluster(&self, cluster: &str) -> Result<Vec<(String, String)>, ClientError> {
-        self.wait_for_leaders(async || {
+        self.wait_for_leaders(|| async {
             let info = self.cluster_info().await?;
             let groups = groups_of(&info, cluster)?;
             Ok(groups
@@ -157,7 +157,7 @@ impl Admin {
     /// # Errors
     /// Fails if the topic has no route, or a group has no leader within the call timeout.
     pub async fn leaders_of_topic(&self, topic: &str) -> Result<Vec<(String, String)>, ClientError> {
-        self.wait_for_leaders(async || {
+        self.wait_for_leaders(|| async {
             let route = self.topic_route(topic).await?;
             Ok(route
                 .broker_datas
@@ -169,9 +169,10 @@ impl Admin {
         .await
     }
 
-    async fn wait_for_leaders(
+    /// Does not take an `AsyncFn`, which would keep callers from spawning the future.
+    async fn wait_for_leaders<F: Future<Output = Result<Vec<(String, Option<String>)>, ClientError>>>(
         &self,
-        fetch: impl AsyncFn() -> Result<Vec<(String, Option<String>)>, ClientError>,
+        fetch: impl Fn() -> F,
     ) -> Result<Vec<(String, String)>, ClientError> {
         let start = self.core.now();
         loop {
