@@ -134,9 +134,13 @@ Ports (before --port-offset):
   n0     clients 30909, 30911   HTTP 30913   peers 30915
   n1     clients 30919, 30921   HTTP 30923   peers 30925
   n2     clients 30929, 30931   HTTP 30933   peers 30935
+  demo page                     HTTP 30907
 
 Point applications at the name server. Topic routes lead to the proxy, which keeps clients connected when a \
 node dies. A node that dies is restarted after three seconds. Ctrl-C stops everything.
+
+The demo page kills, pauses and restarts nodes, and shows the effect on a producer. Each node has a console at \
+/ui/ on its HTTP port.
 
 The directory holds conf/ (rewritten at every start), logs/, the data in n0/ to n2/, and up.json, which lists \
 the running processes and their addresses. The data is kept between runs.")]
@@ -175,6 +179,13 @@ pub(crate) struct UpArgs {
     /// and groupAddress
     #[arg(long)]
     pub direct: bool,
+    /// Address that the demo page listens on. The page can kill nodes, so beyond loopback its link contains a
+    /// secret
+    #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
+    pub demo_host: std::net::IpAddr,
+    /// Do not serve the demo page
+    #[arg(long, conflicts_with = "demo_host")]
+    pub no_demo: bool,
 }
 
 /// `trireme namesrv`.

@@ -9,6 +9,9 @@ const TIMEOUT_MS = 3000;
 /** Set while a form is being submitted, when neither a second click nor a refresh may interfere. */
 let isSubmitting = false;
 
+/** Numbers the requests, so that a slow response cannot undo a later one. */
+let latestRequest = 0;
+
 /**
  * Whether `next` is a new version of `current`, as opposed to a replacement for it.
  * @param {Node} current
@@ -57,14 +60,19 @@ function showOffline(isOffline) {
   document.body.classList.toggle("stale", isOffline);
 }
 
-/** Fetches this page again and applies it. An error page replaces the content too, since it explains itself. */
-async function refresh() {
+/**
+ * Fetches this page again and applies it. An error page replaces the content too, since it explains itself.
+ * @param {string} url
+ * @param {RequestInit} options
+ */
+async function refresh(url = location.href, options = {}) {
+  const request = ++latestRequest;
   try {
-    const response = await fetch(location.href, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const response = await fetch(url, { ...options, signal: AbortSignal.timeout(TIMEOUT_MS) });
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     const [current, next] = [document.getElementById("main"), page.getElementById("main")];
     showOffline(!next);
-    if (!current || !next || isSubmitting) return;
+    if (!current || !next || isSubmitting || request !== latestRequest) return;
     patch(current, next);
     document.title = page.title;
   } catch {
@@ -85,10 +93,23 @@ async function keepFresh(intervalMs) {
 
 document.addEventListener("submit", (event) => {
   if (!(event.target instanceof HTMLFormElement) || event.target.getAttribute("method") !== "post") return;
+  // A form with `data-in-place` leads back to this page, so focus and scroll position can stay.
+  if (event.target.hasAttribute("data-in-place")) {
+    event.preventDefault();
+    const fields = [...new FormData(event.target, event.submitter)].map(([name, value]) => [name, String(value)]);
+    void refresh(event.target.action, { method: "POST", body: new URLSearchParams(fields) });
+    return;
+  }
   if (isSubmitting) event.preventDefault();
   isSubmitting = true;
   // The page stays if the visitor cancels the navigation.
   setTimeout(() => (isSubmitting = false), TIMEOUT_MS);
+});
+
+// By the second click of a double click, such a form's button may already do the opposite.
+document.addEventListener("click", (event) => {
+  const isInPlace = event.target instanceof Element && event.target.closest("form[data-in-place]");
+  if (isInPlace && event.detail > 1) event.preventDefault();
 });
 
 // A checkbox with `data-select-all` checks all others in its form.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{ChildStdin, Command};
 
+use super::control::ProcessState;
 use super::plan::Process;
 use crate::parent_watch;
 
@@ -24,8 +25,16 @@ const BACKOFF_MAX: Duration = Duration::from_secs(10);
 struct RunningProcess {
     pid: u32,
     started_at: Duration,
+    state: ProcessState,
     /// The child exits when this pipe closes; see `parent_watch`.
     _stdin: ChildStdin,
+}
+
+/// What to do when a child exits because it was told to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AfterExit {
+    StayDown,
+    Start,
 }
 
 /// A child process, running or not.
@@ -39,6 +48,12 @@ pub(crate) struct Child {
     quick_exits: u32,
     /// When to restart it, on the monotonic clock.
     pub restart_at: Option<Duration>,
+    /// When to kill it, because its shutdown is taking too long.
+    pub kill_at: Option<Duration>,
+    /// Set while a command is stopping it.
+    pub after_exit: Option<AfterExit>,
+    /// The number of commands that were carried out on it.
+    pub generation: u64,
 }
 
 /// The outcome of a child's exit.
@@ -50,6 +65,8 @@ pub(crate) struct ChildExit {
     pub restart_at: Duration,
     /// Whether it has now exited soon after starting more than once in a row.
     pub is_repeated: bool,
+    /// Set if a command stopped it.
+    pub requested: Option<AfterExit>,
 }
 
 impl Child {
@@ -64,7 +81,16 @@ impl Child {
     }
 
     fn new(process: Process, restart_delay_min: Duration) -> Self {
-        Self { process, restart_delay_min, running: None, quick_exits: 0, restart_at: None }
+        Self {
+            process,
+            restart_delay_min,
+            running: None,
+            quick_exits: 0,
+            restart_at: None,
+            kill_at: None,
+            after_exit: None,
+            generation: 0,
+        }
     }
 
     pub(crate) fn process(&self) -> &Process {
@@ -73,6 +99,10 @@ impl Child {
 
     pub(crate) fn pid(&self) -> Option<u32> {
         self.running.as_ref().map(|running| running.pid)
+    }
+
+    pub(crate) fn state(&self) -> ProcessState {
+        self.running.as_ref().map_or(ProcessState::Down, |running| running.state)
     }
 
     /// Starts the process, with its output appended to its log. The returned future resolves when it exits.
@@ -100,7 +130,8 @@ impl Child {
             .spawn()?;
         let pid = child.id().expect("a child has a pid until it is reaped");
         let stdin = child.stdin.take().expect("its standard input is a pipe");
-        self.running = Some(RunningProcess { pid, started_at: now, _stdin: stdin });
+        self.running =
+            Some(RunningProcess { pid, started_at: now, state: ProcessState::Running, _stdin: stdin });
         self.restart_at = None;
         Ok(async move { child.wait().await })
     }
@@ -109,27 +140,44 @@ impl Child {
     pub(crate) fn on_exit(&mut self, now: Duration) -> ChildExit {
         let running = self.running.take().expect("only a running child can exit");
         let uptime = now.saturating_sub(running.started_at);
-        self.quick_exits = if uptime < STABLE_UPTIME { self.quick_exits + 1 } else { 0 };
+        let requested = self.after_exit.take();
+        self.kill_at = None;
+        self.quick_exits =
+            if uptime < STABLE_UPTIME && requested.is_none() { self.quick_exits + 1 } else { 0 };
         ChildExit {
             uptime,
             restart_at: now + self.restart_delay_min.max(backoff(self.quick_exits)),
             is_repeated: self.quick_exits > 1,
+            requested,
         }
     }
 
     /// Asks the process to shut down, resuming it if it is paused.
-    pub(crate) fn terminate(&self) {
-        self.signal(Signal::TERM);
-        self.signal(Signal::CONT);
+    pub(crate) fn terminate(&mut self) {
+        self.signal(Signal::TERM, ProcessState::Stopping);
+        self.signal(Signal::CONT, ProcessState::Stopping);
     }
 
     /// Kills the process immediately.
-    pub(crate) fn kill(&self) {
-        self.signal(Signal::KILL);
+    pub(crate) fn kill(&mut self) {
+        self.signal(Signal::KILL, ProcessState::Stopping);
     }
 
-    fn signal(&self, signal: Signal) {
-        if let Some(pid) = self.pid().and_then(|pid| Pid::from_raw(pid as i32)) {
+    /// Freezes the process. Its sockets stay open.
+    pub(crate) fn pause(&mut self) {
+        self.signal(Signal::STOP, ProcessState::Paused);
+    }
+
+    /// Undoes [`Self::pause`].
+    pub(crate) fn resume(&mut self) {
+        self.signal(Signal::CONT, ProcessState::Running);
+    }
+
+    /// Sends a signal that puts the process into `state`.
+    fn signal(&mut self, signal: Signal, state: ProcessState) {
+        let Some(running) = &mut self.running else { return };
+        running.state = state;
+        if let Some(pid) = Pid::from_raw(running.pid as i32) {
             // The process may have just exited, which is fine.
             let _ = kill_process(pid, signal);
         }
@@ -170,7 +218,7 @@ mod tests {
         let mut child = Child::node(process);
         let exited = child.start(Duration::ZERO).unwrap();
         assert!(child.pid().is_some());
-        child.signal(Signal::STOP);
+        child.pause();
         child.terminate();
         let status = exited.await.unwrap();
         assert!(!status.success());

@@ -13,6 +13,9 @@ const SEGMENT_BYTES: u64 = 256 << 20;
 /// The start of every property file that `up` writes. It is how `up` recognizes its own files.
 pub(crate) const HEADER: &str = "# Written by trireme up at each start";
 
+/// The line that lets a node's console make changes.
+pub(crate) const WRITABLE_CONSOLE: &str = "consoleMode = write\n";
+
 /// The name server's file.
 pub(crate) fn namesrv(addr: SocketAddr, http: SocketAddr, store: &Path) -> String {
     format!(

@@ -69,12 +69,32 @@ pub(crate) fn welcome(
         let pid = state(pids[index]);
         lines.push(format!("  {name:<12} {:<18} HTTP {:<18} {pid}", node.remoting, node.http));
     }
+    lines.extend(links(plan));
     let cwd = std::env::current_dir().unwrap_or_default();
     lines.extend(match plan.hosts.advertised {
         Some(_) => next_steps_when_advertised(plan, &program(plan, &cwd)),
         None => next_steps(plan, pids, leader, &cwd),
     });
     lines.join("\n")
+}
+
+/// The links to the demo page and the consoles.
+fn links(plan: &Plan) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(url) = &plan.demo_url {
+        lines.push("\nKill a node with one click, and watch the failover:".to_owned());
+        lines.push(format!("  {url}"));
+        if plan.hosts.advertised.is_some() && plan.demo_addr.is_some_and(|addr| addr.ip().is_loopback()) {
+            lines.push("  To reach this page from outside a container, see --demo-host.".to_owned());
+        }
+    }
+    if plan.has_consoles {
+        lines.push("\nBrowse topics, consumer groups and messages in any node's console:".to_owned());
+        lines.extend(
+            plan.nodes.iter().filter_map(|node| Some(format!("  {}", plan.console_url(node, None)?))),
+        );
+    }
+    lines
 }
 
 /// This executable, as a shell in `cwd` would name it.
@@ -150,8 +170,9 @@ mod tests {
         let crate::cli::Command::Up(args) = crate::cli::Cli::parse_from(["trireme", "up"]).command else {
             panic!()
         };
-        let (plan, _) =
+        let (mut plan, _) =
             Plan::new(&args, Path::new("/home/me/trireme-data"), Path::new("/home/me/trireme"), 3).unwrap();
+        plan.demo_url = Some("http://127.0.0.1:30907/".to_owned());
         let pids = [Some(4_194_303), None, Some(4_194_304)];
         let text = welcome(
             &plan,
@@ -169,6 +190,8 @@ mod tests {
             "pid 4194304",
             "down",
             "kill -9 4194304",
+            "  http://127.0.0.1:30907/\n",
+            "  http://127.0.0.1:30933/ui/\n",
         ] {
             assert!(text.contains(part), "{part} is missing in {text}");
         }

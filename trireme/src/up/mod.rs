@@ -1,13 +1,15 @@
 //! `trireme up`: a name server, a broker group and a proxy as child processes under one directory.
 //!
 //! It builds a [`plan`], checks the [`ports`], and hands over to a [`Supervisor`], which owns the children
-//! and restarts them. Everything runs on the main thread, because the parent-death signal fires when the
-//! *thread* that spawned the child exits.
+//! and restarts them. It runs on the main thread, because the parent-death signal fires when the *thread*
+//! that spawned the child exits. The [`demo`] page sends it commands through [`control`].
 
 mod addresses;
 mod child;
 mod conf;
 mod console;
+mod control;
+mod demo;
 mod files;
 mod foreign;
 mod leader_watch;
@@ -28,6 +30,7 @@ use platform::{Disk, DiskLock, OpenMode, Platform};
 
 use crate::cli::UpArgs;
 use crate::volume;
+use demo::Demo;
 use plan::Plan;
 use signals::StopSignals;
 use supervisor::Supervisor;
@@ -60,7 +63,7 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
             .with_context(|| format!("cannot create the directory {}", dir.display()))?;
         let _lock = lock(disk, &dir)?;
         let node_count = members::count(disk, &dir, args.nodes.as_deref())?;
-        let (plan, notices) = Plan::new(args, &dir, &exe, node_count)?;
+        let (mut plan, notices) = Plan::new(args, &dir, &exe, node_count)?;
         for notice in settings::summarize(&notices) {
             console::line(&format!("note: {notice}"));
         }
@@ -71,8 +74,21 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
             ));
         }
         prepare(disk, &plan)?;
-        Supervisor::new(platform.clone(), plan, !args.no_restart).run(stop).await
+        let (control, demo) = start_demo(&platform, &plan).await;
+        plan.demo_url = demo.as_ref().map(|demo| demo.url.clone());
+        Supervisor::new(platform.clone(), plan, !args.no_restart, control).run(stop).await
     })
+}
+
+/// Starts the demo page, if there is to be one. The group runs without it if that fails.
+async fn start_demo(platform: &Platform, plan: &Plan) -> (control::ControlPort, Option<Demo>) {
+    let (control, controller, changes) = control::channel(plan.nodes.len());
+    let Some(addr) = plan.demo_addr else { return (control, None) };
+    let demo = Demo::start(platform, plan, addr, controller, changes).await;
+    (
+        control,
+        demo.inspect_err(|error| console::line(&format!("note: there is no demo page: {error:#}"))).ok(),
+    )
 }
 
 /// Allows one `up` per directory. The lock is released however the process exits.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use broker::BrokerConfig;
-use broker::config::Machine;
+use broker::config::{AccessMode, ConsoleMode, Machine};
 use settings::{Endpoint, Notice, Properties};
 
 use super::addresses::Hosts;
@@ -21,6 +21,7 @@ const NAMESRV_HTTP_PORT: u16 = 9879;
 const PROXY_PORT: u16 = 30901;
 /// The proxy's name server port, which is only open with `--advertise`.
 const PROXY_ROUTES_PORT: u16 = 30905;
+const DEMO_PORT: u16 = 30907;
 const CLIENT_PORT: u16 = 30911;
 const NODE_PORT_STRIDE: u16 = 10;
 /// Relative to the client port. The VIP port, which old clients use, is the same distance below it.
@@ -109,6 +110,14 @@ pub(crate) struct Plan {
     pub nodes: Vec<Node>,
     /// `None` if clients connect to the nodes directly.
     pub proxy: Option<Proxy>,
+    /// Whether the nodes serve their consoles.
+    pub has_consoles: bool,
+    /// Whether the nodes start with an `accessMode` other than `off`.
+    pub has_access_control: bool,
+    /// Where the demo page should listen. `None` with `--no-demo`.
+    pub demo_addr: Option<SocketAddr>,
+    /// The link to the demo page, once it is listening.
+    pub demo_url: Option<String>,
 }
 
 impl Plan {
@@ -149,6 +158,10 @@ impl Plan {
             hosts,
             tls: client_tls(&config),
             segment: SegmentSize::of(&config),
+            has_consoles: config.console.mode != ConsoleMode::Off,
+            has_access_control: config.access.mode != AccessMode::Off,
+            demo_addr: (!args.no_demo).then(|| SocketAddr::new(args.demo_host, DEMO_PORT + args.port_offset)),
+            demo_url: None,
             namesrv,
             namesrv_addr,
             namesrv_http,
@@ -159,6 +172,14 @@ impl Plan {
             proxy,
         };
         Ok((plan, config.notices))
+    }
+
+    /// The link to a node's console, if it has one. `host`, in the form that a URL takes, replaces the node's
+    /// own.
+    pub(crate) fn console_url(&self, node: &Node, host: Option<&str>) -> Option<String> {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        let addr = host.map_or_else(|| node.http.to_string(), |host| format!("{host}:{}", node.http.port()));
+        self.has_consoles.then(|| format!("{scheme}://{addr}/ui/"))
     }
 
     /// The name server first, then the nodes, then the proxy.
@@ -231,6 +252,8 @@ impl Layout<'_> {
             (0..self.node_count).map(|index| format!("n{index}-{}", self.peer(index))).collect();
         let mut base_conf =
             conf::broker(&id, hosts.bind, &registered, http, &store, namesrv, &peers.join(";"));
+        // Only this machine can connect, and it can make the same changes with `trireme admin`.
+        base_conf.extend(hosts.bind.is_loopback().then_some(conf::WRITABLE_CONSOLE));
         let proxy_source = has_proxy.then(|| machine::source_address(hosts.local));
         base_conf.extend(proxy_source.map(|source| conf::behind_proxy(&self.group_address(), source)));
         let config = parse_config(&base_conf, &args.set, hosts.local)?;
@@ -479,7 +502,7 @@ mod tests {
     fn groups_at_adjacent_offsets_or_multiples_of_100_share_no_port() {
         let (plan, _) = plan(&[], 3).unwrap();
         let listeners = plan.processes().flat_map(|process| &process.listeners);
-        let ports: Vec<_> = listeners.map(|(_, addr)| addr.port()).collect();
+        let ports: Vec<_> = listeners.map(|(_, addr)| addr.port()).chain([DEMO_PORT]).collect();
         for offset in (100..=24_000).step_by(100).chain([1, 40]) {
             assert!(
                 ports.iter().all(|port| !ports.contains(&(port + offset))),
@@ -535,6 +558,23 @@ mod tests {
             let (node_tls, _) = read(&plan.nodes[0].process);
             assert_eq!(read(&plan.proxy.unwrap().process), (node_tls, plan.tls), "{set:?}");
         }
+    }
+
+    #[test]
+    fn consoles_are_writable_only_on_loopback_and_the_demo_stays_there() {
+        for (args, mode) in [
+            (&[][..], ConsoleMode::Write),
+            (&["--set", "consoleMode=read"], ConsoleMode::Read),
+            (&["--advertise", "127.0.0.1"], ConsoleMode::Read),
+            (&["--host", "10.0.0.7"], ConsoleMode::Read),
+        ] {
+            let (plan, notices) = plan(args, 1).unwrap();
+            let properties = Properties::parse(plan.nodes[0].process.conf_text.as_bytes(), "f").unwrap();
+            let config = BrokerConfig::read(properties, &Machine::loopback("/")).unwrap();
+            assert_eq!((config.console.mode, notices), (mode, vec![]), "{args:?}");
+            assert_eq!(plan.demo_addr, Some(SocketAddr::from(([127, 0, 0, 1], 30_907))));
+        }
+        assert_eq!(plan(&["--no-demo"], 1).unwrap().0.demo_addr, None);
     }
 
     #[test]

@@ -19,6 +19,8 @@ struct UpState<'a> {
     nodes: Vec<UpNode<'a>>,
     /// `null` with `--direct`.
     proxy: Option<UpProxy<'a>>,
+    /// The link to the demo page, or `null` if there is none.
+    demo: Option<&'a str>,
 }
 
 #[derive(Serialize)]
@@ -84,6 +86,7 @@ fn render(plan: &Plan, pids: &[Option<u32>], proxy_pid: Option<u32>) -> String {
             log: &proxy.process.log,
             command: &proxy.process.command,
         }),
+        demo: plan.demo_url.as_deref(),
     };
     let mut text = serde_json::to_string_pretty(&up).expect("strings and numbers always serialize");
     text.push('\n');
@@ -125,6 +128,7 @@ mod tests {
                 "log": "/d/logs/proxy.log",
                 "command": ["/bin/trireme", "proxy", "-c", "/d/conf/proxy.conf"],
             },
+            "demo": null,
         });
         assert_eq!(value, expected);
     }

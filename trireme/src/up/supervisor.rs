@@ -1,5 +1,7 @@
 //! The supervisor, which starts and restarts the children, reports leader changes, and shuts everything down.
 
+mod commands;
+
 use std::io::{self, IsTerminal};
 use std::ops::Range;
 use std::process::{ExitCode, ExitStatus};
@@ -12,6 +14,7 @@ use tokio::task::JoinSet;
 use tracing::Level;
 
 use super::child::Child;
+use super::control::{Action, ControlPort, ProcessState};
 use super::leader_watch::{self, Leader};
 use super::plan::Plan;
 use super::signals::StopSignals;
@@ -41,6 +44,7 @@ pub(crate) struct Supervisor {
     /// The name server, then the nodes, then the proxy.
     children: Vec<Child>,
     exits: JoinSet<Exited>,
+    control: ControlPort,
     /// The most recent leader.
     leader: Option<Leader>,
     /// Since when there has been no leader, on the monotonic clock.
@@ -52,7 +56,7 @@ pub(crate) struct Supervisor {
 
 impl Supervisor {
     /// Creates the supervisor without starting anything.
-    pub(crate) fn new(platform: Platform, plan: Plan, should_restart: bool) -> Self {
+    pub(crate) fn new(platform: Platform, plan: Plan, should_restart: bool, control: ControlPort) -> Self {
         let nodes = plan.nodes.iter().map(|node| Child::node(node.process.clone()));
         let proxy = plan.proxy.iter().map(|proxy| Child::singleton(proxy.process.clone()));
         let children =
@@ -64,6 +68,7 @@ impl Supervisor {
             should_restart,
             children,
             exits: JoinSet::new(),
+            control,
             leader: None,
             leaderless_since: Some(started),
             last_warning_at: started,
@@ -114,6 +119,7 @@ impl Supervisor {
         let follow = leader_watch::follow(net, self.plan.clone(), leader);
         let _follower = AbortOnDrop(tokio::spawn(follow));
         loop {
+            self.publish_nodes();
             let wake = self.next_wake();
             tokio::select! {
                 () = stop.recv() => return Ok(()),
@@ -125,6 +131,7 @@ impl Supervisor {
                     let leader = *leaders.borrow_and_update();
                     self.on_leader(leader);
                 }
+                Some(command) = self.control.commands.recv() => self.on_command(&command),
                 () = tokio::time::sleep(wake) => self.on_wake(),
             }
         }
@@ -154,6 +161,10 @@ impl Supervisor {
     /// The position of the proxy among the children.
     fn proxy(&self) -> Option<usize> {
         self.plan.proxy.as_ref().map(|_| self.nodes().end)
+    }
+
+    fn is_leader(&self, index: usize) -> bool {
+        self.leader.is_some_and(|leader| leader.node + 1 == index) && self.leaderless_since.is_none()
     }
 
     fn pids(&self) -> Vec<Option<u32>> {
@@ -214,7 +225,14 @@ impl Supervisor {
     fn on_exit(&mut self, index: usize, status: &io::Result<ExitStatus>) -> anyhow::Result<()> {
         let now = self.now();
         let exit = self.children[index].on_exit(now);
+        if exit.requested.is_none() {
+            self.announce(index, None);
+        }
         self.write_state();
+        if let Some(after_exit) = exit.requested {
+            self.on_requested_exit(index, after_exit);
+            return Ok(());
+        }
         let cause = console::describe_exit(status);
         let exited_itself = status.as_ref().is_ok_and(|status| status.code().is_some());
         if exited_itself && self.leader.is_none() {
@@ -224,8 +242,7 @@ impl Supervisor {
                 self.last_lines(index)
             );
         }
-        let was_leader =
-            self.leader.is_some_and(|leader| leader.node + 1 == index) && self.leaderless_since.is_none();
+        let was_leader = self.is_leader(index);
         let subject = format!("{}{}", self.name(index), if was_leader { ", the leader," } else { "" });
         let uptime = exit.uptime.as_secs_f64();
         // If it was killed from outside, its log explains nothing.
@@ -289,12 +306,12 @@ impl Supervisor {
         }
     }
 
-    /// The time until the next restart or warning is due.
+    /// The time until the next restart, kill or warning is due.
     fn next_wake(&self) -> Duration {
         let now = self.now();
-        let restarts = self.children.iter().filter_map(|child| child.restart_at);
+        let due = self.children.iter().filter_map(|child| child.restart_at.or(child.kill_at));
         let next_warning = self.leaderless_since.map(|_| self.last_warning_at + NO_LEADER_WARNING_INTERVAL);
-        let next = restarts.chain(next_warning).min();
+        let next = due.chain(next_warning).min();
         next.map_or(Duration::from_secs(3_600), |next| next.saturating_sub(now))
     }
 
@@ -302,27 +319,39 @@ impl Supervisor {
         let now = self.now();
         for index in 0..self.children.len() {
             if self.children[index].restart_at.is_some_and(|due| due <= now) {
+                self.announce(index, Some(Action::Start));
                 self.restart(index);
+            }
+            if self.children[index].kill_at.take_if(|due| *due <= now).is_some() {
+                self.warn(&format!("killing {}", self.name(index)));
+                self.children[index].kill();
             }
         }
         if let Some(since) = self.leaderless_since
             && now >= self.last_warning_at + NO_LEADER_WARNING_INTERVAL
         {
             self.last_warning_at = now;
-            let down: Vec<_> =
-                self.plan.nodes.iter().zip(self.pids()).filter(|(_, pid)| pid.is_none()).collect();
-            let down: Vec<_> = down.iter().map(|(node, _)| node.process.name.as_str()).collect();
-            let detail = if down.is_empty() {
-                "all nodes are running".into()
-            } else {
-                format!("down: {}", down.join(", "))
-            };
+            let detail = self.absent_nodes();
             let (since, logs) = (now.saturating_sub(since).as_secs_f64(), self.plan.dir.join("logs"));
             // The first leader counts only once the proxy has found it.
             let behind =
                 if self.leader.is_none() && self.proxy().is_some() { " behind the proxy" } else { "" };
             self.warn(&format!("no leader{behind} for {since:.0} s ({detail}); see {}", logs.display()));
         }
+    }
+
+    /// Names the nodes that are down or paused.
+    fn absent_nodes(&self) -> String {
+        let list = |(label, state)| {
+            let nodes = self.nodes().filter(|index| self.children[*index].state() == state);
+            let names: Vec<_> = nodes.map(|index| self.name(index)).collect();
+            (!names.is_empty()).then(|| format!("{label}: {}", names.join(", ")))
+        };
+        let lists: Vec<_> = [("down", ProcessState::Down), ("paused", ProcessState::Paused)]
+            .into_iter()
+            .filter_map(list)
+            .collect();
+        if lists.is_empty() { "all nodes are running".into() } else { lists.join("; ") }
     }
 
     /// Stops the proxy first, while the group can still answer its open requests. Then the followers, so that

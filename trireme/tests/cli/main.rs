@@ -9,6 +9,7 @@
 mod admin;
 mod advice;
 mod bench;
+mod demo;
 mod examples;
 mod foreign;
 mod help;

@@ -21,7 +21,7 @@ fn start(args: &[&str]) -> Group {
 }
 
 /// The JSON output of an admin verb, retried until it succeeds.
-async fn admin(group: &Group, line: &str) -> Value {
+pub(crate) async fn admin(group: &Group, line: &str) -> Value {
     let line = format!("admin {line} --json -n {}", group.namesrv);
     let args: Vec<_> = line.split(' ').collect();
     eventually(&line, || {
@@ -31,7 +31,7 @@ async fn admin(group: &Group, line: &str) -> Value {
     .await
 }
 
-async fn eventually<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
+pub(crate) async fn eventually<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
     let mut ticks = tokio::time::interval(Duration::from_millis(50));
     loop {
