@@ -4,8 +4,10 @@ use web::views::Sample;
 
 use super::snapshot::Node;
 
-/// The number of values in a chart.
-const STEPS: u64 = 150;
+/// The most values in a chart.
+const STEPS_MAX: u64 = 150;
+/// Nodes sample about once a second, so a shorter step could miss one of them.
+const STEP_MS_MIN: u64 = 2_000;
 /// The latest samples of other nodes have not arrived yet, so a sum over them would be too low.
 const SETTLE_MS: u64 = 2_000;
 
@@ -14,24 +16,24 @@ const SETTLE_MS: u64 = 2_000;
 pub struct Window {
     pub from_ms: u64,
     pub step_ms: u64,
+    steps: usize,
 }
 
 impl Window {
     /// The last `minutes`. Steps are aligned to the clock, so that a refresh shifts a chart without
     /// reshaping it.
     pub fn last(minutes: u64, now_ms: u64) -> Self {
-        let step_ms = (minutes * 60_000 / STEPS).max(1);
-        Self {
-            from_ms: (now_ms.saturating_sub(SETTLE_MS) / step_ms).saturating_sub(STEPS) * step_ms,
-            step_ms,
-        }
+        let step_ms = (minutes * 60_000 / STEPS_MAX).max(STEP_MS_MIN);
+        let steps = minutes * 60_000 / step_ms;
+        let from_ms = (now_ms.saturating_sub(SETTLE_MS) / step_ms).saturating_sub(steps) * step_ms;
+        Self { from_ms, step_ms, steps: steps as usize }
     }
 
     /// Adds up the nodes' average rates in each step.
     pub fn sum(self, nodes: &[Node], value: impl Fn(&Sample) -> f64) -> Vec<Option<f64>> {
-        let mut sums = vec![None; STEPS as usize];
+        let mut sums = vec![None; self.steps];
         for node in nodes {
-            let mut totals = [(0.0, 0.0); STEPS as usize];
+            let mut totals = vec![(0.0, 0.0); self.steps];
             for sample in node.samples.iter() {
                 if let Some((total, count)) = self.step_of(sample).and_then(|step| totals.get_mut(step)) {
                     (*total, *count) = (*total + value(sample), *count + 1.0);
@@ -46,7 +48,7 @@ impl Window {
 
     /// The highest value that any node measured in each step.
     pub fn max(self, nodes: &[Node], value: impl Fn(&Sample) -> Option<f64>) -> Vec<Option<f64>> {
-        let mut maxima = vec![None::<f64>; STEPS as usize];
+        let mut maxima = vec![None::<f64>; self.steps];
         for sample in nodes.iter().flat_map(|node| node.samples.iter()) {
             if let (Some(max), Some(value)) =
                 (self.step_of(sample).and_then(|step| maxima.get_mut(step)), value(sample))
@@ -80,8 +82,8 @@ mod tests {
         };
         let nodes =
             [node(&[(9_000, 99.0), (10_000, 10.0), (11_000, 30.0)]), node(&[(11_500, 5.0), (14_000, 1.0)])];
-        let window = Window { from_ms: 10_000, step_ms: 2_000 };
-        assert_eq!(window.sum(&nodes, |sample| sample.messages_in)[..3], [Some(25.0), None, Some(1.0)]);
-        assert_eq!(window.max(&nodes, |sample| Some(sample.messages_in))[..3], [Some(30.0), None, Some(1.0)]);
+        let window = Window { from_ms: 10_000, step_ms: 2_000, steps: 3 };
+        assert_eq!(window.sum(&nodes, |sample| sample.messages_in), [Some(25.0), None, Some(1.0)]);
+        assert_eq!(window.max(&nodes, |sample| Some(sample.messages_in)), [Some(30.0), None, Some(1.0)]);
     }
 }

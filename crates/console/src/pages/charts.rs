@@ -8,14 +8,17 @@ use crate::group::rates::Window;
 use crate::group::terms::Term;
 use crate::ui::chart::{Chart, Mark, Series};
 
-/// The periods to choose from. The first is the default.
-const MINUTES: [u64; 2] = [5, 15];
+/// The periods to choose from.
+const MINUTES: [u64; 3] = [2, 5, 15];
 
 /// Renders the charts of `nodes`, with a mark for each election.
 pub fn render(cx: &Context, nodes: &[Node], terms: &[Term<'_>]) -> Markup {
     let lang = cx.lang;
     let requested = cx.number("minutes").ok().flatten();
-    let minutes = requested.filter(|minutes| MINUTES.contains(minutes)).unwrap_or(MINUTES[0]);
+    // A group that has just started would fill only a corner of a longer period.
+    let is_young = nodes.iter().all(|node| node.samples.len() < 120);
+    let minutes =
+        requested.filter(|minutes| MINUTES.contains(minutes)).unwrap_or(if is_young { 2 } else { 5 });
     let window = Window::last(minutes, cx.now_ms as u64);
     let mark = |&Term { started_ms, leader, .. }| Mark {
         at_ms: started_ms,

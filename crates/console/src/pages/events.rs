@@ -49,7 +49,7 @@ pub fn render(cx: &Context, events: &[(&str, &Event)]) -> Result<Markup, PageErr
             (cx.pager(events.len()))
         }
     };
-    Ok(panel(title, content))
+    Ok(html! { div #events { (panel(title, content)) } })
 }
 
 fn tone(event: &Event) -> Tone {

@@ -78,8 +78,8 @@ fn counts(cx: &Context, status: Option<&Status>) -> Markup {
         |value: fn(&Status) -> Option<u64>| or_unknown(lang, status.and_then(value).map(format::count));
     let log_bytes = status.map(|status| status.commitlog.appended.saturating_sub(status.commitlog.min));
     stats(&[
-        (lang.pick("Topics, with internal ones", "主题（含内部主题）"), count(|status| status.topics)),
-        (lang.pick("Consumer groups", "消费者组"), count(|status| status.groups)),
+        (lang.pick("Topics, incl. internal", "主题（含内部）"), count(|status| status.topics)),
+        (lang.pick("Groups, incl. internal", "消费者组（含内部）"), count(|status| status.groups)),
         (lang.pick("Log size", "日志大小"), or_unknown(lang, log_bytes.map(format::bytes))),
         (lang.pick("Delayed messages", "定时消息"), count(|status| status.pending_timers)),
         (lang.pick("Open transactions", "未决事务"), count(|status| Some(status.half_messages))),
