@@ -63,8 +63,8 @@ impl Demo {
         assert_eq!(self.post("load", &format!("token={token}&do=resume")), 303);
         self.wait_for("acknowledgements", |page| page.count("acknowledged") > before + 50).await;
         assert_eq!(self.post("load", &format!("token={token}&do=pause")), 303);
-        let page = self.wait_for_text(">0 not read back yet").await;
-        let found = format!(">{} found in the log", page.after("id=\"acknowledged\">", "<"));
+        let page = self.wait_for_text(">0 not read yet").await;
+        let found = format!(">{} read back", page.after("id=\"acknowledged\">", "<"));
         assert!(page.count("lost") == 0 && page.0.contains(&found), "{}", page.0);
         page
     }
@@ -144,11 +144,8 @@ async fn the_page_kills_pauses_and_restarts_nodes_and_nothing_is_lost() {
     assert_ne!(first, second);
     demo.click(&second, "pause");
     demo.wait_for_text("No quorum: 2 of 3 nodes are unavailable").await;
-    let page = demo
-        .wait_for("a send to give up", |page| {
-            !page.0.contains("and 0 with unknown") || page.count("failed") > 0
-        })
-        .await;
+    let page =
+        demo.wait_for("a send to give up", |page| page.count("unknown") + page.count("failed") > 0).await;
     assert!(page.count("lost") == 0 && page.after("id=\"gap\">", "<").ends_with(" s"), "{}", page.0);
     assert_eq!(pids(&group).iter().flatten().count(), 2, "a node that the page killed stays down");
     demo.click(&second, "resume");

@@ -29,7 +29,7 @@ const READER_GROUP: &str = "TOOLS_CONSUMER";
 
 const SEND_INTERVAL: Duration = Duration::from_micros(1_000_000 / RATE);
 /// When the group stalls, sends stop at this many instead of piling up and flooding it afterwards.
-const IN_FLIGHT_MAX: usize = 16;
+const IN_FLIGHT_MAX: usize = 32;
 /// A failed send occupies its slot for this long, which slows the producer down while sends are rejected.
 const FAILURE_BACKOFF: Duration = Duration::from_millis(500);
 /// The reader stays at least this far behind. The messages that were acknowledged just before a fault are the

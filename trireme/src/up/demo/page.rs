@@ -34,10 +34,12 @@ impl Page<'_> {
             (self.verdict(verdict))
             div.demo {
                 div.stack.nodes { @for (index, node) in self.nodes.iter().enumerate() { (self.card(index, node)) } }
-                (results.totals(lang, plan))
-                (results.chart(lang, plan))
+                div.results {
+                    (results.totals(lang, plan))
+                    div.stack.problems { (self.notices(verdict)) }
+                    (results.chart(lang, plan))
+                }
             }
-            div.stack.problems { (self.notices(verdict)) }
             div.columns { (results.faults(lang, plan)) (results::method(lang)) }
         };
         let consoles =

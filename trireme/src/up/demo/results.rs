@@ -56,49 +56,30 @@ impl Results {
     pub(super) fn totals(&self, lang: Lang, plan: &Plan) -> Markup {
         let Counts { acknowledged, verified, lost, duplicated, failed, unknown, .. } = self.counts;
         let (verified, unchecked) = (format::count(verified), format::count(self.counts.unchecked()));
-        let (unknown, last) = (format::count(unknown), self.faults.last());
-        let tiles = [
-            (
-                "acknowledged",
-                tr!(lang, "Acknowledged", "已确认"),
-                format::count(acknowledged),
-                tr!(lang, "{unchecked} not read back yet", "{unchecked} 条尚未读回"),
-            ),
-            (
-                "lost",
-                tr!(lang, "Lost", "丢失"),
-                format::count(lost),
-                tr!(lang, "{verified} found in the log", "已在日志中找到 {verified} 条"),
-            ),
-            (
-                "duplicated",
-                tr!(lang, "Duplicated", "重复"),
-                format::count(duplicated),
-                tr!(lang, "extra copies in the log", "日志中多出的副本"),
-            ),
-            (
-                "failed",
-                tr!(lang, "Failed sends", "发送失败"),
-                format::count(failed),
-                tr!(lang, "and {unknown} with unknown outcome", "另有 {unknown} 条结果未知"),
-            ),
-            (
-                "gap",
-                tr!(lang, "Longest gap between acks", "最长确认间隔"),
-                last.and_then(|fault| fault.longest_gap).map_or("–".to_owned(), |gap| gap_text(lang, gap)),
-                match last.map(|fault| describe(lang, plan, fault.change)) {
-                    Some(fault) => tr!(lang, "last fault: {fault}", "最近故障：{fault}"),
-                    None => tr!(lang, "after the next fault", "下次故障后显示"),
-                },
-            ),
-        ];
+        let tile = |id: &str, name: &str, value: String, note: &str| {
+            let tone = (id == "lost").then_some(if lost > 0 { Tone::Bad } else { Tone::Good });
+            html! { div class=[tone.map(Tone::class)] { dt { (name) } dd { span id=(id) { (value) } span.muted { (note) } } } }
+        };
+        let last = self.faults.last();
+        let gap =
+            last.and_then(|fault| fault.longest_gap).map_or("–".to_owned(), |gap| gap_text(lang, gap));
+        let gap_note = match last.map(|fault| describe(lang, plan, fault.change)) {
+            Some(fault) => tr!(lang, "after {fault}", "{fault} 之后"),
+            None => tr!(lang, "after the next fault", "下次故障后显示"),
+        };
         html! {
-            dl.stats { @for (id, name, value, note) in tiles {
-                div.bad[id == "lost" && lost > 0].good[id == "lost" && lost == 0] {
-                    dt { (name) }
-                    dd { span id=(id) { (value) } span.muted { (note) } }
-                }
-            } }
+            dl.stats {
+                (tile("acknowledged", lang.pick("Acknowledged", "已确认"), format::count(acknowledged),
+                    &tr!(lang, "{unchecked} not read yet", "{unchecked} 条尚未读回")))
+                (tile("lost", lang.pick("Lost", "丢失"), format::count(lost),
+                    &tr!(lang, "{verified} read back", "{verified} 条已读回")))
+                (tile("duplicated", lang.pick("Duplicated", "重复"), format::count(duplicated),
+                    lang.pick("extra copies", "多出的副本")))
+                (tile("failed", lang.pick("Failed", "失败"), format::count(failed), lang.pick("not stored", "未存储")))
+                (tile("unknown", lang.pick("Unknown", "结果未知"), format::count(unknown),
+                    lang.pick("may be stored", "可能已存储")))
+                (tile("gap", lang.pick("Longest ack gap", "最长确认间隔"), gap, &gap_note))
+            }
         }
     }
 
