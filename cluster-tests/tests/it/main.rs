@@ -7,6 +7,7 @@
 #![expect(clippy::unwrap_used, reason = "tests may panic, their helpers too")]
 
 mod access;
+mod catalog;
 mod catch_up;
 mod client_registry;
 mod compatibility;
@@ -41,4 +42,5 @@ mod second_name;
 mod tls;
 mod transfer;
 mod upgrade;
+mod why;
 mod wipe;
