@@ -20,7 +20,9 @@ fn bodies(page: &Page) -> Vec<u32> {
 }
 
 fn next_link(page: &Page) -> Option<String> {
-    page.links().into_iter().find(|link| link.starts_with("messages?") && link.contains("&at="))
+    page.links()
+        .into_iter()
+        .find(|link| link.starts_with("messages?") && link.contains("&at=") && !link.contains("lang="))
 }
 
 #[tokio::test]

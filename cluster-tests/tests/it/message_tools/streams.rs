@@ -19,11 +19,12 @@ fn numbered_lines(range: Range<u32>) -> String {
 #[tokio::test]
 async fn tail_prints_what_produce_sends_even_if_the_leader_dies() {
     let tools = Tools::start(ClusterOptions::new("tail-produce")).await;
-    for topic in ["starts", "lines", "source", "copy", "live", "failover"] {
+    for topic in ["starts", "lines", "bulk", "source", "copy", "live", "failover"] {
         tools.set_topic(topic, 3, READ_WRITE).await;
     }
     tail_starts_and_filters(&tools).await;
     every_line_has_a_result(&tools).await;
+    batched_lines_get_their_own_ids(&tools).await;
     json_lines_round_trip(&tools).await;
     tail_follows_new_queues_and_ends_with_its_reader(&tools).await;
     both_ride_through_a_leader_kill(&tools).await;
@@ -57,23 +58,37 @@ async fn tail_starts_and_filters(tools: &Tools) {
 }
 
 async fn every_line_has_a_result(tools: &Tools) {
-    let input = "\u{feff}one\r\n\r\nmuch too long\n\u{1b}[2J\nlast";
+    let input = "\u{feff}one\r\n\r\nmuch too long\n\u{1b}[2Jwipe\nlast";
     let args = "produce -t lines --json -i 1 --max-bytes 8 --tag A -k 'k1 k2' -p color=red";
     let produce = tools.feed(args, input).await.assert(1, "3 sent, 1 failed, 0 unknown, 1 blank");
     assert_eq!(produce.column("line"), [1, 3, 4, 5]);
     assert_eq!(produce.column("status"), ["sent", "failed", "sent", "sent"]);
     let tail = tools.run("tail -t lines -e --json").await.assert(0, "");
-    assert_eq!(tail.column("body"), ["one", "\u{1b}[2J", "last"]);
+    assert_eq!(tail.column("body"), ["one", "\u{1b}[2Jwipe", "last"]);
     assert_eq!(tail.column("queueId"), [1; 3]);
     assert_eq!(tail.column("msgId")[2], produce.column("msgId")[3]);
     let text = tools.run("tail -t lines -e -p").await.lines;
-    assert!(text[1].contains("KEYS=k1 k2") && text[1].ends_with(r"color=red  \u001b[2J"), "{text:?}");
+    assert!(text[1].contains("KEYS=k1 k2") && text[1].ends_with(r"color=red  \u001b[2Jwipe"), "{text:?}");
     tools.feed("produce -t lines", *b"\xff\xfea\0\n\0").await.assert(1, "UTF-16");
     tools.feed("produce -t lines -i 3", "x").await.assert(1, "no such writable queue");
 
     tools.feed("produce -t lines --sharding-key k --delay 200ms", "later\nlatest").await.assert(0, "2 sent");
     let tail = tools.run("tail -t lines --from-beginning -c 5 --raw").await.assert(0, "");
     assert_eq!(tail.lines[3..], ["later", "latest"]);
+}
+
+async fn batched_lines_get_their_own_ids(tools: &Tools) {
+    let produce = tools.feed("produce -t bulk --json", numbered_lines(1..101)).await.assert(0, "100 sent");
+    let tail = tools.run("tail -t bulk --from-beginning -e --json").await;
+    let places = |run: &Finished, content: &str| {
+        let [content, ids, queues, offsets] =
+            [content, "msgId", "queueId", "queueOffset"].map(|name| run.column(name));
+        let place =
+            |i: usize| format!("{} {} {} {}", content[i], ids[i], queues[i], offsets[i]).replace('"', "");
+        (0..run.lines.len()).map(place).collect::<BTreeSet<_>>()
+    };
+    assert_eq!(places(&produce, "line"), places(&tail, "body"));
+    assert!((0..3).all(|queue_id| tail.column("queueId").contains(&json!(queue_id))));
 }
 
 async fn json_lines_round_trip(tools: &Tools) {
@@ -124,6 +139,8 @@ async fn both_ride_through_a_leader_kill(tools: &Tools) {
     drop(stdin);
     produce.finish().await.assert(0, "6000 sent, 0 failed, 0 unknown");
 
+    let leader = tools.group.wait_for_new_leader(leader).await;
+
     // A retried send may be stored twice. `tail` must print exactly what is stored.
     let stats = tools.admin.topic_stats("failover").await.unwrap().offset_table;
     while (followed.len() as i64) < stats.values().map(|queue| queue.max_offset).sum() {
@@ -135,8 +152,7 @@ async fn both_ride_through_a_leader_kill(tools: &Tools) {
     assert_eq!(followed, numbers(0..COUNT));
 
     // Without a majority nothing is acknowledged, and the rest of the input is left alone.
-    let leader = tools.group.wait_for_new_leader(leader).await;
-    let mut produce = tools.spawn("produce -t failover --timeout 500");
+    let mut produce = tools.spawn("produce -t failover --timeout 1500");
     produce.child.stdin.as_mut().unwrap().write_all(b"answered\n").await.unwrap();
     assert!(produce.line().await.is_some());
     tools.group.cluster.pause(leader).await.unwrap();

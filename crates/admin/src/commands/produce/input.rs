@@ -4,7 +4,7 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use tokio::sync::mpsc;
 
-/// The most lines in one chunk, which is also the number of sends in flight.
+/// The most lines in one chunk, and so in flight.
 const CHUNK_LINES: usize = 512;
 /// A chunk takes no further lines once it has this many bytes.
 const CHUNK_BYTES: usize = 256 << 10;

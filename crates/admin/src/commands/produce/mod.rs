@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use client::protocol::message::properties;
 use client::protocol::names;
-use client::{BODY_BYTES_MAX, Message, MessageQueue, Producer};
+use client::{BODY_BYTES_MAX, Message, MessageQueue, Producer, RetryPolicy};
 use serde_json::json;
 
 use self::input::Line;
@@ -106,10 +106,12 @@ impl AdminCommand for Produce {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         names::validate_topic(&self.topic)?;
+        // A slow leader gets all of the time, because a retry would store the message twice.
+        let deadline = context.config().call_timeout;
         let producer = Producer::builder(GROUP, context.config())
             .credentials(context.credentials())
             .heartbeats(false)
-            .send_timeout(context.config().call_timeout)
+            .retry(RetryPolicy { deadline, attempt_timeout: deadline, retries_max: None })
             .body_bytes_max(self.max_bytes as usize)
             .start()
             .await?;

@@ -11,6 +11,11 @@ use futures_util::future::join_all;
 
 use crate::commands::send_message::status_name;
 
+/// The number of batches that the small messages of a chunk are spread over.
+const BATCHES: usize = 16;
+/// From this size on, the producer compresses a message unless it is in a batch.
+const COMPRESSED_BYTES_MIN: usize = 4 << 10;
+
 /// The result for one line.
 #[derive(Debug)]
 pub(super) enum LineResult {
@@ -49,16 +54,25 @@ pub(super) async fn send_all(
     if let Some(queue) = queue {
         return send_in_order(producer, QueueChoice::Queue(queue.clone()), messages).await;
     }
-    let (mut sequences, mut by_key) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    let (mut sequences, mut small, mut by_key) = (Vec::new(), Vec::new(), BTreeMap::<_, Vec<_>>::new());
     for numbered in messages {
         match numbered.1.property(properties::SHARDING_KEY) {
             Some(key) => by_key.entry(key.to_owned()).or_default().push(numbered),
+            None if is_worth_batching(&numbered.1) => small.push(numbered),
             None => sequences.push((QueueChoice::RoundRobin, vec![numbered])),
         }
     }
+    let batches = small.chunks(small.len().div_ceil(BATCHES).max(1));
+    sequences.extend(batches.map(|batch| (QueueChoice::RoundRobin, batch.to_vec())));
     sequences.extend(by_key.into_iter().map(|(key, messages)| (QueueChoice::Key(key), messages)));
     let sends = sequences.into_iter().map(|(queue, messages)| send_in_order(producer, queue, messages));
     join_all(sends).await.into_iter().flatten().collect()
+}
+
+/// A batch cannot be delayed, and brokers ignore the priorities in it.
+fn is_worth_batching(message: &Message) -> bool {
+    let special = [properties::TIMER_DELAY_MS, properties::PRIORITY];
+    message.body.len() < COMPRESSED_BYTES_MIN && special.iter().all(|name| message.property(name).is_none())
 }
 
 /// Sends one batch, which is atomic and so keeps its order through retries. If the messages cannot be batched,
@@ -82,7 +96,7 @@ async fn send_in_order(
     let (mut results, mut has_ended) = (Vec::new(), false);
     for (number, message) in messages {
         let result = if has_ended {
-            LineResult::Failed("not sent, to keep the order after an earlier failure".to_owned())
+            LineResult::Failed("not sent, because an earlier line failed".to_owned())
         } else {
             result(&producer.send_with(message, options.clone()).await, 0)
         };
