@@ -13,7 +13,6 @@ use bytes::{Bytes, BytesMut};
 use protocol::command::dead_letter::{
     DELIVERY_PROPERTIES, LetterResult, LetterStatus, RESENT_FROM, ResendLetters, original_topic,
 };
-use protocol::command::query::QueryMessage;
 use protocol::message::{self, MessageView, UnitError, UnitFields, id, java_hash_code, properties};
 use protocol::{ResponseCode as code, names, perm};
 use raft::Proposal;
@@ -30,6 +29,8 @@ use crate::topics::{create, defaults};
 
 /// A request takes no further letters once it has read this much.
 const BATCH_BYTES: usize = 1 << 20;
+/// The most messages with a letter's key that are searched for its copy. Every retry adds one.
+const CANDIDATES_MAX: usize = 512;
 
 /// The reason why one letter cannot be resent.
 #[derive(Debug, thiserror::Error)]
@@ -170,25 +171,25 @@ impl Resend<'_> {
 
     /// Looks for a copy of the letter in every topic that it may have been resent to.
     fn earlier_copy(&self, letter: &MessageView<'_>, origin: &str) -> io::Result<Option<LetterResult>> {
-        let (group, mark) = (&self.header.consumer_group, letter.physical_offset.to_string());
+        let (group, key) = (&self.header.consumer_group, unique_key(letter));
+        let (mark, stored_ms) = (letter.physical_offset.to_string(), letter.store_timestamp_ms.max(0) as u64);
         for topic in [names::retry_topic(group), names::pop_retry_topic(group, origin), origin.to_owned()] {
-            let query = QueryMessage {
-                topic,
-                key: unique_key(letter),
-                max_num: i32::MAX,
-                begin_timestamp_ms: 0,
-                end_timestamp_ms: i64::MAX,
-                is_unique_key: false,
-            };
-            let units = lookup::by_key(self.node, &query)?;
-            let mut copies = units.iter().filter_map(|unit| message::parse(unit).ok());
-            if let Some(copy) = copies.find(|copy| copy.property(RESENT_FROM) == Some(&mark)) {
-                return Ok(Some(LetterResult {
-                    status: LetterStatus::AlreadyResent,
-                    target: Some(query.topic),
-                    resent_ms: Some(copy.store_timestamp_ms),
-                    error: None,
-                }));
+            let candidates =
+                self.node.group.index.query(&topic, &key, CANDIDATES_MAX, stored_ms, u64::MAX)?;
+            // The copy is nearly always the oldest message with this key that is newer than the letter.
+            let offsets = candidates.iter().rev().map(|offset| offset.0 as i64);
+            for offset in offsets.filter(|offset| *offset > letter.physical_offset) {
+                if let Some(unit) = lookup::unit_at(self.node, offset)
+                    && let Ok(copy) = message::parse(&unit)
+                    && copy.property(RESENT_FROM) == Some(&mark)
+                {
+                    return Ok(Some(LetterResult {
+                        status: LetterStatus::AlreadyResent,
+                        target: Some(topic),
+                        resent_ms: Some(copy.store_timestamp_ms),
+                        error: None,
+                    }));
+                }
             }
         }
         Ok(None)
