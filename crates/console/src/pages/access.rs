@@ -86,10 +86,11 @@ fn turn_on(cx: &Context) -> Markup {
     let (lang, cluster) = (cx.lang, listing::cluster(cx));
     let steps = html! {
         p { (lang.pick(
-            "Anyone who can reach a node may read, write and delete. To turn it on, create a super user on one of the \
-             nodes, watch who would be refused, and then enforce the rules:",
+            "Anyone who can reach a node may read, write and delete. To turn access control on, create a super user \
+             on one of the nodes, and put its credentials into ~/.config/trireme/tools.yml. Then watch who would be \
+             refused, give your applications users and rules, and enforce them:",
             "任何能连接到节点的人都可以读写和删除数据。如需启用，请先在某个节点上创建超级用户，\
-             观察哪些请求会被拒绝，然后再强制执行规则：",
+             并将其凭据写入 ~/.config/trireme/tools.yml。然后观察哪些请求会被拒绝，为应用创建用户和规则，最后强制执行：",
         )) }
         (command(&["createUser", "-c", &cluster, "-u", "admin", "-p", "PASSWORD", "-t", "Super"]))
         (command(&["access", "observe"]))

@@ -42,7 +42,7 @@ pub fn form(cx: &Context, group: &GroupDetails) -> Markup {
                     option value="end" { (lang.pick("the end", "最新位点")) }
                 }
             }
-            label {
+            label.wide {
                 (tr!(lang, "Time ({zone})", "时间（{zone}）"))
                 input type="datetime-local" name="time" step="1" value=(format::input_time(cx.now_ms - SUGGESTED_AGE_MS));
             }
@@ -60,7 +60,7 @@ pub async fn preview(cx: &Context, group: &str) -> Result<Page, PageError> {
     let (lang, topic, timestamp_ms) = (cx.lang, cx.required("topic")?, timestamp(cx)?);
     let query = PreviewReset { group: group.to_owned(), topic: topic.to_owned(), timestamp_ms };
     let queues = cx.admin().preview_reset_at(NODE, &query).await.map_err(refusal)?.queues;
-    let (title, first_row) = (lang.pick("Preview of a reset", "重置位点预览"), cx.first_row()?);
+    let (title, first_row) = (lang.pick("Reset preview", "重置位点预览"), cx.first_row()?);
     let total =
         |count: fn(&QueueReset) -> i64| format::count(queues.iter().map(count).fold(0, i64::saturating_add));
     let body = html! {
@@ -148,9 +148,9 @@ fn confirmation(cx: &Context, query: &PreviewReset, queues: &[QueueReset]) -> Ma
     html! {
         p { (lang.pick(
             "Nothing has changed yet. The reset sets exactly the new offsets below, and online members continue from \
-             there. If they consume in the meantime, they receive those messages again or skip fewer.",
+             there. The counts above are as of now, and do not include what the members consume before you confirm.",
             "目前尚未做任何修改。重置会精确设置下表中的新位点，在线成员将从那里继续消费。\
-             如果成员在此期间继续消费，重新投递的消息会更多，或跳过的消息会更少。",
+             上方的数量是此刻的值，不包含成员在你确认之前消费的消息。",
         )) }
         (cx.form("reset-offsets", fields))
         (command(&query.group, &query.topic, query.timestamp_ms))

@@ -42,13 +42,11 @@ pub async fn page(cx: &Context, name: &str) -> Result<Page, PageError> {
         }
         (panel(lang.pick("Consumer groups", "消费者组"), groups(cx, &topic)))
         (panel(lang.pick("Queues", "队列"), queues(cx, &topic)))
-        div.columns {
-            (panel(lang.pick("Settings", "配置"), settings(cx, &topic.config)))
-            @if topic.summary.kind != TopicKind::System {
-                div.stack {
-                    (panel(lang.pick("Change", "修改"), change_form(cx, &cluster, &topic.config)))
-                    (panel(lang.pick("Delete", "删除"), delete_form(cx, &cluster, &topic)))
-                }
+        (panel(lang.pick("Settings", "配置"), settings(cx, &topic.config)))
+        @if topic.summary.kind != TopicKind::System {
+            div.columns {
+                (panel(lang.pick("Change", "修改"), change_form(cx, &cluster, &topic.config)))
+                (panel(lang.pick("Delete", "删除"), delete_form(cx, &cluster, &topic)))
             }
         }
         (listing::rates_note(lang, &topic.silent_nodes))

@@ -70,8 +70,8 @@ fn empty(cx: &Context, list: &TopicPage) -> Markup {
 
 fn table(cx: &Context, list: &TopicPage) -> Markup {
     let columns = cx.lang.pick(
-        ["Topic", "Type", "Permission", ">Queues", ">Messages", ">In", ">Out", ">Groups", ">Last message"],
-        ["主题", "类型", "权限", ">队列数", ">消息数", ">生产速率", ">消费速率", ">消费者组", ">最新消息"],
+        ["Topic", ">Messages", ">In", ">Out", ">Last message", ">Groups", ">Queues", "Type", "Permission"],
+        ["主题", ">消息数", ">生产速率", ">消费速率", ">最新消息", ">消费者组", ">队列数", "类型", "权限"],
     );
     html! {
         (widgets::table(cx.lang.pick("Topics", "主题"), &columns, html! { @for topic in &list.topics { (row(cx, topic)) } }))
@@ -85,14 +85,14 @@ fn row(cx: &Context, topic: &TopicSummary) -> Markup {
     html! {
         tr {
             th.name scope="row" { (listing::topic_link(&topic.name)) " " (parts::kind_badge(lang, topic.kind)) }
-            td { (topic.message_type.as_deref().map_or_else(listing::dash, user_text)) }
-            td.nowrap { (parts::permission(lang, topic.perm)) }
-            td.num { (parts::queues(lang, topic)) }
             td.num { (format::count(topic.messages)) }
             td.num { (parts::in_rate(lang, topic)) }
             td.num { (listing::rate(lang, topic.out_rate)) }
-            td.num { (format::count(topic.groups)) }
             td.num { (parts::last_message(cx, topic.messages, topic.last_store_ms)) }
+            td.num { (format::count(topic.groups)) }
+            td.num { (parts::queues(lang, topic)) }
+            td { (topic.message_type.as_deref().map_or_else(listing::dash, user_text)) }
+            td.nowrap { (parts::permission(lang, topic.perm)) }
         }
     }
 }
