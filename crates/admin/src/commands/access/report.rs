@@ -70,7 +70,7 @@ impl AdminCommand for AccessReport {
                 json!(user),
                 json!(denial.addr),
                 json!(denial.client_id),
-                json!(request(denial)),
+                json!(denial.request()),
                 json!(denial.count),
                 json!(time::format(denial.last_ms as i64)),
                 json!(denial.reason),
@@ -109,10 +109,6 @@ fn is_pattern(denial: &Denial) -> bool {
             .contains(|character: char| matches!(character, '*' | ',') || character.is_whitespace())
 }
 
-fn request(denial: &Denial) -> String {
-    format!("{} {}", denial.actions.join("|"), denial.resource).trim().to_owned()
-}
-
 /// The access control state, merged from all nodes.
 pub(super) struct AccessStatus {
     /// The nodes' modes. There is more than one only during a change.
@@ -143,7 +139,6 @@ impl AccessStatus {
             clients: BTreeSet::new(),
             denials: Vec::new(),
         };
-        let mut merged: BTreeMap<_, Denial> = BTreeMap::new();
         for (addr, _, response) in responses.await {
             let access = response.map_err(|error| error.context(format!("failed to query {addr}")))?;
             status.modes.insert(access.mode);
@@ -152,19 +147,9 @@ impl AccessStatus {
             status.certificate_expires_at_ms =
                 status.certificate_expires_at_ms.into_iter().chain(access.certificate_ends_ms).min();
             status.clients.extend(access.clients);
-            for denial in access.denials.into_iter().filter(|denial| denial.last_ms >= since_ms) {
-                let key =
-                    (denial.user.clone(), denial.addr.clone(), denial.client_id.clone(), request(&denial));
-                match merged.get_mut(&key) {
-                    Some(existing) => {
-                        existing.count += denial.count;
-                        existing.last_ms = existing.last_ms.max(denial.last_ms);
-                    }
-                    None => drop(merged.insert(key, denial)),
-                }
-            }
+            status.denials.extend(access.denials.into_iter().filter(|denial| denial.last_ms >= since_ms));
         }
-        status.denials = merged.into_values().collect();
+        status.denials = Denial::merge(status.denials);
         Ok(status)
     }
 
@@ -251,7 +236,7 @@ async fn commands(
     let (mut requested, mut comments) = (Rules::new(), Vec::new());
     for denial in denials {
         if let Some(rule) = existing.restriction(&denial.resource, &denial.actions) {
-            let (request, addr, rule) = (request(denial), &denial.addr, rule_text(rule));
+            let (request, addr, rule) = (denial.request(), &denial.addr, rule_text(rule));
             comments.push(comment(&format!(
                 "{subject} at {addr} requests {request}; its rule \"{rule}\" still applies"
             )));
