@@ -138,7 +138,7 @@ impl Checker {
                     self.counts.verified += 1;
                 }
                 None if (self.forgotten_below..self.next_number).contains(&number) => {
-                    self.counts.duplicated += 1
+                    self.counts.duplicated += 1;
                 }
                 Some(Unread::InFlight | Unread::Optional) | None => {}
             }
