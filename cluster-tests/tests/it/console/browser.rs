@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use harness::{WAIT_TIMEOUT, eventually, files};
+use harness::{WAIT_TIMEOUT, eventually};
 use parking_lot::Mutex;
 use platform::{Connection, Listener, Net, Platform};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -16,7 +15,7 @@ use tokio::net::TcpSocket;
 
 /// An address of this machine that is not a loopback address. A node takes connections from it for remote.
 pub fn remote_ip() -> IpAddr {
-    let routes = files::read(Path::new("/proc/net/fib_trie")).unwrap();
+    let routes = std::fs::read_to_string("/proc/net/fib_trie").unwrap();
     let own = routes.lines().zip(routes.lines().skip(1)).filter(|(_, kind)| kind.contains("/32 host LOCAL"));
     let mut own = own.filter_map(|(line, _)| line.rsplit(' ').next()?.parse::<IpAddr>().ok());
     own.find(|ip| !ip.is_loopback()).expect("this machine has only loopback addresses")

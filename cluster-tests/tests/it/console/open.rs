@@ -101,7 +101,7 @@ async fn only_the_nodes_own_machine_sees_messages() {
     // A reverse proxy on the node's machine is recognized by `httpAccess=users` or by its headers.
     site.assert_hidden_from(&Browser::local(&cluster.http_addr(2))).await;
     let proxied = local.request("GET", &messages, &[("X-Forwarded-For", "127.0.0.1")], b"").await.unwrap();
-    proxied.assert(403, "consoleBodies");
+    assert!(proxied.contains("consoleBodies") && !proxied.contains(SECRET), "{proxied:?}");
 
     // n1 would accept the drain, since it sees the console's loopback address.
     assert_eq!(remote.submit(&remote.get("nodes/n1").await.form("do/drain")).await.status, 403);
