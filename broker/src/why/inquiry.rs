@@ -34,7 +34,7 @@ pub struct Inquiry {
     /// Whether this node knows the clients of all nodes.
     pub knows_all_clients: bool,
     /// Monotonic time at which the request arrived.
-    pub received_at: Duration,
+    received_at: Duration,
     /// The caller, if its rules are enforced.
     caller: Option<(Arc<User>, IpAddr)>,
 }
@@ -74,6 +74,11 @@ impl Inquiry {
     pub fn covers_group(&self, group: &str) -> bool {
         self.group.as_ref().is_none_or(|named| named == group)
             && self.may(&ResourceAccess::group(group, READ))
+    }
+
+    /// Whether the request arrived less than `timeout` ago.
+    pub fn is_within(&self, timeout: Duration) -> bool {
+        self.node.monotonic() < self.received_at + timeout
     }
 
     fn may(&self, access: &ResourceAccess) -> bool {

@@ -1,6 +1,7 @@
 //! Turns the records that a search found into messages, each with its state and its groups' answers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use protocol::command::why::{
     ANSWERS_MAX, Gap, GroupAnswer, MESSAGES_MAX, MessageAnswer, MessageState, Uncertainty,
@@ -14,6 +15,9 @@ use super::resets::Resets;
 use super::search::Findings;
 use super::state::state_of;
 use super::verdict::Case;
+
+/// No more filters are evaluated this long after the request arrived. A forwarding node waits a little longer.
+const GROUPS_TIMEOUT: Duration = Duration::from_millis(2_200);
 
 /// Describes the messages in `findings`, newest first.
 pub fn explain(inquiry: &Inquiry, findings: &mut Findings) -> Vec<MessageAnswer> {
@@ -81,15 +85,17 @@ fn answers(
     let copies = latest_copies(record, history);
     let mut groups = groups_of(inquiry, &record.topic);
     groups.retain(|group| !copies.contains_key(&**group));
-    let omitted = (copies.len() + groups.len()).saturating_sub(groups_max);
+    let total = copies.len() + groups.len();
     let resets = Resets::across(&inquiry.node, record);
     let answer = |group| {
         let copy = copies.get(group).copied();
         Case { inquiry, findings, resets: &resets, group, record, copy }.answer()
     };
     let groups = copies.keys().copied().chain(groups.iter().map(String::as_str));
-    let mut answers: Vec<_> = groups.take(groups_max).map(answer).collect();
+    let groups = groups.take(groups_max).take_while(|_| inquiry.is_within(GROUPS_TIMEOUT));
+    let mut answers: Vec<_> = groups.map(answer).collect();
     answers.sort_by(|one, other| one.group.cmp(&other.group));
+    let omitted = total - answers.len();
     (answers, omitted)
 }
 

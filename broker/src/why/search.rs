@@ -22,7 +22,7 @@ use crate::state::COPY_QUEUE;
 const RECORDS_MAX: usize = 2_048;
 /// No more of the key index is read this long after the request arrived.
 const INDEX_TIMEOUT: Duration = Duration::from_secs(1);
-/// No more records are read this long after the request arrived. A forwarding node waits a little longer.
+/// No more records are read this long after the request arrived.
 const RECORDS_TIMEOUT: Duration = Duration::from_millis(1_800);
 
 /// The result of a search.
@@ -156,13 +156,13 @@ fn search_index(
 ) -> io::Result<()> {
     let (node, topics) = (&*inquiry.node, topics_to_search(inquiry, known_topic));
     let terms = topics.iter().flat_map(|topic| wanted.keys().iter().map(move |key| (&**topic, &**key)));
-    let candidates = node.group.index.search(terms, RECORDS_MAX, || has_time(inquiry, INDEX_TIMEOUT))?;
+    let candidates = node.group.index.search(terms, RECORDS_MAX, || inquiry.is_within(INDEX_TIMEOUT))?;
     let mut cut_at = candidates.cut_at;
     for offset in candidates.offsets {
         if findings.gaps.contains(&Gap::MoreMessages) && findings.has_originals() {
             return Ok(());
         }
-        if !has_time(inquiry, RECORDS_TIMEOUT) {
+        if !inquiry.is_within(RECORDS_TIMEOUT) {
             cut_at = Some(offset.plus(1));
             break;
         }
@@ -207,7 +207,7 @@ fn search_relocated(inquiry: &Inquiry, wanted: &Wanted, findings: &mut Findings)
         findings.add_gap(Gap::SearchLimit, log_start);
     }
     for copy in queue.read(QueueOffset(first), RECORDS_MAX)?.into_iter().rev() {
-        if !has_time(inquiry, RECORDS_TIMEOUT) {
+        if !inquiry.is_within(RECORDS_TIMEOUT) {
             findings.add_gap(Gap::SearchLimit, log_start);
             break;
         }
@@ -236,8 +236,4 @@ fn visible_record(inquiry: &Inquiry, unit: &[u8]) -> Option<Record> {
     let record = Record::new(&view, inquiry.topic.as_deref());
     let is_group_covered = record.owner.as_deref().is_none_or(|group| inquiry.covers_group(group));
     (is_group_covered && inquiry.covers_topic(&record.topic)).then_some(record)
-}
-
-fn has_time(inquiry: &Inquiry, timeout: Duration) -> bool {
-    inquiry.node.monotonic() < inquiry.received_at + timeout
 }

@@ -15,7 +15,7 @@ pub(super) fn state(state: &MessageState, time: FormatTime<'_>) -> (&'static str
         }
         MessageState::Delayed { due_ms, level } => {
             let level = level.map(|level| format!("，延迟级别 {level}")).unwrap_or_default();
-            ("延迟中", format!("在 {} 之前对所有消费者组不可见{level}", time(*due_ms)))
+            ("延迟中", format!("在 {}之前对所有消费者组不可见{level}", time(*due_ms)))
         }
         MessageState::Recalled => ("已撤回", "消息在投递时间之前被撤回".to_owned()),
         MessageState::Half { producer_group, checks, checks_max } => (
@@ -60,16 +60,16 @@ pub(super) fn answer(answer: &GroupAnswer, time: FormatTime<'_>) -> (&'static st
         }
         Verdict::Skipped { at_ms, by } => {
             let by = by.as_ref().map(|by| format!("来自 {by} 的")).unwrap_or_default();
-            ("已跳过", format!("{by}位点重置在 {} 跳过了{it}", time(*at_ms)))
+            ("已跳过", format!("{by}位点重置在 {}跳过了{it}", time(*at_ms)))
         }
         Verdict::Invisible { until_ms } => {
-            ("已 POP", format!("{it}尚未确认，在 {} 之前不可见", time(*until_ms)))
+            ("已 POP", format!("{it}尚未确认，在 {}之前不可见", time(*until_ms)))
         }
         Verdict::RetryScheduled { due_ms } => {
-            ("等待重试", format!("消费失败；{it}将在 {} 投递", time(*due_ms)))
+            ("等待重试", format!("消费失败；{it}将在 {}投递", time(*due_ms)))
         }
         Verdict::DeadLetter { at_ms, retries } => {
-            ("死信", format!("重试 {retries} 次后，于 {} 进入死信队列", time(*at_ms)))
+            ("死信", format!("重试 {retries} 次后，于 {}进入死信队列", time(*at_ms)))
         }
         Verdict::Blocked { by } => ("禁止读取", blocker(*by).to_owned()),
         Verdict::SubscriptionsDiffer { examples } => {
