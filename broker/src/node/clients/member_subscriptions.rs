@@ -1,5 +1,5 @@
-//! What one consumer subscribes to, as opposed to its group, whose table holds only the newest heartbeat's
-//! subscriptions. Members that disagree lose messages, so operators need to see the difference.
+//! The subscriptions of one consumer, as opposed to those of its group, which come from the newest heartbeat.
+//! Members that disagree lose messages, so operators need to see the difference.
 
 use protocol::command::catalog::Subscription;
 use protocol::names;
