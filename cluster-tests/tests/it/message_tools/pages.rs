@@ -20,9 +20,7 @@ fn bodies(page: &Page) -> Vec<u32> {
 }
 
 fn next_link(page: &Page) -> Option<String> {
-    page.links()
-        .into_iter()
-        .find(|link| link.starts_with("messages?") && link.contains("&at=") && !link.contains("lang="))
+    Some(page.body.split_once(r#"rel="next" href=""#)?.1.split('"').next()?.replace("&amp;", "&"))
 }
 
 #[tokio::test]
