@@ -182,8 +182,10 @@ mod tests {
     async fn a_trickled_request_times_out() {
         let (mut server, mut client) = connect(&mut Connections::default(), 1);
         tokio::spawn(async move {
+            let period = TIMEOUT * 2 / 5;
+            let mut ticks = tokio::time::interval_at(Instant::now() + period, period);
             for _ in 0..10 {
-                tokio::time::sleep(TIMEOUT * 2 / 5).await;
+                ticks.tick().await;
                 client.write_all(b"x").await?;
             }
             io::Result::Ok(())
