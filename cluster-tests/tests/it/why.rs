@@ -326,7 +326,18 @@ async fn every_planted_case_is_explained_also_after_a_leader_kill() {
 }
 
 #[tokio::test]
-async fn retention_is_reported_and_relocated_messages_are_found() {
+async fn retention_is_reported_and_a_relocated_timer_is_found() {
+    check_retention(&[(TIMER_DELAY_SEC, "3600")], "delayed", 75).await;
+}
+
+#[tokio::test]
+#[ignore = "half messages are relocated only under disk pressure, so the disk must be over 10% full"]
+async fn a_relocated_half_message_is_found() {
+    check_retention(&HALF, "half", 10).await;
+}
+
+/// Deletes the first segment, which holds a pending message with these properties and this state.
+async fn check_retention(properties: &[(&str, &str)], state: &str, disk_percent_max: u32) {
     let options = ClusterOptions::new("why-retention")
         .with("mappedFileSizeCommitLog", 128 << 10)
         .with("maxMessageSize", 4 << 10)
@@ -335,11 +346,14 @@ async fn retention_is_reported_and_relocated_messages_are_found() {
     stage.create_groups(&["slow", "dead"]).await;
     stage.commit("slow", TOPIC, 0).await;
     let (lost, dead) = (stage.send(TOPIC, &[]).await, stage.send(TOPIC, &[]).await);
-    let half = stage.send(TOPIC, &HALF).await;
-    for _ in 0..40 {
+    let pending = stage.send(TOPIC, properties).await;
+    // Retention always keeps two segments.
+    for _ in 0..80 {
         stage.send(TOPIC, &[("padding", &"x".repeat(3_500))]).await;
     }
     stage.send_back("dead", &dead, -1).await;
+    let ratio = format!("diskMaxUsedSpaceRatio={disk_percent_max}\n");
+    stage.admin.update_broker_config_at(&stage.addr, &ratio).await.unwrap();
     let in_topic = WhyRequest { topic: Some(TOPIC.to_owned()), ..by_id(&lost.offset_id) };
     let response = eventually("the first segment to be deleted", WAIT_TIMEOUT, async || {
         stage
@@ -352,7 +366,7 @@ async fn retention_is_reported_and_relocated_messages_are_found() {
     .await;
     assert_eq!((&*response.gaps, &*response.losses[0].group), (&[Gap::Expired][..], "slow"));
     let cases = [
-        (half.id, None, json!({"kind": "half"})),
+        (pending.id, None, json!({"kind": state})),
         (dead.id.clone(), None, json!({"kind": "expired"})),
         verdict(&dead, "dead", json!({"kind": "deadLetter"})),
     ];
