@@ -1,4 +1,4 @@
-//! `trireme admin why`: what became of a message in each consumer group.
+//! `trireme admin why`: what happened to a message in each consumer group.
 //!
 //! Delaying, committing, retrying or dead-lettering a message stores a new record with the same unique key
 //! and keys. One search of the key index therefore finds its whole history, and the tables tell the state of

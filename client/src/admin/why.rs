@@ -1,4 +1,4 @@
-//! Asking what became of a message. Requires Trireme.
+//! Asking what happened to a message. Requires Trireme.
 
 use protocol::RequestCode;
 use protocol::command::why::{WhyRequest, WhyResponse};

@@ -1,4 +1,4 @@
-//! Request 7110, a Trireme extension: what became of a message in each consumer group.
+//! Request 7110, a Trireme extension: what happened to a message in each consumer group.
 //!
 //! The response is a [`WhyResponse`] in standard JSON. Times are milliseconds since the epoch, by the
 //! leader's clock. Every enum reads a variant from a newer build as `Unrecognized`.
@@ -212,7 +212,7 @@ pub enum MessageState {
     Unrecognized,
 }
 
-/// What became of a message in one consumer group.
+/// What happened to a message in one consumer group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupAnswer {

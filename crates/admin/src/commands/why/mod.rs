@@ -1,4 +1,4 @@
-//! `why`, which tells what became of a message in each consumer group.
+//! `why`, which tells what happened to a message in each consumer group.
 
 mod report;
 

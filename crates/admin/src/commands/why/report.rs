@@ -8,7 +8,7 @@ use crate::report::Report;
 use crate::terminal::shell_quote;
 use crate::time;
 
-/// The label column is no wider than this, however long a group's name is.
+/// The maximum width of the label column. A longer group name overflows it.
 const LABEL_WIDTH_MAX: usize = 32;
 
 /// The overall result, which decides the exit status.

@@ -1,4 +1,4 @@
-//! The `why` page: what became of a message in each consumer group.
+//! The `why` page: what happened to a message in each consumer group.
 
 mod chinese;
 
