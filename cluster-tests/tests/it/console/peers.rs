@@ -37,7 +37,9 @@ async fn peers_of_the_last_release_are_shown() {
         cluster.transfer_leader(leader, 1).await.unwrap();
     }
     let browser = Browser::local(&cluster.http_addr(0));
-    browser.wait_for("", "n1 has been the leader").await.assert(200, HEALTHY);
+    browser.wait_for("", "n1 has been the leader").await;
+    // The followers need a moment to catch up with the new term.
+    browser.wait_for("", HEALTHY).await.assert(200, "n1 has been the leader");
     browser.get("nodes/n1").await.assert(200, "0.1.0");
     browser.get("timeline").await.assert(200, "n1");
     browser.get("topics").await.assert(503, "older build");
