@@ -25,6 +25,7 @@ const GROUPS = {
 
 export class Shop {
   #client;
+  #heartbeats = [];
   #nextOrder = 48_200;
   /** The consumer offsets, by group and queue. */
   #offsets = Object.fromEntries(Object.keys(GROUPS).map((group) => [group, Array(QUEUES).fill(0)]));
@@ -33,14 +34,17 @@ export class Shop {
   static async seed(connect) {
     const shop = new Shop();
     const client = (shop.#client = await connect("JAVA"));
-    await client.announceProducer("10.0.4.11@checkout", "checkout");
+    shop.#heartbeats.push(() => client.announceProducer("10.0.4.11@checkout", "checkout"));
     for (const topic of Object.keys(TOPICS)) await client.createTopic(topic, QUEUES);
     let host = 20;
     for (const [group, { topic, languages }] of Object.entries(GROUPS)) {
       await client.createGroup(group);
-      for (const language of languages)
-        await (await connect(language)).subscribe(`10.0.4.${++host}@${group}`, group, topic);
+      for (const language of languages) {
+        const [member, id] = [await connect(language), `10.0.4.${++host}@${group}`];
+        shop.#heartbeats.push(() => member.subscribe(id, group, topic));
+      }
     }
+    await shop.sendHeartbeats();
     await shop.trade(16);
     await shop.#consume("analytics");
     /** An order that `fulfillment` has consumed, and `analytics` has not. */
@@ -54,6 +58,11 @@ export class Shop {
     }
     await shop.trade(8);
     return shop;
+  }
+
+  /** The group forgets a client after two minutes without a heartbeat. */
+  async sendHeartbeats() {
+    for (const send of this.#heartbeats) await send();
   }
 
   async #send(topic, number) {
