@@ -56,12 +56,18 @@ impl Demo {
         assert_eq!(self.post("node", &self.page().form(node, action)), 303);
     }
 
-    /// Waits until more sends are acknowledged, pauses them, and waits until all were found in the log.
-    async fn verify_load(&self) -> Page {
+    /// Resumes the load, and waits until more sends are acknowledged.
+    async fn resume_load(&self) {
         let page = self.page();
         let (before, token) = (page.count("acknowledged"), page.token());
         assert_eq!(self.post("load", &format!("token={token}&do=resume")), 303);
         self.wait_for("acknowledgements", |page| page.count("acknowledged") > before + 50).await;
+    }
+
+    /// Sends some more, pauses the load, and waits until every acknowledged message was found in the log.
+    async fn verify_load(&self) -> Page {
+        self.resume_load().await;
+        let token = self.page().token().to_owned();
         assert_eq!(self.post("load", &format!("token={token}&do=pause")), 303);
         let page = self.wait_for_text(">0 not read yet").await;
         let found = format!(">{} read back", page.after("id=\"acknowledged\">", "<"));
@@ -188,8 +194,10 @@ async fn the_demo_adapts_to_the_options_of_each_run_on_one_store() {
     assert_ne!(demo.addr, taken.local_addr().unwrap().to_string());
     assert_eq!(demo.post("node", &old_page.form("n0", "kill")), 403);
     assert_eq!(demo.verify_load().await.count("duplicated"), 0);
+    demo.resume_load().await;
     admin(&group, "deleteTopic -c RaftCluster -t TriremeDemo").await;
-    demo.wait_for("the topic to be created again", |_| has_topic(&group)).await;
+    demo.wait_for_text("could not be checked").await;
+    demo.resume_load().await;
     demo.click("n0", "kill");
     assert_eq!(demo.wait_for_text("The only node is unavailable").await.count("lost"), 0);
     group.stop();

@@ -56,15 +56,20 @@ impl Results {
     pub(super) fn totals(&self, lang: Lang, plan: &Plan) -> Markup {
         let Counts { acknowledged, verified, lost, duplicated, failed, unknown, .. } = self.counts;
         let (verified, unchecked) = (format::count(verified), format::count(self.counts.unchecked()));
+        let lost_tone = match (lost, self.counts.skipped) {
+            (0, 0) => Tone::Good,
+            (0, _) => Tone::Warning,
+            _ => Tone::Bad,
+        };
         let tile = |id: &str, name: &str, value: String, note: &str| {
-            let tone = (id == "lost").then_some(if lost > 0 { Tone::Bad } else { Tone::Good });
+            let tone = (id == "lost").then_some(lost_tone);
             html! { div class=[tone.map(Tone::class)] { dt { (name) } dd { span id=(id) { (value) } span.muted { (note) } } } }
         };
         let last = self.faults.last();
         let gap =
             last.and_then(|fault| fault.longest_gap).map_or("–".to_owned(), |gap| gap_text(lang, gap));
         let gap_note = match last.map(|fault| describe(lang, plan, fault.change)) {
-            Some(fault) => tr!(lang, "after {fault}", "{fault} 之后"),
+            Some(fault) => tr!(lang, "fault: {fault}", "故障：{fault}"),
             None => tr!(lang, "after the next fault", "下次故障后显示"),
         };
         html! {
