@@ -48,7 +48,7 @@ const PLACE_MEMBERS: [&str; 10] = [
 #[non_exhaustive]
 pub enum JsonLineError {
     /// The line is not a JSON object, or a member has the wrong type.
-    #[error("expected one JSON object on each line: {0}")]
+    #[error("{}", describe_syntax(.0))]
     Syntax(#[from] serde_json::Error),
     /// The object has a member that the format does not define.
     #[error(
@@ -67,6 +67,12 @@ pub enum JsonLineError {
     /// A property is an array or an object.
     #[error("property {0:?} is not a string, a number or a boolean")]
     Property(String),
+}
+
+/// Leaves out serde's line number, which is always 1.
+fn describe_syntax(error: &serde_json::Error) -> String {
+    let problem = if error.is_data() { "unexpected value" } else { "expected one JSON object on each line" };
+    format!("{problem}: {}", error.to_string().replace(" at line 1 column ", " at column "))
 }
 
 #[derive(Deserialize)]
@@ -204,7 +210,7 @@ mod tests {
             (r#"{"orderId":1}"#, "unknown member \"orderId\""),
             (r#"{"tags":"A"}"#, "exactly one of"),
             (r#"{"body":"a","bodyBase64":"YQ=="}"#, "exactly one of"),
-            (r#"{"body":{"a":1}}"#, "expected a string"),
+            (r#"{"body":{"a":1}}"#, "unexpected value: invalid type: map, expected a string at column"),
             (r#"{"bodyBase64":"!"}"#, "not base64"),
             (r#"{"bodyBase64":"YQ==","bodyError":"corrupt"}"#, "damaged"),
             (r#"{"body":"a","properties":{"p":[]}}"#, "property \"p\""),

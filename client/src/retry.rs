@@ -76,13 +76,20 @@ fn backoff_after(attempt: u32) -> Duration {
     BACKOFF_MIN.saturating_mul(1 << (attempt - 1).min(8)).min(BACKOFF_MAX)
 }
 
-/// Whether another attempt may help. The codes are those of Java's `DefaultMQProducer.retryResponseCodes`.
+/// Whether another attempt may help. The codes are those of Java's `DefaultMQProducer.retryResponseCodes`,
+/// except for a denial by an access rule.
 pub(crate) fn is_retryable(error: &ClientError) -> bool {
     match error {
         ClientError::NotSent { .. }
         | ClientError::NoAnswer { .. }
         | ClientError::NoLeader { .. }
         | ClientError::NameServers { .. } => true,
+        // Unlike a topic's permission, access rules do not depend on the broker group or change in a failover.
+        ClientError::Refused { code: ResponseCode::NO_PERMISSION, remark, .. }
+            if remark.contains("has no permission to access") =>
+        {
+            false
+        }
         ClientError::Refused { code, .. } => is_retry_code(*code),
         _ => false,
     }

@@ -3,8 +3,8 @@
 //! The wording may change between releases. It contains text from clients, which callers must escape.
 
 use protocol::command::why::{
-    Blocker, Gap, GroupAnswer, Loss, MESSAGES_MAX, MemberSubscription, MessageAnswer, MessageState, Retry,
-    Uncertainty, Verdict, WhyResponse,
+    Blocker, Gap, GroupAnswer, Loss, MESSAGES_MAX, MemberSubscription, MessageAnswer, MessageState, Note,
+    Retry, Uncertainty, Verdict, WhyResponse,
 };
 
 /// Formats a time in milliseconds since the epoch.
@@ -45,12 +45,37 @@ pub fn describe_state(state: &MessageState, time: FormatTime<'_>) -> (&'static s
 
 /// A short label for a group's answer, and the details.
 pub fn describe_answer(answer: &GroupAnswer, time: FormatTime<'_>) -> (&'static str, String) {
+    let (label, detail) = verdict(answer, time);
+    let notes = answer.notes.iter().map(|one| note(*one, time));
+    (label, [detail].into_iter().chain(notes).collect::<Vec<_>>().join("; "))
+}
+
+fn note(note: Note, time: FormatTime<'_>) -> String {
+    match note {
+        Note::Resent => "this copy was resent from a dead letter",
+        Note::ResentToTopic { at_ms } => return format!("it was resent to the topic at {}", time(at_ms)),
+        Note::Rewound { at_ms } => {
+            return format!(
+                "an offset reset at {} rewound the group, so it got or will get it again",
+                time(at_ms)
+            );
+        }
+        Note::NoRetryReader => "no consumer reads the group's retry topic",
+        Note::HolderOffline => "that member is offline, so the queue waits until its lock expires",
+        Note::FilterUnknown => "the pull's filter is unknown, and may have skipped it",
+        Note::Unrecognized => UNRECOGNIZED,
+    }
+    .to_owned()
+}
+
+fn verdict(answer: &GroupAnswer, time: FormatTime<'_>) -> (&'static str, String) {
     let it = answer.retry.map_or_else(|| "it".to_owned(), retry);
     let at = answer.consumer_offset.map(|offset| format!(" (now at offset {offset})")).unwrap_or_default();
     match &answer.verdict {
-        Verdict::Passed { is_filter_known: true } => {
-            ("passed", format!("the group has moved past {it}{at}, and no retry is pending"))
-        }
+        Verdict::Passed { is_filter_known: true } => (
+            "passed",
+            format!("the group has moved past {it}{at}, and this broker group has no pending retry"),
+        ),
         Verdict::Passed { is_filter_known: false } => (
             "passed",
             format!(
@@ -58,10 +83,20 @@ pub fn describe_answer(answer: &GroupAnswer, time: FormatTime<'_>) -> (&'static 
                  online member has registered a filter for the topic"
             ),
         ),
-        Verdict::Acknowledged => ("acknowledged", format!("a member popped and acknowledged {it}")),
+        Verdict::Acknowledged { is_certain: false } => (
+            "acknowledged or filtered",
+            format!(
+                "the group has popped past {it}; a member acknowledged it, unless an earlier filter skipped it"
+            ),
+        ),
+        Verdict::Acknowledged { .. } if answer.retry.is_some() => (
+            "acknowledged",
+            format!("a member acknowledged {it}, which a client also does when it runs out of retries"),
+        ),
+        Verdict::Acknowledged { .. } => ("acknowledged", format!("a member popped and acknowledged {it}")),
         Verdict::NotReached { is_pulled: true, behind } => (
             "in progress",
-            format!("a member has pulled {it}, but not committed past it; {}", ahead(*behind, "it")),
+            format!("a member has pulled past {it}, but has not committed it{}", earlier(*behind)),
         ),
         Verdict::NotReached { behind, .. } => {
             ("not reached", format!("{}; {}", ahead(*behind, &it), members(answer.members)))
@@ -87,8 +122,12 @@ pub fn describe_answer(answer: &GroupAnswer, time: FormatTime<'_>) -> (&'static 
             ("waiting for a retry", format!("a member sent it back; {it} is due at {}", time(*due_ms)))
         }
         Verdict::DeadLetter { at_ms, retries } => {
-            let noun = if *retries == 1 { "retry" } else { "retries" };
-            ("dead letter", format!("the group gave up on it at {}, after {retries} {noun}", time(*at_ms)))
+            let after = match retries {
+                0 => String::new(),
+                1 => ", after 1 retry".to_owned(),
+                _ => format!(", after {retries} retries"),
+            };
+            ("dead letter", format!("the group gave up on it at {}{after}", time(*at_ms)))
         }
         Verdict::Blocked { by } => ("blocked", blocker(*by).to_owned()),
         Verdict::SubscriptionsDiffer { examples } => {
@@ -99,6 +138,9 @@ pub fn describe_answer(answer: &GroupAnswer, time: FormatTime<'_>) -> (&'static 
         Verdict::NoSuchGroup => ("no such group", "this broker group has no group of that name".to_owned()),
         Verdict::DeletedUnread => {
             ("deleted unread", format!("retention deleted {it} before the group got there"))
+        }
+        Verdict::CopyDeleted => {
+            ("deleted", "its retry or dead letter was deleted with the topic that held it".to_owned())
         }
         Verdict::Unknown { reason } => ("unknown", uncertainty(*reason).to_owned()),
         Verdict::Unrecognized => ("unknown", UNRECOGNIZED.to_owned()),
@@ -113,7 +155,13 @@ pub fn describe_gap(gap: Gap) -> String {
             "the search stopped before the start of the log; name a topic and a group to narrow it"
         }
         Gap::Damaged => "a record that may match is damaged; try again once it has been repaired",
-        Gap::Expired => "the id points before the start of the log, so retention has deleted the message",
+        Gap::Expired => {
+            "retention has deleted the record with this offset id; a delayed, transactional or retried message \
+             may live on in another, so search by msgId or key"
+        }
+        Gap::ForeignId => {
+            "the offset id names a node outside this broker group; the group that stored the message may be down"
+        }
         Gap::ShortLog => "the leader lacks old messages that another node still has",
         Gap::Unrecognized => UNRECOGNIZED,
     }
@@ -127,7 +175,7 @@ pub fn describe_loss(Loss { group, count }: &Loss) -> String {
 
 /// Whether the search covered the whole log, so that a message it did not find is not there.
 pub fn is_conclusive(response: &WhyResponse) -> bool {
-    response.gaps.iter().all(|gap| *gap == Gap::Expired)
+    response.gaps.is_empty()
 }
 
 /// The arguments of a `trireme admin` command that helps with a message that has not reached its topic.
@@ -145,7 +193,19 @@ pub fn next_for_state(message: &MessageAnswer) -> Option<Vec<String>> {
 pub fn next_for_answer(message: &MessageAnswer, answer: &GroupAnswer) -> Option<Vec<String>> {
     let (topic, group) = (message.topic.as_str(), answer.group.as_str());
     let is_online = answer.members.is_some_and(|members| members > 0);
+    let has = |note| answer.notes.contains(&note);
+    let is_redelivered = |note: &Note| matches!(note, Note::ResentToTopic { .. } | Note::Rewound { .. });
+    let resend = |options: &[&str]| {
+        words(&[&["deadLetters", "resend", "-g", group, "--id", &message.msg_id], options].concat())
+    };
     Some(match &answer.verdict {
+        Verdict::DeadLetter { .. } if answer.notes.iter().any(is_redelivered) => return None,
+        Verdict::DeadLetter { .. } if has(Note::NoRetryReader) => resend(&["--to-topic"]),
+        Verdict::DeadLetter { .. } => resend(&[]),
+        Verdict::NotReached { .. } if has(Note::NoRetryReader) && has(Note::Resent) => {
+            resend(&["--to-topic", "--again"])
+        }
+        Verdict::Locked { .. } if has(Note::HolderOffline) => words(&["consumerProgress", "-g", group]),
         Verdict::NotReached { is_pulled: true, .. } | Verdict::SubscriptionsDiffer { .. } => {
             words(&["consumerStatus", "-g", group])
         }
@@ -159,7 +219,6 @@ pub fn next_for_answer(message: &MessageAnswer, answer: &GroupAnswer) -> Option<
         Verdict::Skipped { .. } if answer.retry.is_none() => {
             words(&["resetOffsetByTime", "-g", group, "-t", topic, "-s", &message.stored_ms.to_string()])
         }
-        Verdict::DeadLetter { .. } => words(&["deadLetters", "resend", "-g", group, "--id", &message.msg_id]),
         Verdict::Blocked { by: Blocker::TopicNotReadable | Blocker::QueueNotReadable } => {
             words(&["topicRoute", "-t", topic])
         }
@@ -196,6 +255,10 @@ fn ahead(behind: i64, it: &str) -> String {
         0 => format!("{it} is next in its queue"),
         _ => format!("the group is {} behind {it}", plural(behind, "message")),
     }
+}
+
+fn earlier(behind: i64) -> String {
+    if behind == 0 { String::new() } else { format!(" or the {} before it", plural(behind, "message")) }
 }
 
 fn members(members: Option<usize>) -> String {
@@ -241,6 +304,12 @@ fn uncertainty(reason: Uncertainty) -> &'static str {
         Uncertainty::Expired => "retention has deleted the record that would tell",
         Uncertainty::Undelivered => {
             "it left a system queue without arriving in its topic; see the broker's log"
+        }
+        Uncertainty::NoOriginal => {
+            "this broker group has only retries or dead letters of it; the original is in another, or has expired"
+        }
+        Uncertainty::ContinuedElsewhere => {
+            "it failed here; see the broker group that has its later retry or dead letter"
         }
         Uncertainty::Unrecognized => UNRECOGNIZED,
     }

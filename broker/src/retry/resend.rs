@@ -13,7 +13,8 @@ use bytes::{Bytes, BytesMut};
 use protocol::command::dead_letter::{
     DELIVERY_PROPERTIES, LetterResult, LetterStatus, RESENT_FROM, ResendLetters, original_topic,
 };
-use protocol::message::{self, MessageView, UnitError, UnitFields, id, java_hash_code, properties};
+use protocol::command::heartbeat::ConsumeType;
+use protocol::message::{self, MessageView, UnitError, UnitFields, java_hash_code, properties};
 use protocol::{ResponseCode as code, names, perm};
 use raft::Proposal;
 
@@ -21,7 +22,7 @@ use crate::access;
 use crate::lookup;
 use crate::node::Node;
 use crate::request::{Rejection, Request};
-use crate::retry::send_back::with_missing_resources;
+use crate::retry::send_back::{origin_message_id, with_missing_resources};
 use crate::send::SendError;
 use crate::send::leader::propose;
 use crate::state::{Action, PoppedQueue, TopicConfig};
@@ -43,8 +44,10 @@ enum LetterError {
     NoTopic(String),
     #[error("topic {0} is not writable")]
     NotWritable(String),
-    #[error("consumer group {0} does not exist")]
+    #[error("consumer group {0} does not exist; resend with --to-topic instead")]
     NoGroup(String),
+    #[error("the members of {0} are pull consumers that read no retry topic; resend with --to-topic instead")]
+    NoReader(String),
     #[error(transparent)]
     Denied(Rejection),
     #[error("failed to check for an earlier copy: {0}")]
@@ -204,6 +207,8 @@ impl Resend<'_> {
         } else {
             let name = if self.pops(origin) {
                 names::pop_retry_topic(group, origin)
+            } else if ignores_retries(self.node, group) {
+                return Err(LetterError::NoReader(group.clone()));
             } else {
                 names::retry_topic(group)
             };
@@ -242,8 +247,12 @@ impl Resend<'_> {
         origin: &str,
         target: &TopicConfig,
     ) -> Result<BytesMut, UnitError> {
-        let kept =
-            properties::parse(&letter.properties).filter(|(name, _)| !DELIVERY_PROPERTIES.contains(name));
+        // A copy in the topic is the origin of its own retries.
+        let is_dropped = |name: &&str| {
+            DELIVERY_PROPERTIES.contains(name)
+                || self.header.is_to_topic && *name == properties::ORIGIN_MESSAGE_ID
+        };
+        let kept = properties::parse(&letter.properties).filter(|(name, _)| !is_dropped(name));
         let mut stored = properties::to_text(kept);
         properties::set(&mut stored, properties::UNIQ_KEY, &unique_key(letter));
         properties::append(&mut stored, RESENT_FROM, &letter.physical_offset.to_string());
@@ -272,5 +281,13 @@ impl Resend<'_> {
 /// The key under which a letter's copies are indexed. Members of a batch may have none of their own.
 fn unique_key(letter: &MessageView<'_>) -> String {
     let own = letter.property(properties::UNIQ_KEY).map(str::to_owned);
-    own.unwrap_or_else(|| id::offset_message_id(letter.store_host, letter.physical_offset))
+    own.unwrap_or_else(|| origin_message_id(letter))
+}
+
+/// Whether the group has members online, and they are pull consumers that do not subscribe to its retry topic.
+pub fn ignores_retries(node: &Node, group: &str) -> bool {
+    let consumers = &node.clients().consumers;
+    consumers.is_online(group)
+        && consumers.consume_type(group) == Some(ConsumeType::ConsumeActively)
+        && consumers.subscription(group, &names::retry_topic(group)).is_none()
 }

@@ -28,7 +28,7 @@ pub enum Selection {
 
 /// What the leader knows about a group's clients.
 pub struct Membership {
-    pub members: usize,
+    pub client_ids: Vec<String>,
     pub is_broadcasting: bool,
     pub selection: Selection,
 }
@@ -37,7 +37,7 @@ impl Membership {
     pub fn of(inquiry: &Inquiry, group: &str, record: &Record) -> Self {
         let clients = inquiry.node.clients();
         let consumers = &clients.consumers;
-        let members = consumers.client_ids(group).len();
+        let client_ids = consumers.client_ids(group);
         let is_broadcasting = consumers.message_model(group) == Some(MessageModel::Broadcasting);
         let examples = different_subscriptions(&clients, group, &record.topic);
         // A pull consumer that assigns its own queues registers no subscription.
@@ -60,7 +60,7 @@ impl Membership {
                 stored.map_or(Selection::Unknown, |stored| by_sql(inquiry, SQL92, &stored.expression, record))
             }
         };
-        Self { members, is_broadcasting, selection }
+        Self { client_ids, is_broadcasting, selection }
     }
 }
 

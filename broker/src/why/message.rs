@@ -12,7 +12,7 @@ use store::CommitlogOffset;
 use super::inquiry::{Inquiry, abbreviate};
 use super::record::Record;
 use super::resets::Resets;
-use super::search::Findings;
+use super::search::{Findings, gap_of_id};
 use super::state::state_of;
 use super::verdict::Case;
 
@@ -54,18 +54,24 @@ fn describe(
 ) -> MessageAnswer {
     let state = match record.owner {
         None => state_of(inquiry, findings, record),
-        Some(_) if findings.is_complete() => MessageState::Expired,
+        Some(_) if gap_of_id(&inquiry.node, &record.origin_id) == Some(Gap::Expired) => MessageState::Expired,
+        // A client that sends a retry itself, as ordered consumers do, may choose any broker group.
+        Some(_) if findings.is_complete() => MessageState::Unknown { reason: Uncertainty::NoOriginal },
         Some(_) => MessageState::Unknown { reason: Uncertainty::IncompleteSearch },
     };
     let has_groups = record.owner.is_some() || matches!(state, MessageState::Stored { .. });
-    let (groups, groups_omitted) =
-        if has_groups { answers(inquiry, findings, record, history, groups_max) } else { (Vec::new(), 0) };
+    let (groups, groups_omitted) = if has_groups {
+        answers(inquiry, findings, record, &state, history, groups_max)
+    } else {
+        (Vec::new(), 0)
+    };
     MessageAnswer {
         msg_id: abbreviate(record.msg_id()),
         offset_msg_id: record.offset_msg_id.clone(),
         topic: abbreviate(&record.topic),
         tag: record.property(properties::TAGS).map(abbreviate),
         keys: record.property(properties::KEYS).map(abbreviate),
+        born_ms: record.born_ms,
         stored_ms: record.stored_ms,
         state,
         groups,
@@ -79,6 +85,7 @@ fn answers(
     inquiry: &Inquiry,
     findings: &Findings,
     record: &Record,
+    state: &MessageState,
     history: &[Record],
     groups_max: usize,
 ) -> (Vec<GroupAnswer>, usize) {
@@ -89,7 +96,7 @@ fn answers(
     let resets = Resets::across(&inquiry.node, record);
     let answer = |group| {
         let copy = copies.get(group).copied();
-        Case { inquiry, findings, resets: &resets, group, record, copy }.answer()
+        Case { inquiry, findings, resets: &resets, group, record, state, history, copy }.answer()
     };
     let groups = copies.keys().copied().chain(groups.iter().map(String::as_str));
     let groups = groups.take(groups_max).take_while(|_| inquiry.is_within(GROUPS_TIMEOUT));

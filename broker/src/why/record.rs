@@ -13,8 +13,11 @@ pub struct Record {
     pub offset_msg_id: String,
     /// The topic that holds the record, which may be a system, retry or dead-letter topic.
     pub stored_in: String,
+    /// The topic in which consumers read the record. It differs from `stored_in` while the record waits.
+    pub destination: String,
     pub queue_id: i32,
     pub queue_offset: i64,
+    pub born_ms: i64,
     pub stored_ms: i64,
     pub reconsume_times: i32,
     pub tag_hash: i64,
@@ -38,6 +41,8 @@ impl Record {
             offset: CommitlogOffset(view.physical_offset as u64),
             offset_msg_id: id::offset_message_id(view.store_host, view.physical_offset),
             stored_in: view.topic.to_owned(),
+            destination: destination.to_owned(),
+            born_ms: view.born_timestamp_ms,
             queue_id: view.queue_id,
             queue_offset: view.queue_offset,
             stored_ms: view.store_timestamp_ms,

@@ -52,6 +52,11 @@ impl Resets {
         Self(latest)
     }
 
+    /// The time of the group's latest reset across the message, if that was backward.
+    pub fn rewound_at_ms(&self, group: &str) -> Option<i64> {
+        self.0.get(group).filter(|reset| !reset.is_forward).map(|reset| reset.at_ms as i64)
+    }
+
     /// The verdict for a group whose latest reset across the message was forward.
     pub fn skipped(&self, group: &str) -> Option<Verdict> {
         let reset = self.0.get(group).filter(|reset| reset.is_forward)?;

@@ -75,23 +75,34 @@ impl Findings {
 
 /// The keys to look up in the index, and the test for the records that it returns.
 enum Wanted {
-    UniqueKeys(Vec<String>),
+    /// The messages with one of these ids.
+    Ids(Vec<String>),
+    /// A message without a unique key: its id, and one of its keys, under which its retries are indexed.
+    IdAndKey([String; 2]),
     Key(String),
 }
 
 impl Wanted {
+    fn same_as(record: &Record) -> Self {
+        let id = record.msg_id().to_owned();
+        match record.keys().next().filter(|_| record.unique_key().is_none()) {
+            Some(key) => Self::IdAndKey([id, key.to_owned()]),
+            None => Self::Ids(vec![id]),
+        }
+    }
+
     fn keys(&self) -> &[String] {
         match self {
-            Self::UniqueKeys(keys) => keys,
+            Self::Ids(keys) => keys,
+            Self::IdAndKey(keys) => keys,
             Self::Key(key) => std::slice::from_ref(key),
         }
     }
 
     fn matches(&self, record: &Record) -> bool {
         match self {
-            Self::UniqueKeys(ids) => {
-                ids.iter().any(|id| id == record.msg_id() || *id == record.offset_msg_id)
-            }
+            Self::Ids(ids) => ids.iter().any(|id| id == record.msg_id() || *id == record.offset_msg_id),
+            Self::IdAndKey([id, _]) => id == record.msg_id(),
             Self::Key(wanted) => record.keys().any(|key| key == wanted),
         }
     }
@@ -103,13 +114,11 @@ impl Wanted {
 /// Fails if the key index or a consume queue cannot be read.
 pub fn search(inquiry: &Inquiry) -> io::Result<Findings> {
     let mut findings = Findings::default();
-    let named = match &inquiry.subject {
-        Subject::Id(ids) => ids.last().and_then(|id| by_offset_id(inquiry, id, &mut findings)),
-        Subject::Key(_) => None,
-    };
+    let id = if let Subject::Id(ids) = &inquiry.subject { ids.last() } else { None };
+    let named = id.and_then(|id| by_offset_id(inquiry, id));
     let wanted = match (&named, &inquiry.subject) {
-        (Some(record), _) => Wanted::UniqueKeys(vec![record.msg_id().to_owned()]),
-        (None, Subject::Id(ids)) => Wanted::UniqueKeys(ids.clone()),
+        (Some(record), _) => Wanted::same_as(record),
+        (None, Subject::Id(ids)) => Wanted::Ids(ids.clone()),
         (None, Subject::Key(key)) => Wanted::Key(key.clone()),
     };
     let topic = named.as_ref().map(|record| record.topic.clone());
@@ -117,29 +126,46 @@ pub fn search(inquiry: &Inquiry) -> io::Result<Findings> {
         findings.insert(record);
     }
     search_index(inquiry, &wanted, topic.as_deref(), &mut findings)?;
+    add_origins(inquiry, &mut findings);
     if findings.histories.is_empty() || !findings.has_originals() {
         search_relocated(inquiry, &wanted, &mut findings)?;
     }
-    if !findings.histories.is_empty() {
-        findings.gaps.retain(|gap| *gap != Gap::Expired);
-    } else if inquiry.node.group.lacks_retained_messages() {
-        findings.add_gap(Gap::ShortLog, inquiry.node.group.log.ends().min);
+    if findings.histories.is_empty() {
+        findings.gaps.extend(id.and_then(|id| gap_of_id(&inquiry.node, id)));
+        if inquiry.node.group.lacks_retained_messages() {
+            findings.add_gap(Gap::ShortLog, inquiry.node.group.log.ends().min);
+        }
     }
     Ok(findings)
 }
 
 /// Reads the record that `text` names, if it is an offset message id of this broker group.
-fn by_offset_id(inquiry: &Inquiry, text: &str, findings: &mut Findings) -> Option<Record> {
-    let (node, (host, offset)) = (&*inquiry.node, id::parse_offset_message_id(text).ok()?);
-    let Some(unit) = lookup::named_unit(node, offset) else {
-        let is_purged = u64::try_from(offset).is_ok_and(|offset| offset < node.group.log.ends().min.0);
-        if is_purged && !node.group.lacks_retained_messages() && is_member(node, host) {
-            findings.add_gap(Gap::Expired, CommitlogOffset(0));
-        }
-        return None;
-    };
+fn by_offset_id(inquiry: &Inquiry, text: &str) -> Option<Record> {
+    let unit = lookup::named_unit(&inquiry.node, id::parse_offset_message_id(text).ok()?.1)?;
     // Another broker group may have a message at the same offset.
     visible_record(inquiry, &unit).filter(|record| record.offset_msg_id == text)
+}
+
+/// Adds the originals that copies name. The index lacks those that have no unique key.
+fn add_origins(inquiry: &Inquiry, findings: &mut Findings) {
+    let copies = findings.histories.iter().filter_map(|history| history.last());
+    let origin = |copy: &Record| {
+        let is_copy = copy.origin_id != copy.offset_msg_id;
+        is_copy.then(|| by_offset_id(inquiry, &copy.origin_id))?.filter(|found| found.is_same_message(copy))
+    };
+    for record in copies.filter_map(origin).collect::<Vec<_>>() {
+        findings.insert(record);
+    }
+}
+
+/// The reason why the log cannot have the record that `text` names, if it is an offset message id.
+pub fn gap_of_id(node: &Node, text: &str) -> Option<Gap> {
+    let (host, offset) = id::parse_offset_message_id(text).ok()?;
+    if !is_member(node, host) {
+        return Some(Gap::ForeignId);
+    }
+    let is_purged = u64::try_from(offset).is_ok_and(|offset| offset < node.group.log.ends().min.0);
+    (is_purged && !node.group.lacks_retained_messages()).then_some(Gap::Expired)
 }
 
 fn is_member(node: &Node, host: SocketAddr) -> bool {

@@ -66,9 +66,9 @@ fn open_half(inquiry: &Inquiry, record: &Record, checks: u32) -> MessageState {
     }
 }
 
-/// Whether the record's topic was deleted after it was stored, even if it has been created again.
+/// Whether the record's destination was deleted after it was stored, even if it has been created again.
 fn is_topic_deleted(inquiry: &Inquiry, record: &Record) -> bool {
-    let Record { topic, stored_in, queue_id, queue_offset, .. } = record;
+    let Record { destination: topic, stored_in, queue_id, queue_offset, .. } = record;
     let tables = &inquiry.tables;
     let was_cancelled = match stored_in.as_str() {
         names::SCHEDULE_TOPIC => {

@@ -1,6 +1,7 @@
 //! The answer for one message in one consumer group.
 
-use protocol::command::why::{Blocker, GroupAnswer, MessageState, Retry, Uncertainty, Verdict};
+use protocol::command::dead_letter::RESENT_FROM;
+use protocol::command::why::{Blocker, GroupAnswer, MessageState, Note, Retry, Uncertainty, Verdict};
 use protocol::message::properties;
 use protocol::{names, perm};
 
@@ -10,6 +11,7 @@ use super::record::Record;
 use super::resets::Resets;
 use super::search::Findings;
 use super::state::state_of;
+use crate::retry::resend::ignores_retries;
 use crate::state::{LockedQueue, PopQueueState, PoppedQueue};
 
 /// One message and one group.
@@ -21,6 +23,10 @@ pub struct Case<'a> {
     pub group: &'a str,
     /// The message in its topic or, if that record is gone, its oldest copy.
     pub record: &'a Record,
+    /// The state of the message.
+    pub state: &'a MessageState,
+    /// All records of the message.
+    pub history: &'a [Record],
     /// The group's newest retry or dead letter.
     pub copy: Option<&'a Record>,
 }
@@ -32,16 +38,53 @@ impl Case<'_> {
             Some(copy) => self.of_copy(copy, &membership),
             None if self.inquiry.tables.group(self.group).is_none() => Verdict::NoSuchGroup,
             None if self.record.is_in_topic() => self.of_original(&membership),
-            None if self.findings.is_complete() => unknown(Uncertainty::Expired),
-            None => unknown(Uncertainty::IncompleteSearch),
+            None => match self.state {
+                MessageState::Unknown { reason } => unknown(*reason),
+                _ if self.findings.is_complete() => unknown(Uncertainty::Expired),
+                _ => unknown(Uncertainty::IncompleteSearch),
+            },
         };
         GroupAnswer {
             group: abbreviate(self.group),
+            notes: self.notes(&verdict, &membership),
             verdict,
             retry: self.copy.filter(|copy| !is_dead_letter(copy)).map(|copy| self.retry(copy)),
             consumer_offset: self.offset_in(self.copy.unwrap_or(self.record)),
-            members: self.inquiry.knows_all_clients.then_some(membership.members),
+            members: self.inquiry.knows_all_clients.then_some(membership.client_ids.len()),
         }
+    }
+
+    fn notes(&self, verdict: &Verdict, membership: &Membership) -> Vec<Note> {
+        let (inquiry, latest) = (self.inquiry, self.copy.unwrap_or(self.record));
+        let has_no_reader =
+            || inquiry.tables.group(self.group).is_none() || ignores_retries(&inquiry.node, self.group);
+        let mut notes = Vec::from_iter(latest.property(RESENT_FROM).map(|_| Note::Resent));
+        match verdict {
+            Verdict::DeadLetter { at_ms, .. } => {
+                let is_resent = |other: &&Record| other.number(RESENT_FROM) == Some(latest.offset.0);
+                let resent = self.history.iter().filter(|other| other.is_in_topic()).find(is_resent);
+                notes.extend(resent.map(|copy| Note::ResentToTopic { at_ms: copy.stored_ms }));
+                let rewound = self.resets.rewound_at_ms(self.group).filter(|reset_ms| reset_ms >= at_ms);
+                notes.extend(rewound.map(|at_ms| Note::Rewound { at_ms }));
+                notes.extend(has_no_reader().then_some(Note::NoRetryReader));
+            }
+            Verdict::NotReached { is_pulled: false, .. }
+                if latest.stored_in == names::retry_topic(self.group) =>
+            {
+                notes.extend(has_no_reader().then_some(Note::NoRetryReader));
+            }
+            Verdict::NotReached { is_pulled: true, .. } if self.copy.is_none() => {
+                notes.extend(
+                    matches!(membership.selection, Selection::Unknown).then_some(Note::FilterUnknown),
+                );
+            }
+            Verdict::Locked { client_id, .. } if inquiry.knows_all_clients => {
+                let is_online = membership.client_ids.iter().any(|online| abbreviate(online) == *client_id);
+                notes.extend((!is_online).then_some(Note::HolderOffline));
+            }
+            _ => {}
+        }
+        notes
     }
 
     fn of_original(&self, membership: &Membership) -> Verdict {
@@ -84,6 +127,8 @@ impl Case<'_> {
                     self.blocker(copy, membership).unwrap_or_else(|| self.not_reached(copy))
                 }
             }),
+            // Nothing but the deletion of its topic cancels a retry.
+            MessageState::TopicDeleted | MessageState::Recalled => Verdict::CopyDeleted,
             MessageState::Unknown { reason } => unknown(reason),
             _ => unknown(Uncertainty::Undelivered),
         }
@@ -121,7 +166,9 @@ impl Case<'_> {
         let popped = self.popped(record)?;
         let invisible =
             popped.lease_end_ms(record.queue_offset).map(|until_ms| Verdict::Invisible { until_ms });
-        invisible.or_else(|| popped.is_known_acked(record.queue_offset).then_some(Verdict::Acknowledged))
+        invisible.or_else(|| {
+            popped.is_known_acked(record.queue_offset).then_some(Verdict::Acknowledged { is_certain: true })
+        })
     }
 
     /// The verdict for a record below the group's offset, for which no later copy was found.
@@ -133,7 +180,8 @@ impl Case<'_> {
         } else if is_filter_known
             && self.popped(record).is_some_and(|popped| popped.covers(record.queue_offset))
         {
-            Verdict::Acknowledged
+            // The table forgets acknowledgements, and the filter may have changed since the pop.
+            Verdict::Acknowledged { is_certain: record.owner.is_some() }
         } else {
             Verdict::Passed { is_filter_known }
         }

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use protocol::command::pull::{PullRequest, PullResponse, sys_flag};
+use protocol::message::UnitError;
 use protocol::{Command, RequestCode, ResponseCode};
 
 use super::filter::Filter;
@@ -10,6 +12,7 @@ use crate::core::ClientCore;
 use crate::error::ClientError;
 use crate::queue::MessageQueue;
 use crate::received::ReceivedMessage;
+use crate::stored::StoredMessage;
 use crate::transport::{invalid_response, rejection_error};
 
 /// How long to wait for a response beyond the hold time. RocketMQ checks held pulls only every 5 s.
@@ -30,11 +33,11 @@ pub enum PullStatus {
 
 /// The result of a pull.
 #[derive(Clone, Debug)]
-pub struct PullResult {
+pub struct PullResult<M = ReceivedMessage> {
     /// The outcome.
     pub status: PullStatus,
     /// The messages that match the subscription, in queue order.
-    pub messages: Vec<ReceivedMessage>,
+    pub messages: Vec<M>,
     /// The offset for the next pull.
     pub next_offset: i64,
     /// The offset of the queue's oldest message.
@@ -45,6 +48,33 @@ pub struct PullResult {
     pub node: String,
     /// The broker id to pull from next; 0 is the leader.
     pub(crate) suggested_node: i64,
+}
+
+/// A form in which a pull returns messages.
+pub(crate) trait Pulled: Sized {
+    fn decode(units: &Bytes, broker_name: &str) -> Result<Vec<Self>, UnitError>;
+    /// The part that filters look at.
+    fn head(&self) -> &ReceivedMessage;
+}
+
+impl Pulled for ReceivedMessage {
+    fn decode(units: &Bytes, broker_name: &str) -> Result<Vec<Self>, UnitError> {
+        Self::decode_all(units, broker_name)
+    }
+
+    fn head(&self) -> &ReceivedMessage {
+        self
+    }
+}
+
+impl Pulled for StoredMessage {
+    fn decode(units: &Bytes, broker_name: &str) -> Result<Vec<Self>, UnitError> {
+        Self::decode_all(units, broker_name)
+    }
+
+    fn head(&self) -> &ReceivedMessage {
+        &self.head
+    }
 }
 
 /// The parameters of one pull.
@@ -64,6 +94,15 @@ pub(crate) struct Pull<'a> {
 impl Pull<'_> {
     /// Sends the pull to `node`.
     pub(crate) async fn send(&self, core: &ClientCore, node: &str) -> Result<PullResult, ClientError> {
+        self.send_as(core, node).await
+    }
+
+    /// Sends the pull to `node`, and decodes the messages as `M`.
+    pub(crate) async fn send_as<M: Pulled>(
+        &self,
+        core: &ClientCore,
+        node: &str,
+    ) -> Result<PullResult<M>, ClientError> {
         let header = PullRequest {
             consumer_group: self.group.to_owned(),
             topic: self.queue.topic.clone(),
@@ -85,7 +124,11 @@ impl Pull<'_> {
         self.parse_response(node, &response)
     }
 
-    fn parse_response(&self, node: &str, response: &Command) -> Result<PullResult, ClientError> {
+    fn parse_response<M: Pulled>(
+        &self,
+        node: &str,
+        response: &Command,
+    ) -> Result<PullResult<M>, ClientError> {
         let code = RequestCode::PULL_MESSAGE;
         let status = match response.code {
             ResponseCode::SUCCESS => PullStatus::Found,
@@ -97,7 +140,7 @@ impl Pull<'_> {
         let header =
             PullResponse::read(response).map_err(|error| invalid_response(node, code, "header", error))?;
         let messages = if status == PullStatus::Found {
-            ReceivedMessage::decode_all(&response.body, &self.queue.broker_name)
+            M::decode(&response.body, &self.queue.broker_name)
                 .map_err(|error| invalid_response(node, code, "messages", error))?
         } else {
             Vec::new()

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::filter::{Filter, Selector};
-use super::pull::{Pull, PullResult};
+use super::pull::{Pull, PullResult, Pulled};
 use super::start::{ConsumeFrom, StartAt};
 use protocol::signature::Credentials;
 
@@ -17,6 +17,7 @@ use crate::error::ClientError;
 use crate::message::validate_group;
 use crate::queue::MessageQueue;
 use crate::received::ReceivedMessage;
+use crate::stored::StoredMessage;
 
 /// The delay before a queue is pulled again after a failure.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -196,6 +197,20 @@ impl PullConsumer {
         offset: i64,
         options: &PullOptions,
     ) -> Result<PullResult, ClientError> {
+        let filter = Filter::new(&queue.topic, &options.wanted)?;
+        pull_once(&self.core, &self.group, queue, offset, &filter, options).await
+    }
+
+    /// Like [`pull`](Self::pull), but leaves the bodies compressed, so the result is as small as the response.
+    ///
+    /// # Errors
+    /// Fails if the node is unreachable or rejects the request. The next call uses a refreshed route.
+    pub async fn pull_stored(
+        &self,
+        queue: &MessageQueue,
+        offset: i64,
+        options: &PullOptions,
+    ) -> Result<PullResult<StoredMessage>, ClientError> {
         let filter = Filter::new(&queue.topic, &options.wanted)?;
         pull_once(&self.core, &self.group, queue, offset, &filter, options).await
     }
@@ -412,14 +427,14 @@ impl Drop for PullConsumer {
 
 /// Pulls once from the leader, or from `options.via`. On failure, refreshes the route before returning the
 /// error.
-async fn pull_once(
+async fn pull_once<M: Pulled>(
     core: &ClientCore,
     group: &str,
     queue: &MessageQueue,
     offset: i64,
     filter: &Filter,
     options: &PullOptions,
-) -> Result<PullResult, ClientError> {
+) -> Result<PullResult<M>, ClientError> {
     let route = core.route(&queue.topic).await?;
     let node = match &options.via {
         Some(node) => node.clone(),
@@ -441,14 +456,14 @@ async fn pull_once(
     let may_be_deposed = options.via.is_none() && !options.hold.is_zero();
     let outcome = tokio::select! {
         biased;
-        outcome = pull.send(core, &node) => outcome,
+        outcome = pull.send_as::<M>(core, &node) => outcome,
         () = core.wait_for_leader_change(&queue.topic, &queue.broker_name, &node), if may_be_deposed => {
             Err(ClientError::NoLeader { broker_name: queue.broker_name.clone() })
         }
     };
     match outcome {
         Ok(mut result) => {
-            result.messages.retain(|message| filter.matches(message));
+            result.messages.retain(|message| filter.matches(message.head()));
             Ok(result)
         }
         Err(error) => {

@@ -1,5 +1,6 @@
 //! `trireme admin why`: one planted case for each answer, before and after a failover.
 
+mod copies;
 mod stage;
 
 use client::{Admin, ClientConfig, Credentials};
@@ -46,18 +47,29 @@ async fn check(stage: &Stage, cases: &[Case]) {
 async fn plant_pulls(stage: &mut Stage) -> (Sent, Vec<Case>) {
     let offline = ["offline", "offline-passed", "skipped", "rewound", "disabled", "forbidden", "idle"];
     stage.create_groups(&offline).await;
+    stage.create_groups(&["broadcasting-disabled", "abandoned"]).await;
     stage.send(TOPIC, &[]).await;
     stage.send(TOPIC, &[]).await;
     let sent = stage.send(TOPIC, &[(TAGS, "paid"), (KEYS, "order-7 user-1"), ("region", "west")]).await;
     let filters = [("passed", "paid || new"), ("behind", "*"), ("tag", "new"), ("sql", "region = 'east'")];
     let mut groups = filters.map(|(group, expression)| consumer(group, TOPIC, expression)).to_vec();
-    groups.extend(["locked", "broadcasting", "differ"].map(|group| consumer(group, TOPIC, "*")));
+    groups.extend(
+        ["locked", "broadcasting", "broadcasting-disabled", "differ"]
+            .map(|group| consumer(group, TOPIC, "*")),
+    );
+    groups.push(consumer("invalid", TOPIC, "region = "));
     groups.push(consumer("elsewhere", "other", "*"));
     stage.join("one", "consumerDataSet", &groups).await;
     stage.join("two", "consumerDataSet", &[consumer("differ", TOPIC, "new")]).await;
-    for (group, offset) in
-        [("passed", 3), ("behind", 1), ("tag", 3), ("sql", 3), ("offline", 0), ("offline-passed", 3)]
-    {
+    for (group, offset) in [
+        ("passed", 3),
+        ("behind", 1),
+        ("tag", 3),
+        ("sql", 3),
+        ("offline", 0),
+        ("offline-passed", 3),
+        ("abandoned", 0),
+    ] {
         stage.commit(group, TOPIC, offset).await;
     }
     for (group, offset) in [("skipped", 3), ("rewound", 3), ("rewound", 2)] {
@@ -72,8 +84,10 @@ async fn plant_pulls(stage: &mut Stage) -> (Sent, Vec<Case>) {
     stage.call(forbid.with("group", "forbidden").with("topic", TOPIC)).await;
     let broker_name = stage.why(&by_id(&sent.id)).await.broker_name;
     let queues = json!([{"topic": TOPIC, "brokerName": broker_name, "queueId": 0}]);
-    let lock = json!({"consumerGroup": "locked", "clientId": "one", "mqSet": queues});
-    stage.call(Command::request(RequestCode::LOCK_BATCH_MQ).with_body(lock.to_string())).await;
+    for group in ["locked", "abandoned"] {
+        let lock = json!({"consumerGroup": group, "clientId": "one", "mqSet": queues});
+        stage.call(Command::request(RequestCode::LOCK_BATCH_MQ).with_body(lock.to_string())).await;
+    }
     let differ = json!([{"clientId": "one", "expression": "*"}, {"clientId": "two", "expression": "new"}]);
     let verdicts = [
         ("passed", json!({"kind": "passed", "isFilterKnown": true})),
@@ -87,6 +101,8 @@ async fn plant_pulls(stage: &mut Stage) -> (Sent, Vec<Case>) {
         ("locked", json!({"kind": "locked", "clientId": "one", "behind": 2})),
         ("disabled", json!({"kind": "blocked", "by": "consumeDisabled"})),
         ("forbidden", json!({"kind": "blocked", "by": "forbidden"})),
+        ("broadcasting-disabled", json!({"kind": "blocked", "by": "broadcastDisabled"})),
+        ("invalid", json!({"kind": "blocked", "by": "invalidFilter"})),
         ("differ", json!({"kind": "subscriptionsDiffer", "examples": differ})),
         ("broadcasting", json!({"kind": "unknown", "reason": "broadcasting"})),
         ("idle", json!({"kind": "unknown", "reason": "noOffset"})),
@@ -96,6 +112,7 @@ async fn plant_pulls(stage: &mut Stage) -> (Sent, Vec<Case>) {
     let mut cases = verdicts.map(|(group, expected)| verdict(&sent, group, expected)).to_vec();
     cases.push((sent.id.clone(), Some("behind"), json!({"members": 1, "consumerOffset": 1})));
     cases.push((sent.id.clone(), Some("offline"), json!({"members": 0})));
+    cases.push((sent.id.clone(), Some("abandoned"), json!({"notes": [{"kind": "holderOffline"}]})));
     (sent, cases)
 }
 
@@ -132,7 +149,7 @@ async fn plant_retries(stage: &mut Stage) -> Vec<Case> {
         ("expired", retry("notReached", None)),
         ("dead", json!({"verdict": {"kind": "deadLetter", "retries": 0}, "retry": null})),
         ("popped", json!({"verdict": {"kind": "invisible"}})),
-        ("acked", json!({"verdict": {"kind": "acknowledged"}})),
+        ("acked", json!({"verdict": {"kind": "acknowledged", "isCertain": false}})),
     ];
     answers.map(|(group, expected)| (sent.id.clone(), Some(group), expected)).to_vec()
 }
@@ -173,7 +190,7 @@ async fn plant_states(stage: &mut Stage) -> Vec<Case> {
     states.map(|(id, expected)| (id, None, expected)).to_vec()
 }
 
-/// A topic that cannot be read, and a member of a batch that has no unique key.
+/// A topic and a queue that cannot be read, and a member of a batch that has no unique key.
 async fn plant_oddities(stage: &mut Stage) -> Vec<Case> {
     stage.create_topic("closed").await;
     let sent = stage.send("closed", &[]).await;
@@ -185,7 +202,19 @@ async fn plant_oddities(stage: &mut Stage) -> Vec<Case> {
     stage.commit("passed", "closed", 2).await;
     let config = TopicConfig { topic_name: "closed".to_owned(), perm: perm::WRITE, ..TopicConfig::default() };
     stage.admin.create_topic_at(&stage.addr, &config).await.unwrap();
+    let narrow = TopicConfig {
+        topic_name: "narrow".to_owned(),
+        read_queue_nums: 1,
+        write_queue_nums: 2,
+        perm: perm::READ_WRITE,
+        ..config
+    };
+    stage.admin.create_topic_at(&stage.addr, &narrow).await.unwrap();
+    let beyond = harness::raw_client::Queue { queue_id: 1, ..queue("narrow") };
+    let beyond = stage.call(stage.group.client.send_request(&beyond, b"body".to_vec(), "")).await;
+    let blocked = json!({"verdict": {"kind": "blocked", "by": "queueNotReadable"}});
     vec![
+        (beyond.ext.get("msgId").unwrap().to_owned(), Some("idle"), blocked),
         verdict(&sent, "idle", json!({"kind": "blocked", "by": "topicNotReadable"})),
         (anonymous, Some("passed"), json!({"verdict": {"kind": "unknown", "reason": "noUniqueKey"}})),
     ]
@@ -197,7 +226,10 @@ async fn check_searches(stage: &mut Stage, sent: &Sent) {
     let elsewhere = stage.why(&WhyRequest { topic: Some("jobs".to_owned()), ..by_id(&sent.id) }).await;
     assert!(elsewhere.messages.is_empty() && elsewhere.log_start_ms.is_some(), "{elsewhere:?}");
     let of_other_broker = format!("0A000001{}", &sent.offset_id[8..]);
-    assert_eq!(stage.why(&by_id(&of_other_broker)).await.messages, []);
+    let foreign = stage.why(&by_id(&of_other_broker)).await;
+    assert_eq!((foreign.messages, foreign.gaps), (vec![], vec![Gap::ForeignId]));
+    let (_, text) = stage.command(&[&of_other_broker, "--json"]).await;
+    assert!(text.starts_with(r#"{"result":"unknown""#), "{text}");
 
     let by_key = WhyRequest { key: Some("user-1".to_owned()), ..WhyRequest::default() };
     let newer = stage.send("later", &[(KEYS, "user-1")]).await;
@@ -208,6 +240,19 @@ async fn check_searches(stage: &mut Stage, sent: &Sent) {
     }
     let response = stage.why(&by_key).await;
     assert_eq!((response.messages.len(), response.gaps), (MESSAGES_MAX, vec![Gap::MoreMessages]));
+}
+
+/// The answers that need other settings of the broker.
+async fn check_settings(stage: &mut Stage, sent: &Sent) {
+    let leader = stage.group.leader_addr().await;
+    stage.admin.update_broker_config_at(&leader, "transactionCheckMax=1000\n").await.unwrap();
+    let open = stage.send("later", &[HALF[0], (PRODUCER_GROUP, "silent")]).await;
+    stage
+        .wait_for("a check-back", &open.id, |m| matches!(m.state, MessageState::Half { checks: 1.., .. }))
+        .await;
+    stage.admin.update_broker_config_at(&leader, "brokerPermission=2\n").await.unwrap();
+    check(stage, &[verdict(sent, "behind", json!({"kind": "blocked", "by": "brokerNotReadable"}))]).await;
+    stage.admin.update_broker_config_at(&leader, "brokerPermission=6\n").await.unwrap();
 }
 
 async fn check_command(stage: &Stage, sent: &Sent) {
@@ -298,6 +343,7 @@ async fn every_planted_case_is_explained_also_after_a_leader_kill() {
     cases.extend(retries);
     cases.extend(plant_states(&mut stage).await);
     cases.extend(plant_oddities(&mut stage).await);
+    cases.extend(copies::plant(&mut stage).await);
     check(&stage, &cases).await;
     assert!(matches!(stage.answer(&sent.id, "skipped").await.verdict, Verdict::Skipped { by: Some(_), .. }));
     check_searches(&mut stage, &sent).await;
@@ -313,6 +359,7 @@ async fn every_planted_case_is_explained_also_after_a_leader_kill() {
         .await;
     check(&stage, &cases).await;
     check_page(&stage, follower, &retried_id).await;
+    check_settings(&mut stage, &sent).await;
     check_permissions(&stage, &sent, &retried_id).await;
 
     stage.group.cluster.kill(follower).await.unwrap();
@@ -331,8 +378,8 @@ async fn retention_is_reported_and_a_relocated_timer_is_found() {
 }
 
 #[tokio::test]
-#[ignore = "half messages are relocated only under disk pressure, so the disk must be over 10% full"]
-async fn a_relocated_half_message_is_found() {
+#[ignore = "half and popped messages are relocated only under disk pressure, so the disk must be over 10% full"]
+async fn relocated_half_and_popped_messages_are_found() {
     check_retention(&HALF, "half", 10).await;
 }
 
@@ -347,6 +394,17 @@ async fn check_retention(properties: &[(&str, &str)], state: &str, disk_percent_
     stage.commit("slow", TOPIC, 0).await;
     let (lost, dead) = (stage.send(TOPIC, &[]).await, stage.send(TOPIC, &[]).await);
     let pending = stage.send(TOPIC, properties).await;
+    let mut cases = Vec::new();
+    if state == "half" {
+        // Only the group that popped it keeps a relocated message.
+        stage.create_topic("held").await;
+        stage.create_groups(&["popper"]).await;
+        let held = stage.send("held", &[]).await;
+        stage.commit("slow", "held", 0).await;
+        stage.pop("popper", "held", HOUR_MS).await;
+        cases.push(verdict(&held, "popper", json!({"kind": "invisible"})));
+        cases.push(verdict(&held, "slow", json!({"kind": "deletedUnread"})));
+    }
     // Retention always keeps two segments.
     for _ in 0..80 {
         stage.send(TOPIC, &[("padding", &"x".repeat(3_500))]).await;
@@ -365,11 +423,13 @@ async fn check_retention(properties: &[(&str, &str)], state: &str, disk_percent_
     })
     .await;
     assert_eq!((&*response.gaps, &*response.losses[0].group), (&[Gap::Expired][..], "slow"));
-    let cases = [
-        (pending.id, None, json!({"kind": state})),
+    cases.extend([
+        (pending.id.clone(), None, json!({"kind": state})),
         (dead.id.clone(), None, json!({"kind": "expired"})),
         verdict(&dead, "dead", json!({"kind": "deadLetter"})),
-    ];
+    ]);
+    let (_, text) = stage.command(&[&pending.offset_id, "--json"]).await;
+    assert!(!text.contains("notFound"), "it lives on under another offset id: {text}");
     check(&stage, &cases).await;
     let groups = stage.message(&dead.id).await.groups;
     assert_has(&json!(groups[1]), &json!({"group": "slow", "verdict": {"reason": "expired"}}), "slow");

@@ -19,6 +19,7 @@ mod terminal;
 mod time;
 mod tools;
 mod unsupported;
+mod usage;
 mod yaml;
 
 use std::ffi::OsString;
@@ -30,6 +31,7 @@ use client::protocol::names;
 
 use crate::context::OutputClosed;
 use crate::terminal::print_error;
+use crate::usage::UsageError;
 
 pub use tools::Tools;
 
@@ -80,7 +82,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             if let Some(hint) = hint(&error) {
                 print_error(hint);
             }
-            ExitCode::FAILURE
+            if error.is::<UsageError>() { ExitCode::from(2) } else { ExitCode::FAILURE }
         }
     }
 }

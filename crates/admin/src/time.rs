@@ -7,6 +7,11 @@ use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::TimeZone;
 use jiff::{Span, SpanRelativeTo, Timestamp, Zoned};
 
+use crate::usage::UsageError;
+
+/// A smaller number is a duration without its unit, or in seconds, rather than a time before 1974.
+const EPOCH_MS_MIN: i64 = 100_000_000_000;
+
 /// Formats a timestamp as `2026-11-21 11:23:02.123`.
 pub(crate) fn format(epoch_ms: i64) -> String {
     format_in(&TimeZone::system(), epoch_ms)
@@ -25,12 +30,18 @@ pub(crate) fn parse(text: &str, now_ms: i64) -> anyhow::Result<i64> {
 }
 
 /// Like [`parse`], but also accepts a duration such as `15m`, which means that long ago.
-pub(crate) fn parse_or_ago(text: &str, now_ms: i64) -> anyhow::Result<i64> {
+pub(crate) fn parse_or_ago(text: &str, now_ms: i64) -> Result<i64, UsageError> {
+    if text.parse().is_ok_and(|number: i64| number != 0 && number < EPOCH_MS_MIN) {
+        return Err(UsageError(format!(
+            "{text} needs a unit, as in 15m, or must be in milliseconds since 1970"
+        )));
+    }
     // jiff would read `08:00:00` as eight hours.
     match parse_duration(text).ok().filter(|_| !text.contains(':')) {
         Some(ago) => Ok(now_ms.saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)).max(0)),
-        None => parse(text, now_ms)
-            .with_context(|| format!("{text:?} is neither a time nor a duration such as 15m")),
+        None => {
+            parse(text, now_ms).map_err(|error| UsageError(format!("{error}, or a duration such as 15m")))
+        }
     }
 }
 
@@ -117,8 +128,8 @@ mod tests {
         {
             assert_eq!(parse_or_ago(text, now_ms).unwrap(), now_ms - ago_ms, "{text}");
         }
-        assert_eq!(parse_or_ago("1234", now_ms).unwrap(), 1_234);
-        for invalid in ["-5m", "08:00:00", "5x", "1mo"] {
+        assert_eq!(parse_or_ago("1600000000000", now_ms).unwrap(), 1_600_000_000_000);
+        for invalid in ["15", "1700000000", "-5m", "08:00:00", "5x", "1mo"] {
             assert!(parse_or_ago(invalid, now_ms).is_err(), "{invalid}");
         }
     }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use client::{Consume, Message, PopConsumer, PushConsumer, ReceivedMessage, ResendOptions};
+use client::{Consume, Credentials, Message, PopConsumer, PushConsumer, ReceivedMessage, ResendOptions};
+use protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo};
 use protocol::command::dead_letter::LetterStatus;
 use protocol::perm::{READ_WRITE, WRITE};
 use protocol::{Command, RequestCode, names};
@@ -74,6 +75,7 @@ async fn dead_letters_reach_only_their_group_and_only_once() {
     a_push_group(&tools).await;
     an_ordered_group(&tools).await;
     a_pop_group(&tools).await;
+    a_restricted_user(&tools).await;
     tools.finish().await;
 }
 
@@ -81,24 +83,28 @@ async fn a_push_group(tools: &Tools) {
     tools.set_topic("orders", 1, READ_WRITE).await;
     let stored_orders = async || tools.run("tail -t orders -e --json").await.lines.len();
     let mut billing = Consumer::start(tools, "billing", "orders", false).await;
-    let mut ids = Vec::new();
+    let (mut ids, mut offset_ids) = (Vec::new(), Vec::new());
     for number in 0..3 {
-        ids.push(tools.producer.send(order("orders", number)).await.unwrap().msg_id);
+        let sent = tools.producer.send(order("orders", number)).await.unwrap();
+        ids.push(sent.msg_id);
+        offset_ids.push(sent.offset_msg_id);
         wait_for_letters(tools, "billing", i64::from(number) + 1).await;
     }
     tools.set_topic("%DLQ%billing", 1, WRITE).await; // as RocketMQ 4 creates it
     let groups = tools.run("deadLetters list --json").await.lines;
-    assert!(groups[0].starts_with(r#"[{"group":"billing","letters":3,"#), "{groups:?}");
+    assert!(groups[0].starts_with(r#"{"group":"billing","letters":3,"newestMs":"#), "{groups:?}");
     let list = tools.run("deadLetters list -g billing --json").await.assert(0, "");
     assert_eq!(
         (list.column("msgId"), list.column("originalTopic")),
         (ids.iter().map(|id| json!(id)).collect(), vec![json!("orders"); 3])
     );
     assert_eq!((list.column("attempts"), list.column("resent")), (vec![json!(1); 3], vec![json!(false); 3]));
+    let args = format!("deadLetters list -g billing --json --id {},{}", offset_ids[0], ids[2].to_lowercase());
+    assert_eq!(tools.run(&args).await.assert(0, "").column("msgId"), [json!(ids[0]), json!(ids[2])]);
     let export = tools.run("deadLetters export -g billing --since 1h").await.assert(0, "");
     assert_eq!(export.column("bodyBase64"), ["/wA=", "/wE=", "/wI="]);
     assert!(tools.run("deadLetters export -g billing --until 1h").await.assert(0, "").lines.is_empty());
-    tools.run("deadLetters resend -g billing").await.assert(1, "--all");
+    tools.run("deadLetters resend -g billing").await.assert(2, "--all");
     tools.run("deadLetters resend -g billing --all --plan").await.assert(0, "3 would be resent");
 
     // They die again, and the command still ends.
@@ -169,4 +175,43 @@ async fn a_pop_group(tools: &Tools) {
     assert_fresh(&popped, "jobs");
     consumer.ack(&popped).await.unwrap();
     consumer.shutdown().await;
+}
+
+/// A user who may resend the letters of one group, but may not send to their topic.
+#[expect(clippy::disallowed_methods, reason = "the command reads a real file")]
+async fn a_restricted_user(tools: &Tools) {
+    let (admin, addr) = (&tools.admin, tools.group.leader_addr().await);
+    for (name, kind) in [("root", "Super"), ("app", "Normal")] {
+        let [username, password, user_type] = [name, "pw", kind].map(|text| Some(text.to_owned()));
+        admin
+            .create_user_at(&addr, &UserInfo { username, password, user_type, user_status: None })
+            .await
+            .unwrap();
+    }
+    let entry = |resource: &str| PolicyEntryInfo {
+        actions: vec!["Get".to_owned(), "Sub".to_owned()],
+        decision: Some("Allow".to_owned()),
+        resource: Some(resource.to_owned()),
+        source_ips: Vec::new(),
+    };
+    let entries = ["Topic:%DLQ%ledger", "Topic:steps", "Group:ledger"].map(entry).to_vec();
+    let policies = vec![PolicyInfo { entries, policy_type: None }];
+    admin.set_acl_at(&addr, &AclInfo { subject: Some("User:app".to_owned()), policies }).await.unwrap();
+    let root = Admin::start_as(admin.config(), Credentials::new("root", "pw")).await.unwrap();
+    root.update_broker_config_at(&addr, "accessMode=enforce\n").await.unwrap();
+    let config = tools.group.cluster.dir().join(".config/trireme");
+    std::fs::create_dir_all(&config).unwrap();
+    std::fs::write(config.join("tools.yml"), "accessKey: app\nsecretKey: pw\n").unwrap();
+
+    assert_eq!(tools.run("deadLetters list --json").await.assert(0, "left out").column("group"), ["ledger"]);
+    let denied =
+        tools.run("deadLetters resend -g ledger --all --again --to-topic").await.assert(1, "1 failed");
+    assert!(denied.lines[0].contains("no permission to access Topic:steps"), "{denied:?}");
+    assert_eq!(root.topic_stats("steps").await.unwrap().offset_table.values().next().unwrap().max_offset, 1);
+    tools.run("deadLetters resend -g ledger --all --again").await.assert(0, "1 resent");
+    // Retrying until this timeout would fail the test.
+    let denied = tools.feed("produce -t steps --timeout 600000", "x").await.assert(1, "1 failed, 0 unknown");
+    assert!(denied.lines[0].contains("no permission"), "{denied:?}");
+    tools.run("why ABCDEF -g billing").await.assert(1, "permission denied");
+    tools.run("why ABCDEF -t steps").await.assert(1, "no message in steps has this id");
 }

@@ -42,7 +42,9 @@ async fn tail_starts_and_filters(tools: &Tools) {
     let groups_before = groups().await;
     for (args, expected) in [
         ("-e", "2 3 4 5 6 7 8 9 10 11"),
-        ("-e --last 4 --tags odd", "9 11"),
+        ("-e --last 4 --tags odd", "5 7 9 11"),
+        ("-e --last 2 --sql 'n < 3'", "1 2"),
+        ("-e --tags none", ""),
         ("-e --last 0", ""),
         ("--from-beginning -c 3", "0 1 2"),
         ("-e --since 1h --sql 'n > 9'", "10 11"),
@@ -52,6 +54,8 @@ async fn tail_starts_and_filters(tools: &Tools) {
         assert_eq!((tail.lines.join(" ").as_str(), tail.errors.as_str()), (expected, ""), "{args}");
     }
     tools.run("tail -t starts --last 0 --sql 'n >'").await.assert(1, "subscription failed");
+    tools.run("tail -t starts --since 15").await.assert(2, "needs a unit");
+    tools.run("tail -t starts --raw --json").await.assert(2, "--raw");
     tools.run("tail -t typo").await.assert(1, "no route for topic typo");
     assert_eq!(groups().await, groups_before);
     assert_eq!(tools.admin.groups_of_topic("starts").await.unwrap(), [""; 0]);
@@ -112,7 +116,12 @@ async fn tail_follows_new_queues_and_ends_with_its_reader(tools: &Tools) {
     let mut produce = tools.spawn("produce -t live");
     produce.child.stdin.as_mut().unwrap().write_all(b"first\n").await.unwrap();
     assert_eq!(tail.line().await.unwrap(), "first", "a line is sent while the input is still open");
-    produce.finish().await.assert(0, "1 sent");
+    assert!(produce.line().await.unwrap().starts_with("1  sent"));
+    let stdin = produce.child.stdin.take();
+    let interrupt = format!("kill -INT {}", produce.child.id().unwrap());
+    assert!(Command::new("sh").args(["-c", &interrupt]).status().await.unwrap().success());
+    produce.finish().await.assert(1, "1 sent, 0 failed, 0 unknown; interrupted after line 1");
+    drop(stdin);
 
     tools.set_topic("live", 4, READ_WRITE).await;
     tools.feed("produce -t live -i 3", "second").await.assert(0, "1 sent");
@@ -124,6 +133,19 @@ async fn tail_follows_new_queues_and_ends_with_its_reader(tools: &Tools) {
         String::from_utf8(output.stderr).unwrap(),
         "tail: following the new queue live@RaftNode00/3\n"
     );
+
+    let narrow = TopicConfig {
+        topic_name: "live".to_owned(),
+        read_queue_nums: 3,
+        write_queue_nums: 4,
+        perm: READ_WRITE,
+        ..TopicConfig::default()
+    };
+    tools.admin.create_topic_at(&tools.group.leader_addr().await, &narrow).await.unwrap();
+    eventually("a notice about the unreadable queue", WAIT_TIMEOUT, async || {
+        tools.run("tail -t live -e").await.errors.contains("skipping live@RaftNode00/3").then_some(())
+    })
+    .await;
 }
 
 async fn both_ride_through_a_leader_kill(tools: &Tools) {

@@ -1,9 +1,10 @@
 //! Plants messages and consumer state with raw requests, and asks about them.
 
-use client::{Admin, ClientConfig};
+use client::{Admin, ClientConfig, ResendOptions};
 use harness::raw_client::Queue;
 use harness::{ClusterOptions, WAIT_TIMEOUT, eventually};
 use protocol::command::admin::SubscriptionGroupConfig;
+use protocol::command::dead_letter::LetterResult;
 use protocol::command::pop::{AckRequest, PopRequest, PopResponse};
 use protocol::command::send::{EndTransaction, SendBackRequest};
 use protocol::command::why::{GroupAnswer, MessageAnswer, WhyRequest, WhyResponse};
@@ -53,8 +54,8 @@ pub fn consumer(group: &str, topic: &str, expression: &str) -> Value {
         json!({"topic": topic, "subString": expression, "expressionType": kind, "subVersion": 1});
     json!({
         "groupName": group,
-        "consumeType": "CONSUME_PASSIVELY",
-        "messageModel": if group == "broadcasting" { "BROADCASTING" } else { "CLUSTERING" },
+        "consumeType": if group == "pulling" { "CONSUME_ACTIVELY" } else { "CONSUME_PASSIVELY" },
+        "messageModel": if group.starts_with("broadcasting") { "BROADCASTING" } else { "CLUSTERING" },
         "subscriptionDataSet": [subscription],
     })
 }
@@ -84,6 +85,7 @@ impl Stage {
         let config = |name: &&str| SubscriptionGroupConfig {
             group_name: (*name).to_owned(),
             consume_enable: *name != "disabled",
+            consume_broadcast_enable: *name != "broadcasting-disabled",
             ..SubscriptionGroupConfig::default()
         };
         self.admin.create_groups_at(&self.addr, &names.iter().map(config).collect::<Vec<_>>()).await.unwrap();
@@ -123,6 +125,17 @@ impl Stage {
             ..Default::default()
         };
         self.call(Command::request(RequestCode::CONSUMER_SEND_MSG_BACK).with_header(&header)).await;
+    }
+
+    /// Resends the group's oldest dead letter.
+    pub async fn resend(&self, group: &str, to_topic: bool) -> LetterResult {
+        let (admin, topic) = (&self.admin, protocol::names::dlq_topic(group));
+        let leader = self.group.leader_addr().await;
+        let ranges = admin.queue_ranges_at(&leader, &topic, client::TimeRange::ALL).await.unwrap();
+        let mut letters = admin.browse_at(&leader, ranges, client::BrowseOrder::OldestFirst);
+        let offset = letters.next_place().await.unwrap().unwrap().commitlog_offset;
+        let options = ResendOptions { to_topic, ..ResendOptions::default() };
+        admin.resend_dead_letters_at(&leader, group, &[offset], options).await.results.remove(0)
     }
 
     pub async fn end_transaction(&self, sent: &Sent, commit_or_rollback: i32) {

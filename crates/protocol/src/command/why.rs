@@ -32,7 +32,7 @@ header! {
 /// What a valid request searches for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// The spellings of an id to try: as given and, if that differs, as uppercase hex without separators.
+    /// The spellings of an id to try: as given, as the Go client writes it, and last as uppercase hex.
     Id(Vec<String>),
     /// A key.
     Key(String),
@@ -81,10 +81,18 @@ impl WhyRequest {
 fn spellings(id: &str) -> Result<Vec<String>, WhyRequestError> {
     /// The length of an id that contains an IPv6 address.
     const HEX_CHARS_MAX: usize = 56;
+    /// The Go client writes only the prefix of its ids in uppercase.
+    const GO_PREFIX_CHARS: usize = 20;
+    const GO_CHARS: usize = 32;
     let hex: String = id.chars().filter(|c| *c != '-' && !c.is_whitespace()).collect();
     if (1..=HEX_CHARS_MAX).contains(&hex.len()) && hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        let mut spellings = vec![id.to_owned(), hex.to_ascii_uppercase()];
+        let upper = hex.to_ascii_uppercase();
+        let of_go = upper.split_at_checked(GO_PREFIX_CHARS).filter(|_| upper.len() == GO_CHARS);
+        let of_go = of_go.map(|(prefix, rest)| format!("{prefix}{}", rest.to_ascii_lowercase()));
+        let mut spellings: Vec<_> = [id.to_owned()].into_iter().chain(of_go).collect();
         spellings.dedup();
+        spellings.retain(|spelling| *spelling != upper);
+        spellings.push(upper);
         return Ok(spellings);
     }
     if id.contains(|c: char| c == ',' || c.is_whitespace()) || id.to_ascii_lowercase().contains("msgid=") {
@@ -119,8 +127,11 @@ pub enum Gap {
     SearchLimit,
     /// A record that may match is damaged.
     Damaged,
-    /// The offset message id points before the start of the log: retention has deleted the message.
+    /// The offset message id points before the start of the log: retention has deleted that record. A
+    /// delayed or transactional message may live on in a later one.
     Expired,
+    /// The offset message id names a node that is not known to be in this broker group.
+    ForeignId,
     /// The leader's log starts later than that of another node.
     ShortLog,
     /// A reason that this build does not know.
@@ -152,6 +163,8 @@ pub struct MessageAnswer {
     pub tag: Option<String>,
     /// Its keys, abbreviated.
     pub keys: Option<String>,
+    /// The send time, by the producer's clock.
+    pub born_ms: i64,
     /// The store time of the record.
     pub stored_ms: i64,
     /// Whether consumers can see it.
@@ -226,6 +239,35 @@ pub struct GroupAnswer {
     pub consumer_offset: Option<i64>,
     /// The number of members that are online; `None` while the leader does not know all clients.
     pub members: Option<usize>,
+    /// Facts that qualify the verdict.
+    pub notes: Vec<Note>,
+}
+
+/// A fact that qualifies a [`Verdict`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Note {
+    /// The verdict is about a copy that was resent from a dead letter.
+    Resent,
+    /// The dead letter was resent to its topic, where the copy has its own answer.
+    ResentToTopic {
+        /// The store time of the copy.
+        at_ms: i64,
+    },
+    /// After the message became a dead letter, an offset reset moved the group back before it.
+    Rewound {
+        /// The time of the reset.
+        at_ms: i64,
+    },
+    /// The group was deleted, or its members are pull consumers that do not subscribe to its retry topic.
+    NoRetryReader,
+    /// The holder of the lock is not connected.
+    HolderOffline,
+    /// The pull that passed the message may have had a filter that rejected it.
+    FilterUnknown,
+    /// A note that this build does not know.
+    #[serde(other)]
+    Unrecognized,
 }
 
 /// A redelivery of a message.
@@ -248,8 +290,11 @@ pub enum Verdict {
         /// Whether the group's filter is known to accept the message. If not, it may have been skipped.
         is_filter_known: bool,
     },
-    /// The group popped and acknowledged it.
-    Acknowledged,
+    /// The group has popped past it, and no redelivery is pending.
+    Acknowledged {
+        /// Whether a member is known to have received it. If not, an earlier filter may have skipped it.
+        is_certain: bool,
+    },
     /// The group's offset has not passed it.
     NotReached {
         /// The number of messages before it that the group has not passed either.
@@ -314,6 +359,8 @@ pub enum Verdict {
     NoSuchGroup,
     /// Retention deleted it before the group got there.
     DeletedUnread,
+    /// Its retry or dead letter was deleted with the group's retry or dead-letter topic.
+    CopyDeleted,
     /// The broker cannot tell.
     Unknown {
         /// The reason.
@@ -373,6 +420,10 @@ pub enum Uncertainty {
     Expired,
     /// The message left a system queue, but did not arrive in its topic. The broker logs such a case.
     Undelivered,
+    /// This broker group has only retries or dead letters. The original is in another one, or has expired.
+    NoOriginal,
+    /// Another broker group has a later retry or a dead letter. Only a client that asks both can tell.
+    ContinuedElsewhere,
     /// A reason that this build does not know.
     #[serde(other)]
     Unrecognized,
@@ -383,6 +434,7 @@ mod tests {
     use super::*;
 
     const ID: &str = "7F0000010A1B18B4AAC22F5E1C0A0004";
+    const OF_GO: &str = "7F0000010A1B18B4AAC22f5e1c0a0004";
 
     fn subject(id: &str) -> Result<Subject, WhyRequestError> {
         WhyRequest { id: Some(id.to_owned()), ..WhyRequest::default() }.subject()
@@ -390,9 +442,9 @@ mod tests {
 
     #[test]
     fn pasted_ids_are_normalized() {
-        assert_eq!(subject(&format!(" \"{ID}\",\n")), Ok(Subject::Id(vec![ID.to_owned()])));
+        assert_eq!(subject(&format!(" \"{ID}\",\n")), Ok(Subject::Id(vec![OF_GO.to_owned(), ID.to_owned()])));
         for id in ["7f000001-0a1b-18b4-aac2-2f5e1c0a0004", "7F0000010A1B18B4\nAAC22F5E1C0A0004"] {
-            assert_eq!(subject(id), Ok(Subject::Id(vec![id.to_owned(), ID.to_owned()])));
+            assert_eq!(subject(id), Ok(Subject::Id(vec![id.to_owned(), OF_GO.to_owned(), ID.to_owned()])));
         }
         assert_eq!(subject("order-7"), Ok(Subject::Id(vec!["order-7".to_owned()])));
     }

@@ -1,19 +1,21 @@
 //! `deadLetters`: lists, exports and resends the messages that consumer groups have given up on.
 
+mod groups;
 mod select;
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{anyhow, ensure};
 use client::protocol::command::dead_letter::{LetterResult, LetterStatus};
-use client::protocol::names;
+use client::protocol::{ResponseCode, names};
 use client::{Admin, ClientError, ResendOptions, Resent, StoredMessage};
 use serde_json::{Value, json};
 
 use self::select::{Letters, Selection};
 use crate::command::AdminCommand;
 use crate::context::Context;
-use crate::report::{Report, Table};
+use crate::report::Report;
+use crate::usage::UsageError;
 use crate::{terminal, time};
 
 /// Options of `deadLetters`.
@@ -60,13 +62,13 @@ impl AdminCommand for DeadLetters {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let has_resend_options = self.to_topic || self.again || self.plan;
-        ensure!(
+        UsageError::check(
             self.action == Action::Resend || !has_resend_options,
-            "--to-topic, --again and --plan are for resend"
-        );
+            "--to-topic, --again and --plan are for resend",
+        )?;
         let Some(group) = &self.group else {
-            ensure!(!self.selection.is_explicit(), "selecting letters requires -g");
-            return list_groups(context.admin().await?).await;
+            UsageError::check(!self.selection.is_explicit(), "selecting letters requires -g")?;
+            return groups::list(context).await;
         };
         let group = names::group_of_dlq_topic(group).unwrap_or(group);
         let problems = match self.action {
@@ -81,31 +83,6 @@ impl AdminCommand for DeadLetters {
     }
 }
 
-async fn list_groups(admin: &Admin) -> anyhow::Result<Report> {
-    let mut topics = admin.topics().await?;
-    topics.sort();
-    let mut table = Table::new(&[("group", "Group"), ("letters", "Letters"), ("newest", "Newest")]);
-    for topic in &topics {
-        let Some(group) = names::group_of_dlq_topic(topic) else { continue };
-        let stats = admin
-            .topic_stats(topic)
-            .await
-            .with_context(|| format!("failed to count the letters of {group}"))?;
-        let queues = || stats.offset_table.values();
-        let count: i64 = queues().map(|queue| queue.max_offset - queue.min_offset).sum();
-        let newest_ms = queues().map(|queue| queue.last_update_timestamp).max().unwrap_or(0);
-        if count > 0 {
-            table.push(vec![json!(group), json!(count), json!(time::format_or_empty(newest_ms))]);
-        }
-    }
-    let value = table.to_value();
-    Ok(if value == json!([]) {
-        Report::WithJson(Box::new(Report::Done("no group has dead letters".to_owned())), value)
-    } else {
-        Report::Table(table)
-    })
-}
-
 fn export(letters: &Letters<'_>) -> anyhow::Result<()> {
     letters.messages.iter().try_for_each(|letter| Context::print_line(&letter.to_received().to_json_line()))
 }
@@ -113,12 +90,15 @@ fn export(letters: &Letters<'_>) -> anyhow::Result<()> {
 impl DeadLetters {
     /// Prints the letters as they are read, because there may be millions.
     async fn list(&self, context: &Context, group: &str) -> anyhow::Result<Vec<String>> {
-        let row = |[id, died, attempts, resent, topic]: [&str; 5]| {
-            terminal::one_line(&format!("{id:32}  {died:23}  {attempts:>8}  {resent:23}  {topic}"))
+        let row = |id_width: usize, [id, died, attempts, resent, topic]: [&str; 5]| {
+            terminal::one_line(&format!("{id:id_width$}  {died:23}  {attempts:>8}  {resent:23}  {topic}"))
         };
-        let mut heading = Some(row(["Message id", "Died", "Attempts", "Resent", "Original topic"]));
+        let (mut heading, mut id_width) =
+            (Some(["Message id", "Died", "Attempts", "Resent", "Original topic"]), 32);
         let print = async |letters: Letters<'_>| {
             let options = ResendOptions { plan: true, ..ResendOptions::default() };
+            id_width =
+                letters.messages.iter().map(|letter| letter.head.msg_id().len()).fold(id_width, usize::max);
             let planned = request(context.admin().await?, group, &letters, options).await;
             for (letter, result) in letters.messages.iter().zip(&planned.results) {
                 let (head, resent_ms) = (&letter.head, result.resent_ms);
@@ -138,9 +118,9 @@ impl DeadLetters {
                     resent_ms.map_or_else(|| is_resent.map_or("unknown", |_| "no").to_owned(), time::format);
                 let (died, attempts) =
                     (time::format(head.store_timestamp_ms), head.reconsume_times.to_string());
-                heading.take().map_or(Ok(()), |heading| Context::print_line(&heading))?;
+                heading.take().map_or(Ok(()), |heading| Context::print_line(&row(id_width, heading)))?;
                 let topic = letter.original_topic().unwrap_or("unknown");
-                Context::print_line(&row([&head.msg_id(), &died, &attempts, &resent, topic]))?;
+                Context::print_line(&row(id_width, [&head.msg_id(), &died, &attempts, &resent, topic]))?;
             }
             Ok(())
         };
@@ -152,10 +132,8 @@ impl DeadLetters {
     }
 
     async fn resend(&self, context: &Context, group: &str) -> anyhow::Result<Report> {
-        ensure!(
-            self.selection.is_explicit(),
-            "select the letters to resend with --all, --id, --since or --until"
-        );
+        let hint = "select the letters to resend with --all, --id, --since or --until";
+        UsageError::check(self.selection.is_explicit(), hint)?;
         let options = ResendOptions { to_topic: self.to_topic, again: self.again, plan: self.plan };
         let (admin, mut counts) = (context.admin().await?, BTreeMap::<&str, usize>::new());
         let resend = async |letters: Letters<'_>| {
@@ -179,6 +157,9 @@ impl DeadLetters {
         // Unlike in other commands, a closed output is a failure, because work remains.
         let problems = problems.map_err(|error| match error.downcast_ref::<ClientError>() {
             _ if counts.is_empty() => error,
+            Some(cause) if cause.code() == Some(ResponseCode::NO_PERMISSION) => {
+                anyhow!("{summary}; permission denied")
+            }
             Some(_) if !self.again => {
                 anyhow!("{summary}; stopped early, and can safely be run again: {error}")
             }

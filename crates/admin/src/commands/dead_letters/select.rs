@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{bail, ensure};
+use anyhow::bail;
+use client::protocol::message::properties;
 use client::protocol::names;
 use client::{Admin, BrowseOrder, ClientError, StoredMessage, TimeRange};
 
 use crate::context::Context;
 use crate::time;
+use crate::usage::UsageError;
 
 /// The number of letters in one batch, unless they are large.
 const BATCH_LETTERS: usize = 128;
@@ -49,7 +51,7 @@ impl Selection {
         &self,
         context: &Context,
         group: &str,
-        mut visit: impl AsyncFnMut(Letters<'_>) -> anyhow::Result<()>,
+        visit: impl AsyncFnMut(Letters<'_>) -> anyhow::Result<()>,
     ) -> anyhow::Result<Vec<String>> {
         let (admin, topic, times) = (context.admin().await?, names::dlq_topic(group), self.times(context)?);
         let leaders = match admin.leaders_of_topic(&topic).await {
@@ -61,9 +63,19 @@ impl Selection {
         if !self.ids.is_empty() {
             return self.by_id(admin, &topic, &leaders, visit).await;
         }
+        Self::by_time(admin, &topic, &leaders, times, visit).await
+    }
+
+    async fn by_time(
+        admin: &Admin,
+        topic: &str,
+        leaders: &[(String, String)],
+        times: TimeRange,
+        mut visit: impl AsyncFnMut(Letters<'_>) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Vec<String>> {
         let mut browsers = Vec::new();
-        for (broker_name, addr) in &leaders {
-            let ranges = admin.queue_ranges_at(addr, &topic, times).await?;
+        for (broker_name, addr) in leaders {
+            let ranges = admin.queue_ranges_at(addr, topic, times).await?;
             browsers.push((broker_name, addr, admin.browse_at(addr, ranges, BrowseOrder::OldestFirst)));
         }
         let mut problems = Vec::new();
@@ -108,7 +120,7 @@ impl Selection {
         mut visit: impl AsyncFnMut(Letters<'_>) -> anyhow::Result<()>,
     ) -> anyhow::Result<Vec<String>> {
         // Find them all first, or a letter that dies again could be found under its second id.
-        let (mut found, mut problems) = (BTreeSet::new(), Vec::new());
+        let (mut found, mut unindexed) = (BTreeSet::new(), Vec::new());
         for id in self.ids.iter().map(|id| id.trim()) {
             let mut is_found = false;
             for leader in leaders {
@@ -117,10 +129,23 @@ impl Selection {
                     is_found = true;
                 }
             }
-            if !is_found {
-                problems.push(format!("no dead letter {id} in {topic}"));
-            }
+            unindexed.extend((!is_found).then_some(id));
         }
+        // The index has neither the offset id of a letter's original nor other spellings of an id.
+        let (mut missing, mut problems) = (unindexed.clone(), Vec::new());
+        if !unindexed.is_empty() {
+            let search = async |letters: Letters<'_>| {
+                let leader = leaders.iter().find(|(_, addr)| addr == letters.addr);
+                for letter in letters.messages.iter().filter(|one| unindexed.iter().any(|id| has_id(one, id)))
+                {
+                    found.extend(leader.map(|leader| (leader, letter.head.commitlog_offset)));
+                    missing.retain(|id| !has_id(letter, id));
+                }
+                Ok(())
+            };
+            problems = Self::by_time(admin, topic, leaders, TimeRange::ALL, search).await?;
+        }
+        problems.extend(missing.iter().map(|id| format!("no dead letter {id} in {topic}")));
         for ((broker_name, addr), offset) in found {
             let mut message = admin.stored_message_at(addr, Some(topic), offset).await?;
             message.head.queue.broker_name.clone_from(broker_name);
@@ -134,7 +159,12 @@ impl Selection {
             text.as_ref().map_or(Ok(default), |text| time::parse_or_ago(text, context.now_ms()))
         };
         let times = TimeRange { from_ms: parse(&self.since, 0)?, to_ms: parse(&self.until, i64::MAX)? };
-        ensure!(times.from_ms <= times.to_ms, "--until is before --since");
+        UsageError::check(times.from_ms <= times.to_ms, "--until is before --since")?;
         Ok(times)
     }
+}
+
+fn has_id(letter: &StoredMessage, id: &str) -> bool {
+    let ids = [properties::UNIQ_KEY, properties::ORIGIN_MESSAGE_ID].map(|name| letter.head.property(name));
+    ids.into_iter().flatten().any(|own| own.eq_ignore_ascii_case(id))
 }

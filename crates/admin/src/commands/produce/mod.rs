@@ -11,6 +11,7 @@ use client::protocol::message::properties;
 use client::protocol::names;
 use client::{BODY_BYTES_MAX, Message, MessageQueue, Producer, RetryPolicy};
 use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
 
 use self::input::Line;
 use self::send::LineResult;
@@ -18,6 +19,7 @@ use super::send_message::GROUP;
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::Report;
+use crate::usage::UsageError;
 use crate::{terminal, time};
 
 /// JSON takes up to six bytes for one byte of a body.
@@ -105,7 +107,8 @@ impl AdminCommand for Produce {
     ];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        names::validate_topic(&self.topic)?;
+        let invalid = |error| UsageError(format!("invalid topic {:?}: {error}", self.topic));
+        names::validate_topic(&self.topic).map_err(invalid)?;
         // A slow leader gets all of the time, because a retry would store the message twice.
         let deadline = context.config().call_timeout;
         let producer = Producer::builder(GROUP, context.config())
@@ -132,9 +135,20 @@ impl Produce {
         }
         let mut tally = Tally::default();
         let mut chunks = input::read_stdin(self.line_bytes_max(), self.input == Input::Whole);
-        while let Some(chunk) = chunks.recv().await {
+        // A signal takes effect between chunks, so that every line that was sent has a result.
+        let (mut interrupt, mut terminate) =
+            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let mut last = 0;
+        loop {
+            let chunk = tokio::select! {
+                biased;
+                _ = interrupt.recv() => bail!("{tally}; interrupted after line {last}"),
+                _ = terminate.recv() => bail!("{tally}; terminated after line {last}"),
+                chunk = chunks.recv() => chunk,
+            };
+            let Some(chunk) = chunk else { return Ok(tally) };
             let lines = chunk.map_err(|error| anyhow!("{tally}; {error}"))?;
-            let last = lines.last().map_or(0, |line| line.number);
+            last = lines.last().map_or(0, |line| line.number);
             let (mut messages, mut results) = (Vec::new(), Vec::new());
             for line in lines {
                 let number = line.number;
@@ -154,7 +168,6 @@ impl Produce {
             };
             bail!("{tally}; stopped after line {last}{stopped}");
         }
-        Ok(tally)
     }
 
     /// Checks that the topic can be sent to, and returns the queue that the options name, if any.

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use client::protocol::{ResponseCode, names};
 use client::{
-    ClientError, MessageQueue, PullConsumer, PullOptions, PullResult, PullStatus, QueueRange,
-    ReceivedMessage, Selector,
+    ClientError, MessageQueue, PullConsumer, PullOptions, PullResult, PullStatus, QueueRange, Selector,
+    StoredMessage,
 };
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
@@ -28,14 +28,14 @@ const OUTAGE_MAX: Duration = Duration::from_secs(30);
 
 /// Something to print.
 pub(super) enum Event {
-    Message(Box<ReceivedMessage>),
+    Message(Box<StoredMessage>),
     /// A sentence for standard error.
     Notice(String),
 }
 
 /// The result of a background request.
 enum Completed {
-    Pull(MessageQueue, Result<PullResult, ClientError>),
+    Pull(MessageQueue, Result<PullResult<StoredMessage>, ClientError>),
     /// The queues that were not known before, each with its first offset.
     NewQueues(Vec<(MessageQueue, i64)>),
 }
@@ -45,7 +45,8 @@ struct QueueState {
     next: i64,
     /// The offset to stop at, if any.
     end: Option<i64>,
-    buffer: VecDeque<ReceivedMessage>,
+    /// The bodies are still compressed.
+    buffer: VecDeque<StoredMessage>,
     /// Whether the broker has more messages, which may be older than those that other queues have buffered.
     is_behind: bool,
     failing_since: Option<Instant>,
@@ -122,11 +123,12 @@ impl<'a> Follower<'a> {
     }
 
     /// Takes the oldest buffered message, unless an older one may still be on its way.
-    fn take_oldest(&mut self) -> Option<ReceivedMessage> {
+    fn take_oldest(&mut self) -> Option<StoredMessage> {
         if self.queues.values().any(|state| state.is_behind && state.buffer.is_empty()) {
             return None;
         }
-        let age = |message: &ReceivedMessage| (message.store_timestamp_ms, message.commitlog_offset);
+        let age =
+            |StoredMessage { head, .. }: &StoredMessage| (head.store_timestamp_ms, head.commitlog_offset);
         let buffered = self.queues.iter_mut().filter(|(_, state)| !state.buffer.is_empty());
         let (queue, state) = buffered.min_by_key(|(_, state)| state.buffer.front().map(age))?;
         let message = state.buffer.pop_front();
@@ -156,12 +158,12 @@ impl<'a> Follower<'a> {
             if !delay.is_zero() {
                 sleep(delay).await;
             }
-            let pulled = consumer.pull(&queue, offset, &options).await;
+            let pulled = consumer.pull_stored(&queue, offset, &options).await;
             Completed::Pull(queue, pulled)
         }));
     }
 
-    fn accept(&mut self, queue: MessageQueue, pulled: PullResult) {
+    fn accept(&mut self, queue: MessageQueue, pulled: PullResult<StoredMessage>) {
         let Some(state) = self.queues.get_mut(&queue) else { return };
         let (from, to) = (state.next, pulled.next_offset);
         if pulled.status == PullStatus::OffsetMoved && to != from {
@@ -179,7 +181,7 @@ impl<'a> Follower<'a> {
         state.is_behind = state.next < pulled.max_offset;
         state.failing_since = None;
         let end = state.end.unwrap_or(i64::MAX);
-        state.buffer.extend(pulled.messages.into_iter().filter(|message| message.queue_offset < end));
+        state.buffer.extend(pulled.messages.into_iter().filter(|message| message.head.queue_offset < end));
         let is_empty = state.buffer.is_empty();
         let is_failing = |(other, state): (&MessageQueue, &QueueState)| {
             other.broker_name == queue.broker_name && state.failing_since.is_some()

@@ -6,12 +6,13 @@ mod start;
 use client::{PullConsumer, ReceivedMessage, Selector};
 
 use self::follow::{Event, Follower};
-use self::start::Start;
+use self::start::{Position, Start};
 use super::scan;
 use crate::charset::Charset;
 use crate::command::AdminCommand;
 use crate::context::{Context, OutputClosed};
 use crate::report::Report;
+use crate::usage::UsageError;
 use crate::{terminal, time};
 
 /// Options of `tail`.
@@ -21,7 +22,7 @@ pub(crate) struct Tail {
     /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Start with the topic's last N messages, counted before any filter
+    /// Start with the topic's last N messages, or the last N that match the filter
     #[arg(long, value_name = "N", default_value_t = 10, group = "start")]
     last: usize,
     /// Start at this store time, such as 2026-11-21#08:00, or this long ago, such as 15m
@@ -61,7 +62,7 @@ impl AdminCommand for Tail {
     ];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        anyhow::ensure!(!(self.raw && context.is_json()), "--raw cannot be used with --json");
+        UsageError::check(!(self.raw && context.is_json()), "--raw cannot be used with --json")?;
         let start = match &self.since {
             Some(text) => Start::Time(time::parse_or_ago(text, context.now_ms())?),
             None if self.from_beginning => Start::Beginning,
@@ -91,14 +92,19 @@ impl Tail {
         selector: Selector,
     ) -> anyhow::Result<()> {
         let new_queues_from_ms = start.new_queues_from_ms(context.now_ms());
-        let ranges = start.resolve(context.admin().await?, consumer, &self.topic).await?;
+        let filter = (self.tags.is_some() || self.sql.is_some()).then_some(&selector);
+        let Position { ranges, notices } =
+            start.resolve(context.admin().await?, consumer, &self.topic, filter).await?;
+        for text in notices {
+            terminal::print_error(&format!("tail: {text}"));
+        }
         let mut follower =
             Follower::new(consumer, &self.topic, selector, ranges, self.to_end, new_queues_from_ms);
         let mut printed = 0;
         while self.count != Some(printed) {
             match follower.next().await? {
                 Some(Event::Message(message)) => {
-                    self.print(context, &message)?;
+                    self.print(context, &message.to_received())?;
                     printed += 1;
                 }
                 Some(Event::Notice(text)) => terminal::print_error(&format!("tail: {text}")),

@@ -1,11 +1,25 @@
 //! Where `tail` starts in each queue.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
-use client::{Admin, BrowseOrder, Browser, ClientError, MessageQueue, PullConsumer, QueueRange, TimeRange};
+use client::{
+    Admin, BrowseOrder, Browser, ClientError, MessageQueue, PullConsumer, QueueRange, Selector, TimeRange,
+};
+
+use super::follow::{Event, Follower};
 
 /// How far the brokers' clocks may be behind ours without losing the first messages of a new queue.
 const CLOCK_SKEW_MS: i64 = 60_000;
+/// How many of the newest messages are searched for the last ones that match a filter.
+const SEARCHED_MAX: usize = 10_000;
+
+/// Where to start.
+pub(super) struct Position {
+    /// Each readable queue, with the offsets from the start to its current end.
+    pub(super) ranges: Vec<QueueRange>,
+    /// Sentences about messages that are left out.
+    pub(super) notices: Vec<String>,
+}
 
 /// The first message to print.
 #[derive(Clone, Copy)]
@@ -27,20 +41,54 @@ impl Start {
         }
     }
 
-    /// Returns each readable queue with the offsets from the start to its current end.
+    /// Finds the start in each queue. The last messages are the last ones that match `filter`.
     pub(super) async fn resolve(
         self,
         admin: &Admin,
         consumer: &PullConsumer,
         topic: &str,
-    ) -> Result<Vec<QueueRange>, ClientError> {
+        filter: Option<&Selector>,
+    ) -> Result<Position, ClientError> {
+        let (Self::Last(count @ 1..), Some(filter)) = (self, filter) else {
+            return self.resolve_unfiltered(admin, consumer, topic).await;
+        };
+        let mut window = count;
+        loop {
+            let mut position = Self::Last(window).resolve_unfiltered(admin, consumer, topic).await?;
+            let is_all = position.ranges.iter().map(QueueRange::count).sum::<u64>() < window as u64;
+            let follower = Follower::new(consumer, topic, filter.clone(), position.ranges.clone(), true, 0);
+            let matches = last_places(follower, count).await?;
+            if matches.len() < count && !is_all {
+                if window < SEARCHED_MAX {
+                    window = (window * 10).min(SEARCHED_MAX);
+                    continue;
+                }
+                position
+                    .notices
+                    .push(format!("searched only the last {window} messages; --since goes further"));
+            }
+            // The first match of each queue is inserted last.
+            start_at(&mut position.ranges, &matches.into_iter().rev().collect());
+            return Ok(position);
+        }
+    }
+
+    async fn resolve_unfiltered(
+        self,
+        admin: &Admin,
+        consumer: &PullConsumer,
+        topic: &str,
+    ) -> Result<Position, ClientError> {
         let from_ms = if let Self::Time(ms) = self { ms } else { 0 };
         let readable = consumer.queues(topic).await?;
-        let mut groups = Vec::new();
+        let (mut groups, mut notices) = (Vec::new(), Vec::new());
         for (_, addr) in admin.leaders_of_topic(topic).await? {
-            let mut ranges =
-                admin.queue_ranges_at(&addr, topic, TimeRange { from_ms, ..TimeRange::ALL }).await?;
-            ranges.retain(|range| readable.binary_search(&range.queue).is_ok());
+            let ranges = admin.queue_ranges_at(&addr, topic, TimeRange { from_ms, ..TimeRange::ALL }).await?;
+            let (ranges, closed): (Vec<_>, Vec<_>) =
+                ranges.into_iter().partition(|range| readable.binary_search(&range.queue).is_ok());
+            notices.extend(closed.iter().filter(|range| range.count() > 0).map(|range| {
+                format!("skipping {}, which has messages but is not readable; see topicRoute", range.queue)
+            }));
             groups.push((addr, ranges));
         }
         let mut all: Vec<_> = groups.iter().flat_map(|(_, ranges)| ranges.clone()).collect();
@@ -51,13 +99,34 @@ impl Start {
             let browse = groups
                 .iter()
                 .map(|(addr, ranges)| admin.browse_at(addr, ranges.clone(), BrowseOrder::NewestFirst));
-            let starts = starts_of_last(browse.collect(), count).await?;
-            for QueueRange { queue, offsets } in &mut all {
-                offsets.start = starts.get(queue).copied().unwrap_or(offsets.end);
+            start_at(&mut all, &starts_of_last(browse.collect(), count).await?);
+        }
+        Ok(Position { ranges: all, notices })
+    }
+}
+
+/// Moves the start of each range to its queue's entry in `starts`, or else to its end.
+fn start_at(ranges: &mut [QueueRange], starts: &BTreeMap<MessageQueue, i64>) {
+    for QueueRange { queue, offsets } in ranges {
+        offsets.start = starts.get(queue).copied().unwrap_or(offsets.end);
+    }
+}
+
+/// The queues and offsets of the last `count` messages that `follower` returns, oldest first.
+async fn last_places(
+    mut follower: Follower<'_>,
+    count: usize,
+) -> Result<VecDeque<(MessageQueue, i64)>, ClientError> {
+    let mut places = VecDeque::new();
+    while let Some(event) = follower.next().await? {
+        if let Event::Message(message) = event {
+            places.push_back((message.head.queue, message.head.queue_offset));
+            if places.len() > count {
+                places.pop_front();
             }
         }
-        Ok(all)
     }
+    Ok(places)
 }
 
 /// Finds the newest `count` messages, and returns the offset of the first one in each queue that has any.

@@ -1,10 +1,11 @@
 //! `why`, which tells what happened to a message in each consumer group.
 
+mod reconcile;
 mod report;
 
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use client::protocol::command::why::{WhyRequest, WhyResponse};
 use client::protocol::route::BrokerData;
 use client::protocol::{ResponseCode, names};
@@ -67,22 +68,56 @@ impl AdminCommand for Why {
             Some(addr) => vec![(addr.clone(), vec![addr])],
             None => broker_groups(admin).await?,
         };
-        let results = join_all(groups.iter().map(|(name, addrs)| ask(context, name, addrs, &request))).await;
-        let mut answers = Answers::default();
+        let mut results =
+            join_all(groups.iter().map(|(name, addrs)| ask(context, name, addrs, &request))).await;
+        // An offset id means nothing to the other broker groups, which may have retries of the message.
+        if let Some(request) = by_unique_key(&request, &results) {
+            let others = groups.iter().zip(&mut results);
+            let others =
+                others.filter(|(_, result)| result.as_ref().is_ok_and(|found| found.messages.is_empty()));
+            let request = &request;
+            join_all(others.map(|((name, addrs), result)| async move {
+                *result = ask(context, name, addrs, request).await;
+            }))
+            .await;
+        }
+        let is_denied = results.iter().all(|result| result.as_ref().is_err_and(is_denial));
+        let mut answers = Answers { topic: request.topic.clone(), ..Answers::default() };
         for ((name, _), result) in groups.into_iter().zip(results) {
             match result {
                 Ok(response) => answers.responses.push(response),
                 Err(error) => answers.unanswered.push((name, format!("{error:#}"))),
             }
         }
-        let failure = match answers.outcome() {
-            Outcome::Found => return Ok(answers.report()),
-            Outcome::NotFound if request.id.is_some() => "no message has this id; to search by key, use -k",
-            Outcome::NotFound => "no message has this key",
-            Outcome::Unknown => "the search was incomplete, so the message may still exist",
-        };
+        reconcile::reconcile(&mut answers.responses);
+        let outcome = answers.outcome();
+        if outcome == Outcome::Found {
+            return Ok(answers.report());
+        }
         context.print(&answers.report())?;
-        bail!(failure)
+        ensure!(!is_denied, "permission denied");
+        ensure!(outcome == Outcome::NotFound, "the search was incomplete, so the message may still exist");
+        Err(not_found(admin, &request).await)
+    }
+}
+
+/// The same question by the message's unique key, if it was found by another id.
+fn by_unique_key(request: &WhyRequest, results: &[anyhow::Result<WhyResponse>]) -> Option<WhyRequest> {
+    let found = results.iter().flatten().find_map(|response| response.messages.first())?;
+    let by_key = WhyRequest { id: Some(found.msg_id.clone()), ..request.clone() };
+    (*request.id.as_ref()? != found.msg_id && by_key.subject().is_ok()).then_some(by_key)
+}
+
+fn is_denial(error: &anyhow::Error) -> bool {
+    error.downcast_ref().and_then(ClientError::code) == Some(ResponseCode::NO_PERMISSION)
+}
+
+async fn not_found(admin: &Admin, request: &WhyRequest) -> anyhow::Error {
+    let subject = if request.id.is_some() { "id; to search by key, use -k" } else { "key" };
+    let Some(topic) = &request.topic else { return anyhow!("no message has this {subject}") };
+    match admin.topic_route(topic).await {
+        Err(error @ ClientError::NoRoute { .. }) => error.into(),
+        _ => anyhow!("no message in {topic} has this {subject}"),
     }
 }
 

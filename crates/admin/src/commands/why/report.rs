@@ -10,6 +10,8 @@ use crate::time;
 
 /// The maximum width of the label column. A longer group name overflows it.
 const LABEL_WIDTH_MAX: usize = 32;
+/// The send time is shown too if the record was stored this much later, as that of a delayed message is.
+const LATE_MS: i64 = 1_000;
 
 /// The overall result, which decides the exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +25,8 @@ pub(super) enum Outcome {
 /// What the broker groups said.
 #[derive(Default)]
 pub(super) struct Answers {
+    /// The topic that the search was limited to.
+    pub(super) topic: Option<String>,
     pub(super) responses: Vec<WhyResponse>,
     /// The name and the error of each broker group that gave no answer.
     pub(super) unanswered: Vec<(String, String)>,
@@ -64,10 +68,8 @@ impl Answers {
             let name = &response.broker_name;
             blocks.extend(response.messages.iter().map(|message| message_text(name, message)));
             if self.outcome() != Outcome::Found && why::is_conclusive(response) {
-                notes.push(format!(
-                    "{name}: not found in the topics that you may read; {}",
-                    log_start(response)
-                ));
+                let scope = self.topic.as_deref().unwrap_or("the topics that you may read");
+                notes.push(format!("{name}: not found in {scope}; {}", log_start(response)));
             }
             notes.extend(response.gaps.iter().map(|gap| format!("{name}: {}", why::describe_gap(*gap))));
             notes.extend(response.losses.iter().map(|loss| format!("{name}: {}", why::describe_loss(loss))));
@@ -107,6 +109,9 @@ fn message_text(broker_name: &str, message: &MessageAnswer) -> String {
     let mut facts = vec![format!("topic {} on {broker_name}", message.topic)];
     facts.extend(message.tag.as_ref().map(|tag| format!("tag {tag}")));
     facts.extend(message.keys.as_ref().map(|keys| format!("keys {keys}")));
+    if message.stored_ms.saturating_sub(message.born_ms) >= LATE_MS {
+        facts.push(format!("sent at {}", time::format(message.born_ms)));
+    }
     let mut lines = vec![
         ("message", format!("{} (offset id {})", message.msg_id, message.offset_msg_id)),
         ("", format!("{}, stored at {}", facts.join(", "), time::format(message.stored_ms))),

@@ -2,8 +2,8 @@
 
 use client::why::FormatTime;
 use protocol::command::why::{
-    Blocker, Gap, GroupAnswer, Loss, MESSAGES_MAX, MemberSubscription, MessageState, Retry, Uncertainty,
-    Verdict,
+    Blocker, Gap, GroupAnswer, Loss, MESSAGES_MAX, MemberSubscription, MessageState, Note, Retry,
+    Uncertainty, Verdict,
 };
 
 const UNRECOGNIZED: &str = "主节点的版本较新，当前版本无法解读它的回答";
@@ -32,19 +32,44 @@ pub(super) fn state(state: &MessageState, time: FormatTime<'_>) -> (&'static str
 }
 
 pub(super) fn answer(answer: &GroupAnswer, time: FormatTime<'_>) -> (&'static str, String) {
+    let (label, detail) = verdict(answer, time);
+    let notes = answer.notes.iter().map(|one| note(*one, time));
+    (label, [detail].into_iter().chain(notes).collect::<Vec<_>>().join("；"))
+}
+
+fn note(note: Note, time: FormatTime<'_>) -> String {
+    match note {
+        Note::Resent => "这是由死信重发的副本",
+        Note::ResentToTopic { at_ms } => return format!("已于 {}重发到原主题", time(at_ms)),
+        Note::Rewound { at_ms } => return format!("位点已于 {}回退，该组已经或将会再次收到它", time(at_ms)),
+        Note::NoRetryReader => "没有消费者读取该组的重试主题",
+        Note::HolderOffline => "该成员已离线，队列要等到锁过期后才能继续消费",
+        Note::FilterUnknown => "拉取时的过滤条件未知，它可能已被过滤",
+        Note::Unrecognized => UNRECOGNIZED,
+    }
+    .to_owned()
+}
+
+fn verdict(answer: &GroupAnswer, time: FormatTime<'_>) -> (&'static str, String) {
     let it = answer.retry.map_or_else(|| "该消息".to_owned(), retry);
     let at = answer.consumer_offset.map(|offset| format!("（当前位点 {offset}）")).unwrap_or_default();
     match &answer.verdict {
         Verdict::Passed { is_filter_known: true } => {
-            ("已越过", format!("消费位点已越过{it}{at}，且没有待处理的重试"))
+            ("已越过", format!("消费位点已越过{it}{at}，且此 Broker 组中没有待处理的重试"))
         }
         Verdict::Passed { is_filter_known: false } => (
             "已越过",
             format!("消费位点已越过{it}{at}；没有在线成员注册此主题的过滤条件，因此无法确定它是否被过滤"),
         ),
-        Verdict::Acknowledged => ("已确认", format!("{it}已被某个成员 POP 并确认")),
+        Verdict::Acknowledged { is_certain: false } => {
+            ("已确认或被过滤", format!("POP 已越过{it}；它已被确认，或被当时的过滤条件跳过"))
+        }
+        Verdict::Acknowledged { .. } if answer.retry.is_some() => {
+            ("已确认", format!("{it}已被确认；客户端在重试次数用尽时也会确认消息"))
+        }
+        Verdict::Acknowledged { .. } => ("已确认", format!("{it}已被某个成员 POP 并确认")),
         Verdict::NotReached { is_pulled: true, behind } => {
-            ("处理中", format!("{it}已被拉取，但位点尚未提交到它之后；{}", ahead(*behind, "它")))
+            ("处理中", format!("拉取已越过{it}，但位点尚未提交；它之前还有 {behind} 条消息未提交"))
         }
         Verdict::NotReached { behind, .. } => {
             ("尚未消费到", format!("{}；{}", ahead(*behind, &it), members(answer.members)))
@@ -79,6 +104,7 @@ pub(super) fn answer(answer: &GroupAnswer, time: FormatTime<'_>) -> (&'static st
         Verdict::NotSubscribed => ("未订阅", "该组的成员没有订阅此主题".to_owned()),
         Verdict::NoSuchGroup => ("消费者组不存在", "此 Broker 组中没有这个消费者组".to_owned()),
         Verdict::DeletedUnread => ("未消费即过期", format!("{it}在被消费之前已被过期清理")),
+        Verdict::CopyDeleted => ("已删除", "它的重试消息或死信已随所在主题一起删除".to_owned()),
         Verdict::Unknown { reason } => ("未知", uncertainty(*reason).to_owned()),
         Verdict::Unrecognized => ("未知", UNRECOGNIZED.to_owned()),
     }
@@ -89,7 +115,8 @@ pub(super) fn gap(gap: Gap) -> String {
         Gap::MoreMessages => return format!("还有更多匹配的消息，这里只显示最新的 {MESSAGES_MAX} 条"),
         Gap::SearchLimit => "搜索在到达日志起点之前已停止；请指定主题和消费者组以缩小范围",
         Gap::Damaged => "一条可能匹配的记录已损坏；请在修复后重试",
-        Gap::Expired => "该 ID 指向日志起点之前，消息已被过期清理",
+        Gap::Expired => "该位点消息 ID 对应的记录已被过期清理；延迟、事务或重试消息可能仍有其他记录，请按 msgId 或 Key 查找",
+        Gap::ForeignId => "该位点消息 ID 指向此 Broker 组之外的节点；存储该消息的 Broker 组可能已宕机",
         Gap::ShortLog => "主节点缺少其他节点仍然保留的旧消息",
         Gap::Unrecognized => UNRECOGNIZED,
     }
@@ -153,6 +180,8 @@ fn uncertainty(reason: Uncertainty) -> &'static str {
         Uncertainty::IncompleteSearch => "搜索没有覆盖该消息的全部记录",
         Uncertainty::Expired => "判断所需的记录已被过期清理",
         Uncertainty::Undelivered => "消息已离开系统队列，但没有到达目标主题；请查看 Broker 日志",
+        Uncertainty::NoOriginal => "此 Broker 组只有它的重试消息或死信；原消息在其他 Broker 组，或已过期",
+        Uncertainty::ContinuedElsewhere => "消息在此消费失败；后续的重试消息或死信在其他 Broker 组",
         Uncertainty::Unrecognized => UNRECOGNIZED,
     }
 }

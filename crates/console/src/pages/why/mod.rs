@@ -21,6 +21,10 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let (lang, param) = (cx.lang, |name| cx.param(name).map(str::to_owned));
     let request =
         WhyRequest { id: param("id"), key: param("key"), topic: param("topic"), group: param("group") };
+    if request.key.is_some() && cx.user().is_none() {
+        // Even a hit reveals a key. With a user, the broker leaves out what they may not read.
+        cx.may_read(request.topic.as_deref().unwrap_or_default())?;
+    }
     let mut status = StatusCode::OK;
     let result = match request.subject() {
         Ok(_) => results(cx, &request, &cx.admin().why_at(NODE, &request).await?),
@@ -145,6 +149,7 @@ fn message_panel(cx: &Context, message: &MessageAnswer) -> Markup {
             lang.pick("Topic", "主题"),
             html! { a href=(url("topics", &[("name", &message.topic)])) { (user_text(&message.topic)) } },
         ),
+        (lang.pick("Sent", "发送时间"), cx.time(message.born_ms)),
         (lang.pick("Stored", "存储时间"), cx.time(message.stored_ms)),
         (
             lang.pick("Offset message id", "位点消息 ID"),
@@ -237,7 +242,7 @@ fn state_tone(state: &MessageState) -> Tone {
 
 fn verdict_tone(verdict: &Verdict) -> Tone {
     match verdict {
-        Verdict::Passed { is_filter_known: true } | Verdict::Acknowledged => Tone::Good,
+        Verdict::Passed { is_filter_known: true } | Verdict::Acknowledged { .. } => Tone::Good,
         Verdict::NotReached { .. }
         | Verdict::Locked { .. }
         | Verdict::RetryScheduled { .. }
@@ -247,6 +252,7 @@ fn verdict_tone(verdict: &Verdict) -> Tone {
         Verdict::DeadLetter { .. }
         | Verdict::Blocked { .. }
         | Verdict::SubscriptionsDiffer { .. }
+        | Verdict::CopyDeleted
         | Verdict::DeletedUnread => Tone::Bad,
         _ => Tone::Plain,
     }

@@ -1,0 +1,86 @@
+//! `deadLetters list` without a group: the consumer groups that have dead letters.
+
+use std::collections::BTreeMap;
+
+use anyhow::ensure;
+use client::protocol::{ResponseCode, names};
+use client::{Admin, ClientError};
+use serde_json::json;
+
+use crate::context::Context;
+use crate::report::{Report, Table};
+use crate::{terminal, time};
+
+/// Lists the groups whose letters the user may read. If a broker group fails, lists the others and then fails.
+pub(super) async fn list(context: &Context) -> anyhow::Result<Report> {
+    let admin = context.admin().await?;
+    let mut topics = admin.topics().await?;
+    topics.sort();
+    let mut table = Table::new(&[("group", "Group"), ("letters", "Letters"), ("newest", "Newest")]);
+    let (mut census, mut is_empty) = (Census::default(), true);
+    for topic in &topics {
+        let Some(group) = names::group_of_dlq_topic(topic) else { continue };
+        let (count, newest_ms) = census.count(admin, topic).await?;
+        is_empty &= count == 0;
+        if count > 0 && context.is_json() {
+            Context::print_line(
+                &json!({"group": group, "letters": count, "newestMs": newest_ms}).to_string(),
+            )?;
+        } else if count > 0 {
+            table.push(vec![json!(group), json!(count), json!(time::format_or_empty(newest_ms))]);
+        }
+    }
+    if !context.is_json() {
+        if !is_empty {
+            context.print(&Report::Table(table))?;
+        } else if census.failures.is_empty() && !census.has_denials {
+            Context::print_line("no group has dead letters")?;
+        }
+    }
+    if census.has_denials {
+        terminal::print_error("dead-letter topics that you may not read are left out");
+    }
+    let failures: Vec<_> = census
+        .failures
+        .iter()
+        .map(|(name, error)| format!("failed to count the letters in {name}: {error}"))
+        .collect();
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(Report::Empty)
+}
+
+/// What could not be counted so far.
+#[derive(Default)]
+struct Census {
+    /// The broker groups that failed, which are not asked again.
+    failures: BTreeMap<String, ClientError>,
+    has_denials: bool,
+}
+
+impl Census {
+    /// The number of letters in `topic`, and the store time of the newest.
+    async fn count(&mut self, admin: &Admin, topic: &str) -> Result<(i64, i64), ClientError> {
+        let (mut count, mut newest_ms) = (0, 0);
+        for group in admin.topic_route(topic).await?.broker_datas {
+            let name = &group.broker_name;
+            if names::first_name(name).is_some() || self.failures.contains_key(name) {
+                continue;
+            }
+            let stats = match group.leader_addr() {
+                Some(addr) => admin.topic_stats_at(addr, topic).await,
+                None => Err(ClientError::NoLeader { broker_name: name.clone() }),
+            };
+            match stats {
+                Ok(stats) => {
+                    for queue in stats.offset_table.values() {
+                        count += queue.max_offset - queue.min_offset;
+                        newest_ms = newest_ms.max(queue.last_update_timestamp);
+                    }
+                }
+                Err(error) if error.code() == Some(ResponseCode::NO_PERMISSION) => self.has_denials = true,
+                Err(error) => drop(self.failures.insert(name.clone(), error)),
+            }
+        }
+        Ok((count, newest_ms))
+    }
+}
