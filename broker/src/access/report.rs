@@ -20,6 +20,16 @@ use crate::request::Request;
 /// `trireme admin` reads.
 pub const ROWS_SHOWN_MAX: usize = 2_000;
 
+/// The source port of requests that the console makes for a browser. No TCP client has it, and it survives
+/// forwarding. Their denials are logged but not reported, or `accessReport --fix` would grant whatever someone
+/// had clicked on.
+const CONSOLE_PORT: u16 = 0;
+
+/// The client address of a request that the console makes for the browser at `from`.
+pub fn via_console(from: SocketAddr) -> SocketAddr {
+    SocketAddr::new(from.ip(), CONSOLE_PORT)
+}
+
 /// The sender of a request.
 pub struct Caller<'a> {
     /// The user name that the caller claims, or empty if there is none.
@@ -50,6 +60,9 @@ pub fn record(node: &Node, caller: &Caller<'_>, denials: Vec<(Option<ResourceAcc
         if log.should_log(&user, &denied, now) {
             let what = requested.as_ref().map(|requested| format!("{:?} {requested}", requested.actions));
             warn!(target: "audit", user, %from, client, what, mode, "{denied}");
+        }
+        if from.port() == CONSOLE_PORT {
+            continue;
         }
         log.evict_if_full();
         let key = (from, user.clone(), requested);

@@ -7,6 +7,7 @@ use protocol::command::catalog::{
     ClientSummary, DescribeGroup, GroupDetails, GroupPage, GroupSummary, ListGroups, NodeShareQuery,
     QueueProgress, SubscriptionSet,
 };
+use protocol::command::heartbeat::ConsumeType;
 use protocol::names;
 
 use super::backlog::{self, Backlog, TimeReader};
@@ -139,7 +140,11 @@ fn add_members(details: &mut GroupDetails, node: &Node, query: &DescribeGroup) {
     let page = Window::new(query.member_start, query.limit).of(&view.clients);
     details.members = page.map(clients::summary).collect();
     details.member_count = view.clients.len() as u64;
-    details.consume_type = view.consume_type.map(|value| value.name().to_owned());
+    // A push consumer in pop mode still calls itself a push consumer.
+    let is_in_pop_mode = view.consume_type == Some(ConsumeType::ConsumePassively)
+        && node.group.tables().pop_shares().any(|(_, group, _)| group == query.group);
+    let consume_type = if is_in_pop_mode { Some(ConsumeType::ConsumePop) } else { view.consume_type };
+    details.consume_type = consume_type.map(|value| value.name().to_owned());
     details.consume_from_where = view.consume_from_where.map(|value| value.name().to_owned());
 }
 

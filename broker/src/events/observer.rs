@@ -309,13 +309,15 @@ pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
     alarms.extend(node.services.tls_server.alarm());
     alarms.extend(node.services.tls_client.as_ref().and_then(|client| client.alarm()));
     alarms.extend(node.live.conflicts());
-    if node.group.is_disk_full() {
+    if node.group.is_own_disk_full() {
         let root = &node.config.storage.root;
         let free = node.platform.disk.space(root).map_or_else(
             |error| error.to_string(),
             |space| format!("{} MiB free", space.available_bytes >> 20),
         );
         alarms.push(format!("the disk that holds {} is full ({free}); rejecting sends", root.display()));
+    } else if node.group.is_disk_full() {
+        alarms.push("the quorum depends on a follower whose disk is full; rejecting sends".to_owned());
     }
     let kept_for = node.group.retention_pins.lock().clone();
     alarms.extend(kept_for.iter().map(|description| format!("old segments are kept for {description}")));

@@ -107,17 +107,46 @@ impl Admin {
     ) -> Result<Vec<QueueRange>, ClientError> {
         let mut ranges = Vec::new();
         for (queue, stats) in self.topic_stats_at(addr, topic).await?.offset_table {
-            let (queue, Range { mut start, mut end }) = (queue.into(), stats.min_offset..stats.max_offset);
-            if start < end && times.from_ms > TimeRange::ALL.from_ms {
-                start = self.offset_of_time(addr, &queue, times.from_ms).await?.clamp(start, end);
-            }
-            if start < end && times.to_ms < TimeRange::ALL.to_ms {
-                end = self.offset_of_time(addr, &queue, times.to_ms + 1).await?.clamp(start, end);
-            }
-            ranges.push(QueueRange { queue, offsets: start..end });
+            ranges.push(self.narrow(addr, queue.into(), stats.min_offset..stats.max_offset, times).await?);
         }
         ranges.sort_by(|one, other| one.queue.cmp(&other.queue));
         Ok(ranges)
+    }
+
+    /// Like [`Admin::queue_ranges_at`], for one queue. Its cost does not depend on the number of queues.
+    ///
+    /// # Errors
+    /// Fails if the node rejects a request or does not respond.
+    pub async fn queue_range_at(
+        &self,
+        addr: &str,
+        queue: MessageQueue,
+        times: TimeRange,
+    ) -> Result<QueueRange, ClientError> {
+        let mut ends = [0; 2];
+        for (end, code) in ends.iter_mut().zip([RequestCode::GET_MIN_OFFSET, RequestCode::GET_MAX_OFFSET]) {
+            let request = Command::request(code).with("topic", &queue.topic).with("queueId", queue.queue_id);
+            *end = response_i64(addr, code, &self.call(addr, request).await?, "offset")?;
+        }
+        self.narrow(addr, queue, ends[0]..ends[1], times).await
+    }
+
+    /// The part of a queue's `offsets` that was stored within `times`.
+    async fn narrow(
+        &self,
+        addr: &str,
+        queue: MessageQueue,
+        offsets: Range<i64>,
+        times: TimeRange,
+    ) -> Result<QueueRange, ClientError> {
+        let Range { mut start, mut end } = offsets;
+        if start < end && times.from_ms > TimeRange::ALL.from_ms {
+            start = self.offset_of_time(addr, &queue, times.from_ms).await?.clamp(start, end);
+        }
+        if start < end && times.to_ms < TimeRange::ALL.to_ms {
+            end = self.offset_of_time(addr, &queue, times.to_ms + 1).await?.clamp(start, end);
+        }
+        Ok(QueueRange { queue, offsets: start..end })
     }
 
     async fn offset_of_time(&self, addr: &str, queue: &MessageQueue, ms: i64) -> Result<i64, ClientError> {

@@ -36,8 +36,7 @@ function patch(current, next) {
     current.nodeValue = next.nodeValue;
     return;
   }
-  // Form controls and the state of <details> belong to the visitor.
-  if (current.matches("input:not([type=hidden]), select, textarea")) return;
+  // Attributes are only a control's defaults, so what the visitor has entered stays. So does an open <details>.
   for (const name of new Set([...current.getAttributeNames(), ...next.getAttributeNames()])) {
     const value = next.getAttribute(name);
     if (name === "open" || value === current.getAttribute(name)) continue;

@@ -23,8 +23,12 @@ use crate::ui::{Lang, format, widgets};
 
 /// The address of the hosting node, for the `_at` methods of [`Context::admin`].
 pub const NODE: &str = "this node";
+/// The field of an action's form that holds the URL of its page.
+pub const BACK: &str = "back";
 /// The number of rows on one page of a list.
 pub const PAGE_SIZE: usize = 50;
+/// The name server that `trireme admin` uses without `-n`.
+const DEFAULT_NAMESRV: &str = "127.0.0.1:9876";
 const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Longer than a node's own limit for a leadership transfer.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -154,6 +158,17 @@ impl Context {
         widgets::time(self.lang, at_ms, self.now_ms)
     }
 
+    /// A `trireme admin` command line for this node's cluster.
+    pub fn command(&self, arguments: &[&str]) -> Markup {
+        let namesrv = self.host().settings().namesrv_addrs.join(";");
+        let is_implied = namesrv.is_empty() || namesrv == DEFAULT_NAMESRV;
+        let mut arguments = arguments.to_vec();
+        if !is_implied {
+            arguments.extend(["-n", &namesrv]);
+        }
+        widgets::command(&arguments)
+    }
+
     /// Whether `consoleMode` is `write`.
     pub fn allows_changes(&self) -> bool {
         self.host().settings().allows_changes
@@ -163,6 +178,7 @@ impl Context {
     /// by a hint, so put the action's command line next to the form and not inside it.
     pub fn form(&self, action: &str, fields: impl Render) -> Markup {
         if self.allows_changes() {
+            let fields = html! { input type="hidden" name=(BACK) value=(self.url_with(&[])); (fields) };
             return self.post(&format!("do/{action}"), fields);
         }
         html! {
@@ -258,6 +274,7 @@ impl Context {
         match response.status {
             200 => Ok(()),
             403 => Err(PageError::Forbidden(message())),
+            400 | 409 => Err(PageError::Refused(message())),
             _ => Err(PageError::Unavailable(message())),
         }
     }

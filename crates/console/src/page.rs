@@ -49,6 +49,8 @@ pub enum PageError {
     Invalid(String),
     NotFound(String),
     Forbidden(String),
+    /// The request is valid, but would do harm or no longer applies.
+    Refused(String),
     /// The node cannot serve the request now, and nothing was changed.
     Unavailable(String),
     /// An action got no conclusive response.
@@ -70,10 +72,20 @@ impl From<Denied> for PageError {
 }
 
 impl PageError {
-    /// Renders the error. `is_action` says whether the request could have changed something.
-    pub fn into_page(self, lang: Lang, is_action: bool) -> Page {
+    /// Renders the error of a request that changes nothing.
+    pub fn into_page(self, lang: Lang) -> Page {
+        self.render(lang, None)
+    }
+
+    /// Renders the error of an action, with a link to the relative URL of its form.
+    pub fn into_result(self, lang: Lang, back: &str) -> Page {
+        self.render(lang, Some(back))
+    }
+
+    fn render(self, lang: Lang, back: Option<&str>) -> Page {
         let (status, title, message) = match self {
-            Self::Broker(error) => return classify(&error, lang, is_action).into_page(lang, is_action),
+            Self::Broker(error) => return classify(&error, lang, back.is_some()).render(lang, back),
+            Self::Refused(message) => (StatusCode::CONFLICT, lang.pick("Refused", "已拒绝"), message),
             Self::Invalid(message) => {
                 (StatusCode::BAD_REQUEST, lang.pick("Invalid request", "请求无效"), message)
             }
@@ -94,7 +106,11 @@ impl PageError {
         let body = html! {
             h1 { (title) }
             (notice(tone, visible(&message)))
-            p { a href="./" { (lang.pick("Go to the overview", "返回概览")) } }
+            p { @match back {
+                // The prefix keeps the link on this server, whatever the form contained.
+                Some(back) => a href={ "./" (back) } { (lang.pick("Back to the form", "返回表单")) },
+                None => a href="./" { (lang.pick("Go to the overview", "返回概览")) },
+            } }
         };
         Page { status, ..Page::new(title, body) }
     }

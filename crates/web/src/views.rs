@@ -283,6 +283,10 @@ pub struct Status {
     pub retention_hours: Option<u64>,
     /// Whether sends are rejected because the disk is full.
     pub disk_full: bool,
+    /// Whether it is this node's disk that is full, and not that of a follower needed for the quorum.
+    pub own_disk_full: Option<bool>,
+    /// `brokerPermission`: 2 for write, 4 for read, 6 for both.
+    pub broker_permission: Option<u32>,
     /// Consume queue and key index data that is not yet written to a file.
     pub unwritten: Unwritten,
     /// The damaged ranges of the log.
@@ -478,6 +482,7 @@ mod tests {
             r#""peers":[{"id":"n1","addr":"h:1","remoting":"h:2","http":"h:3","matchedIndex":4,"lagEntries":5,"#,
             r#""lastContactMs":6,"error":"e"}],"topics":1,"groups":2,"halfMessages":4,"oldestHalfMessageMs":5,"#,
             r#""pendingTimers":6,"leases":7,"retentionHours":72,"diskFull":true,"#,
+            r#""ownDiskFull":false,"brokerPermission":6,"#,
             r#""unwritten":{"bytes":3,"error":"e"},"#,
             r#""damaged":[{"from":1,"to":2,"firstIndex":3,"nextIndex":4,"reason":"r","everywhere":true}],"#,
             r#""repaired":5,"heldPulls":6,"coldReads":7,"connections":8,"startedMs":9,"remoting":"h:2"}"#,

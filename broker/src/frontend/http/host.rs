@@ -103,13 +103,14 @@ impl Host for NodeHost {
 
     fn authorize_change(&self, user: Option<&str>, path: &str, from: SocketAddr) -> Result<(), Denied> {
         let mode = if user.is_some() { AccessMode::Enforce } else { access::mode_of(&self.node, from) };
-        let caller = Caller { user: user.unwrap_or_default(), from, connection: None };
+        let caller =
+            Caller { user: user.unwrap_or_default(), from: report::via_console(from), connection: None };
         access::authorize_change(&self.node, mode, &caller, enabled_user(&self.node, caller.user), path)
             .map_err(|error| Denied(error.to_string()))
     }
 
     fn connect(&self, from: SocketAddr) -> io::Result<Connection> {
-        let local = self.node.config.network.listen;
+        let (from, local) = (report::via_console(from), self.node.config.network.listen);
         let end = |stream, peer, local| {
             let (reader, writer) = tokio::io::split(stream);
             Connection { reader: Box::new(reader), writer: Box::new(writer), peer, local }

@@ -77,6 +77,8 @@ pub(super) fn build_status(node: &Node) -> Status {
         leases: Some(leases),
         retention_hours: Some(node.live().storage.file_reserved_hours),
         disk_full: node.group.is_disk_full(),
+        own_disk_full: Some(node.group.is_own_disk_full()),
+        broker_permission: Some(node.live().identity.permission),
         unwritten: unwritten(node),
         damaged: node.group.log.damage().into_iter().map(damage).collect(),
         repaired: node.group.log.repair_count(),

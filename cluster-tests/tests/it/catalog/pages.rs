@@ -65,6 +65,14 @@ async fn create_and_change_a_topic(browser: &Browser, admin: &Admin, addr: &str)
     let layout = admin.get_kv(names::ORDER_TOPIC_NAMESPACE, "orders").await.unwrap();
     assert_eq!(layout, Some(format!("{name}:6;far:9")));
     browser.get("topics?name=orders&queues=3").await.assert(200, "101–120 of 120");
+
+    // A form that was opened before someone else's change leaves that change alone.
+    let stale = browser.get("topics?name=orders").await.form("do/change-topic");
+    let widened = TopicConfig { read_queue_nums: 300, attributes: [].into(), ..expected };
+    admin.create_topic_at(addr, &widened).await.unwrap();
+    browser.submit(&stale.with("perm", "6")).await.assert(200, "-r 300 -w 6 -p 7");
+    browser.wait_for("messages?topic=orders", "Choose a queue").await;
+    browser.get("messages?topic=orders&queue=299").await.assert(200, "No messages");
 }
 
 async fn delete_a_topic(browser: &Browser, admin: &Admin, addr: &str) {
@@ -87,6 +95,10 @@ async fn reset_offsets(group: &TestGroup, browser: &Browser) {
     group.client.create_group(&addr, GROUP, REQUEST_TIMEOUT).await.unwrap();
     send(group, &queue(0), 7).await;
     group.client.store_offset(&addr, &queue(0), 2, REQUEST_TIMEOUT).await.unwrap();
+    let shrink = browser.get(&format!("topics?name={}", queue(0).topic)).await.form("do/change-topic");
+    let refusal = browser.submit(&shrink.with("read", "1").with("force", "")).await;
+    refusal.assert(409, "A consumer group has lag");
+    refusal.assert(409, "Back to the form");
     let form = browser.get(&format!("groups?name={GROUP}")).await.form("groups");
     browser.submit(&form.clone().with("time", "noon")).await.assert(400, "a time after 1970");
     browser.submit(&form).await.assert(200, "delivered again</dt><dd>2<");
@@ -140,10 +152,12 @@ async fn show_access(group: &TestGroup, browser: &Browser, admin: &Admin, other:
     page.assert(200, "you need Get on the cluster");
     assert!(!page.contains("stranger") && !page.contains("root"), "{page:?}");
 
+    assert_eq!(browser.get("configuration").await.status, 403);
     browser.submit(&page.form("sign-out")).await;
     browser.sign_in("root", PASSWORD).await;
     let page = browser.wait_for("access", "stranger").await;
     page.assert(200, "trireme admin accessReport --fix");
+    assert!(!page.contains("User:app has no"), "the console's own denials are reported: {page:?}");
     assert!(page.contains("No rules") && !page.contains("never-shown"), "{page:?}");
     group.cluster.kill(other).await.unwrap();
     browser.wait_for("access", &format!("{} did not answer", node_name(other))).await;

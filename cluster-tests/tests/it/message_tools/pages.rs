@@ -61,7 +61,10 @@ async fn lists_are_paged_and_searched(tools: &Tools, browser: &Browser) {
     for (query, status, text) in [
         (format!("topic=paged&id={}", sent[5].msg_id), 200, "<code>body-5</code>"),
         (format!("id={}", sent[5].offset_msg_id), 200, "why?id="),
-        (format!("id={}", sent[5].msg_id), 200, "No message with this id"),
+        (format!("id={}", sent[5].msg_id), 200, "<code>body-5</code>"),
+        (format!("id={}", "F".repeat(32)), 200, "No message with this id"),
+        (format!("id={}", "A".repeat(32)), 200, "the search was incomplete"), // another broker group's
+        ("topic=paged&key=typo".to_owned(), 200, "No message with this key"),
         ("topic=paged&from=2100-01-01T00:00".to_owned(), 200, "No messages"),
         ("topic=paged&from=2000-01-01T00:00&to=2100-01-01T00:00".to_owned(), 200, "of 61"),
         ("topic=paged&offset=1".to_owned(), 400, "Choose a queue"),
@@ -119,10 +122,11 @@ async fn letters_are_resent_and_exported(tools: &Tools, browser: &Browser) {
 async fn held_messages_need_their_real_topic(tools: &Tools, browser: &Browser) {
     let mut ids = Vec::new();
     for (topic, body) in [("paged", "body-100"), ("orders", "body-200")] {
-        let message = Message::new(topic, body).with_delay(Duration::from_secs(3_600));
+        let message = Message::new(topic, body).with_keys(["held"]).with_delay(Duration::from_secs(3_600));
         ids.push(tools.producer.send(message).await.unwrap().offset_msg_id);
         tools.producer.send(Message::new(topic, body).with_delay_level(18)).await.unwrap();
     }
+    assert_eq!(bodies(&browser.wait_for("messages?topic=paged&key=held", "body-100").await), [100]);
     let addr = tools.group.leader_addr().await;
     for (name, kind) in [("root", "Super"), ("reader", "Normal")] {
         let [username, password, user_type] = [name, "pw", kind].map(|text| Some(text.to_owned()));

@@ -41,6 +41,11 @@ impl State {
     }
 }
 
+/// Whether a node's own disk is full. An older build reports only that it rejects sends.
+pub fn is_own_disk_full(status: &Status) -> bool {
+    status.own_disk_full.unwrap_or(status.disk_full)
+}
+
 /// The health of a group.
 pub struct Health<'a> {
     group: &'a Group,
@@ -107,7 +112,7 @@ impl<'a> Health<'a> {
             _ if self.leader.is_none() => State::Leaderless,
             _ if self.peer(node).is_some_and(|peer| peer.error.is_some()) => State::CutOff,
             Status { ready: false, .. } => State::CatchingUp,
-            Status { disk_full: true, .. } => State::DiskFull,
+            _ if is_own_disk_full(status) => State::DiskFull,
             Status { drained_in_ms: Some(_), .. } => State::Draining,
             _ if self.leads(node) => State::Leader,
             _ => State::Follower,
@@ -195,6 +200,14 @@ mod tests {
             status(group, 0).peers[2].last_contact_ms = Some(900);
         };
         assert_eq!(judge(killed), led(State::Down, 0));
+    }
+
+    #[test]
+    fn a_leader_is_not_blamed_for_the_disk_of_its_follower() {
+        let mut group = healthy();
+        let leader = status(&mut group, 0);
+        (leader.disk_full, leader.own_disk_full) = (true, Some(false));
+        assert_eq!(Health::of(&group).state(&group.nodes[0]), State::Leader);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use web::views::Sample;
 
 use super::snapshot::Node;
+use super::terms::Term;
 
 /// The most values in a chart.
 const STEPS_MAX: u64 = 150;
@@ -29,9 +30,14 @@ impl Window {
         Self { from_ms, step_ms, steps: steps as usize }
     }
 
-    /// Adds up the nodes' average rates in each step.
-    pub fn sum(self, nodes: &[Node], value: impl Fn(&Sample) -> f64) -> Vec<Option<f64>> {
-        let mut sums = vec![None; self.steps];
+    /// Adds up the nodes' average rates in each step. The sum is unknown if the leader of the time has no
+    /// sample, as when it has restarted since. `terms` are newest first.
+    pub fn sum(self, nodes: &[Node], terms: &[Term<'_>], value: impl Fn(&Sample) -> f64) -> Vec<Option<f64>> {
+        let (mut sums, mut lacks_leader) = (vec![None; self.steps], vec![false; self.steps]);
+        let leader_in = |step: usize| {
+            let end_ms = self.from_ms + (step as u64 + 1) * self.step_ms;
+            terms.iter().find(|term| term.started_ms < end_ms).map(|term| term.leader)
+        };
         for node in nodes {
             let mut totals = vec![(0.0, 0.0); self.steps];
             for sample in node.samples.iter() {
@@ -39,11 +45,15 @@ impl Window {
                     (*total, *count) = (*total + value(sample), *count + 1.0);
                 }
             }
-            for (sum, (total, count)) in sums.iter_mut().zip(totals).filter(|(_, (_, count))| *count > 0.0) {
-                *sum.get_or_insert(0.0) += total / count;
+            for (step, (total, count)) in totals.into_iter().enumerate() {
+                if count > 0.0 {
+                    *sums[step].get_or_insert(0.0) += total / count;
+                } else if leader_in(step) == Some(&node.id) {
+                    lacks_leader[step] = true;
+                }
             }
         }
-        sums
+        sums.into_iter().zip(lacks_leader).map(|(sum, lacks_leader)| sum.filter(|_| !lacks_leader)).collect()
     }
 
     /// The highest value that any node measured in each step.
@@ -80,10 +90,14 @@ mod tests {
             });
             Node { samples: Arc::new(samples.collect()), ..Node::default() }
         };
-        let nodes =
+        let mut nodes =
             [node(&[(9_000, 99.0), (10_000, 10.0), (11_000, 30.0)]), node(&[(11_500, 5.0), (14_000, 1.0)])];
         let window = Window { from_ms: 10_000, step_ms: 2_000, steps: 3 };
-        assert_eq!(window.sum(&nodes, |sample| sample.messages_in), [Some(25.0), None, Some(1.0)]);
+        assert_eq!(window.sum(&nodes, &[], |sample| sample.messages_in), [Some(25.0), None, Some(1.0)]);
         assert_eq!(window.max(&nodes, |sample| Some(sample.messages_in)), [Some(30.0), None, Some(1.0)]);
+
+        nodes[0].id = "n0".to_owned();
+        let terms = [Term { number: 1, leader: "n0", started_ms: 0, is_start_exact: true, failover: None }];
+        assert_eq!(window.sum(&nodes, &terms, |sample| sample.messages_in), [Some(25.0), None, None]);
     }
 }

@@ -13,7 +13,7 @@ use web::views::{Access, Denial};
 use crate::context::{Context, NODE, PAGE_SIZE};
 use crate::page::{Page, PageError, describe};
 use crate::pages::listing;
-use crate::ui::widgets::{self, Tone, badge, command, notice, panel, user_text, visible};
+use crate::ui::widgets::{self, Tone, badge, notice, panel, user_text, visible};
 use crate::ui::{Lang, format};
 
 /// The number of a user's rules that are listed.
@@ -92,10 +92,10 @@ fn turn_on(cx: &Context) -> Markup {
             "任何能连接到节点的人都可以读写和删除数据。如需启用，请先在某个节点上创建超级用户，\
              并将其凭据写入 ~/.config/trireme/tools.yml。然后观察哪些请求会被拒绝，为应用创建用户和规则，最后强制执行：",
         )) }
-        (command(&["createUser", "-c", &cluster, "-u", "admin", "-p", "PASSWORD", "-t", "Super"]))
-        (command(&["access", "observe"]))
-        (command(&["accessReport", "--fix"]))
-        (command(&["access", "enforce"]))
+        (cx.command(&["createUser", "-c", &cluster, "-u", "admin", "-p", "PASSWORD", "-t", "Super"]))
+        (cx.command(&["access", "observe"]))
+        (cx.command(&["accessReport", "--fix"]))
+        (cx.command(&["access", "enforce"]))
     };
     widgets::empty(lang.pick("Access control is off", "访问控制未启用"), steps)
 }
@@ -146,7 +146,7 @@ fn denials(cx: &Context, reports: &[(String, Option<Access>)], sees_all: bool, f
                 "This prints the commands that would allow these requests, for you to review:",
                 "下面的命令会输出放行这些请求所需的命令，供你审核：",
             )) }
-            (command(&["accessReport", "--fix"]))
+            (cx.command(&["accessReport", "--fix"]))
         }
     }
 }
@@ -196,7 +196,7 @@ fn users(cx: &Context, accounts: &[Account], first_row: usize) -> Markup {
     html! {
         (widgets::table(lang.pick("Users", "用户"), &columns, rows))
         (cx.pager_of("users", accounts.len()))
-        (command(&["listAcl", "-c", &listing::cluster(cx)]))
+        (cx.command(&["listAcl", "-c", &listing::cluster(cx)]))
     }
 }
 

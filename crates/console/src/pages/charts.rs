@@ -41,8 +41,8 @@ pub fn render(cx: &Context, nodes: &[Node], terms: &[Term<'_>]) -> Markup {
             lang.pick("Messages", "消息速率"),
             lang.pick("per second", "条/秒"),
             vec![
-                series(lang.pick("in", "生产"), window.sum(nodes, |sample| sample.messages_in)),
-                series(lang.pick("out", "消费"), window.sum(nodes, |sample| sample.messages_out)),
+                series(lang.pick("in", "生产"), window.sum(nodes, terms, |sample| sample.messages_in)),
+                series(lang.pick("out", "消费"), window.sum(nodes, terms, |sample| sample.messages_out)),
             ],
         ),
         chart(

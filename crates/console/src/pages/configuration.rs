@@ -4,7 +4,7 @@ use maud::html;
 
 use crate::context::{Context, NODE};
 use crate::page::{Page, PageError};
-use crate::ui::widgets::{command, empty, table, user_text};
+use crate::ui::widgets::{empty, table, user_text};
 
 pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let (lang, status) = (cx.lang, cx.host().status());
@@ -16,7 +16,7 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
         properties.filter(|(name, _)| name.to_lowercase().contains(&filter.to_lowercase())).collect();
     properties.sort_by_key(|(name, _)| name.to_lowercase());
     let rows = html! {
-        @for (name, value) in &properties { tr { th.mono scope="row" { (name) } td.mono.prose { (user_text(value)) } } }
+        @for (name, value) in &properties { tr { th.mono scope="row" { (name) } td.mono.prose { @if is_secret(name) { span.muted { (lang.pick("not shown, even if set", "即使已设置也不显示")) } } @else { (user_text(value)) } } } }
     };
     let id = &status.node;
     let title = tr!(lang, "Configuration of {id}", "{id} 的配置");
@@ -35,8 +35,13 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
             } @else {
                 (table(&title, &[lang.pick("Property", "配置项"), lang.pick("Value", "值")], rows))
             }
-            (command(&["getBrokerConfig", "-b", &status.remoting]))
+            (cx.command(&["getBrokerConfig", "-b", &status.remoting]))
         }
     };
     Ok(Page::new(title, body))
+}
+
+/// The broker lists these properties with an empty value, which would read as "not set".
+fn is_secret(name: &str) -> bool {
+    ["Secret", "Password", "AuthenticationUser"].iter().any(|suffix| name.ends_with(suffix))
 }

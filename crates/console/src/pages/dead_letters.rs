@@ -13,7 +13,7 @@ use super::messages::listing::{self, Listing, Row};
 use crate::context::{Context, NODE, PAGE_SIZE};
 use crate::page::{Download, Page, PageError};
 use crate::ui::format;
-use crate::ui::widgets::{self, Tone, badge, command, empty, notice, or_unknown, panel, user_text};
+use crate::ui::widgets::{self, Tone, badge, empty, notice, or_unknown, panel, user_text};
 
 /// The limits of an export, which is built in memory. The command has none.
 const EXPORT_LETTERS_MAX: u64 = 10_000;
@@ -73,7 +73,7 @@ async fn groups(cx: &Context, title: &str) -> Result<Markup, PageError> {
                     lang.pick("A message appears here once a group has failed it on every retry.", "消息的所有重试均失败后，会出现在这里。"),
                 ))
             }
-            (command(&["deadLetters", "list"]))
+            (cx.command(&["deadLetters", "list"]))
         }
     })
 }
@@ -141,9 +141,9 @@ async fn letters(cx: &Context, title: &str, group: &str) -> Result<Markup, PageE
                 "Resending skips letters that were resent before. A letter stays in this list until retention deletes it.",
                 "重新发送时会跳过已重发过的死信。死信会保留在此列表中，直到过期删除。",
             )) }
-            (command(&["deadLetters", "resend", "-g", group, "--all", "--plan"]))
-            (command(&["deadLetters", "resend", "-g", group, "--all"]))
-            (command(&["deadLetters", "export", "-g", group]))
+            (cx.command(&["deadLetters", "resend", "-g", group, "--all", "--plan"]))
+            (cx.command(&["deadLetters", "resend", "-g", group, "--all"]))
+            (cx.command(&["deadLetters", "export", "-g", group]))
         }))
     })
 }
@@ -239,7 +239,7 @@ pub async fn resend(cx: &Context) -> Result<Page, PageError> {
             "{done} resent, {skipped} already resent, {failed} failed, {unknown} unknown.",
             "已重发 {done} 条，此前已重发 {skipped} 条，失败 {failed} 条，结果未知 {unknown} 条。"
         )))
-        div.panel { (widgets::table(title, &columns, rows)) (command(&arguments)) }
+        div.panel { (widgets::table(title, &columns, rows)) (cx.command(&arguments)) }
         p { a href=(format::url("dlq", &[("group", group)])) { (lang.pick("Back to the dead letters", "返回死信列表")) } }
     };
     Ok(Page::new(title, body))
@@ -273,7 +273,7 @@ pub async fn export(cx: &Context) -> Result<Download, PageError> {
             "控制台最多导出 {letters} 条死信、{bytes}。请运行：trireme admin deadLetters export -g {group}"
         ))
     };
-    let ranges = cx.admin().queue_ranges_at(NODE, &topic, listing::times(cx)?).await?;
+    let ranges = listing::select(cx, &topic).await?;
     if ranges.iter().map(QueueRange::count).fold(0, u64::saturating_add) > EXPORT_LETTERS_MAX {
         return Err(too_large());
     }

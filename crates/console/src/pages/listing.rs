@@ -72,8 +72,9 @@ pub fn rates_note(lang: Lang, silent_nodes: &[String]) -> Markup {
     html! {
         @if silent_nodes.is_empty() {
             p.muted { (lang.pick(
-                "Rates are messages per second on all nodes, averaged over the last minute.",
-                "速率为所有节点合计的每秒消息数，取最近一分钟的平均值。",
+                "Rates are messages per second on all nodes, averaged over the last minute, or since the first \
+                 message if that was more recent.",
+                "速率为所有节点合计的每秒消息数，取最近一分钟的平均值；不足一分钟时从第一条消息算起。",
             )) }
         } @else {
             (notice(Tone::Warning, tr!(

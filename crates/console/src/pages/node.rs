@@ -5,7 +5,7 @@ use web::views::Status;
 
 use super::{charts, events, node_state};
 use crate::context::Context;
-use crate::group::health::{Health, State};
+use crate::group::health::{Health, State, is_own_disk_full};
 use crate::group::terms::terms;
 use crate::group::{Group, Node};
 use crate::page::{Page, PageError};
@@ -20,6 +20,8 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let (id, health) = (&node.id, Health::of(&group));
     let (title, state) = (tr!(lang, "Node {id}", "节点 {id}"), health.state(node));
     let events: Vec<_> = node.events.iter().rev().map(|event| (id.as_str(), event)).collect();
+    // Other broker groups have nodes with the same names, so the commands name this group's addresses.
+    let addrs = group.nodes.iter().filter_map(|node| node.http.as_deref()).collect::<Vec<_>>().join(",");
     let body = html! {
         div.heading {
             h1 { (title) }
@@ -38,7 +40,7 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
             (problems(cx, &health, node))
             @if let Some(status) = node.status() {
                 div.columns { (replication(cx, &health, node, status)) (storage(lang, status)) }
-                div.columns { (transfer_panel(cx, status, state)) (drain_panel(cx, status)) }
+                div.columns { @if status.voters.len() > 1 { (transfer_panel(cx, status, state, &addrs)) } (drain_panel(cx, status, &addrs)) }
             }
         }
         (charts::render(cx, std::slice::from_ref(node), &terms(&group)))
@@ -72,7 +74,13 @@ fn number(number: u64) -> Markup {
 
 fn replication(cx: &Context, health: &Health<'_>, node: &Node, status: &Status) -> Markup {
     let lang = cx.lang;
-    let (version, build, group) = (&status.version, status.feature_level.build, status.feature_level.group);
+    let (version, build) = (&status.version, status.feature_level.build);
+    // A node that is behind reports the level up to which it has read the log.
+    let group = if status.ready {
+        status.feature_level.group.to_string()
+    } else {
+        tr!(lang, "an unknown one", "未知级别")
+    };
     let version = tr!(
         lang,
         "{version}; supports feature level {build}, the group uses {group}",
@@ -104,7 +112,10 @@ fn storage(lang: Lang, status: &Status) -> Markup {
         "{connections}，其中有 {held_pulls} 个挂起的拉取请求"
     );
     let rows = [
-        (lang.pick("Disk", "磁盘"), node_state::disk_usage(lang, status.disk.as_ref(), status.disk_full)),
+        (
+            lang.pick("Disk", "磁盘"),
+            node_state::disk_usage(lang, status.disk.as_ref(), is_own_disk_full(status)),
+        ),
         (lang.pick("Log size", "日志大小"), size(log.appended, log.min)),
         (
             lang.pick("Commitlog offsets", "CommitLog 偏移量"),
@@ -118,7 +129,7 @@ fn storage(lang: Lang, status: &Status) -> Markup {
     panel(lang.pick("Storage and clients", "存储与客户端"), facts(&rows))
 }
 
-fn transfer_panel(cx: &Context, status: &Status, state: State) -> Markup {
+fn transfer_panel(cx: &Context, status: &Status, state: State, addrs: &str) -> Markup {
     let (lang, id) = (cx.lang, status.node.as_str());
     let is_leader = status.is_ready_leader();
     let label = if is_leader {
@@ -128,9 +139,13 @@ fn transfer_panel(cx: &Context, status: &Status, state: State) -> Markup {
     };
     let fields = html! {
         input type="hidden" name=(if is_leader { "from" } else { "to" }) value=(id);
-        button disabled[status.voters.len() < 2 || !is_leader && state != State::Follower] { (label) }
+        button disabled[!is_leader && state != State::Follower] { (label) }
     };
-    let arguments: &[&str] = if is_leader { &["transferLeader"] } else { &["transferLeader", "--to", id] };
+    let arguments: &[&str] = if is_leader {
+        &["transferLeader", "-a", addrs]
+    } else {
+        &["transferLeader", "--to", id, "-a", addrs]
+    };
     let content = html! {
         p { (lang.pick("Moves leadership to a healthy follower without failing any sends.", "将主节点切换到正常的从节点，不会导致发送失败。")) }
         (cx.form("transfer", fields))
@@ -139,10 +154,15 @@ fn transfer_panel(cx: &Context, status: &Status, state: State) -> Markup {
     panel(lang.pick("Transfer leadership", "切换主节点"), content)
 }
 
-fn drain_panel(cx: &Context, status: &Status) -> Markup {
+fn drain_panel(cx: &Context, status: &Status, addrs: &str) -> Markup {
     let (lang, id) = (cx.lang, status.node.as_str());
     let is_draining = status.drained_in_ms.is_some();
     let text = match status.drained_in_ms.map(|ms| (ms, format::duration(lang, ms))) {
+        None if status.voters.len() == 1 => tr!(
+            lang,
+            "Prepares a shutdown. This is the only node, so its clients have nowhere else to go.",
+            "为停机做准备。这是唯一的节点，客户端无处可迁。"
+        ),
         None => tr!(
             lang,
             "Moves leadership and clients away, so that the node can be stopped unnoticed.",
@@ -159,7 +179,7 @@ fn drain_panel(cx: &Context, status: &Status) -> Markup {
     let content = html! {
         p { (text) }
         (cx.form("drain", fields))
-        (command(&["drain", id, if is_draining { "--off" } else { "--wait" }]))
+        (command(&["drain", id, if is_draining { "--off" } else { "--wait" }, "-a", addrs]))
     };
     panel(lang.pick("Drain", "排空"), content)
 }

@@ -112,5 +112,5 @@ pub fn disk_usage(lang: Lang, disk: Option<&DiskSpace>, is_full: bool) -> Markup
 pub fn last_seen_ms(health: &Health<'_>, node: &Node) -> Option<u64> {
     let member =
         health.leader_status().and_then(|status| status.members.iter().find(|member| member.id == node.id));
-    member.and_then(|member| member.down_since_ms).or(node.seen_ms)
+    member.and_then(|member| member.down_since_ms).max(node.seen_ms)
 }

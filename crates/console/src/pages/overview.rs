@@ -6,7 +6,7 @@ use web::views::Status;
 use super::{charts, node_state, verdict};
 use crate::context::Context;
 use crate::group::Node;
-use crate::group::health::Health;
+use crate::group::health::{Health, is_own_disk_full};
 use crate::group::terms::terms;
 use crate::page::{Page, PageError};
 use crate::ui::format;
@@ -41,10 +41,7 @@ fn card(cx: &Context, health: &Health<'_>, node: &Node) -> Markup {
     let disk = status.and_then(|status| status.disk.as_ref());
     let rows = [
         (lang.pick("Lag", "复制延迟"), node_state::replication_lag(lang, health, node)),
-        (
-            lang.pick("Disk", "磁盘"),
-            node_state::disk_usage(lang, disk, status.is_some_and(|status| status.disk_full)),
-        ),
+        (lang.pick("Disk", "磁盘"), node_state::disk_usage(lang, disk, status.is_some_and(is_own_disk_full))),
         (
             lang.pick("Connections", "连接数"),
             or_unknown(lang, status.map(|status| format::count(status.connections))),

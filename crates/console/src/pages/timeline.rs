@@ -99,8 +99,8 @@ fn row(cx: &Context, term: &Term<'_>, current: Option<u64>, longest_ms: u64) -> 
                 Some(failover) if from.is_some() => (phase_cells(lang, failover, longest_ms)),
                 Some(_) => td.muted colspan="7" { (lang.pick("First election after the node started", "节点启动后的首次选举")) },
                 None => td.muted colspan="7" { (lang.pick(
-                    "Not reported: the leader reports its phases after the first send, or after 30 s",
-                    "尚未报告：主节点会在首次发送之后或 30 秒之后报告各阶段耗时",
+                    "Not reported. A leader reports within 30 s, unless it stops first",
+                    "未报告。主节点会在 30 秒内报告，除非它在此之前停止",
                 )) },
             }
         }

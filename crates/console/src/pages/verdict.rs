@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use protocol::perm;
+use web::views::Status;
 
 use super::node_state;
 use crate::context::Context;
 use crate::group::Group;
-use crate::group::health::{Health, State};
+use crate::group::health::{Health, State, is_own_disk_full};
 use crate::group::terms::Term;
 use crate::ui::widgets::{Tone, visible};
 use crate::ui::{Lang, format};
@@ -18,7 +20,7 @@ pub fn render(cx: &Context, group: &Group, health: &Health<'_>, terms: &[Term<'_
     let problems: Vec<_> =
         group.nodes.iter().filter_map(|node| node_state::problem(lang, node, health.state(node))).collect();
     let alarms = alarms(group);
-    let is_rejecting = health.leader_status().is_some_and(|status| status.disk_full);
+    let rejection = health.leader_status().and_then(|status| rejection(lang, status));
     let since_ms = health.leader.and_then(|(_, number)| terms.iter().find(|term| term.number == number));
     let since_ms = since_ms.filter(|term| term.is_start_exact).map(|term| term.started_ms as i64);
     let (sentence, tone) = match health.leader {
@@ -26,7 +28,8 @@ pub fn render(cx: &Context, group: &Group, health: &Health<'_>, terms: &[Term<'_
         Some((id, _)) => {
             let tone = if problems.is_empty() && alarms.is_empty() { Tone::Good } else { Tone::Warning };
             let since = since_ms.map(|since_ms| format::short(since_ms, cx.now_ms));
-            (led(lang, id, since, is_rejecting, health), if is_rejecting { Tone::Bad } else { tone })
+            let tone = if rejection.is_some() { Tone::Bad } else { tone };
+            (led(lang, id, since, rejection, health), tone)
         }
     };
     let markup = html! {
@@ -56,15 +59,46 @@ fn alarms(group: &Group) -> BTreeMap<&str, Vec<&str>> {
     alarms
 }
 
-fn led(lang: Lang, id: &str, since: Option<String>, is_rejecting: bool, health: &Health<'_>) -> String {
+/// The reason that a leader turns clients away, which matters more than how many failures it survives.
+fn rejection(lang: Lang, leader: &Status) -> Option<String> {
+    let bits = leader.broker_permission.map_or(perm::READ_WRITE, |bits| bits as i32);
+    if is_own_disk_full(leader) {
+        Some(tr!(lang, "Its disk is full, so sends are rejected.", "其磁盘已满，发送请求将被拒绝。"))
+    } else if leader.disk_full {
+        Some(tr!(
+            lang,
+            "Sends are rejected, because the quorum depends on a follower whose disk is full.",
+            "多数派依赖于一个磁盘已满的从节点，发送请求将被拒绝。"
+        ))
+    } else if !perm::is_writable(bits) {
+        Some(tr!(
+            lang,
+            "Sends are rejected, because brokerPermission is {bits}.",
+            "brokerPermission 为 {bits}，发送请求将被拒绝。"
+        ))
+    } else if !perm::is_readable(bits) {
+        Some(tr!(
+            lang,
+            "Consumers are rejected, because brokerPermission is {bits}.",
+            "brokerPermission 为 {bits}，消费请求将被拒绝。"
+        ))
+    } else {
+        None
+    }
+}
+
+fn led(
+    lang: Lang,
+    id: &str,
+    since: Option<String>,
+    rejection: Option<String>,
+    health: &Health<'_>,
+) -> String {
     let leads = match since {
         Some(since) => tr!(lang, "{id} has been the leader since {since}.", "{id} 自 {since} 起担任主节点。"),
         None => tr!(lang, "{id} is the leader.", "{id} 是主节点。"),
     };
     let outlook = match health.failures_survived() {
-        _ if is_rejecting => {
-            tr!(lang, "Its disk is full, so sends are rejected.", "其磁盘已满，发送请求将被拒绝。")
-        }
         Some(0) if health.voter_count() == 1 => {
             tr!(
                 lang,
@@ -83,6 +117,7 @@ fn led(lang: Lang, id: &str, since: Option<String>, is_rejecting: bool, health: 
             "无法确定该组还能承受几个节点故障。"
         ),
     };
+    let outlook = rejection.unwrap_or(outlook);
     tr!(lang, "{leads} {outlook}", "{leads}{outlook}")
 }
 

@@ -19,7 +19,7 @@ use web::host::Host;
 use super::layout::{self, SIGN_OUT};
 use super::sign_in::{self, SIGN_IN, SignIn};
 use super::submissions::Submissions;
-use crate::context::{Context, Shared, Visitor};
+use crate::context::{BACK, Context, Shared, Visitor};
 use crate::group::Monitor;
 use crate::page::{Download, Page, PageError};
 use crate::params::Params;
@@ -79,8 +79,10 @@ impl Console {
         let cx = self.context(&incoming, path);
         let result = self.serve(&cx, &incoming, route, behind_reason).await;
         cx.close().await;
-        let mut response =
-            result.unwrap_or_else(|error| layout::respond(&cx, &error.into_page(cx.lang, false)));
+        let mut response = result.unwrap_or_else(|error| match cx.param(BACK) {
+            Some(back) => layout::respond(&cx, &error.into_result(cx.lang, back)),
+            None => layout::respond(&cx, &error.into_page(cx.lang)),
+        });
         if cx.param("lang").is_some() {
             response.headers_mut().append(header::SET_COOKIE, cx.lang.cookie());
         }
@@ -191,7 +193,7 @@ impl Console {
             let timed_out = || tr!(lang, "The broker did not respond in time.", "Broker 未能及时响应。");
             let result = timeout(ACTION_TIMEOUT, action(cx)).await;
             let result = result.unwrap_or_else(|_| Err(PageError::OutcomeUnknown(timed_out())));
-            result.unwrap_or_else(|error| error.into_page(lang, true))
+            result.unwrap_or_else(|error| error.into_result(lang, cx.param(BACK).unwrap_or_default()))
         };
         outcome.get_or_init(run).await;
         Ok(document::see_other(&format!("../{RESULT}?id={id}")))
@@ -213,8 +215,8 @@ impl Console {
 fn stale_form(lang: Lang) -> PageError {
     PageError::Forbidden(tr!(
         lang,
-        "The form has expired or did not come from this console, so nothing was done. Reload the page and try again.",
-        "表单已过期或并非来自此控制台，因此未执行任何操作。请刷新页面后重试。"
+        "The form has expired or did not come from this console, so nothing was done. Open the form again.",
+        "表单已过期或并非来自此控制台，因此未执行任何操作。请重新打开表单。"
     ))
 }
 

@@ -96,7 +96,7 @@ pub fn page(cx: &Context, caller: Caller, next: &str, has_failed: bool) -> Page 
              machine. Open the same address with https://.",
             "此集群需要登录，而控制台只接受通过 TLS 或从节点本机发送的密码。请改用 https:// 打开同一地址。"
         );
-        return PageError::Forbidden(message).into_page(lang, false);
+        return PageError::Forbidden(message).into_page(lang);
     }
     let title = lang.pick("Sign in", "登录");
     let fields = html! {

@@ -125,10 +125,17 @@ pub fn visible(text: &str) -> String {
     shown
 }
 
-/// A `trireme admin` command line with these arguments, quoted for a shell.
+/// A `trireme admin` command line with these arguments, quoted for a shell. A short option always takes the
+/// next argument as its value.
 pub fn command(arguments: &[&str]) -> Markup {
-    let words: Vec<_> = arguments.iter().map(|word| format::shell_word(&visible(word))).collect();
-    html! { pre.command { code { "trireme admin " (words.join(" ")) } } }
+    let (mut line, mut is_value) = ("trireme admin".to_owned(), false);
+    for argument in arguments {
+        // A value that starts with a dash would be taken for an option, unless it is attached.
+        line.push(if is_value && argument.starts_with('-') { '=' } else { ' ' });
+        line.push_str(&format::shell_word(&visible(argument)));
+        is_value = !is_value && argument.len() == 2 && argument.starts_with('-');
+    }
+    html! { pre.command { code { (line) } } }
 }
 
 #[cfg(test)]
@@ -140,5 +147,6 @@ mod tests {
         let shown = user_text("<b>\u{202e}\u{1b}שלום🙂").into_string();
         assert_eq!(shown, r"<bdi>&lt;b&gt;\u{202e}\u{1b}שלום🙂</bdi>");
         assert!(command(&["why", "$(x)<"]).into_string().contains("trireme admin why '$(x)&lt;'"));
+        assert!(command(&["why", "-k", "-x", "-t", "T"]).into_string().contains("why -k=-x -t T"));
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::up::control::Change;
+use crate::up::control::{Action, Change};
 
 /// The resolution of the rate, which is fine enough to show a failover.
 pub(super) const BUCKET: Duration = Duration::from_millis(100);
@@ -19,7 +19,7 @@ const FAULTS_MAX: usize = 32;
 pub(super) struct Fault {
     pub change: Change,
     /// The longest time without an acknowledgement between this fault and the next. A gap that spans several
-    /// faults counts for each of them. `None` if nothing was being sent.
+    /// faults counts for each of them, but a repair gets only the part after it. `None` if nothing was being sent.
     pub longest_gap: Option<Duration>,
 }
 
@@ -62,6 +62,8 @@ impl Meter {
         let newest_first = self.faults.iter_mut().rev().enumerate();
         let affected = newest_first.take_while(|(age, fault)| *age == 0 || fault.change.at > run.quiet_since);
         for (_, fault) in affected.filter(|(_, fault)| fault.change.at >= run.started_at) {
+            let is_repair = matches!(fault.change.action, Some(Action::Resume | Action::Start));
+            let gap = if is_repair { gap.min(now.saturating_sub(fault.change.at)) } else { gap };
             fault.longest_gap = fault.longest_gap.max(Some(gap));
         }
     }
@@ -121,6 +123,16 @@ mod tests {
 
     fn gaps_ms(meter: &Meter) -> Vec<Option<u128>> {
         meter.faults().iter().map(|fault| fault.longest_gap.map(|gap| gap.as_millis())).collect()
+    }
+
+    #[test]
+    fn a_repair_is_not_blamed_for_the_outage_before_it() {
+        let mut meter = Meter::default();
+        meter.on_tick(ms(0));
+        fault(&mut meter, 5);
+        meter.on_change(Change { at: ms(20_000), node: 0, action: Some(Action::Start), was_leader: false });
+        meter.on_ack(ms(20_300));
+        assert_eq!(gaps_ms(&meter), [Some(20_300), Some(300)]);
     }
 
     #[test]

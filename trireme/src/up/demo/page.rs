@@ -169,7 +169,7 @@ impl Page<'_> {
                 tr!(
                     lang,
                     "These are real processes on your machine. Kill one, and watch the sends.",
-                    "这些都是你机器上的真实进程。杀死一个，看看发送会怎样。"
+                    "这些都是你机器上的真实进程。试着终止其中一个，观察消息发送受到的影响。"
                 ),
             ),
         }

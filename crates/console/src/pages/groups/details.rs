@@ -154,7 +154,8 @@ fn settings(lang: Lang, group: &GroupDetails) -> Markup {
     let mut rows = vec![
         (lang.pick("May consume", "允许消费"), yes_or_no(lang, config.consume_enable)),
         (lang.pick("May broadcast", "允许广播"), yes_or_no(lang, config.consume_broadcast_enable)),
-        (lang.pick("Consumes in order", "顺序消费"), yes_or_no(lang, config.consume_message_orderly)),
+        // An orderly listener does not set this, so a plain "in order: no" would mislead.
+        ("consumeMessageOrderly", html! { (config.consume_message_orderly) }),
         (lang.pick("Maximum retries", "最大重试次数"), format::count(config.retry_max_times).render()),
         (lang.pick("Retry queues", "重试队列数"), format::count(config.retry_queue_nums).render()),
     ];

@@ -46,7 +46,7 @@ fn empty(cx: &Context) -> Markup {
             "A group appears when its first consumer starts. You can also create one:",
             "第一个消费者启动后，其消费者组就会出现。也可以手动创建：",
         )) }
-        (widgets::command(&["updateSubGroup", "-c", &listing::cluster(cx), "-g", "NAME"]))
+        (cx.command(&["updateSubGroup", "-c", &listing::cluster(cx), "-g", "NAME"]))
         @if cx.user().is_some() {
             p { (lang.pick(
                 "You see the groups on which your user has the permission Get.",

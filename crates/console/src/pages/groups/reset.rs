@@ -153,12 +153,13 @@ fn confirmation(cx: &Context, query: &PreviewReset, queues: &[QueueReset]) -> Ma
              上方的数量是此刻的值，不包含成员在你确认之前消费的消息。",
         )) }
         (cx.form("reset-offsets", fields))
-        (command(&query.group, &query.topic, query.timestamp_ms))
+        (command(cx, &query.group, &query.topic, query.timestamp_ms))
     }
 }
 
-fn command(group: &str, topic: &str, timestamp_ms: i64) -> Markup {
-    widgets::command(&["resetOffsetByTime", "-g", group, "-t", topic, "-s", &timestamp_ms.to_string()])
+fn command(cx: &Context, group: &str, topic: &str, timestamp_ms: i64) -> Markup {
+    let (time, node) = (timestamp_ms.to_string(), cx.host().status().remoting);
+    cx.command(&["resetOffsetByTime", "-g", group, "-t", topic, "-s", &time, "-b", &node])
 }
 
 /// Serves `do/reset-offsets`.
@@ -179,7 +180,7 @@ pub async fn apply(cx: &Context) -> Result<Page, PageError> {
             "The group {group} continues in {topic} at the previewed offsets.",
             "消费者组 {group} 将从预览的位点继续消费 {topic}。"
         )))
-        @if let Some(timestamp_ms) = timestamp_ms { (command(group, topic, timestamp_ms)) }
+        @if let Some(timestamp_ms) = timestamp_ms { (command(cx, group, topic, timestamp_ms)) }
     };
     let url = format::url("groups", &[("name", group)]);
     Ok(listing::done(

@@ -9,7 +9,7 @@ use super::listing::denial;
 use crate::context::{Context, NODE};
 use crate::page::{Download, Page, PageError};
 use crate::ui::format;
-use crate::ui::widgets::{self, Tone, badge, command, facts, notice, panel, user_text, visible};
+use crate::ui::widgets::{self, Tone, badge, facts, notice, panel, user_text, visible};
 
 pub fn page(cx: &Context, message: &StoredMessage) -> Page {
     let (lang, head) = (cx.lang, &message.head);
@@ -30,7 +30,7 @@ pub fn page(cx: &Context, message: &StoredMessage) -> Page {
         }
         @if !may_read { (denial(cx, topic)) }
         div.columns {
-            (panel(lang.pick("Storage", "存储"), html! { (storage(cx, message)) (command(&["queryMsgById", "-i", &offset_id])) }))
+            (panel(lang.pick("Storage", "存储"), html! { (storage(cx, message)) (cx.command(&["queryMsgById", "-i", &offset_id])) }))
             @if may_read { (panel(lang.pick("Properties", "属性"), properties(cx, message))) }
         }
         @if may_read { (body_panel(cx, message)) }
@@ -64,7 +64,7 @@ fn storage(cx: &Context, message: &StoredMessage) -> Markup {
             @if is_compressed { " " span.muted { (lang.pick("compressed", "已压缩")) } }
         }),
         (lang.pick("Failed deliveries", "重试次数"), html! { (head.reconsume_times) }),
-        (lang.pick("Offset message id", "位点消息 ID"), html! { span.mono { (head.offset_msg_id()) } }),
+        (lang.pick("Offset message id", "offsetMsgId"), html! { span.mono { (head.offset_msg_id()) } }),
     ]);
     facts(&rows)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{BrowseOrder, Browsed, QueueRange, StoredMessage, TimeRange};
+use client::{BrowseOrder, Browsed, MessageQueue, QueueRange, StoredMessage, TimeRange};
 use maud::{Markup, html};
 use protocol::message::properties;
 use tokio::time::Instant;
@@ -14,7 +14,7 @@ use crate::ui::format;
 use crate::ui::widgets::{Tone, notice, user_text};
 
 /// The most queues that one list merges.
-const QUEUES_MAX: usize = 256;
+const QUEUES_MAX: i32 = 256;
 /// A request stops reading after this long, or after this many messages.
 const TIME_BUDGET: Duration = Duration::from_secs(2);
 const MESSAGE_BUDGET: u64 = 20_000;
@@ -131,24 +131,29 @@ pub fn times(cx: &Context) -> Result<TimeRange, PageError> {
 }
 
 /// The ranges that the parameters select, ignoring the position within them.
-async fn select(cx: &Context, topic: &str) -> Result<Vec<QueueRange>, PageError> {
-    let (queue_id, offset) = (cx.number::<i32>("queue")?, cx.number::<i64>("offset")?);
-    let mut ranges = cx.admin().queue_ranges_at(NODE, topic, times(cx)?).await?;
-    ranges.retain(|range| queue_id.is_none_or(|id| id == range.queue.queue_id));
-    if let (Some(id), true) = (queue_id, ranges.is_empty()) {
-        return Err(PageError::NotFound(tr!(
-            cx.lang,
-            "The topic has no queue {id}.",
-            "该主题没有队列 {id}。"
-        )));
-    }
-    if ranges.len() > if offset.is_some() { 1 } else { QUEUES_MAX } {
-        return Err(PageError::Invalid(tr!(
-            cx.lang,
-            "Choose a queue. An offset needs one, and so does a topic with more than {QUEUES_MAX} queues.",
-            "请选择一个队列。按位点查询，或主题的队列超过 {QUEUES_MAX} 个时，必须指定队列。"
-        )));
-    }
+pub async fn select(cx: &Context, topic: &str) -> Result<Vec<QueueRange>, PageError> {
+    let (queue_id, offset, times) = (cx.number::<i32>("queue")?, cx.number::<i64>("offset")?, times(cx)?);
+    // The limit comes first: the statistics of a very wide topic are megabytes, and would hold up the nodes.
+    let config = cx.admin().topic_config_at(NODE, topic).await?;
+    let queues = config.read_queue_nums.max(config.write_queue_nums);
+    let mut ranges = match queue_id {
+        Some(id) if !(0..queues).contains(&id) => {
+            return Err(PageError::NotFound(tr!(
+                cx.lang,
+                "The topic has no queue {id}.",
+                "该主题没有队列 {id}。"
+            )));
+        }
+        Some(id) => vec![cx.admin().queue_range_at(NODE, MessageQueue::new(topic, "", id), times).await?],
+        None if queues > if offset.is_some() { 1 } else { QUEUES_MAX } => {
+            return Err(PageError::Invalid(tr!(
+                cx.lang,
+                "Choose a queue. An offset needs one, and so does a topic with more than {QUEUES_MAX} queues.",
+                "请选择一个队列。按位点查询，或主题的队列超过 {QUEUES_MAX} 个时，必须指定队列。"
+            )));
+        }
+        None => cx.admin().queue_ranges_at(NODE, topic, times).await?,
+    };
     if let Some(offset) = offset {
         let bound = if order(cx) == BrowseOrder::OldestFirst { offset } else { offset.saturating_add(1) };
         for range in &mut ranges {

@@ -4,16 +4,18 @@ mod content;
 pub mod detail;
 pub mod listing;
 
-use client::{BrowseOrder, TimeRange};
+use client::{BrowseOrder, StoredMessage, TimeRange};
 use maud::{Markup, html};
+use protocol::ResponseCode;
 use protocol::command::catalog::ListTopics;
+use protocol::command::why::WhyRequest;
 
 use self::content::{ReadAccess, is_holding_topic};
 use self::listing::{Listing, Row};
 use crate::context::{Context, NODE};
 use crate::page::{Page, PageError};
 use crate::ui::format;
-use crate::ui::widgets::{self, command, empty, user_text};
+use crate::ui::widgets::{self, empty, user_text};
 
 /// The number of topics that the topic field suggests.
 const SUGGESTIONS_MAX: i32 = 200;
@@ -21,18 +23,21 @@ const SUGGESTIONS_MAX: i32 = 200;
 const LINKS_MAX: usize = 12;
 /// The most messages that the broker returns for one key.
 const KEY_MESSAGES_MAX: usize = 64;
+/// The most messages that are fetched one by one. Each may have a 4 MiB body.
+const LOCATED_MAX: usize = 8;
 
 pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let topic = cx.param("topic");
     let results = match (cx.param("id"), topic) {
         (Some(id), _) => {
             let mut found = cx.admin().stored_messages_by_id_at(NODE, topic, id).await?;
-            if found.is_empty() && topic.is_some() {
-                // The offset id of a delayed or transactional send points into a holding topic.
-                found = cx.admin().stored_messages_by_id_at(NODE, None, id).await?;
+            let mut is_complete = true;
+            if found.is_empty() {
+                (found, is_complete) =
+                    locate(cx, WhyRequest { id: Some(id.to_owned()), ..WhyRequest::default() }).await?;
             }
             match found.as_slice() {
-                [] => Ok(unknown_id(cx, id)),
+                [] => Ok(not_found(cx, "id", is_complete)),
                 [message] => return Ok(detail::page(cx, message)),
                 copies => Ok(table(cx, &Listing::of(cx, copies))),
             }
@@ -43,13 +48,14 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
         },
         (None, None) => Ok(html! {}),
     };
-    let topics = suggestions(cx).await;
+    // The listing is the slowest request of this page, and is of little use once there is a topic.
+    let topics = if topic.is_some() && results.is_ok() { Vec::new() } else { suggestions(cx).await };
     let results = match results {
         Ok(_) if topic.is_none() && cx.param("id").is_none() => choose_topic(cx, &topics),
         Ok(results) => results,
         // Keep the form, so that the visitor can correct it.
         Err(error) => {
-            let page = error.into_page(cx.lang, false);
+            let page = error.into_page(cx.lang);
             return Ok(Page { body: html! { (page.body) (form(cx, &topics)) }, ..page });
         }
     };
@@ -82,7 +88,7 @@ fn form(cx: &Context, topics: &[String]) -> Markup {
                 label.wide { (lang.pick("Topic", "主题")) input name="topic" value=[cx.param("topic")] list="topics" autocomplete="off"; }
                 datalist #topics { @for topic in topics { option value=(topic) {} } }
                 label.wide { (lang.pick("Text in body or properties", "消息体或属性中的文本")) input name="q" value=[cx.param("q")]; }
-                label { (lang.pick("Key", "键")) input name="key" value=[cx.param("key")]; }
+                label { (lang.pick("Key", "Key")) input name="key" value=[cx.param("key")]; }
                 label { (lang.pick("Message id", "消息 ID")) input name="id" value=[cx.param("id")]; }
                 button.primary { (lang.pick("Find", "查询")) }
             }
@@ -107,7 +113,7 @@ fn choose_topic(cx: &Context, topics: &[String]) -> Markup {
     let hint = html! {
         @if topics.is_empty() {
             p { (cx.lang.pick("Enter a topic or an id above. To send some messages:", "请在上方输入主题或消息 ID。发送消息：")) }
-            (command(&["produce", "-t", "TopicTest"]))
+            (cx.command(&["produce", "-t", "TopicTest"]))
         }
         @for topic in topics.iter().take(LINKS_MAX) {
             a.button.choice href=(format::url("messages", &[("topic", topic)])) { (user_text(topic)) }
@@ -116,15 +122,39 @@ fn choose_topic(cx: &Context, topics: &[String]) -> Markup {
     empty(cx.lang.pick("Choose a topic", "请选择主题"), hint)
 }
 
-fn unknown_id(cx: &Context, id: &str) -> Markup {
-    let lang = cx.lang;
-    let hint = html! {
-        @if cx.param("topic").is_none() {
-            (lang.pick("Without a topic, only offset message ids are found here. ", "未指定主题时，此处只能按位点消息 ID 查询。"))
+/// Finds messages that the key index of their topic does not have, such as delayed ones, or whose topic is not
+/// known. Also returns whether the search was complete.
+async fn locate(cx: &Context, mut request: WhyRequest) -> Result<(Vec<StoredMessage>, bool), PageError> {
+    request.topic = cx.param("topic").map(str::to_owned);
+    if request.subject().is_err() {
+        return Ok((Vec::new(), true)); // no message can have such an id or key
+    }
+    let response = match cx.admin().why_at(NODE, &request).await {
+        Err(error) if error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => {
+            return Ok((Vec::new(), false));
         }
-        a href=(format::url("why", &[("id", id)])) { (lang.pick("Look for it in all topics", "在所有主题中查找")) }
+        response => response?,
     };
-    empty(lang.pick("No message with this id", "没有此 ID 的消息"), hint)
+    let mut found = Vec::new();
+    for answer in response.messages.iter().take(LOCATED_MAX) {
+        found.extend(cx.admin().stored_messages_by_id_at(NODE, None, &answer.offset_msg_id).await?);
+    }
+    Ok((found, response.messages.is_empty() && response.gaps.is_empty()))
+}
+
+/// The result of a lookup by the parameter `name`, which is `id` or `key`, that found nothing.
+fn not_found(cx: &Context, name: &str, is_complete: bool) -> Markup {
+    let lang = cx.lang;
+    let title = match (is_complete, name) {
+        (false, _) => lang.pick("Not found, but the search was incomplete", "未找到，但搜索并不完整"),
+        (true, "id") => lang.pick("No message with this id", "没有此 ID 的消息"),
+        (true, _) => lang.pick("No message with this key", "没有此 Key 的消息"),
+    };
+    let why = format::url("why", &[(name, cx.param(name).unwrap_or_default())]);
+    empty(
+        title,
+        html! { a href=(why) { (lang.pick("Search all topics, and find out why", "在所有主题中查找并诊断原因")) } },
+    )
 }
 
 /// Checks that the visitor may search a topic, since even a hit reveals content. In a holding topic, a user's
@@ -137,14 +167,19 @@ async fn by_key(cx: &Context, topic: &str, key: &str) -> Result<Markup, PageErro
     may_search(cx, topic)?;
     let (lang, times, queue_id) = (cx.lang, listing::times(cx)?, cx.number::<i32>("queue")?);
     let mut messages = cx.admin().stored_messages_by_key_at(NODE, topic, key, times).await?;
+    let mut is_complete = true;
     if messages.is_empty() {
-        cx.admin().queue_ranges_at(NODE, topic, TimeRange::ALL).await?; // names a topic that does not exist
+        cx.admin().topic_config_at(NODE, topic).await?; // names a topic that does not exist
+        if times == TimeRange::ALL {
+            (messages, is_complete) =
+                locate(cx, WhyRequest { key: Some(key.to_owned()), ..WhyRequest::default() }).await?;
+        }
     }
     if cx.param("q").is_some() || cx.param("offset").is_some() {
         return Err(PageError::Invalid(tr!(
             lang,
             "A key cannot be combined with a text or an offset.",
-            "键不能与文本或位点同时使用。"
+            "Key 不能与文本或位点同时使用。"
         )));
     }
     let (is_cut, mut access) = (messages.len() >= KEY_MESSAGES_MAX, ReadAccess::new(cx));
@@ -156,7 +191,7 @@ async fn by_key(cx: &Context, topic: &str, key: &str) -> Result<Markup, PageErro
     }
     Ok(html! {
         @if messages.is_empty() {
-            (empty(lang.pick("No message with this key", "没有此键的消息"), lang.pick("A key must match exactly.", "键必须完全一致。")))
+            (not_found(cx, "key", is_complete))
         } @else {
             (table(cx, &Listing::of(cx, &messages)))
             @if is_cut {
@@ -167,7 +202,7 @@ async fn by_key(cx: &Context, topic: &str, key: &str) -> Result<Markup, PageErro
                 )) }
             }
         }
-        (command(&["queryMsgByKey", "-t", topic, "-k", key]))
+        (cx.command(&["queryMsgByKey", "-t", topic, "-k", key]))
     })
 }
 
@@ -180,7 +215,7 @@ async fn browse(cx: &Context, topic: &str) -> Result<Markup, PageError> {
     if listing.total == 0 {
         let hint = html! {
             p { (lang.pick("Widen the selection, or send some:", "请扩大查询范围，或发送消息：")) }
-            (command(&["produce", "-t", topic]))
+            (cx.command(&["produce", "-t", topic]))
         };
         return Ok(empty(lang.pick("No messages", "没有消息"), hint));
     }
@@ -193,14 +228,15 @@ async fn browse(cx: &Context, topic: &str) -> Result<Markup, PageError> {
             (table(cx, &listing))
         }
         (listing.pager(cx, search.is_some()))
-        (command(&["tail", "-t", topic]))
+        p.muted { (lang.pick("To follow the topic in a terminal:", "在终端中实时查看此主题：")) }
+        (cx.command(&["tail", "-t", topic]))
     })
 }
 
 fn table(cx: &Context, listing: &Listing) -> Markup {
     let columns = cx.lang.pick(
-        ["Message id", "Stored", ">Queue", ">Offset", "Tag", "Keys", "Body", ">Size"],
-        ["消息 ID", "存储时间", ">队列", ">位点", "标签", "键", "消息体", ">大小"],
+        ["Message id", "Stored", ">Queue", ">Offset", "Tag", "Keys", "Body", ">Stored size"],
+        ["消息 ID", "存储时间", ">队列", ">位点", "标签", "Key", "消息体", ">存储大小"],
     );
     let row = |row: &Row| {
         let (tag, keys) = row.content.as_ref().map_or(("", ""), |content| (&content.tag, &content.keys));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::ClientError;
 use maud::{Markup, html};
-use protocol::command::catalog::DescribeTopic;
+use protocol::command::catalog::{DescribeTopic, TopicDetails};
 use protocol::route::TopicConfig;
 use protocol::{names, perm};
 
@@ -43,7 +43,7 @@ pub async fn create(cx: &Context) -> Result<Page, PageError> {
     let content = html! {
         (notice(Tone::Good, tr!(lang, "The topic {name} is ready for producers.", "主题 {name} 已可供生产者使用。")))
         (parts::unread_queues_warning(lang, &config))
-        (parts::update_command(&listing::cluster(cx), &config, message_type))
+        (parts::update_command(cx, &config, message_type))
     };
     Ok(done(cx, lang.pick("Topic created", "主题已创建"), content, name))
 }
@@ -51,10 +51,20 @@ pub async fn create(cx: &Context) -> Result<Page, PageError> {
 /// Serves `do/change-topic`.
 pub async fn change(cx: &Context) -> Result<Page, PageError> {
     let (lang, name) = (cx.lang, cx.required("name")?);
-    let query = DescribeTopic { topic: name.to_owned(), ..DescribeTopic::default() };
-    let before = details::describe(cx, &query).await.map_err(before_change)?.config;
-    // The broker keeps the attributes that a request does not name.
-    let config = with_form(cx, TopicConfig { attributes: BTreeMap::new(), ..before })?;
+    let query = DescribeTopic { topic: name.to_owned(), limit: listing::LIMIT, ..DescribeTopic::default() };
+    let before = details::describe(cx, &query).await.map_err(before_change)?;
+    let config = edited(cx, &before.config)?;
+    if config.read_queue_nums < before.config.read_queue_nums
+        && may_have_lag(&before)
+        && cx.param("force").is_none()
+    {
+        return Err(PageError::Refused(tr!(
+            lang,
+            "Nothing was changed. A consumer group has lag, and would not get the messages in the queues that you \
+             remove. Lower only the write queues for now, or check the box to go ahead.",
+            "未做任何修改。有消费者组存在堆积，将无法收到被移除队列中的消息。请先只减少写队列数，或勾选确认框后继续。"
+        )));
+    }
     cx.admin().create_topic_at(NODE, &config).await.map_err(refusal)?;
     let namesrv = if config.order {
         at_name_servers(cx, update_order(cx, &config)).await
@@ -71,9 +81,29 @@ pub async fn change(cx: &Context) -> Result<Page, PageError> {
         )))
         (namesrv)
         (parts::unread_queues_warning(lang, &config))
-        (parts::update_command(&listing::cluster(cx), &config, None))
+        (parts::update_command(cx, &config, None))
     };
     Ok(done(cx, lang.pick("Topic changed", "主题已修改"), content, name))
+}
+
+/// Applies only the fields that the visitor edited, so that an old form does not undo someone else's change.
+fn edited(cx: &Context, current: &TopicConfig) -> Result<TopicConfig, PageError> {
+    // The broker keeps the attributes that a request does not name.
+    let form = with_form(cx, TopicConfig { attributes: BTreeMap::new(), ..current.clone() })?;
+    let pick = |name: &str, new, current| {
+        if cx.param(name) == cx.param(&format!("old-{name}")) { current } else { new }
+    };
+    Ok(TopicConfig {
+        read_queue_nums: pick("read", form.read_queue_nums, current.read_queue_nums),
+        write_queue_nums: pick("write", form.write_queue_nums, current.write_queue_nums),
+        perm: pick("perm", form.perm, current.perm),
+        ..form
+    })
+}
+
+fn may_have_lag(topic: &TopicDetails) -> bool {
+    topic.summary.groups > topic.groups.len() as u64
+        || topic.groups.iter().any(|progress| progress.lag.messages.is_some_and(|messages| messages > 0))
 }
 
 /// Serves `do/delete-topic`.
@@ -91,7 +121,7 @@ pub async fn delete(cx: &Context) -> Result<Page, PageError> {
     let content = html! {
         (notice(Tone::Good, tr!(lang, "The topic {name} and its messages are deleted.", "主题 {name} 及其消息已删除。")))
         (namesrv)
-        (parts::delete_command(&listing::cluster(cx), name))
+        (parts::delete_command(cx, name))
     };
     let next = ("topics", lang.pick("Back to the topics", "返回主题列表"));
     Ok(listing::done(lang.pick("Topic deleted", "主题已删除"), content, next))
@@ -157,8 +187,8 @@ async fn delete_route(cx: &Context, topic: &str) -> Result<Markup, ClientError> 
     if !others.is_empty() {
         let text = tr!(
             cx.lang,
-            "Other broker groups still host the topic: {others}. The command below deletes it from the whole cluster.",
-            "其他 Broker 组上仍有此主题：{others}。下面的命令会将其从整个集群中删除。"
+            "Other broker groups still host the topic: {others}.",
+            "其他 Broker 组上仍有此主题：{others}。"
         );
         return Ok(notice(Tone::Warning, text));
     }

@@ -3,6 +3,7 @@
 use maud::{Markup, Render, html};
 use protocol::ResponseCode;
 use protocol::command::catalog::{DescribeTopic, TopicDetails, TopicKind};
+use protocol::perm;
 use protocol::route::TopicConfig;
 
 use super::parts;
@@ -27,7 +28,6 @@ pub async fn page(cx: &Context, name: &str) -> Result<Page, PageError> {
     let (queue_start, group_start) = (listing::start(cx, "queues")?, listing::start(cx, "groups")?);
     let query = DescribeTopic { topic: name.to_owned(), queue_start, group_start, limit: LIMIT };
     let (topic, lang) = (describe(cx, &query).await?, cx.lang);
-    let cluster = listing::cluster(cx);
     let body = html! {
         div.heading {
             h1 { span.muted { (lang.pick("Topic", "主题")) } " " (user_text(name)) }
@@ -45,8 +45,8 @@ pub async fn page(cx: &Context, name: &str) -> Result<Page, PageError> {
         (panel(lang.pick("Settings", "配置"), settings(cx, &topic.config)))
         @if topic.summary.kind != TopicKind::System {
             div.columns {
-                (panel(lang.pick("Change", "修改"), change_form(cx, &cluster, &topic.config)))
-                (panel(lang.pick("Delete", "删除"), delete_form(cx, &cluster, &topic)))
+                (panel(lang.pick("Change", "修改"), change_form(cx, &topic.config)))
+                (panel(lang.pick("Delete", "删除"), delete_form(cx, &topic)))
             }
         }
         (listing::rates_note(lang, &topic.silent_nodes))
@@ -58,7 +58,10 @@ fn totals(cx: &Context, topic: &TopicDetails) -> Markup {
     let (lang, summary) = (cx.lang, &topic.summary);
     widgets::stats(&[
         (lang.pick("Messages retained", "保留的消息"), format::count(summary.messages).render()),
-        (lang.pick("In", "生产速率"), parts::in_rate(lang, summary)),
+        (
+            lang.pick("In", "生产速率"),
+            widgets::or_unknown(lang, summary.in_rate.map(|rate| format::rate(lang, rate))),
+        ),
         (lang.pick("Out", "消费速率"), format::rate(lang, summary.out_rate).render()),
         (lang.pick("Queues", "队列数"), parts::queues(lang, summary).render()),
         (
@@ -143,9 +146,16 @@ fn settings(cx: &Context, config: &TopicConfig) -> Markup {
     widgets::facts(&rows)
 }
 
-fn change_form(cx: &Context, cluster: &str, config: &TopicConfig) -> Markup {
+fn change_form(cx: &Context, config: &TopicConfig) -> Markup {
     let fields = html! {
         input type="hidden" name="name" value=(config.topic_name);
+        @for (name, value) in [("read", config.read_queue_nums), ("write", config.write_queue_nums), ("perm", config.perm & perm::READ_WRITE)] {
+            input type="hidden" name={ "old-" (name) } value=(value);
+        }
+        label.check {
+            input type="checkbox" name="force" value="1";
+            (cx.lang.pick("Remove read queues even if a group has lag", "即使消费者组有堆积，也减少读队列"))
+        }
         div.fields { (parts::fields(cx.lang, config)) button { (cx.lang.pick("Save", "保存")) } }
     };
     html! {
@@ -154,11 +164,11 @@ fn change_form(cx: &Context, cluster: &str, config: &TopicConfig) -> Markup {
             "缩减队列时，请先减少写队列数，待多出的队列消费完毕后再减少读队列数。",
         )) }
         (cx.form("change-topic", fields))
-        (parts::update_command(cluster, config, None))
+        (parts::update_command(cx, config, None))
     }
 }
 
-fn delete_form(cx: &Context, cluster: &str, topic: &TopicDetails) -> Markup {
+fn delete_form(cx: &Context, topic: &TopicDetails) -> Markup {
     let (lang, name, messages) = (cx.lang, &topic.summary.name, format::count(topic.summary.messages));
     let fields = html! {
         input type="hidden" name="name" value=(name);
@@ -173,10 +183,11 @@ fn delete_form(cx: &Context, cluster: &str, topic: &TopicDetails) -> Markup {
     html! {
         p.muted { (tr!(
             lang,
-            "Deletes the topic, its messages ({messages}) and every group's offsets in it. This cannot be undone.",
-            "删除此主题、其中的 {messages} 条消息以及所有消费者组在其上的位点。此操作无法撤销。"
+            "Deletes the topic from this broker group, with its messages ({messages}, plus any that are still \
+             delayed) and every group's offsets in it. This cannot be undone.",
+            "从当前 Broker 组删除此主题、其中的 {messages} 条消息（另含尚未到期的定时消息）以及所有消费者组在其上的位点。此操作无法撤销。"
         )) }
         (cx.form("delete-topic", fields))
-        (parts::delete_command(cluster, name))
+        (parts::delete_command(cx, name))
     }
 }

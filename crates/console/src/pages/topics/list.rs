@@ -121,6 +121,6 @@ fn create_form(cx: &Context) -> Markup {
     };
     html! {
         (cx.form("create-topic", fields))
-        (parts::update_command(&listing::cluster(cx), &example, Some("NORMAL")))
+        (parts::update_command(cx, &example, Some("NORMAL")))
     }
 }

@@ -73,12 +73,13 @@ pub fn fields(lang: Lang, config: &TopicConfig) -> Markup {
     }
 }
 
-/// The command that gives a topic this configuration. It keeps the attributes that it does not name.
-pub fn update_command(cluster: &str, config: &TopicConfig, message_type: Option<&str>) -> Markup {
+/// The command that gives a topic this configuration in this broker group. It keeps the attributes that it does not name.
+pub fn update_command(cx: &Context, config: &TopicConfig, message_type: Option<&str>) -> Markup {
     let [read, write, perm] =
         [config.read_queue_nums, config.write_queue_nums, config.perm].map(|n| n.to_string());
     let attribute = message_type.map(|name| format!("+{MESSAGE_TYPE}={name}"));
-    let mut arguments = vec!["updateTopic", "-c", cluster, "-t", &config.topic_name];
+    let node = cx.host().status().remoting;
+    let mut arguments = vec!["updateTopic", "-b", &node, "-t", &config.topic_name];
     arguments.extend(["-r", &read, "-w", &write, "-p", &perm]);
     let flags = [
         ("-o", config.order),
@@ -87,11 +88,17 @@ pub fn update_command(cluster: &str, config: &TopicConfig, message_type: Option<
     ];
     arguments.extend(flags.into_iter().filter(|(_, is_set)| *is_set).flat_map(|(flag, _)| [flag, "true"]));
     arguments.extend(attribute.iter().flat_map(|attribute| ["-a", attribute]));
-    widgets::command(&arguments)
+    cx.command(&arguments)
 }
 
-pub fn delete_command(cluster: &str, topic: &str) -> Markup {
-    widgets::command(&["deleteTopic", "-c", cluster, "-t", topic])
+pub fn delete_command(cx: &Context, topic: &str) -> Markup {
+    html! {
+        p.muted { (cx.lang.pick(
+            "This command deletes it from every broker group of the cluster:",
+            "下面的命令会将其从集群的所有 Broker 组中删除：",
+        )) }
+        (cx.command(&["deleteTopic", "-c", &listing::cluster(cx), "-t", topic]))
+    }
 }
 
 /// Warns if producers can write to queues that consumers do not read.
