@@ -76,20 +76,20 @@ fn backoff_after(attempt: u32) -> Duration {
     BACKOFF_MIN.saturating_mul(1 << (attempt - 1).min(8)).min(BACKOFF_MAX)
 }
 
-/// Whether another attempt may help. The codes are those of Java's `DefaultMQProducer.retryResponseCodes`,
-/// except for a denial by an access rule.
+/// Whether an access rule denied the request. A topic that is not writable has the same code, so only the
+/// remark tells them apart.
+pub(crate) fn is_denial(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused { code: ResponseCode::NO_PERMISSION, remark, .. }
+        if remark.contains("has no permission to access"))
+}
+
+/// Whether another attempt may help. The codes are those of Java's `DefaultMQProducer.retryResponseCodes`.
 pub(crate) fn is_retryable(error: &ClientError) -> bool {
     match error {
         ClientError::NotSent { .. }
         | ClientError::NoAnswer { .. }
         | ClientError::NoLeader { .. }
         | ClientError::NameServers { .. } => true,
-        // Unlike a topic's permission, access rules do not depend on the broker group or change in a failover.
-        ClientError::Refused { code: ResponseCode::NO_PERMISSION, remark, .. }
-            if remark.contains("has no permission to access") =>
-        {
-            false
-        }
         ClientError::Refused { code, .. } => is_retry_code(*code),
         _ => false,
     }

@@ -123,7 +123,8 @@ impl Sender {
             let elapsed = self.core.now().saturating_sub(start);
             // Retrying a reply cannot bring back a requester that has disconnected.
             let is_requester_gone = prepared.is_reply && error.code() == Some(ResponseCode::SYSTEM_ERROR);
-            let next = if self.core.is_stopped() || is_requester_gone {
+            let is_final_denial = !self.retries_denials && retry::is_denial(&error);
+            let next = if self.core.is_stopped() || is_requester_gone || is_final_denial {
                 RetryDecision::GiveUp
             } else {
                 policy.after_failure(&error, attempts, elapsed)

@@ -33,6 +33,7 @@ pub struct ProducerBuilder {
     config: ClientConfig,
     credentials: Option<Credentials>,
     retry: RetryPolicy,
+    retries_denials: bool,
     compression: Compression,
     compress_above: Option<usize>,
     body_bytes_max: usize,
@@ -58,6 +59,7 @@ impl ProducerBuilder {
             config,
             credentials: None,
             retry: RetryPolicy::default(),
+            retries_denials: true,
             compression: Compression::default(),
             compress_above: Some(COMPRESS_ABOVE),
             body_bytes_max: BODY_BYTES_MAX,
@@ -134,6 +136,14 @@ impl ProducerBuilder {
         self
     }
 
+    /// Sets whether a send that an access rule denies is retried. By default it is, as in Java, because
+    /// another broker group may have other rules.
+    #[must_use]
+    pub fn retry_denials(mut self, retries_denials: bool) -> Self {
+        self.retries_denials = retries_denials;
+        self
+    }
+
     /// Sets whether the producer sends heartbeats, which it does by default. Ordinary sends work without
     /// them.
     #[must_use]
@@ -168,6 +178,7 @@ impl ProducerBuilder {
             core,
             group: self.group,
             retry: self.retry,
+            retries_denials: self.retries_denials,
             compression: self.compress_above.map(|from_bytes| (self.compression, from_bytes)),
             body_bytes_max: self.body_bytes_max,
             new_topic_queues: self.new_topic_queues,

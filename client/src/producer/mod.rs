@@ -93,6 +93,7 @@ struct Sender {
     core: Arc<ClientCore>,
     group: String,
     retry: RetryPolicy,
+    retries_denials: bool,
     /// The algorithm, and the minimum body size to compress.
     compression: Option<(Compression, usize)>,
     body_bytes_max: usize,

@@ -146,7 +146,8 @@ fn the_examples_for_admin_and_bench_run_against_a_group() {
         }
         line = line.replace("000078BF", &format!("{:08X}", 30_911 + offset));
         line = line.replace("/tmp/", "").replace("/var/lib/trireme", ".");
-        let export_dir = if line.contains(" export") && !line.contains(" -f ") { " -f export" } else { "" };
+        let export_dir =
+            if line.contains("admin export") && !line.contains(" -f ") { " -f export" } else { "" };
         format!("NAMESRV_ADDR={} {line}{export_dir}", group.namesrv)
     };
     succeed(dir, &localize("trireme admin health --wait 60"));
@@ -169,7 +170,7 @@ fn the_examples_for_admin_and_bench_run_against_a_group() {
     let (mut succeeded, mut total) = (0, 0);
     for verb in verbs.filter(|verb| known.find_subcommand(verb).is_some()) {
         for example in examples(dir, &format!("admin {verb}")) {
-            let is_long = ["--watch", "--wait", "clusterRT", "-a 1000", "List -i", "-i 3"];
+            let is_long = ["--watch", "--wait", "clusterRT", "-a 1000", "List -i", "-i 3", "admin tail"];
             let is_long = is_long.iter().any(|part| example.contains(part));
             let output = shell(dir, &localize(&example), if is_long { 1 } else { 60 });
             match output.status.code() {

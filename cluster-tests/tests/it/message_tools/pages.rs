@@ -63,7 +63,7 @@ async fn lists_are_paged_and_searched(tools: &Tools, browser: &Browser) {
         (format!("id={}", sent[5].offset_msg_id), 200, "why?id="),
         (format!("id={}", sent[5].msg_id), 200, "<code>body-5</code>"),
         (format!("id={}", "F".repeat(32)), 200, "No message with this id"),
-        (format!("id={}", "A".repeat(32)), 200, "the search was incomplete"), // another broker group's
+        (format!("id={}", "0".repeat(32)), 200, "the search was incomplete"), // another broker group's
         ("topic=paged&key=typo".to_owned(), 200, "No message with this key"),
         ("topic=paged&from=2100-01-01T00:00".to_owned(), 200, "No messages"),
         ("topic=paged&from=2000-01-01T00:00&to=2100-01-01T00:00".to_owned(), 200, "of 61"),

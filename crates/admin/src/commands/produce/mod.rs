@@ -114,6 +114,7 @@ impl AdminCommand for Produce {
         let producer = Producer::builder(GROUP, context.config())
             .credentials(context.credentials())
             .heartbeats(false)
+            .retry_denials(false)
             .retry(RetryPolicy { deadline, attempt_timeout: deadline, retries_max: None })
             .body_bytes_max(self.max_bytes as usize)
             .start()
