@@ -1,4 +1,4 @@
-//! The demo's page: the verdict, a card with buttons for each node, and the [results](super::results).
+//! The demo's page: the verdict, a card with buttons for each node, and the [results].
 
 use axum::http::StatusCode;
 use axum::response::Response;
