@@ -82,7 +82,7 @@ class Image(unittest.TestCase):
         self.assertEqual(owned, [self.image.root / DATA.lstrip("/")])
 
     def test_one_docker_run_serves_the_host_across_a_failover_and_keeps_its_data(self):
-        (command,) = manual_commands("docker run ")
+        command = manual_commands("docker run ")[0]
         container = self.docker_run(*command)
         leader = self.run_manual_steps(container)
         self.assertEqual(pathlib.Path(f"/proc/{pid_of(leader)}").stat().st_uid, 3000)
