@@ -24,7 +24,8 @@ TIMEOUT_S = 60
 
 
 def manual_commands(prefix):
-    return [shlex.split(line.removeprefix(prefix)) for line in MANUAL.splitlines() if line.startswith(prefix)]
+    lines = MANUAL.replace("\\\n", " ").splitlines()
+    return [shlex.split(line.removeprefix(prefix)) for line in lines if line.startswith(prefix)]
 
 
 def pid_of(node):
