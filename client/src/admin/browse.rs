@@ -333,10 +333,8 @@ impl QueueCursor {
             other => return other.map(|()| 0),
         }
         let QueueRange { queue, offsets } = &mut self.unread;
-        let stats = admin.topic_stats_at(addr, &queue.topic).await?.offset_table;
-        let stats = stats.into_iter().find(|(other, _)| other.queue_id == queue.queue_id);
-        let start =
-            stats.map_or(offsets.start, |(_, stats)| stats.min_offset).clamp(offsets.start, offsets.end);
+        let retained = admin.queue_range_at(addr, queue.clone(), TimeRange::ALL).await?.offsets;
+        let start = retained.start.min(offsets.end).max(offsets.start);
         let deleted = std::mem::replace(&mut offsets.start, start).abs_diff(start);
         if deleted == 0 {
             tokio::time::sleep(FOLLOWER_LAG).await;
