@@ -51,7 +51,7 @@ async fn plant(cluster: &Cluster) {
     cluster.wait_until_idle().await;
 }
 
-/// One example of every kind of page and form, so that the tests cover new ones without being told.
+/// One example of every kind of page and form, so that the tests cover new ones automatically.
 struct Site {
     pages: Vec<(Form, Page)>,
     actions: Vec<Form>,

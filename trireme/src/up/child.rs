@@ -30,7 +30,7 @@ struct RunningProcess {
     _stdin: ChildStdin,
 }
 
-/// What to do when a child exits because it was told to.
+/// What to do when a child exits on request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AfterExit {
     StayDown,

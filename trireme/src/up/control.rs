@@ -59,7 +59,7 @@ impl Action {
 pub(crate) enum ProcessState {
     Running,
     Paused,
-    /// It was told to exit, and has not exited yet.
+    /// It was signaled to exit, and has not exited yet.
     Stopping,
     #[default]
     Down,

@@ -55,7 +55,7 @@ impl Demo {
         changes: mpsc::Receiver<Change>,
     ) -> anyhow::Result<Self> {
         let listener = listen(platform, addr).await.with_context(|| format!("cannot listen on {addr}"))?;
-        // Whoever reaches the page can stop the group, so then reaching the port must not be enough.
+        // The page can stop the group, so in these cases access to the port must not be enough.
         let needs_secret = !addr.ip().is_loopback() || plan.has_access_control;
         let root = if needs_secret { format!("/{}/", secret(platform)) } else { "/".to_owned() };
         let host = if addr.ip().is_unspecified() { plan.hosts.for_clients() } else { addr.ip().to_string() };

@@ -219,7 +219,7 @@ impl<'a> Follower<'a> {
         self.look_for_new_queues();
     }
 
-    /// Schedules the next look at the route. If anything fails, the one after it tries again.
+    /// Schedules the next route refresh. If anything fails, the one after it tries again.
     fn look_for_new_queues(&mut self) {
         let (consumer, topic, from_ms) = (self.consumer, self.topic, self.new_queues_from_ms);
         let known: BTreeSet<_> = self.queues.keys().cloned().collect();
