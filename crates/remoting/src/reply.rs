@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::{Command, FrameError, code};
+use tokio::sync::oneshot;
 
 use crate::budget::Permit;
 use crate::connection::Connection;
@@ -72,11 +73,23 @@ pub struct Responder {
     permit: Permit,
     opaque: i32,
     oneway: bool,
+    /// Takes the reply instead of the write queue, if the connection has no socket.
+    local: Option<oneshot::Sender<Reply>>,
 }
 
 impl Responder {
     pub(crate) fn new(connection: &Arc<Connection>, permit: Permit, request: &Command) -> Self {
-        Self { connection: connection.clone(), permit, opaque: request.opaque, oneway: request.is_oneway() }
+        let (opaque, oneway) = (request.opaque, request.is_oneway());
+        Self { connection: connection.clone(), permit, opaque, oneway, local: None }
+    }
+
+    pub(crate) fn local(
+        connection: &Arc<Connection>,
+        permit: Permit,
+        request: &Command,
+        sender: oneshot::Sender<Reply>,
+    ) -> Self {
+        Self { local: Some(sender), ..Self::new(connection, permit, request) }
     }
 
     /// Whether the request is one-way, in which case [`send`](Self::send) does nothing.
@@ -96,8 +109,10 @@ impl Responder {
 
     /// Queues the reply, overwriting its opaque and response flag. Does nothing if the connection is closed
     /// or the request is one-way.
-    pub fn send(self, reply: impl Into<Reply>) {
-        if let Some((connection, frame)) = self.encode(reply.into()) {
+    pub fn send(mut self, reply: impl Into<Reply>) {
+        if let Some(sender) = self.local.take() {
+            let _ = sender.send(reply.into()); // the caller may be gone
+        } else if let Some((connection, frame)) = self.encode(reply.into()) {
             connection.queue_replies([frame]);
         }
     }
@@ -108,7 +123,8 @@ impl Responder {
         let count_max = responses.size_hint().1.unwrap_or_default();
         let mut batch: Option<ReplyBatch> = None;
         for (responder, reply) in responses {
-            if responder.oneway {
+            if responder.oneway || responder.local.is_some() {
+                responder.send(reply);
                 continue;
             }
             match &mut batch {

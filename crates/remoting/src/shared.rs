@@ -15,6 +15,8 @@ const FILES_FOR_CLIENTS: (u64, u64) = (1, 2);
 /// Requests may use one eighth of the available memory, clamped to `MEMORY_BYTES`.
 const MEMORY_DIVISOR: u64 = 8;
 const MEMORY_BYTES: std::ops::RangeInclusive<u64> = (64 << 20)..=(512 << 20);
+/// The largest reservation that may use the memory that is kept free of large frames.
+const SMALL_BYTES_MAX: usize = 16 << 10;
 
 /// Limits shared by all servers that are configured with this value.
 #[derive(Debug)]
@@ -58,8 +60,34 @@ impl SharedLimits {
     }
 
     /// Acquires a slot for one more connection, if there is one.
-    pub(crate) fn try_acquire_socket(&self) -> Option<OwnedSemaphorePermit> {
+    pub fn try_acquire_socket(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.sockets).try_acquire_owned().ok()
+    }
+
+    /// Waits until there is memory for `bytes` of a request, and reserves it. The caller sets the deadline.
+    pub async fn reserve(self: &Arc<Self>, bytes: usize) -> Reservation {
+        if bytes > SMALL_BYTES_MAX || self.is_full() {
+            return self.reserve_spare(bytes).await;
+        }
+        self.acquire(bytes);
+        Reservation { limits: Arc::clone(self), bytes }
+    }
+
+    /// Like [`reserve`](Self::reserve), but always leaves room for small requests. Use it for memory that is
+    /// held for a long time.
+    pub async fn reserve_spare(self: &Arc<Self>, bytes: usize) -> Reservation {
+        loop {
+            let freed = self.freed();
+            if self.try_acquire(bytes) {
+                return Reservation { limits: Arc::clone(self), bytes };
+            }
+            freed.await;
+        }
+    }
+
+    /// The bytes that requests hold now.
+    pub fn used_bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
     }
 
     /// Whether the memory limit is reached.
@@ -83,7 +111,7 @@ impl SharedLimits {
         let before = self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         assert!(before >= bytes, "released {bytes} bytes, but only {before} were held");
         // A waiter needs at most one frame, so there can only be one if usage was that close to the limit.
-        if before + protocol::frame::FRAME_BYTES_MAX >= self.bytes_max {
+        if before + protocol::frame::FRAME_BYTES_MAX >= self.large_bytes_max {
             self.freed.notify_waiters();
         }
     }
@@ -94,9 +122,36 @@ impl SharedLimits {
     }
 }
 
+/// Memory that counts against [`SharedLimits`] until this is dropped.
+#[derive(Debug)]
+pub struct Reservation {
+    limits: Arc<SharedLimits>,
+    bytes: usize,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.limits.release(self.bytes);
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
+
+    #[test]
+    fn a_release_wakes_a_large_reservation_and_small_ones_pass_it() {
+        let shared = Arc::new(SharedLimits::new(1, 400 << 20));
+        let held = shared.reserve(300 << 20).now_or_never().unwrap();
+        let mut waiting = Box::pin(shared.reserve(1 << 20));
+        assert!((&mut waiting).now_or_never().is_none());
+        assert!(shared.reserve(100).now_or_never().is_some());
+        drop(held);
+        assert!(waiting.now_or_never().is_some());
+        assert_eq!(shared.used_bytes(), 0);
+    }
 
     #[test]
     fn limits_are_enforced_and_released() {

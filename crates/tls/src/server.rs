@@ -145,8 +145,22 @@ impl Server {
         }
     }
 
-    /// Detects whether a connection uses TLS, and runs the handshake if so. Returns `None` to close it.
-    async fn detect_and_accept(&self, connection: Connection) -> Option<(Connection, bool)> {
+    /// Like [`wrap`](Self::wrap), for a port that speaks HTTP/2. gRPC clients require it to be negotiated
+    /// through ALPN.
+    pub fn wrap_h2(self: &Arc<Self>, net: Arc<dyn Net>) -> Arc<dyn Net> {
+        match self.settings.mode {
+            Mode::Disabled => net,
+            _ => handshake::wrap(net, Arc::new(Http2(Arc::clone(self)))),
+        }
+    }
+
+    /// Detects whether a connection uses TLS, and runs the handshake if so, offering `alpn`. Returns `None` to
+    /// close it.
+    async fn detect_and_accept(
+        &self,
+        connection: Connection,
+        alpn: Option<&[u8]>,
+    ) -> Option<(Connection, bool)> {
         let from = connection.peer;
         let (first, connection) =
             timeout(FIRST_BYTE_TIMEOUT, peek_first_byte(connection)).await.ok()?.ok()?;
@@ -157,7 +171,10 @@ impl Server {
             self.log_rejection(from, "it does not use TLS, and tls.server.mode is enforcing", "");
             return None;
         }
-        let config = self.config.load_full()?;
+        let mut config = self.config.load_full()?;
+        if let Some(protocol) = alpn {
+            Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
+        }
         let Connection { reader, writer, peer, local } = connection;
         let accepting = TlsAcceptor::from(config).accept(join_halves(reader, writer));
         match timeout(HANDSHAKE_TIMEOUT, accepting).await {
@@ -193,7 +210,16 @@ impl Server {
 
 impl Handshaker for Server {
     fn handshake(&self, connection: Connection) -> BoxFuture<'_, Option<(Connection, bool)>> {
-        Box::pin(self.detect_and_accept(connection))
+        Box::pin(self.detect_and_accept(connection, None))
+    }
+}
+
+/// The handshake of a port that speaks HTTP/2.
+struct Http2(Arc<Server>);
+
+impl Handshaker for Http2 {
+    fn handshake(&self, connection: Connection) -> BoxFuture<'_, Option<(Connection, bool)>> {
+        Box::pin(self.0.detect_and_accept(connection, Some(b"h2")))
     }
 }
 

@@ -15,11 +15,13 @@ pub const LAYERS: &[(&str, &[&str])] = &[
     ("crates/simulator", &["platform", "store"]),
     ("raft", &["platform", "simulator", "store", "tls"]),
     ("crates/remoting", &["platform", "protocol"]),
+    ("crates/grpc", &["platform", "protocol", "remoting"]),
     ("crates/web", &["platform"]),
     ("namesrv", &["platform", "protocol", "remoting", "settings", "tls", "web"]),
     (
         "broker",
         &[
+            "grpc",
             "platform",
             "protocol",
             "raft",

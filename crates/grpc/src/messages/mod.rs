@@ -1,0 +1,18 @@
+//! The messages of the protobuf package `apache.rocketmq.v2`, as far as the broker uses them.
+//!
+//! They are written by hand, so that the build needs no `protoc`. A conformance case compares them with the
+//! descriptors of the Python SDK.
+
+#![expect(missing_docs, reason = "fields and variants have the names of RocketMQ's definitions")]
+
+mod calls;
+mod common;
+mod enums;
+mod telemetry;
+mod time;
+
+pub use calls::*;
+pub use common::*;
+pub use enums::*;
+pub use telemetry::*;
+pub use time::*;

@@ -1,0 +1,173 @@
+//! Reading the messages of a request, within the limits on size, time and memory.
+//!
+//! A message is judged by its five-byte prefix, and its memory is reserved before any more of it is kept.
+//! tonic's decoder allocates as soon as it has seen the prefix, so it is not used.
+
+use bytes::{Buf, Bytes};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use remoting::Reservation;
+use remoting::SharedLimits;
+use std::sync::Arc;
+use tokio::time::timeout;
+
+use super::fields::Counts;
+use crate::limits::{
+    FIELDS_MAX, MEMORY_TIMEOUT, PAUSE_TIMEOUT, REQUEST_BYTES_MAX, SEND_BYTES_MAX, SEND_MESSAGES_MAX,
+    STREAMING_CALLS_MAX, UPLOAD_TIMEOUT,
+};
+use crate::messages::{Code, Status};
+
+/// A compression flag and a length.
+const PREFIX_BYTES: usize = 5;
+
+/// Why a request was refused before the service saw it.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RequestError {
+    #[error("request of {0} bytes exceeds the limit of {SEND_BYTES_MAX} bytes")]
+    SendTooLarge(usize),
+    #[error("request of {0} bytes exceeds the limit of {REQUEST_BYTES_MAX} bytes")]
+    TooLarge(usize),
+    #[error("batch of {0} messages exceeds the limit of {SEND_MESSAGES_MAX} messages")]
+    TooManyMessages(usize),
+    #[error("request with {0} fields exceeds the limit of {FIELDS_MAX} fields")]
+    TooManyFields(usize),
+    #[error("this connection already has {STREAMING_CALLS_MAX} ReceiveMessage and Telemetry calls")]
+    TooManyStreams,
+    #[error("this node's memory for requests is in use; retry later")]
+    NoMemory,
+    #[error("the request did not arrive in time")]
+    Timeout,
+    #[error("the request is incomplete")]
+    Incomplete,
+    #[error("the call takes one request message, but got more")]
+    Excess,
+    #[error("the request is marked as compressed, but the call names no compression")]
+    Compressed,
+    #[error("the request is malformed: {0}")]
+    Malformed(#[from] prost::DecodeError),
+}
+
+impl From<RequestError> for Status {
+    fn from(error: RequestError) -> Self {
+        use RequestError as E;
+        let code = match error {
+            E::SendTooLarge(_) => Code::MessageBodyTooLarge,
+            E::TooLarge(_) | E::TooManyMessages(_) | E::TooManyFields(_) => Code::PayloadTooLarge,
+            E::TooManyStreams | E::NoMemory => Code::TooManyRequests,
+            E::Timeout => Code::RequestTimeout,
+            E::Incomplete | E::Excess | E::Compressed | E::Malformed(_) => Code::BadRequest,
+        };
+        Self::new(code, error.to_string())
+    }
+}
+
+/// Selects the limits for a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Send,
+    Other,
+}
+
+/// An encoded message that is safe to decode.
+pub(super) struct Admitted {
+    pub bytes: Bytes,
+    /// The memory for the encoded and the decoded form.
+    pub memory: [Reservation; 2],
+}
+
+/// Waits briefly for `reservation`.
+pub(super) async fn reserve(
+    reservation: impl Future<Output = Reservation>,
+) -> Result<Reservation, RequestError> {
+    timeout(MEMORY_TIMEOUT, reservation).await.map_err(|_| RequestError::NoMemory)
+}
+
+/// Splits the body of a request into messages.
+pub(super) struct Reader {
+    body: Incoming,
+    /// The unread part of the last DATA frame.
+    chunk: Bytes,
+    kind: Kind,
+    limits: Arc<SharedLimits>,
+}
+
+impl Reader {
+    pub fn new(body: Incoming, kind: Kind, limits: Arc<SharedLimits>) -> Self {
+        Self { body, chunk: Bytes::new(), kind, limits }
+    }
+
+    /// Reads the only message of a request.
+    pub async fn only(mut self) -> Result<Admitted, RequestError> {
+        let message = self.message().await?;
+        if self.fill_in_time().await? { Err(RequestError::Excess) } else { Ok(message) }
+    }
+
+    /// Waits for the next message of a stream, for as long as it takes to begin. `None` is the stream's end.
+    pub async fn next(&mut self) -> Result<Option<Admitted>, RequestError> {
+        if !self.fill().await? {
+            return Ok(None);
+        }
+        // Boxed, so that an idle stream does not hold the state of a read.
+        Box::pin(self.message()).await.map(Some)
+    }
+
+    async fn message(&mut self) -> Result<Admitted, RequestError> {
+        timeout(UPLOAD_TIMEOUT, self.admit()).await.map_err(|_| RequestError::Timeout)?
+    }
+
+    async fn admit(&mut self) -> Result<Admitted, RequestError> {
+        let mut prefix = self.take(PREFIX_BYTES).await?;
+        let (is_compressed, length) = (prefix.get_u8() != 0, prefix.get_u32() as usize);
+        match self.kind {
+            _ if is_compressed => return Err(RequestError::Compressed),
+            Kind::Send if length > SEND_BYTES_MAX => return Err(RequestError::SendTooLarge(length)),
+            Kind::Other if length > REQUEST_BYTES_MAX => return Err(RequestError::TooLarge(length)),
+            _ => {}
+        }
+        let encoded = reserve(self.limits.reserve(length)).await?;
+        let bytes = self.take(length).await?;
+        let counts = match self.kind {
+            Kind::Send => Counts::of_send(&bytes),
+            Kind::Other => Counts::of_request(&bytes),
+        };
+        if counts.messages > SEND_MESSAGES_MAX {
+            return Err(RequestError::TooManyMessages(counts.messages));
+        }
+        if counts.fields > FIELDS_MAX {
+            return Err(RequestError::TooManyFields(counts.fields));
+        }
+        let decoded = reserve(self.limits.reserve(counts.decoded_bytes())).await?;
+        Ok(Admitted { bytes, memory: [encoded, decoded] })
+    }
+
+    /// Reads `length` bytes. They are copied, because a slice would keep the connection's read buffer alive.
+    async fn take(&mut self, length: usize) -> Result<Bytes, RequestError> {
+        let mut bytes = Vec::with_capacity(length);
+        while bytes.len() < length {
+            if !self.fill_in_time().await? {
+                return Err(RequestError::Incomplete);
+            }
+            let count = self.chunk.len().min(length - bytes.len());
+            bytes.extend_from_slice(&self.chunk.split_to(count));
+        }
+        Ok(bytes.into())
+    }
+
+    async fn fill_in_time(&mut self) -> Result<bool, RequestError> {
+        if !self.chunk.is_empty() {
+            return Ok(true);
+        }
+        timeout(PAUSE_TIMEOUT, self.fill()).await.map_err(|_| RequestError::Timeout)?
+    }
+
+    /// Waits until `chunk` is not empty. Returns `false` at the end of the request.
+    async fn fill(&mut self) -> Result<bool, RequestError> {
+        while self.chunk.is_empty() {
+            self.chunk = Bytes::new(); // releases the read buffer
+            let Some(frame) = self.body.frame().await else { return Ok(false) };
+            self.chunk = frame.map_err(|_| RequestError::Incomplete)?.into_data().unwrap_or_default();
+        }
+        Ok(true)
+    }
+}
