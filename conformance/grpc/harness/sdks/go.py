@@ -1,0 +1,19 @@
+"""The Go SDK, github.com/apache/rocketmq-clients/golang/v5."""
+
+import pathlib
+
+from suite.clients import CACHE, tool
+
+from ..sdk import Command, Feature, Sdk
+
+
+def install(sdk: Sdk) -> None:
+    build: Command = [tool("go"), "build", "-mod=readonly", "-modcacherw", "-buildvcs=false", "-o", sdk.home / "program", "."]
+    sdk.run(build, sdk.source, GOMODCACHE=str(CACHE / "go-modules"), GOFLAGS="", GOTOOLCHAIN="local")
+
+
+def command(sdk: Sdk, _scratch: pathlib.Path) -> Command:
+    return [sdk.home / "program"]
+
+
+SDKS = [Sdk(name="go", title="Go 5.1.4", features=frozenset(Feature) - {Feature.BATCH}, install=install, command=command)]
