@@ -38,7 +38,7 @@ class Member(NamedTuple):
     type: str = ""
 
     def __str__(self) -> str:
-        return f"{self.label} {self.type} = {self.number}".strip()
+        return f"{self.label} {self.type} = {self.number}" if self.type else str(self.number)
 
 
 # Messages and enums by name, each with its members by name.
@@ -103,7 +103,7 @@ def folded(name: str) -> str:
 def differences(ours: Definitions, theirs: Definitions) -> list[str]:
     """How our messages and enums differ from RocketMQ's. Whole types that the broker does not use may be absent."""
     their_types = {folded(name): members for name, members in theirs.items()}
-    found = []
+    found: list[str] = []
     for name, members in ours.items():
         if folded(name) in their_types:
             found += compare(name, members, their_types[folded(name)])

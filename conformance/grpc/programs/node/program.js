@@ -7,7 +7,7 @@ import { createInterface } from "node:readline";
 import { ConsumeResult, FilterExpression, Producer, PushConsumer, SimpleConsumer } from "rocketmq-client-nodejs";
 import definitions from "rocketmq-client-nodejs/proto/apache/rocketmq/v2/definition_pb.js";
 
-/** @import { MessageOptions, MessageView, SendReceipt, Transaction } from "rocketmq-client-nodejs" */
+/** @import { MessageOptions, MessageView, SendReceipt } from "rocketmq-client-nodejs" */
 /** @typedef {Record<string, any>} Json */
 
 const { FilterType, TransactionResolution } = definitions;
@@ -18,7 +18,7 @@ const RESOLUTIONS = new Map([
 
 /** @type {Map<string, Producer | SimpleConsumer | PushConsumer>} */
 const clients = new Map();
-/** @type {Map<string, Transaction>} */
+/** @type {Map<string, ReturnType<Producer["beginTransaction"]>>} */
 const transactions = new Map();
 /** @type {Map<number, MessageView>} The messages that simple consumers received, by delivery number. */
 const received = new Map();
