@@ -33,7 +33,7 @@ class Feature(enum.Enum):
 class Sdk:
     """One SDK in one version."""
 
-    # Names it on the command line, and its directory in `programs/`.
+    # Names it on the command line.
     name: str
     # Names it in tables, as in "Java 5.2.2".
     title: str
@@ -43,13 +43,15 @@ class Sdk:
     # The program's command line, given a scratch directory.
     command: Callable[["Sdk", pathlib.Path], Command]
     environment: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    # Its directory in `programs/`, if that differs from its name.
+    directory: str = ""
     # Cases that a bug in the SDK keeps from passing with any server, each with its cause. They are reported as absent.
     defects: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
     @property
     def source(self) -> pathlib.Path:
         """The directory of its program's source."""
-        return PROGRAMS / self.name
+        return PROGRAMS / (self.directory or self.name)
 
     @property
     def home(self) -> pathlib.Path:

@@ -1,0 +1,103 @@
+"""A steady FIFO load that keeps running while nodes are killed, and the pauses that it saw."""
+
+import itertools
+import threading
+import time
+from collections.abc import Iterable
+
+from .clients import RETRY_PAUSE_S, Consumer, Producer
+from .message import Message, check_deliveries, check_order, first_deliveries
+from .program import ProgramError, SdkError
+from .scenario import Scenario
+from .sdk import Feature
+
+# Each has a producer of its own. SDKs pick a node at random, so several make it likely that a kill hits one.
+MESSAGE_GROUPS = ("order-1", "order-2", "order-3", "order-4")
+INTERVAL_S = 0.1
+# How many new messages of each group must get through before the load counts as flowing.
+PROGRESS = 10
+
+
+def longest_gap(times: Iterable[float]) -> float:
+    """The longest time between two consecutive events."""
+    return max(later - earlier for earlier, later in itertools.pairwise(times))
+
+
+class Sender:
+    """Sends one message group in order. It repeats a message until it is acknowledged, as an application must."""
+
+    def __init__(self, scenario: Scenario, producer: Producer, message_group: str) -> None:
+        self.message_group = message_group
+        self.acknowledged: list[tuple[Message, float]] = []
+        self._scenario, self._producer = scenario, producer
+        self._stopping = threading.Event()
+        self._thread = threading.Thread(target=self._run, daemon=True)
+
+    def start(self) -> None:
+        """Starts sending."""
+        self._thread.start()
+
+    def stop(self) -> bool:
+        """Asks it to stop after the current message, and returns whether it has."""
+        self._stopping.set()
+        return not self._thread.is_alive()
+
+    def _run(self) -> None:
+        while not self._stopping.wait(INTERVAL_S):
+            message = self._scenario.message(f"{self.message_group}-{len(self.acknowledged)}", message_group=self.message_group)
+            while not self._try(message):
+                if self._producer.closed.wait(RETRY_PAUSE_S):
+                    return
+
+    def _try(self, message: Message) -> bool:
+        try:
+            self._producer.send(message)
+        except (SdkError, ProgramError) as error:
+            self._producer.errors.append(error)
+            return False
+        self.acknowledged.append((message, time.time()))
+        return True
+
+
+class Load:
+    """The senders, an unordered consumer, and a FIFO consumer of each kind, each in a consumer group of its own."""
+
+    def __init__(self, scenario: Scenario) -> None:
+        self._scenario = scenario
+        scenario.create_topic("FIFO")
+        self._fifo = scenario.consumers(is_fifo=True)
+        self._unordered: Consumer = scenario.push() if Feature.PUSH in scenario.sdk.features else scenario.simple().run()
+        self._senders = [Sender(scenario, scenario.producer(), group) for group in MESSAGE_GROUPS]
+        for sender in self._senders:
+            sender.start()
+            scenario.cleanup.callback(sender.stop)
+        self.wait_until_flowing()
+        # Pauses before this are the clients' startup.
+        self._started_at = time.time()
+
+    def wait_until_flowing(self) -> None:
+        """Waits until every consumer has received messages of every group that were sent after this call."""
+        awaited = {f"{sender.message_group}-{len(sender.acknowledged) + PROGRESS}" for sender in self._senders}
+        for consumer in [self._unordered, *self._fifo]:
+            self._scenario.wait_for_arrival(consumer, awaited)
+
+    def finish(self) -> None:
+        """Stops sending, fails on any loss or reordering, and records the longest pauses."""
+        scenario = self._scenario
+        scenario.wait("the last sends", lambda: [sender.stop() for sender in self._senders].count(False) == 0)
+        sent = [message for sender in self._senders for message, _ in sender.acknowledged]
+        for consumer in [self._unordered, *self._fifo]:
+            scenario.wait_for_arrival(consumer, {message.label for message in sent})
+            check_deliveries(sent, consumer.deliveries)
+        for consumer in self._fifo:
+            check_order(sent, consumer.deliveries)
+        scenario.figures["sends"] = max(self._pause(at for _, at in sender.acknowledged) for sender in self._senders)
+        scenario.figures["receives"] = self._receive_pause(self._unordered)
+        scenario.figures["FIFO receives"] = max(map(self._receive_pause, self._fifo))
+
+    def _receive_pause(self, consumer: Consumer) -> float:
+        deliveries = first_deliveries(consumer.deliveries)
+        return max(self._pause(each.at for each in deliveries if each.message.message_group == group) for group in MESSAGE_GROUPS)
+
+    def _pause(self, times: Iterable[float]) -> float:
+        return longest_gap([self._started_at, *(at for at in times if at > self._started_at)])

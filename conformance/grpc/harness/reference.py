@@ -1,0 +1,46 @@
+"""RocketMQ's own proxy, in cluster mode in front of a Trireme group."""
+
+import contextlib
+import json
+import pathlib
+from collections.abc import Iterator, Sequence
+
+from failover.cluster import Process
+from suite.waiting import wait_for
+
+from .cluster import TIMEOUT_S, Cluster
+from .sdk import Sdk
+from .sdks import jvm
+
+VERSION = "5.5.0"
+MAIN = "org.apache.rocketmq.proxy.ProxyStartup"
+STARTED = "startup successfully"
+# Ports that `trireme up` does not use; the cluster's port offset is added to each.
+GRPC_PORT = 8091
+REMOTING_PORT = 8092
+
+
+def install(sdk: Sdk) -> None:
+    """Downloads the proxy."""
+    jvm.download(sdk, "rocketmq-proxy", VERSION)
+
+
+PROXY = Sdk("proxy", f"RocketMQ proxy {VERSION}", frozenset(), install, lambda sdk, home: jvm.java(sdk, home, MAIN, ()), directory="jvm")
+
+
+@contextlib.contextmanager
+def rocketmq_proxy(cluster: Cluster, home: pathlib.Path, options: Sequence[str]) -> Iterator[str]:
+    """Runs the proxy with its default settings and these JVM options, and yields its gRPC address."""
+    home.mkdir(parents=True)
+    port, conf, log = GRPC_PORT + cluster.port_offset, home / "rmq-proxy.json", home / "proxy.log"
+    conf.write_text(json.dumps({"rocketMQClusterName": cluster.name, "namesrvAddr": cluster.namesrv, "proxyMode": "CLUSTER",
+                                "grpcServerPort": port, "remotingListenPort": REMOTING_PORT + cluster.port_offset}))
+    process = Process(["env", f"RMQ_PROXY_HOME={home}", *map(str, jvm.java(PROXY, home, MAIN, options)), "-pc", str(conf)], log)
+    process.start()
+    try:
+        wait_for(f"RocketMQ's proxy (log: {log})", lambda: STARTED in log.read_text() or process.has_exited(), TIMEOUT_S)
+        if process.has_exited():
+            raise RuntimeError(f"RocketMQ's proxy exited: {log.read_text()[-500:]}")
+        yield f"127.0.0.1:{port}"
+    finally:
+        process.kill()
