@@ -93,6 +93,9 @@ fn success_response(request: &Request, _: &[Bytes]) -> Option<Command> {
     Some(success(request))
 }
 
+/// The handler of a request that exists only for its permission check.
+const PERMITTED: HandlerFn = HandlerFn::Sync(|_, request| Ok(success(request).into()));
+
 const NO_PERMISSIONS: RequiredPermissions = &[];
 const PRODUCE: RequiredPermissions = &[Permission(Topic, &[Pub])];
 const CONSUME: RequiredPermissions = &[Permission(Topic, &[Sub]), Permission(Group, &[Sub])];
@@ -153,6 +156,12 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::CHANGE_MESSAGE_INVISIBLETIME => {
             let retry = BySequence(pop::requests::invisible_changed, &IfNotApplied);
             leader_only(retry, CONSUME, async_handler!(pop::requests::change_invisible))
+        }
+        code::RENEW_LEASES => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::renew)),
+        // The entry that stores the dead letter also ends the lease, so a repeated request stores nothing.
+        code::DEAD_LETTER_POPPED => {
+            let retry = BySequence(pop::requests::acked, &Idempotent);
+            leader_only(retry, CONSUME, async_handler!(pop::requests::dead_letter))
         }
         code::NOTIFICATION => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::notification)),
         code::PEEK_MESSAGE => leader_only(Idempotent, CONSUME, async_handler!(pop::requests::peek)),
@@ -389,6 +398,10 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
             &[Permission(Topic, &[Create])],
             async_handler!(topics::requests::create_new_topic),
         ),
+        // For gRPC calls that only read the tables.
+        code::CHECK_PRODUCE_ACCESS => any_node(PRODUCE, PERMITTED),
+        code::CHECK_CONSUME_ACCESS => any_node(CONSUME, PERMITTED),
+        code::CHECK_ROUTE_ACCESS => any_node(&[Permission(Topic, &[Pub, Sub])], PERMITTED),
         code::GET_NODE_SHARE => any_node(GET_CLUSTER, sync_handler!(catalog::requests::node_share)),
         _ => return None,
     })

@@ -23,6 +23,7 @@ use crate::handlers;
 use crate::node::deleted_unread::DeletedUnread;
 use crate::node::events::Events;
 use crate::node::group::Group;
+use crate::node::grpc_addresses::GrpcAddresses;
 use crate::node::offset_buffer::OffsetBuffer;
 use crate::node::peer_call::PeerInfo;
 use crate::node::peer_status::PeerStatus;
@@ -31,14 +32,15 @@ use crate::node::registrar::Registrar;
 use crate::node::reserve::Reserve;
 use crate::node::routes::Routes;
 use crate::node::second_name::SecondName;
-use crate::node::services::half_claims::HalfClaims;
 use crate::node::services::lag_cache::LagCache;
 use crate::node::services::pop::claims::QueueClaims;
 use crate::node::services::pop::waiters::PopWaiters;
 use crate::node::services::pull::throttle::Throttle;
 use crate::node::services::pull::types::{HeldPull, HeldPulls};
 use crate::node::services::recent_removals::RecentRemovals;
+use crate::node::services::route_cache::RouteCache;
 use crate::node::services::send::sequencer::Sequencer;
+use crate::node::services::term_claims::TermClaims;
 use crate::node::services::timer::state::TimerState;
 use crate::node::verified_cache::VerifiedCache;
 use crate::node::write_rate::WriteRate;
@@ -277,9 +279,12 @@ fn open_store(
         pop_waiters: pops,
         lock_clock,
         timers: TimerState::default(),
-        half_claims: HalfClaims::default(),
+        half_claims: TermClaims::default(),
+        dead_letter_claims: TermClaims::default(),
         recent_removals: RecentRemovals::default(),
         routes: Routes::default(),
+        grpc_addresses: GrpcAddresses::default(),
+        route_cache: RouteCache::default(),
         second_name: SecondName::default(),
         peer_status: PeerStatus::default(),
         keeps_leadership: AtomicBool::default(),

@@ -106,7 +106,7 @@ fn named_resources(request: &Command) -> Result<NamedResources, JsonError> {
             groups.push(batch.consumer_group);
             topics.extend(batch.mq_set.into_iter().map(|queue| queue.topic));
         }
-        code::BATCH_ACK_MESSAGE => {
+        code::BATCH_ACK_MESSAGE | code::RENEW_LEASES => {
             for ack in BatchAckRequest::read(body)?.acks {
                 groups.push(ack.consumer_group);
                 topics.push(ack.topic);

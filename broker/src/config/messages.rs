@@ -69,6 +69,8 @@ pub struct Messages {
     /// `popInflightMessageThreshold`: the most unacknowledged popped messages per group and queue. Default
     /// 10,000.
     pub pop_inflight_max: u64,
+    /// `defaultInvisibleTimeMills`: the length of a gRPC push consumer's lease, which is renewed. Default 60 s.
+    pub renewed_lease_ms: u64,
     /// `traceOn`: returned to clients in every response; whether they may trace. Default true.
     pub trace_on: bool,
     /// `traceTopicEnable`: whether the trace topic is created at startup. Default false.
@@ -170,6 +172,12 @@ impl Messages {
                 10_000,
                 32..=1_000_000,
                 "",
+            ),
+            renewed_lease_ms: reader.bounded_integer(
+                "defaultInvisibleTimeMills",
+                60_000,
+                1_000..=3_600_000,
+                "ms",
             ),
             trace_on: reader.bool("traceOn", true),
             trace_topic: reader.bool("traceTopicEnable", false),

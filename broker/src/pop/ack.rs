@@ -1,5 +1,6 @@
-//! Acknowledgements of popped messages, and changes to their invisible time.
+//! Acknowledgements of popped messages, changes to their invisible time, and renewals.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use protocol::command::pop::AckRequest;
@@ -13,7 +14,7 @@ use crate::node::services::pop::waiters::ANY_QUEUE;
 use crate::node::submit::Ticket;
 use crate::pop::error::PopError;
 use crate::pop::propose;
-use crate::state::{Ack, AckResult, ChangeLease, GiveBack, LeaseHandle, PopOutcome, PoppedQueue};
+use crate::state::{Ack, AckResult, ChangeLease, GiveBack, LeaseHandle, PopOutcome, PoppedQueue, Renew};
 
 /// Returns the queue that stores a popped message. Old clients send the original topic even for a redelivered
 /// message, so only the handle shows that it is in the retry topic.
@@ -76,7 +77,10 @@ pub async fn ack(
 }
 
 /// Restricts the ticket to the term in which this node is serving as leader.
-fn pin_to_serving_term(node: &Node, ticket: Ticket) -> Result<Ticket, PopError> {
+///
+/// # Errors
+/// Fails if it is not the leader of the ticket's term.
+pub(super) fn pin_to_serving_term(node: &Node, ticket: Ticket) -> Result<Ticket, PopError> {
     let serving_term = node.group.serving_term();
     let serving_term =
         serving_term.filter(|serving_term| ticket.term.is_none_or(|term| term == *serving_term));
@@ -86,7 +90,7 @@ fn pin_to_serving_term(node: &Node, ticket: Ticket) -> Result<Ticket, PopError> 
 /// Returns the final state of these messages, unless one of them is still leased. The tables are enough to
 /// decide this: they reflect every response that a leader has sent, and a lease that has ended never returns
 /// with the same handle.
-fn final_states(node: &Node, queue: &PoppedQueue, held: &[LeaseHandle]) -> Option<Vec<AckResult>> {
+pub(super) fn final_states(node: &Node, queue: &PoppedQueue, held: &[LeaseHandle]) -> Option<Vec<AckResult>> {
     let tables = node.group.tables();
     let Some(popped) = tables.popped(queue) else { return Some(vec![AckResult::NotHeld; held.len()]) };
     let is_known = !held.iter().any(|held| popped.is_leased(*held));
@@ -122,6 +126,30 @@ pub async fn change_invisible_time(
         PopOutcome::Changed(changed) => Ok(changed),
         _ => Err(PopError::Unknown("unexpected outcome type for a change of invisible time".into())),
     }
+}
+
+/// Extends leases and keeps their handles. `leases` is keyed by queue and by how long they are to last from now.
+/// Those that have ended are ignored.
+///
+/// # Errors
+/// See [`PopError`].
+pub async fn renew(
+    node: &Node,
+    ticket: Ticket,
+    leases: BTreeMap<(PoppedQueue, i64), Vec<LeaseHandle>>,
+) -> Result<(), PopError> {
+    let ticket = pin_to_serving_term(node, ticket)?;
+    let mut proposal = Proposal::default();
+    for ((queue, invisible_ms), handles) in leases {
+        if final_states(node, &queue, &handles).is_none() {
+            let renew = Renew { queue, handles, now_ms: node.now_ms() as i64, invisible_ms };
+            proposal = proposal.with_effect(propose::encode(node, &renew)?);
+        }
+    }
+    if !proposal.effects.is_empty() {
+        propose::outcomes(node, ticket, proposal).await?;
+    }
+    Ok(())
 }
 
 /// Wakes a waiting pop if the leases that just ended were blocking further messages in the queue.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::state::{LeaseRange, PoppedQueue, Tables};
+use crate::state::{LeaseHandle, LeaseRange, PopQueueState, PoppedQueue, Tables};
 
 /// The queue is pruned once it has more entries than this and more than twice as many as there are leases.
 /// Most messages are acknowledged long before they expire.
@@ -27,6 +27,15 @@ pub struct ExpiringRange {
     pub last: i64,
     /// The pop time in their handles.
     pub pop_ms: i64,
+    /// The length of their leases. A renewal changes it, and schedules a range of its own.
+    pub invisible_ms: i64,
+}
+
+impl ExpiringRange {
+    /// Iterates over the leases that this range still stands for.
+    pub fn remaining(&self, popped: &PopQueueState) -> impl Iterator<Item = LeaseHandle> {
+        popped.remaining_leases(self.first..=self.last, self.pop_ms, self.invisible_ms)
+    }
 }
 
 /// A reading of both clocks, and whether this node is applying entries as they commit.
@@ -52,19 +61,16 @@ pub struct ExpiryQueue {
 impl ExpiryQueue {
     /// Adds a lease that this node has just learned of.
     pub fn add(&mut self, leased: LeaseRange, now: ClockReading) {
-        let LeaseRange { queue, first, last, pop_ms, invisible_ms } = leased;
-        let invisible_time = Duration::from_millis(invisible_ms.max(0) as u64).min(INVISIBLE_TIME_MAX);
-        let age_ms = if now.is_caught_up { 0 } else { now.wall_ms.saturating_sub(pop_ms).max(0) };
-        let age = Duration::from_millis(age_ms as u64).min(invisible_time);
+        let LeaseRange { queue, first, last, pop_ms, invisible_ms, elapsed_ms } = leased;
+        let age_ms = if now.is_caught_up { 0 } else { now.wall_ms.saturating_sub(pop_ms) };
+        let remaining_ms = invisible_ms.saturating_sub(age_ms.max(elapsed_ms)).max(0);
+        let remaining = Duration::from_millis(remaining_ms as u64).min(INVISIBLE_TIME_MAX);
         let queue = self.queues.get(&queue).cloned().unwrap_or_else(|| {
             let queue = Arc::new(queue);
             self.queues.insert(Arc::clone(&queue));
             queue
         });
-        self.schedule(
-            ExpiringRange { queue, first, last, pop_ms },
-            now.monotonic + invisible_time.saturating_sub(age),
-        );
+        self.schedule(ExpiringRange { queue, first, last, pop_ms, invisible_ms }, now.monotonic + remaining);
     }
 
     /// Schedules a range to expire at `deadline`.
@@ -85,10 +91,7 @@ impl ExpiryQueue {
             return;
         }
         self.by_time.retain(|_, range| {
-            let popped = tables.popped(&range.queue);
-            popped.is_some_and(|popped| {
-                popped.remaining_leases(range.first, range.last, range.pop_ms).next().is_some()
-            })
+            tables.popped(&range.queue).is_some_and(|popped| range.remaining(popped).next().is_some())
         });
         self.queues.retain(|queue| Arc::strong_count(queue) > 1);
     }
@@ -100,7 +103,7 @@ mod tests {
 
     fn leased(pop_ms: i64, invisible_ms: i64) -> LeaseRange {
         let queue = PoppedQueue { group: "G".into(), topic: "T".into(), queue_id: 0 };
-        LeaseRange { queue, first: 1, last: 2, pop_ms, invisible_ms }
+        LeaseRange { queue, first: 1, last: 2, pop_ms, invisible_ms, elapsed_ms: 0 }
     }
 
     fn now(monotonic_s: u64, wall_ms: i64, is_caught_up: bool) -> ClockReading {
@@ -126,6 +129,18 @@ mod tests {
         assert_eq!(expiry_s(now(100, 53_000, false)), 107);
         assert_eq!(expiry_s(now(100, 900_000, false)), 100, "long due");
         assert_eq!(expiry_s(now(100, 3, false)), 110, "popped by a clock that was ahead");
+    }
+
+    #[test]
+    fn a_renewed_lease_expires_after_the_time_that_was_added() {
+        for (wall_ms, is_caught_up, second) in [(0, true, 110), (0, false, 110), (83_000, false, 107)] {
+            let mut queue = ExpiryQueue::default();
+            queue.add(
+                LeaseRange { elapsed_ms: 30_000, ..leased(50_000, 40_000) },
+                now(100, wall_ms, is_caught_up),
+            );
+            assert_eq!(queue.by_time.first_key_value().unwrap().0.0, Duration::from_secs(second));
+        }
     }
 
     #[test]

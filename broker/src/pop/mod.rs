@@ -8,6 +8,7 @@
 
 pub mod ack;
 pub mod check;
+mod dead_letter;
 pub mod error;
 mod expiry;
 pub mod propose;

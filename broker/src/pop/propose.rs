@@ -29,7 +29,16 @@ pub fn outcomes(
     ticket: Ticket,
     proposal: Proposal,
 ) -> impl Future<Output = Result<Vec<PopOutcome>, PopError>> {
-    let effects = proposal.effects.len();
+    leading_outcomes(node, ticket, proposal.effects.len(), proposal)
+}
+
+/// Like [`outcomes`], for a proposal in which only the first `effects` are pop effects.
+fn leading_outcomes(
+    node: &Node,
+    ticket: Ticket,
+    effects: usize,
+    proposal: Proposal,
+) -> impl Future<Output = Result<Vec<PopOutcome>, PopError>> {
     let proposed = node.group.raft.propose_in(ticket.term, ticket.stamp(proposal));
     async move {
         let timeout = Duration::from_millis(node.live().storage.sync_flush_timeout_ms);
@@ -48,7 +57,14 @@ pub fn outcomes(
 /// # Errors
 /// See [`outcomes`].
 pub async fn one<R: Record>(node: &Node, ticket: Ticket, effect: &R) -> Result<PopOutcome, PopError> {
-    let proposal = Proposal::command(encode(node, effect)?);
-    let mut outcomes = outcomes(node, ticket, proposal).await?;
+    first(node, ticket, Proposal::command(encode(node, effect)?)).await
+}
+
+/// Proposes `proposal` under `ticket`, and returns the outcome of its first effect.
+///
+/// # Errors
+/// See [`outcomes`].
+pub async fn first(node: &Node, ticket: Ticket, proposal: Proposal) -> Result<PopOutcome, PopError> {
+    let mut outcomes = leading_outcomes(node, ticket, 1, proposal).await?;
     outcomes.pop().ok_or_else(|| PopError::Unknown("no outcome".into()))
 }

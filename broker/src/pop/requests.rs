@@ -1,5 +1,6 @@
 //! Handlers for the pop requests: codes 200050 to 200055, and 200151.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use crate::node::services::pull::types::Filter;
 use crate::pop;
 use crate::pop::ack;
 use crate::pop::check::{PopParams, parse_filter};
+use crate::pop::dead_letter;
 use crate::pop::error::PopError;
 use crate::pop::response::revive_queue_id;
 use crate::request::{
@@ -142,6 +144,14 @@ pub async fn ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     Ok(ack_response(&request, &states.concat()).into())
 }
 
+/// Handles `DEAD_LETTER_POPPED` (7144), which has the header and the response of an acknowledgement.
+pub async fn dead_letter(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let held = ack::parse_receipt(&AckRequest::read(&request)?);
+    let (queue, held) = held.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
+    let state = dead_letter::dead_letter(&node, request.ticket(), queue, held).await?;
+    Ok(ack_response(&request, &[state]).into())
+}
+
 /// Builds the response to an acknowledgement from its outcome in the log.
 pub fn acked(request: &Request, values: &[Bytes]) -> Option<Command> {
     match codec::decode(values.first()?) {
@@ -181,6 +191,24 @@ fn check_queue(node: &Node, queue: &PoppedQueue) -> Result<(), Rejection> {
 /// Handles `BATCH_ACK_MESSAGE` (200151). Like RocketMQ, it ignores messages that the consumer no longer
 /// holds.
 pub async fn batch_ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let messages = read_batch(&request)?.iter().map(messages_of).collect::<Result<_, _>>()?;
+    ack::ack(&node, request.ticket(), messages).await?;
+    Ok(success(&request).into())
+}
+
+/// Handles `RENEW_LEASES` (7140). It has the body of a batch acknowledgement, in which each invisible time says
+/// how long those leases are to last from now.
+pub async fn renew(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let mut leases = BTreeMap::<_, Vec<_>>::new();
+    for batch in read_batch(&request)? {
+        let (queue, handles) = messages_of(&batch)?;
+        leases.entry((queue, batch.invisible_ms.max(0))).or_default().extend(handles);
+    }
+    ack::renew(&node, request.ticket(), leases).await?;
+    Ok(success(&request).into())
+}
+
+fn read_batch(request: &Request) -> Result<Vec<BatchAck>, RequestError> {
     if request.body.is_empty() {
         return Err(RequestError::rejected(code::NO_MESSAGE, "the batch has no body"));
     }
@@ -193,22 +221,19 @@ pub async fn batch_ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult 
         );
         return Err(RequestError::rejected(code::INVALID_PARAMETER, remark));
     }
-    let messages = header.acks.iter().map(messages_of).collect::<Option<Vec<_>>>();
-    let invalid_flag = || RequestError::rejected(code::SYSTEM_ERROR, "the retry flag must be 0, 1 or 2");
-    ack::ack(&node, request.ticket(), messages.ok_or_else(invalid_flag)?).await?;
-    Ok(success(&request).into())
+    Ok(header.acks)
 }
 
-/// Returns `None` if the retry flag is invalid.
-fn messages_of(ack: &BatchAck) -> Option<(PoppedQueue, Vec<LeaseHandle>)> {
-    let topic = match PopOrigin::from_word(&ack.retry)? {
+fn messages_of(ack: &BatchAck) -> Result<(PoppedQueue, Vec<LeaseHandle>), Rejection> {
+    let invalid_flag = || Rejection::new(code::SYSTEM_ERROR, "the retry flag must be 0, 1 or 2");
+    let topic = match PopOrigin::from_word(&ack.retry).ok_or_else(invalid_flag)? {
         PopOrigin::Topic => ack.topic.clone(),
         PopOrigin::OldRetry | PopOrigin::Retry => {
             PopOrigin::Retry.real_topic(&ack.consumer_group, &ack.topic)
         }
     };
     let queue = PoppedQueue { group: ack.consumer_group.clone(), topic, queue_id: ack.queue_id };
-    Some((queue, ack.offsets().map(|offset| LeaseHandle { offset, pop_ms: ack.pop_ms }).collect()))
+    Ok((queue, ack.offsets().map(|offset| LeaseHandle { offset, pop_ms: ack.pop_ms }).collect()))
 }
 
 /// Handles `CHANGE_MESSAGE_INVISIBLETIME` (200053).

@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use platform::watch;
 use protocol::message::{self, UnitError, UnitFields, properties};
@@ -27,7 +27,7 @@ use crate::pop::expiry::{ClockReading, ExpiringRange, ExpiryQueue};
 use crate::pop::propose;
 use crate::pull::relocated::locate;
 use crate::pull::verify::{self, QueueReadError, VerifiedEntry};
-use crate::state::{LeaseHandle, LeaseRange, Revive, retry_topic_of};
+use crate::state::{LeaseHandle, LeaseRange, PoppedQueue, Revive, retry_topic_of};
 
 /// How often to check for expired leases.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -170,7 +170,7 @@ struct RetryCopies {
 
 /// The reason why a message could not be copied.
 #[derive(Debug, thiserror::Error)]
-enum CopyError {
+pub(super) enum CopyError {
     /// The message was purged, or deleted with its topic.
     #[error("it is no longer in the log")]
     Purged,
@@ -210,8 +210,7 @@ fn copy_expired(node: &Node, expired: &ExpiringRange) -> RetryCopies {
     let held: Vec<(LeaseHandle, bool)> = {
         let tables = node.group.tables();
         let Some(popped) = tables.popped(&expired.queue) else { return RetryCopies::default() };
-        let unacked = popped.remaining_leases(expired.first, expired.last, expired.pop_ms);
-        unacked.map(|held| (held, popped.is_ordered(held.offset))).collect()
+        expired.remaining(popped).map(|held| (held, popped.is_ordered(held.offset))).collect()
     };
     let (mut batches, mut batch, mut needs_retry) = (Vec::new(), Batch::new(node, expired), false);
     for (held, is_in_order) in held {
@@ -251,6 +250,20 @@ fn copy_expired(node: &Node, expired: &ExpiringRange) -> RetryCopies {
     RetryCopies { proposals, needs_retry }
 }
 
+/// Reads a leased message, wherever it has been relocated to. Blocks on the disk.
+///
+/// # Errors
+/// See [`CopyError`].
+pub(super) fn read_leased(node: &Node, queue: &PoppedQueue, offset: i64) -> Result<Bytes, CopyError> {
+    let location = locate(&node.group, &queue.topic, queue.queue_id as u32, offset as u64)?;
+    let location = location.ok_or(CopyError::Purged)?;
+    location.read(&node.group, &mut VerifiedEntry::default()).map_err(|error| match error {
+        QueueReadError::Log(store::ReadError::Purged { .. }) => CopyError::Purged,
+        error if verify::is_lost(&node.group, &location.unit) => CopyError::Lost(error),
+        error => CopyError::Read(error),
+    })
+}
+
 /// Appends the retry copy of a message. Its `reconsume_times` goes up by one, unless the consumer gave the
 /// message back without attempting it.
 fn append_copy(
@@ -259,14 +272,7 @@ fn append_copy(
     held: LeaseHandle,
     units: &mut BytesMut,
 ) -> Result<(), CopyError> {
-    let location =
-        locate(&node.group, &expired.queue.topic, expired.queue.queue_id as u32, held.offset as u64)?;
-    let location = location.ok_or(CopyError::Purged)?;
-    let record = location.read(&node.group, &mut VerifiedEntry::default()).map_err(|error| match error {
-        QueueReadError::Log(store::ReadError::Purged { .. }) => CopyError::Purged,
-        error if verify::is_lost(&node.group, &location.unit) => CopyError::Lost(error),
-        error => CopyError::Read(error),
-    })?;
+    let record = read_leased(node, &expired.queue, held.offset)?;
     let view = message::parse(&record)?;
     let is_lease_returned = node.group.tables().is_lease_returned(&expired.queue, held);
     let mut stored = view.properties.clone().into_owned();

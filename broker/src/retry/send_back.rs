@@ -47,10 +47,7 @@ pub async fn store_retry(
             (group.clone(), vec![group])
         }
     };
-    if !perm::is_writable(node.live().identity.permission as i32) {
-        let remark = format!("the broker[{}] sending message is forbidden", node.group.name());
-        return Err(Rejection::new(code::NO_PERMISSION, remark).into());
-    }
+    check_broker_writable(node)?;
     if group.retry_queue_nums <= 0 {
         return Ok(()); // retries are disabled for this group; RocketMQ also reports success
     }
@@ -78,13 +75,8 @@ pub async fn store_retry(
     } else {
         defaults::retry_topic(&names::retry_topic(&group.name), header.unit_mode, group.retry_queue_nums)
     };
-    let writable = node.group.tables().topic(&topic.name).is_none_or(TopicConfig::is_writable);
-    if !writable {
-        let remark = format!("the topic[{}] sending message is forbidden", topic.name);
-        return Err(Rejection::new(code::NO_PERMISSION, remark).into());
-    }
-    let is_new = node.group.tables().topic(&topic.name).is_none();
-    let topics = if is_new { vec![topic] } else { Vec::new() };
+    let topics = Vec::from_iter(check_target(node, topic)?);
+    let is_new = !topics.is_empty();
     let proposal = Proposal::units(retry.unit, 1);
     let proposal = with_missing_resources(node, proposal, topics, new_groups).await;
     let proposal = proposal.map_err(SendError::NotCreated)?;
@@ -98,6 +90,50 @@ pub async fn store_retry(
     let key = format!("{}@{}", retry.origin_topic, group.name);
     node.stats.counter(stat::SNDBCK_PUT_NUMS, &key).add(1);
     Ok(())
+}
+
+/// Builds the dead letter for the stored message `record`, in one proposal with `effect`, which is its first.
+/// Also returns whether the proposal creates the dead-letter topic.
+///
+/// # Errors
+/// Fails if the letter may not be stored.
+pub async fn dead_letter_proposal(
+    node: &Node,
+    group: &str,
+    record: &Bytes,
+    effect: Vec<u8>,
+) -> Result<(Proposal, bool), SendError> {
+    check_broker_writable(node)?;
+    if node.group.is_disk_full() {
+        return Err(propose::disk_full().into());
+    }
+    let header = SendBackRequest { delay_level: -1, ..SendBackRequest::default() };
+    let letter = RetryMessage::build(node, record, &header, &GroupConfig::new(group))?;
+    let topics = Vec::from_iter(check_target(node, defaults::dead_letter_topic(group))?);
+    let is_new = !topics.is_empty();
+    let proposal = Proposal::units(letter.unit, 1).with_effect(effect);
+    let proposal = with_missing_resources(node, proposal, topics, Vec::new()).await;
+    Ok((proposal.map_err(SendError::NotCreated)?, is_new))
+}
+
+fn check_broker_writable(node: &Node) -> Result<(), Rejection> {
+    if perm::is_writable(node.live().identity.permission as i32) {
+        return Ok(());
+    }
+    let remark = format!("the broker[{}] sending message is forbidden", node.group.name());
+    Err(Rejection::new(code::NO_PERMISSION, remark))
+}
+
+/// Checks that the topic for a copy is writable, and returns it if it has yet to be created.
+fn check_target(node: &Node, topic: TopicConfig) -> Result<Option<TopicConfig>, Rejection> {
+    match node.group.tables().topic(&topic.name).map(TopicConfig::is_writable) {
+        None => Ok(Some(topic)),
+        Some(true) => Ok(None),
+        Some(false) => {
+            let remark = format!("the topic[{}] sending message is forbidden", topic.name);
+            Err(Rejection::new(code::NO_PERMISSION, remark))
+        }
+    }
 }
 
 /// Adds the creation of `topics` and `groups` to the proposal, so that a crash cannot separate them from the
@@ -172,7 +208,7 @@ impl RetryMessage {
             topic: &topic,
             queue_id,
             store_host: node.config.network.store_host,
-            reconsume_times: view.reconsume_times + 1,
+            reconsume_times: view.reconsume_times.saturating_add(1),
             prepared_transaction_offset: 0,
             ..UnitFields::copy_of(&view, &stored_properties)
         };

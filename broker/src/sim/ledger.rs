@@ -167,6 +167,19 @@ impl Ledger {
         }
     }
 
+    /// Records that a renewal sent at `requested_at` has succeeded. It proves nothing unless the lease cannot have
+    /// expired yet.
+    pub fn pop_renewed(&self, value: &str, pop_ms: i64, requested_at: Instant, invisible_ms: i64) {
+        let min_invisible = Duration::from_millis(INVISIBLE_MS as u64 - CLOCK_SKEW_MS);
+        if let Some((last_ms, start)) = self.history().popped.get_mut(value)
+            && *last_ms == pop_ms
+            && start.elapsed() < min_invisible
+        {
+            // The lease now ends as if it had been popped this late.
+            *start = requested_at + Duration::from_millis((invisible_ms - INVISIBLE_MS) as u64);
+        }
+    }
+
     /// Records a successful ack.
     pub fn pop_acknowledged(&self, value: &str) {
         self.history().pop_acked.entry(value.to_owned()).or_insert_with(Instant::now);

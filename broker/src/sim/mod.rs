@@ -202,6 +202,11 @@ mod catches {
     }
 
     #[test]
+    fn a_renewed_lease_expires_on_its_first_timer() {
+        mutant("renewed-lease-expires", with_pops(), "popped again after only");
+    }
+
+    #[test]
     fn a_checkpoint_without_pop_state() {
         mutant("checkpoint-without-pops", with_pops(), "was not popped");
     }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use platform::sim::Trace;
 use platform::{RngSource, SeededRng, watch};
 use protocol::command::pop::{
-    AckRequest, ChangeInvisibleRequest, ChangeInvisibleResponse, PopRequest, PopResponse,
+    AckRequest, BatchAck, BatchAckRequest, ChangeInvisibleRequest, ChangeInvisibleResponse, PopRequest,
+    PopResponse,
 };
 use protocol::message::{self, MessageView, properties};
 use protocol::pop::{Handle, Origin, Parts};
@@ -136,13 +137,20 @@ impl PopConsumer {
         units.map(popped).collect()
     }
 
-    /// Usually acks immediately. Sometimes it is slow, extends the invisibility time or drops the message.
+    /// Usually acks immediately. Sometimes it is slow, extends the invisibility time, renews the lease or drops
+    /// the message.
     async fn consume(&mut self, broker: usize, mut message: PoppedMessage) {
         if !*self.is_draining.borrow() {
             match self.rng.random_range(0..12) {
                 0 => return,
                 1 => sleep(Duration::from_millis(self.rng.random_range(0..2 * INVISIBLE_MS as u64))).await,
                 2 if !self.extend(broker, &mut message).await => return,
+                3 => {
+                    self.renew(broker, &message).await;
+                    if self.rng.random_bool(0.5) {
+                        return;
+                    }
+                }
                 _ => {}
             }
         }
@@ -160,6 +168,33 @@ impl PopConsumer {
             Some(code::SUCCESS) => self.ledger.pop_acknowledged(&message.value),
             Some(code::NO_MESSAGE) => {}
             _ => self.ledger.pop_ack_unknown(&message.value),
+        }
+    }
+
+    /// Extends the message's lease and keeps its handle.
+    async fn renew(&mut self, broker: usize, message: &PoppedMessage) {
+        let lease = BatchAck {
+            consumer_group: GROUP.into(),
+            topic: TOPIC.into(),
+            retry: message.handle.origin.word().into(),
+            start_offset: message.offset,
+            queue_id: message.queue_id,
+            pop_ms: message.handle.pop_ms,
+            invisible_ms: EXTENDED_INVISIBLE_MS,
+            bits: vec![1],
+            ..BatchAck::default()
+        };
+        let body = BatchAckRequest { acks: vec![lease] }.to_json("broker-a");
+        let (what, requested_at) = (format!("renew {}", message.value), Instant::now());
+        let response =
+            self.call(broker, &what, Command::request(request::RENEW_LEASES).with_body(body)).await;
+        if response.is_some_and(|response| response.code == code::SUCCESS) {
+            self.ledger.pop_renewed(
+                &message.value,
+                message.handle.pop_ms,
+                requested_at,
+                EXTENDED_INVISIBLE_MS,
+            );
         }
     }
 

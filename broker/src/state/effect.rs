@@ -8,7 +8,8 @@ use store::codec::{self, CodecError, EFFECTS_SINCE, Record};
 
 use super::{
     Ack, AdvanceLogStart, CancelDelayed, Change, ChangeLease, GiveBack, HalfEnded, HalvesChecked,
-    NumberedChange, Pop, Relocate, Revive, SendRange, SetFilters, SetPopMode, SetUser, TimersCompleted,
+    NumberedChange, Pop, Relocate, Renew, Revive, SendRange, SetFilters, SetPopMode, SetUser,
+    TimersCompleted,
 };
 
 /// A decoded effect.
@@ -34,6 +35,8 @@ pub enum Effect {
     ChangeLease(ChangeLease),
     /// Like `ChangeLease`, but does not count as a delivery attempt.
     GiveBack(GiveBack),
+    /// Extends leases and keeps their handles.
+    Renew(Renew),
     /// Redelivers popped messages whose lease expired. The copies are its units.
     Revive(Revive),
     /// Copies half messages or popped messages to the end of the log. The copies are its units.
@@ -70,6 +73,7 @@ impl Effect {
             Some(Ack::KIND) => codec::decode(record).map(Self::Ack),
             Some(ChangeLease::KIND) => codec::decode(record).map(Self::ChangeLease),
             Some(GiveBack::KIND) => codec::decode(record).map(Self::GiveBack),
+            Some(Renew::KIND) => codec::decode(record).map(Self::Renew),
             Some(Revive::KIND) => codec::decode(record).map(Self::Revive),
             Some(Relocate::KIND) => codec::decode(record).map(Self::Relocate),
             Some(SetPopMode::KIND) => codec::decode(record).map(Self::SetPopMode),

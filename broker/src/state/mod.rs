@@ -60,8 +60,8 @@ pub use half_messages::{HalfMessage, HalfSource, HalfState};
 pub use log_start::{AdvanceLogStart, LOG_START_SINCE};
 pub use pop_apply::{retry_topic_of, started_leases};
 pub use pop_effect::{
-    Ack, AckResult, ChangeLease, GiveBack, LeaseHandle, Pop, PopOutcome, PoppedQueue, QueuePop, Revive,
-    SetPopMode,
+    Ack, AckResult, ChangeLease, GiveBack, LeaseHandle, Pop, PopOutcome, PoppedQueue, QueuePop,
+    RENEWAL_SINCE, Renew, Revive, SetPopMode,
 };
 pub use pops::{LeaseRange, PopQueueState};
 pub use recent_resets::RecentResets;

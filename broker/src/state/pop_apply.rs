@@ -4,8 +4,8 @@ use platform::mutants::is_active;
 use protocol::pop::Origin;
 
 use super::pop_effect::{
-    Ack, AckResult, ChangeLease, GiveBack, LeaseHandle, Pop, PopOutcome, PoppedQueue, QueuePop, Revive,
-    SetPopMode,
+    Ack, AckResult, ChangeLease, GiveBack, LeaseHandle, Pop, PopOutcome, PoppedQueue, QueuePop, Renew,
+    Revive, SetPopMode,
 };
 use super::pops::{LEASE_BYTES, LeaseRange, PopQueueState};
 use super::section::{FIXED_BYTES, string_bytes};
@@ -87,6 +87,7 @@ impl Tables {
                 }
                 outcome
             }
+            Effect::Renew(renew) => self.apply_renew(renew),
             Effect::Revive(revive) => self.apply_revive(revive, copy_offsets),
             Effect::SetPopMode(SetPopMode { topic, group, share }) => {
                 PopOutcome::ModeSet(self.pops.set_mode(topic, group, *share))
@@ -178,6 +179,13 @@ impl Tables {
         PopOutcome::Changed(popped.map_or(Err(AckResult::NotHeld), |popped| popped.change_lease(change)))
     }
 
+    fn apply_renew(&mut self, renew: &Renew) -> PopOutcome {
+        let mut popped = self.pops.get_mut(&renew.queue);
+        let renewed =
+            |handle: &LeaseHandle| popped.as_mut()?.renew(*handle, renew.now_ms, renew.invisible_ms);
+        PopOutcome::Renewed(renew.handles.iter().map(renewed).collect())
+    }
+
     /// Ends expired leases. `copy_offsets` locates the copies in the retry queue. A copy whose original was
     /// acknowledged in the meantime is void and is never delivered.
     fn apply_revive(&mut self, revive: &Revive, copy_offsets: &[i64]) -> PopOutcome {
@@ -222,7 +230,7 @@ pub fn started_leases(effect: &Effect, outcome: &PopOutcome) -> Vec<LeaseRange> 
             let leased = |part: &QueuePop| {
                 let (first, last) = (*part.offsets.first()?, *part.offsets.last()?);
                 let (queue, invisible_ms) = (part.queue.clone(), pop.invisible_ms);
-                Some(LeaseRange { queue, first, last, pop_ms: *pop_ms, invisible_ms })
+                Some(LeaseRange { queue, first, last, pop_ms: *pop_ms, invisible_ms, elapsed_ms: 0 })
             };
             granted.filter_map(|(part, _)| leased(part)).collect()
         }
@@ -232,7 +240,22 @@ pub fn started_leases(effect: &Effect, outcome: &PopOutcome) -> Vec<LeaseRange> 
         ) => {
             let (queue, offset, invisible_ms) =
                 (change.queue.clone(), change.handle.offset, change.invisible_ms);
-            vec![LeaseRange { queue, first: offset, last: offset, pop_ms: *pop_ms, invisible_ms }]
+            vec![LeaseRange {
+                queue,
+                first: offset,
+                last: offset,
+                pop_ms: *pop_ms,
+                invisible_ms,
+                elapsed_ms: 0,
+            }]
+        }
+        (Effect::Renew(renew), PopOutcome::Renewed(lengths)) => {
+            let renewed = |(&LeaseHandle { offset, pop_ms }, length): (&LeaseHandle, &Option<i64>)| {
+                let (queue, invisible_ms) = (renew.queue.clone(), (*length)?);
+                let elapsed_ms = invisible_ms.saturating_sub(renew.invisible_ms);
+                Some(LeaseRange { queue, first: offset, last: offset, pop_ms, invisible_ms, elapsed_ms })
+            };
+            renew.handles.iter().zip(lengths).filter_map(renewed).collect()
         }
         _ => Vec::new(),
     }

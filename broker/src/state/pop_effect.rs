@@ -7,6 +7,9 @@
 use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, GIVE_BACK_SINCE, MESSAGING_SINCE, NUMBERED_SINCE, Record};
 
+/// The first feature level at which leases can be renewed.
+pub const RENEWAL_SINCE: u16 = 9;
+
 /// A queue, as consumed by one popping group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PoppedQueue {
@@ -89,6 +92,17 @@ pub struct ChangeLease {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GiveBack(pub ChangeLease);
 
+/// The effect that extends leases. Unlike [`ChangeLease`], it keeps their handles.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Renew {
+    pub queue: PoppedQueue,
+    pub handles: Vec<LeaseHandle>,
+    /// Wall-clock time at the leader.
+    pub now_ms: i64,
+    /// How long the leases last from now.
+    pub invisible_ms: i64,
+}
+
 /// The effect that ends expired leases.
 ///
 /// Each message in `copied` has a copy among the effect's units, in the same order. Those in `uncopied` are
@@ -130,6 +144,9 @@ pub enum PopOutcome {
     Revived(u32),
     /// The result of a [`SetPopMode`]: whether the mode changed.
     ModeSet(bool),
+    /// The result of a [`Renew`], per message: the lease's new length, counted from its pop time, or `None` if it
+    /// had ended.
+    Renewed(Vec<Option<i64>>),
 }
 
 /// The result of presenting a receipt handle.
@@ -185,6 +202,13 @@ impl Record for GiveBack {
     const BYTES_MAX: usize = 1 << 16;
 }
 
+impl Record for Renew {
+    const KIND: u16 = 0x0339;
+    const NAME: &'static str = "pop-renew";
+    const SINCE: u16 = RENEWAL_SINCE;
+    const BYTES_MAX: usize = 1 << 20;
+}
+
 records! {
     Ack, 0x0331, "pop-ack", 1 << 20;
     ChangeLease, 0x0332, "pop-change", 1 << 16;
@@ -219,6 +243,10 @@ mod tests {
         let change = ChangeLease { queue: queue.clone(), handle, now_ms: 2, invisible_ms: 10_000 };
         golden(std::slice::from_ref(&change), &[]);
         golden(&[GiveBack(change)], &[]);
+        golden(
+            &[Renew { queue: queue.clone(), handles: vec![handle], now_ms: 2, invisible_ms: 60_000 }],
+            &[],
+        );
         golden(&[Revive { queue, copied: vec![handle], uncopied: vec![handle], now_ms: 3 }], &[]);
         golden(&[SetPopMode { topic: "T".into(), group: "CG".into(), share: Some(2) }], &[]);
         let outcomes = [

@@ -3,6 +3,7 @@
 //! A popping group's position in a queue is its ordinary consumer offset.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use platform::mutants::is_active;
 use serde::{Deserialize, Serialize};
@@ -75,7 +76,10 @@ pub struct LeaseRange {
     /// Offset of the last message, inclusive.
     pub last: i64,
     pub pop_ms: i64,
+    /// The length of the leases, counted from `pop_ms`.
     pub invisible_ms: i64,
+    /// How much of that is known to have passed. Only a renewed lease has any.
+    pub elapsed_ms: i64,
 }
 
 impl Record for PopTable {
@@ -248,10 +252,26 @@ impl PopQueueState {
         if is_acked { AckResult::AlreadyAcked } else { AckResult::NotHeld }
     }
 
-    /// Iterates over the leases in `first..=last` that still have the pop time `pop_ms`.
-    pub fn remaining_leases(&self, first: i64, last: i64, pop_ms: i64) -> impl Iterator<Item = LeaseHandle> {
-        let leases =
-            self.leases.range(first..=last.max(first)).filter(move |(_, lease)| lease.pop_ms == pop_ms);
+    /// Returns whether the lease of `handle` has ended. Unlike `!is_leased`, this is false on a node that has yet
+    /// to apply the pop.
+    pub fn has_ended(&self, handle: LeaseHandle) -> bool {
+        handle.offset < self.end && handle.pop_ms <= self.last_ms && !self.is_leased(handle)
+    }
+
+    /// Iterates over the leases among `offsets` that still have these times, and so were neither changed nor
+    /// renewed.
+    pub fn remaining_leases(
+        &self,
+        offsets: RangeInclusive<i64>,
+        pop_ms: i64,
+        invisible_ms: i64,
+    ) -> impl Iterator<Item = LeaseHandle> {
+        let (first, last) = offsets.into_inner();
+        let times = Lease { pop_ms, invisible_ms };
+        let is_unchanged = move |lease: &Lease| {
+            *lease == times || is_active("renewed-lease-expires") && lease.pop_ms == pop_ms
+        };
+        let leases = self.leases.range(first..=last.max(first)).filter(move |(_, lease)| is_unchanged(lease));
         leases.map(|(offset, lease)| LeaseHandle { offset: *offset, pop_ms: lease.pop_ms })
     }
 
@@ -268,7 +288,14 @@ impl PopQueueState {
                 last = offset;
             }
             let Lease { pop_ms, invisible_ms } = *lease;
-            Some(LeaseRange { queue: queue.clone(), first: *first, last: *last, pop_ms, invisible_ms })
+            Some(LeaseRange {
+                queue: queue.clone(),
+                first: *first,
+                last: *last,
+                pop_ms,
+                invisible_ms,
+                elapsed_ms: 0,
+            })
         })
     }
 
@@ -363,7 +390,7 @@ impl PopQueueState {
         AckResult::Acked
     }
 
-    /// Renews a lease and returns the pop time of the new handle.
+    /// Restarts a lease and returns the pop time of the new handle.
     ///
     /// # Errors
     /// Returns the message's status if the handle is stale.
@@ -376,6 +403,16 @@ impl PopQueueState {
         self.leases.insert(change.handle.offset, lease);
         self.last_ms = self.last_ms.max(pop_ms);
         Ok(pop_ms)
+    }
+
+    /// Extends a lease to `invisible_ms` after `now_ms`, and returns its new length unless it has ended. The length
+    /// always grows, whatever the leader's clock says, because that is what invalidates the lease's earlier timer.
+    pub(super) fn renew(&mut self, handle: LeaseHandle, now_ms: i64, invisible_ms: i64) -> Option<i64> {
+        let lease = self.leases.get_mut(&handle.offset).filter(|lease| lease.pop_ms == handle.pop_ms)?;
+        let elapsed_ms = now_ms.saturating_sub(lease.pop_ms).max(0);
+        lease.invisible_ms =
+            elapsed_ms.saturating_add(invisible_ms).max(lease.invisible_ms.saturating_add(1));
+        Some(lease.invisible_ms)
     }
 
     /// Takes back one attempt of an ordered message.

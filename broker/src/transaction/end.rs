@@ -16,7 +16,7 @@ use super::record::{self, TooManyReads};
 use crate::access;
 use crate::delay;
 use crate::node::Node;
-use crate::node::services::half_claims::ClaimError;
+use crate::node::services::term_claims::ClaimError;
 use crate::request::{Rejection, Request};
 use crate::state::{Action, HalfEnded, HalfState, TransactionEnd};
 use crate::stats::{MessageType, name as stat};

@@ -6,7 +6,7 @@
 //! message is never delivered twice.
 //!
 //! Each decision is made from the applied state and proposed in the same term, and at most one is in flight
-//! per half message (`HalfClaims`). An effect that finds its row already closed therefore means that the
+//! per half message (`TermClaims`). An effect that finds its row already closed therefore means that the
 //! log is corrupt, and it halts the node.
 
 mod check_back;

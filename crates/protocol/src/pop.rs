@@ -218,6 +218,12 @@ impl Parts {
         }
         parts
     }
+
+    /// Returns how many times a message was popped before, according to `orderCountInfo`.
+    pub fn order_count(order_counts: &str, origin: Origin, queue_id: i32, offset: i64) -> u32 {
+        let key = format!("{} qo{queue_id}%{offset} ", origin.word());
+        order_counts.split(';').find_map(|item| item.strip_prefix(&key)?.parse().ok()).unwrap_or(0)
+    }
 }
 
 #[cfg(test)]
@@ -252,6 +258,8 @@ mod tests {
         assert_eq!(parts.start_offsets(), "0 3 120;2 0 7");
         assert_eq!(parts.offsets(), "0 3 120,121,125;2 0 7");
         assert_eq!(parts.order_counts(), "0 qo3%120 1;0 3 0;2 qo0%7 2;2 0 2");
+        let count = |offset| Parts::order_count(&parts.order_counts(), Origin::Topic, 3, offset);
+        assert_eq!([120, 121, 12].map(count), [1, 0, 0]);
         let read = Parts::read(&parts.start_offsets(), &parts.offsets());
         assert_eq!(read.0[&(Origin::Topic, 3)], part(120, &[120, 121, 125], &[]));
         assert_eq!(Parts::read("", "x y"), Parts::default());

@@ -5,12 +5,13 @@
 //! Keeping the state below the node is what lets it be a plain field without an import cycle.
 
 pub mod access;
-pub mod half_claims;
 pub mod lag_cache;
 pub mod pop;
 pub mod pull;
 pub mod recent_removals;
+pub mod route_cache;
 pub mod send;
+pub mod term_claims;
 pub mod timer;
 
 use std::sync::Arc;
@@ -20,23 +21,25 @@ use parking_lot::Mutex;
 use store::CommitlogOffset;
 
 use self::access::denial_log::DenialLog;
-use self::half_claims::HalfClaims;
 use self::lag_cache::LagCache;
 use self::pop::claims::QueueClaims;
 use self::pop::waiters::PopWaiters;
 use self::pull::throttle::Throttle;
 use self::pull::types::HeldPulls;
 use self::recent_removals::RecentRemovals;
+use self::route_cache::RouteCache;
 use self::send::in_flight::InFlightKeys;
 use self::send::sequencer::Sequencer;
+use self::term_claims::TermClaims;
 use self::timer::state::TimerState;
 use crate::node::deleted_unread::DeletedUnread;
+use crate::node::grpc_addresses::GrpcAddresses;
 use crate::node::peer_status::PeerStatus;
 use crate::node::routes::Routes;
 use crate::node::second_name::SecondName;
 use crate::node::write_rate::WriteRate;
 use crate::state::lock_clock::LockClock;
-use crate::state::{AppliedChanges, RecentResets, SessionJournal};
+use crate::state::{AppliedChanges, PoppedQueue, RecentResets, SessionJournal};
 
 /// Per-feature state, built in `open.rs`. None of it outlives the process.
 pub struct Services {
@@ -65,11 +68,17 @@ pub struct Services {
     /// Claims and clock offsets for timer messages.
     pub timers: TimerState,
     /// The half messages that this leader is ending.
-    pub half_claims: HalfClaims,
+    pub half_claims: TermClaims<i64>,
+    /// The popped messages that are being moved to a dead-letter topic, by queue and queue offset.
+    pub dead_letter_claims: TermClaims<(PoppedQueue, i64)>,
     /// Topic and group attributes that were just removed.
     pub recent_removals: RecentRemovals,
     /// Which nodes clients may still have in their routes.
     pub routes: Routes,
+    /// The gRPC address of each member.
+    pub grpc_addresses: GrpcAddresses,
+    /// The name servers' routes, for gRPC clients.
+    pub route_cache: RouteCache,
     /// This node's lease on the group's second name.
     pub second_name: SecondName,
     /// What the other nodes last reported.

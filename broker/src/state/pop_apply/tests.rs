@@ -105,6 +105,33 @@ fn message_has_one_lease_at_a_time() {
 }
 
 #[test]
+fn renewal_keeps_the_handle_and_replaces_the_timer() {
+    for is_order in [false, true] {
+        let mut tables = tables();
+        pop_as(&mut tables, 0..2, is_order, None, NOW);
+        let [first, second, unknown] = [0, 1, 2].map(|offset| LeaseHandle { offset, pop_ms: NOW });
+        let mut renew = |now_ms| {
+            let effect = Effect::Renew(Renew {
+                queue: queue(),
+                handles: vec![first, unknown],
+                now_ms,
+                invisible_ms: 60_000,
+            });
+            let outcome = tables.apply_pop_effect(&effect, &[]).unwrap();
+            let timers = started_leases(&effect, &outcome);
+            timers.iter().map(|timer| (timer.first, timer.invisible_ms, timer.elapsed_ms)).collect::<Vec<_>>()
+        };
+        assert_eq!(renew(NOW + 30_000), [(0, 90_000, 30_000)]);
+        assert_eq!(renew(NOW - 5), [(0, 90_001, 30_001)], "the next leader's clock is behind");
+        let popped = tables.popped(&queue()).unwrap();
+        assert_eq!(popped.remaining_leases(0..=1, NOW, 60_000).collect::<Vec<_>>(), [second]);
+        assert_eq!(ack(&mut tables, 0, NOW), AckResult::Acked);
+        let popped = tables.popped(&queue()).unwrap();
+        assert_eq!([first, second, unknown].map(|handle| popped.has_ended(handle)), [true, false, false]);
+    }
+}
+
+#[test]
 fn ack_fails_after_the_lease_expires() {
     let mut tables = tables();
     let pop_ms = pop(&mut tables, 0..3);

@@ -129,6 +129,13 @@ pub struct Message {
     pub body: Bytes,
 }
 
+impl Message {
+    /// The size of the encoded message.
+    pub fn wire_bytes(&self) -> usize {
+        prost::Message::encoded_len(self)
+    }
+}
+
 /// The properties of a message that RocketMQ defines.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SystemProperties {

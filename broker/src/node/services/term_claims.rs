@@ -1,18 +1,18 @@
-//! Claims on half messages, which ensure that at most one commit or rollback is in flight for each.
+//! Claims that ensure that a subject, such as a half message, has at most one proposal in flight.
 
 use std::collections::BTreeMap;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
-/// The half messages that this node is ending in its current term, until the tables show the result.
+/// The subjects that this node is deciding on in its current term, until the tables show the result.
 #[derive(Default)]
-pub struct HalfClaims(Mutex<ClaimTable>);
+pub struct TermClaims<K>(Mutex<ClaimTable<K>>);
 
 #[derive(Default)]
-struct ClaimTable {
+struct ClaimTable<K> {
     term: u64,
-    halves: BTreeMap<i64, ClaimState>,
+    subjects: BTreeMap<K, ClaimState>,
 }
 
 enum ClaimState {
@@ -22,7 +22,7 @@ enum ClaimState {
     Unresolved,
 }
 
-/// The reason why a half message could not be claimed.
+/// The reason why a subject could not be claimed.
 #[derive(Debug)]
 pub enum ClaimError {
     /// Another task holds the claim. The receiver completes when it is released.
@@ -33,37 +33,37 @@ pub enum ClaimError {
     StaleTerm,
 }
 
-/// The exclusive right to end one half message. If it is dropped between [`HalfClaim::mark_proposed`] and
-/// [`HalfClaim::mark_settled`], the message stays claimed for the rest of the term.
-pub struct HalfClaim<'c> {
-    claims: &'c HalfClaims,
+/// The exclusive right to decide on one subject. If it is dropped between [`TermClaim::mark_proposed`] and
+/// [`TermClaim::mark_settled`], the subject stays claimed for the rest of the term.
+pub struct TermClaim<'c, K: Ord + Clone> {
+    claims: &'c TermClaims<K>,
     term: u64,
-    half: i64,
+    subject: K,
     is_in_flight: bool,
 }
 
-impl HalfClaims {
-    fn table(&self) -> MutexGuard<'_, ClaimTable> {
+impl<K: Ord + Clone> TermClaims<K> {
+    fn table(&self) -> MutexGuard<'_, ClaimTable<K>> {
         self.0.lock()
     }
 
-    /// Claims `half` in `term`. Claims from earlier terms are dropped, because their proposals are either
+    /// Claims `subject` in `term`. Claims from earlier terms are dropped, because their proposals are either
     /// applied by now or will never commit.
     ///
     /// # Errors
     /// See [`ClaimError`].
-    pub fn claim(&self, term: u64, half: i64) -> Result<HalfClaim<'_>, ClaimError> {
+    pub fn claim(&self, term: u64, subject: K) -> Result<TermClaim<'_, K>, ClaimError> {
         let mut table = self.table();
         if term < table.term {
             return Err(ClaimError::StaleTerm);
         }
         if term > table.term {
-            *table = ClaimTable { term, halves: BTreeMap::new() };
+            *table = ClaimTable { term, subjects: BTreeMap::new() };
         }
-        match table.halves.get_mut(&half) {
+        match table.subjects.get_mut(&subject) {
             None => {
-                table.halves.insert(half, ClaimState::InFlight(Vec::new()));
-                Ok(HalfClaim { claims: self, term, half, is_in_flight: false })
+                table.subjects.insert(subject.clone(), ClaimState::InFlight(Vec::new()));
+                Ok(TermClaim { claims: self, term, subject, is_in_flight: false })
             }
             Some(ClaimState::Unresolved) => Err(ClaimError::Unresolved),
             Some(ClaimState::InFlight(waiters)) => {
@@ -75,7 +75,7 @@ impl HalfClaims {
     }
 }
 
-impl HalfClaim<'_> {
+impl<K: Ord + Clone> TermClaim<'_, K> {
     /// Records that a proposal is in flight.
     pub fn mark_proposed(&mut self) {
         self.is_in_flight = true;
@@ -87,7 +87,7 @@ impl HalfClaim<'_> {
     }
 }
 
-impl Drop for HalfClaim<'_> {
+impl<K: Ord + Clone> Drop for TermClaim<'_, K> {
     fn drop(&mut self) {
         let mut table = self.claims.table();
         if table.term != self.term {
@@ -95,9 +95,9 @@ impl Drop for HalfClaim<'_> {
         }
         // Replacing the entry drops its senders, which wakes the waiters.
         if self.is_in_flight {
-            table.halves.insert(self.half, ClaimState::Unresolved);
+            table.subjects.insert(self.subject.clone(), ClaimState::Unresolved);
         } else {
-            table.halves.remove(&self.half);
+            table.subjects.remove(&self.subject);
         }
     }
 }
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_second_claim_waits_for_the_first() {
-        let claims = HalfClaims::default();
+        let claims = TermClaims::default();
         let first = claims.claim(3, 7).unwrap();
         assert!(claims.claim(3, 8).is_ok(), "another one");
         let Err(ClaimError::Busy(mut released)) = claims.claim(3, 7) else { panic!("claimed twice") };
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn an_unknown_outcome_blocks_claims_until_the_next_term() {
-        let claims = HalfClaims::default();
+        let claims = TermClaims::default();
         let mut lost = claims.claim(3, 7).unwrap();
         lost.mark_proposed();
         drop(lost);
@@ -136,7 +136,7 @@ mod tests {
     /// Dropping a claim from an old term does not affect the new term's claim.
     #[test]
     fn dropping_a_stale_claim_releases_nothing() {
-        let claims = HalfClaims::default();
+        let claims = TermClaims::default();
         let old = claims.claim(3, 7).unwrap();
         let _new = claims.claim(4, 7).unwrap();
         drop(old);

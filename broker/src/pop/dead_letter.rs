@@ -1,0 +1,74 @@
+//! Moves a leased message to its group's dead-letter topic.
+//!
+//! One log entry stores the dead letter and acknowledges the message, so a failover can neither lose the letter nor
+//! store it twice. If the lease expires while that entry is in flight, the message is redelivered as well.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::node::Node;
+use crate::node::services::term_claims::ClaimError;
+use crate::node::submit::Ticket;
+use crate::pop::ack::{final_states, pin_to_serving_term, wake_if_unblocked};
+use crate::pop::error::PopError;
+use crate::pop::propose;
+use crate::pop::revive::read_leased;
+use crate::request::RequestError;
+use crate::retry::send_back::dead_letter_proposal;
+use crate::state::{Ack, AckResult, LeaseHandle, PopOutcome, PoppedQueue};
+use crate::topics::create;
+
+/// Stores the dead letter if `held` is a current lease. Returns the result of the acknowledgement.
+///
+/// # Errors
+/// Fails if the message cannot be read, or the letter cannot be stored.
+pub async fn dead_letter(
+    node: &Arc<Node>,
+    ticket: Ticket,
+    queue: PoppedQueue,
+    held: LeaseHandle,
+) -> Result<AckResult, RequestError> {
+    let ticket = pin_to_serving_term(node, ticket)?;
+    let term = ticket.term.ok_or(RequestError::NotLeader)?;
+    let mut claim = loop {
+        match node.services.dead_letter_claims.claim(term, (queue.clone(), held.offset)) {
+            Ok(claim) => break claim,
+            Err(ClaimError::Busy(released)) => drop(released.await),
+            Err(ClaimError::StaleTerm) => return Err(RequestError::NotLeader),
+            // The earlier entry may have been committed since.
+            Err(ClaimError::Unresolved) => {
+                return final_states(node, &queue, &[held])
+                    .map(|states| states[0])
+                    .ok_or(RequestError::NotLeader);
+            }
+        }
+    };
+    // Read the state after claiming, so that it includes any earlier request.
+    if let Some(states) = final_states(node, &queue, &[held]) {
+        return Ok(states[0]);
+    }
+    let record = read(node, queue.clone(), held.offset).await?;
+    let ack = Ack { queue, handles: vec![held], now_ms: node.now_ms() as i64 };
+    let (proposal, is_new_topic) =
+        dead_letter_proposal(node, &ack.queue.group, &record, propose::encode(node, &ack)?).await?;
+    claim.mark_proposed();
+    let outcome = propose::first(node, ticket, proposal).await;
+    if !matches!(outcome, Err(PopError::Unknown(_))) {
+        claim.mark_settled();
+    }
+    let PopOutcome::Acked(states) = outcome? else {
+        return Err(RequestError::Unknown("unexpected outcome type for a dead letter".into()));
+    };
+    wake_if_unblocked(node, &ack.queue);
+    if is_new_topic {
+        create::publish_routes(node).await;
+    }
+    Ok(states.first().copied().unwrap_or(AckResult::NotHeld))
+}
+
+async fn read(node: &Arc<Node>, queue: PoppedQueue, offset: i64) -> Result<Bytes, PopError> {
+    let reader = Arc::clone(node);
+    let record = node.lookups.run(move || read_leased(&reader, &queue, offset)).await;
+    record.ok_or(PopError::TooManyReads)?.map_err(|error| PopError::Read(error.to_string()))
+}
