@@ -1,0 +1,124 @@
+//! Converts a stored message to the form in which a gRPC client receives it.
+
+use bytes::Bytes;
+use grpc::messages::{
+    DeadLetterQueue, Encoding, Message, MessageType, Resource, SystemProperties, Timestamp,
+};
+use protocol::command::dead_letter::original_topic;
+use protocol::message::{self, DecompressError, MessageView, UnitError, id, properties, sys_flag};
+use protocol::{Language, names};
+
+use super::reserved::is_reserved;
+
+/// The limit on a body that the broker decompresses for a client.
+const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
+/// The first byte of a zlib stream with the default window, which is what the SDKs look for.
+const ZLIB_MAGIC: &[u8] = &[0x78];
+
+/// The reason why a client cannot be given a message.
+#[derive(Debug, thiserror::Error)]
+pub enum ConvertError {
+    #[error(transparent)]
+    Unit(#[from] UnitError),
+    #[error("failed to decompress the body: {0}")]
+    Body(#[from] DecompressError),
+}
+
+/// Converts `unit` for a client in `language` that knows it as a message of `topic`. The result has no receipt
+/// handle.
+///
+/// # Errors
+/// Fails if the unit is malformed, or if its body has to be decompressed and is corrupt or too large.
+pub fn message(unit: &Bytes, topic: &str, language: Language) -> Result<Message, ConvertError> {
+    let view = message::parse(unit)?;
+    let (body, encoding) = body(unit, &view, language)?;
+    let user_properties = properties::parse(&view.properties).filter(|(name, _)| !is_reserved(name));
+    let system_properties = SystemProperties {
+        body_digest: Some(grpc::digest::md5(&body)),
+        body_encoding: encoding.into(),
+        ..system_properties(&view, topic)
+    };
+    Ok(Message {
+        topic: Some(Resource::named(topic)),
+        user_properties: user_properties.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        system_properties: Some(system_properties),
+        body,
+    })
+}
+
+/// Returns the body in a form that the client can decode. The protocol has only `GZIP`, while remoting producers
+/// use zlib, LZ4 or zstd. Of these, every release of the Java and Go SDKs recognizes zlib.
+fn body(
+    unit: &Bytes,
+    view: &MessageView<'_>,
+    language: Language,
+) -> Result<(Bytes, Encoding), DecompressError> {
+    if view.sys_flag & sys_flag::COMPRESSED == 0 {
+        return Ok((unit.slice_ref(view.body), Encoding::Identity));
+    }
+    if matches!(language, Language::Java | Language::Go) && view.body.starts_with(ZLIB_MAGIC) {
+        return Ok((unit.slice_ref(view.body), Encoding::Gzip));
+    }
+    let body = message::decompress(view.body, view.sys_flag, DECOMPRESSED_BYTES_MAX)?;
+    Ok((body.into_owned().into(), Encoding::Identity))
+}
+
+fn system_properties(view: &MessageView<'_>, topic: &str) -> SystemProperties {
+    let text = |name| view.property(name).map(str::to_owned);
+    let time_ms = |name| view.property(name)?.parse::<i64>().ok();
+    let keys = view.property(properties::KEYS).unwrap_or_default().split(properties::KEY_SEPARATOR);
+    let message_id = text(properties::UNIQ_KEY).or_else(|| text(properties::ORIGIN_MESSAGE_ID));
+    let message_id =
+        message_id.unwrap_or_else(|| id::offset_message_id(view.store_host, view.physical_offset));
+    let due_ms = time_ms(properties::TIMER_DELIVER_MS).or_else(|| time_ms(properties::TIMER_OUT_MS));
+    SystemProperties {
+        tag: text(properties::TAGS),
+        keys: keys.filter(|key| !key.is_empty()).map(str::to_owned).collect(),
+        message_type: message_type(view, due_ms).into(),
+        born_timestamp: Some(timestamp(view.born_timestamp_ms)),
+        born_host: text(properties::BORN_HOST).unwrap_or_else(|| view.born_host.to_string()),
+        store_timestamp: Some(timestamp(view.store_timestamp_ms)),
+        store_host: view.store_host.to_string(),
+        delivery_timestamp: due_ms.map(timestamp),
+        queue_id: view.queue_id,
+        queue_offset: Some(view.queue_offset),
+        delivery_attempt: Some(view.reconsume_times.max(0).saturating_add(1)),
+        message_group: text(properties::SHARDING_KEY),
+        trace_context: text(properties::TRACE_CONTEXT),
+        dead_letter_queue: dead_letter_origin(view, topic, &message_id),
+        priority: view.property(properties::PRIORITY).and_then(|priority| priority.parse().ok()),
+        message_id,
+        ..SystemProperties::default()
+    }
+}
+
+/// Producers choose some of these times, and the SDKs throw on one outside the range of protobuf's type.
+fn timestamp(ms: i64) -> Timestamp {
+    const END_OF_9999_MS: i64 = 253_402_300_799_999;
+    Timestamp::from_ms(ms.clamp(0, END_OF_9999_MS))
+}
+
+fn message_type(view: &MessageView<'_>, due_ms: Option<i64>) -> MessageType {
+    let is_transactional = view.property(properties::TRANSACTION_PREPARED) == Some("true")
+        || sys_flag::transaction(view.sys_flag) != sys_flag::TRANSACTION_NONE;
+    if is_transactional {
+        MessageType::Transaction
+    } else if due_ms.is_some()
+        || view.property(properties::DELAY_TIME_LEVEL).is_some_and(|level| level != "0")
+    {
+        MessageType::Delay
+    } else if view.property(properties::SHARDING_KEY).is_some() {
+        MessageType::Fifo
+    } else if view.property(properties::PRIORITY).is_some() {
+        MessageType::Priority
+    } else {
+        MessageType::Normal
+    }
+}
+
+fn dead_letter_origin(view: &MessageView<'_>, topic: &str, message_id: &str) -> Option<DeadLetterQueue> {
+    let retried = || names::group_of_dlq_topic(topic).and(view.property(properties::RETRY_TOPIC));
+    let origin = view.property(properties::DLQ_ORIGIN_TOPIC).or_else(retried)?;
+    let message_id = view.property(properties::DLQ_ORIGIN_MESSAGE_ID).unwrap_or(message_id);
+    Some(DeadLetterQueue { topic: original_topic(origin).to_owned(), message_id: message_id.to_owned() })
+}

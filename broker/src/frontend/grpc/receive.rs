@@ -1,0 +1,312 @@
+//! `ReceiveMessage`: a long poll, made of pops that wait for a second at most.
+//!
+//! A forwarded pop cannot wait any longer, and short pops let a poll notice that its client has left or that its
+//! node is draining. They run in a task of their own, so that whatever a canceled call leases is given back.
+
+use std::iter;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use grpc::Delivery;
+use grpc::messages::{Code, ReceiveMessageRequest, Status, Timestamp};
+use protocol::command::pop::{NotificationRequest, PopRequest, PopResponse};
+use protocol::message::{self, MessageView, properties};
+use protocol::pop::{Handle, MESSAGES_MAX, Origin, Parts};
+use protocol::subscription::SubscriptionData;
+use protocol::{Command, RequestCode, ResponseCode as code};
+use rand::Rng;
+use remoting::Reply;
+use tokio::sync::oneshot;
+use tracing::debug;
+
+use super::caller::Caller;
+use super::leased::{Leased, LeasedMessage};
+use super::receipt::{Consumer, Receipt, check_invisible_time};
+use super::renewal::{self, Renewals};
+use super::{names, settings, status};
+use crate::request::is_unknown_outcome;
+
+/// The shortest invisible time that a simple consumer may ask for, as in RocketMQ's proxy.
+const INVISIBLE_MS_MIN: i64 = 10_000;
+/// The poll time of a client that sends neither a poll time nor a deadline.
+const POLL_DEFAULT: Duration = Duration::from_secs(20);
+const POLL_MAX: Duration = Duration::from_secs(60);
+const POP_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The shortest time between the starts of two pops that find nothing.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The same, while the topic does not exist or the leader refuses.
+const BACKOFF_INTERVAL: Duration = Duration::from_millis(200);
+/// How much of the client's deadline is left for the response to travel.
+const DEADLINE_RESERVE: Duration = Duration::from_millis(250);
+/// How long after the poll time the last pop may take. It is also what the SDKs add to get their deadline.
+const OVERRUN_MAX: Duration = Duration::from_secs(3);
+/// A group that is unavailable for less than this is probably electing a leader, and looks like an empty poll.
+const ELECTION_MAX: Duration = Duration::from_secs(5);
+/// A new group starts at the end of a queue, unless nothing has been purged from it.
+const INIT_MODE_MAX: i32 = 1;
+
+/// Leases messages, and waits for the poll time if there are none.
+///
+/// # Errors
+/// Returns `MESSAGE_NOT_FOUND` if there are still none. Also fails if the request is invalid or not permitted.
+pub async fn receive(
+    caller: Caller,
+    renewals: Renewals,
+    request: ReceiveMessageRequest,
+) -> Result<Delivery, Status> {
+    let (poll_time, time_limit) = poll_times(&request, caller.metadata.timeout);
+    let poll = Poll::new(&caller, renewals, request, poll_time)?;
+    let (sender, receiver) = oneshot::channel();
+    platform::spawn(async move {
+        let result = poll.run(|| sender.is_closed()).await;
+        let _ = sender.send(result);
+    });
+    let result = tokio::time::timeout(time_limit, receiver).await;
+    let leased = result.ok().and_then(Result::ok).ok_or_else(no_message)??;
+    Ok(Delivery { messages: Box::new(leased), timestamp: Timestamp::from_ms(caller.node.now_ms() as i64) })
+}
+
+/// Returns how long to poll, and when to respond at the latest. `timeout` is the client's deadline.
+fn poll_times(request: &ReceiveMessageRequest, timeout: Option<Duration>) -> (Duration, Duration) {
+    let requested =
+        request.long_polling_timeout.map(|time| Duration::from_millis(time.as_ms().max(0) as u64));
+    let implied = timeout.map(|timeout| timeout.saturating_sub(OVERRUN_MAX).max(POP_WAIT_MAX));
+    let poll_time = requested.or(implied).unwrap_or(POLL_DEFAULT).min(POLL_MAX);
+    let less_reserve = |time: Duration| time.saturating_sub(DEADLINE_RESERVE.min(time / 4));
+    let time_limit = timeout.map_or(Duration::MAX, less_reserve).min(poll_time + OVERRUN_MAX);
+    (poll_time.min(less_reserve(time_limit)), time_limit)
+}
+
+fn no_message() -> Status {
+    Status::new(Code::MessageNotFound, "no new message")
+}
+
+/// One call's poll.
+struct Poll {
+    consumer: Consumer,
+    /// The fields that are the same for every pop.
+    pop: PopRequest,
+    subscription: SubscriptionData,
+    /// Present for a push consumer.
+    renewals: Option<Renewals>,
+    /// Monotonic time at which the poll ends.
+    deadline: Duration,
+}
+
+/// The result of one request to the leader.
+enum Round {
+    Found(Vec<LeasedMessage>),
+    Empty,
+    /// The group has been created or confirmed, and this node is about to know its settings.
+    GroupPending,
+    /// The first message will create the topic.
+    TopicPending,
+    /// There is no leader, or this node is behind.
+    Unavailable(Status),
+    /// The leader is overloaded, or the group holds too many leases.
+    Refused(Status),
+}
+
+/// What the replicated group says about its consumers.
+#[derive(Clone, Copy)]
+struct GroupRules {
+    is_fifo: bool,
+    attempts_max: i32,
+}
+
+impl Poll {
+    fn new(
+        caller: &Caller,
+        renewals: Renewals,
+        request: ReceiveMessageRequest,
+        poll_time: Duration,
+    ) -> Result<Self, Status> {
+        let topic = names::topic(request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref()))?;
+        let consumer = Consumer::new(caller, names::group(request.group.as_ref())?, topic);
+        let invisible_ms = if request.auto_renew {
+            renewal::first_lease(&caller.node).as_millis() as i64
+        } else {
+            check_invisible_time(request.invisible_duration, INVISIBLE_MS_MIN)?
+        };
+        let subscription = settings::subscription_data(topic, request.filter_expression.as_ref())?;
+        // With an attempt id, an ordered pop that is repeated after a failover gets the same messages.
+        let attempt_id = request.attempt_id.filter(|id| !id.is_empty());
+        let attempt_id =
+            attempt_id.unwrap_or_else(|| format!("{:032x}", caller.node.rng.lock().random::<u128>()));
+        let pop = PopRequest {
+            consumer_group: consumer.group.clone(),
+            topic: consumer.topic.clone(),
+            queue_id: -1,
+            max_msg_nums: request.batch_size.clamp(1, MESSAGES_MAX),
+            invisible_ms,
+            init_mode: INIT_MODE_MAX,
+            expression_type: Some(subscription.expression_type.clone()),
+            expression: subscription.sub_string.clone(),
+            attempt_id: Some(attempt_id),
+            ..PopRequest::default()
+        };
+        let renewals = request.auto_renew.then_some(renewals);
+        Ok(Self { consumer, pop, subscription, renewals, deadline: caller.node.monotonic() + poll_time })
+    }
+
+    async fn run(self, is_canceled: impl Fn() -> bool) -> Result<Leased, Status> {
+        let caller = &self.consumer.caller;
+        let node = &caller.node;
+        let mut available_at = node.monotonic();
+        loop {
+            let started_at = node.monotonic();
+            let round = self.round().await?;
+            let now = node.monotonic();
+            if !matches!(round, Round::Unavailable(_)) {
+                available_at = now;
+            }
+            let is_over = now >= self.deadline && !matches!(round, Round::GroupPending);
+            let (interval, status) = match round {
+                Round::Found(messages) if messages.is_empty() => (Duration::ZERO, no_message()),
+                Round::Found(messages) => return Ok(Leased::new(self.consumer, messages, self.renewals)),
+                Round::Unavailable(status) if now >= available_at + ELECTION_MAX => (RETRY_INTERVAL, status),
+                Round::Empty | Round::GroupPending | Round::Unavailable(_) => (RETRY_INTERVAL, no_message()),
+                Round::TopicPending => (BACKOFF_INTERVAL, no_message()),
+                Round::Refused(status) => (BACKOFF_INTERVAL, status),
+            };
+            if is_over {
+                return Err(status);
+            }
+            let pause = (started_at + interval).saturating_sub(now);
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
+            if is_canceled() || caller.is_leaving() || !caller.connection.connection().is_open() {
+                return Err(no_message());
+            }
+        }
+    }
+
+    async fn round(&self) -> Result<Round, Status> {
+        let caller = &self.consumer.caller;
+        let rules = self.group_rules();
+        let request = if let Some(rules) = rules {
+            let wait = self.deadline.saturating_sub(caller.node.monotonic()).min(POP_WAIT_MAX);
+            let poll_ms = wait.as_micros().div_ceil(1_000) as i64;
+            let pop = PopRequest { poll_ms, order: rules.is_fifo, ..self.pop.clone() };
+            Command::request(RequestCode::POP_MESSAGE).with_header(&pop)
+        } else {
+            // This has the checks of a pop and creates the group, but leases nothing out of order.
+            let PopRequest { consumer_group, topic, queue_id, .. } = self.pop.clone();
+            let header =
+                NotificationRequest { consumer_group, topic, queue_id, ..NotificationRequest::default() };
+            Command::request(RequestCode::NOTIFICATION).with_header(&header)
+        };
+        let reply = match caller.call(request).await {
+            Ok(reply) => reply,
+            Err(status) => return Ok(Round::Unavailable(status)),
+        };
+        let failure = || status::of_response(&reply.head);
+        Ok(match (reply.head.code, rules) {
+            (code::SUCCESS, Some(rules)) => Round::Found(self.deliverable(&reply, rules).await?),
+            (code::SUCCESS, None) => Round::GroupPending,
+            (code::POLLING_TIMEOUT, _) => Round::Empty,
+            (code::TOPIC_NOT_EXIST, _) if self.is_topic_pending() => Round::TopicPending,
+            (code::POLLING_FULL | code::SYSTEM_BUSY, _) => Round::Refused(failure()),
+            (code::SERVICE_NOT_AVAILABLE, _) => Round::Unavailable(failure()),
+            _ if is_unknown_outcome(&reply.head) => Round::Unavailable(failure()),
+            _ => return Err(failure()),
+        })
+    }
+
+    /// Whether a topic that does not exist will be created by its first message.
+    fn is_topic_pending(&self) -> bool {
+        let node = &self.consumer.caller.node;
+        let owner = protocol::names::group_of_dlq_topic(&self.consumer.topic);
+        node.live().messages.auto_create_topic
+            || owner.is_some_and(|owner| node.group.tables().group(owner).is_some())
+    }
+
+    /// Returns `None` if the group is unknown, or this node's copy of it may be stale.
+    fn group_rules(&self) -> Option<GroupRules> {
+        let group = &self.consumer.caller.node.group;
+        if !group.is_caught_up() {
+            return None;
+        }
+        // A dead letter has used up its attempts already, and must not be dead-lettered again for that.
+        let is_dead_letter_topic = protocol::names::group_of_dlq_topic(&self.consumer.topic).is_some();
+        group.tables().group(&self.consumer.group).map(|config| GroupRules {
+            is_fifo: config.consume_message_orderly,
+            attempts_max: if is_dead_letter_topic {
+                i32::MAX
+            } else {
+                config.retry_max_times.max(0).saturating_add(1)
+            },
+        })
+    }
+
+    /// Returns the messages of a pop that the client should get. Acknowledges those with the wrong tag, and
+    /// dead-letters those that have used up their attempts. If that fails, a later pop finds them again.
+    async fn deliverable(&self, reply: &Reply, rules: GroupRules) -> Result<Vec<LeasedMessage>, Status> {
+        let header = PopResponse::read(&reply.head).map_err(status::malformed_reply)?;
+        let (mut messages, mut acks, mut dead_letters) = (Vec::new(), Vec::new(), Vec::new());
+        let origin = origin_of(&header);
+        for chunk in iter::once(&reply.head.body).chain(&reply.chunks) {
+            for unit in message::walk(chunk) {
+                let view = unit.and_then(message::parse).map_err(status::malformed_reply)?;
+                let leased = self.leased(&header, origin, &view, chunk.slice_ref(view.unit));
+                if self.has_colliding_tag(&view) {
+                    acks.push(self.consumer.ack(&leased.receipt));
+                } else if leased.attempt > rules.attempts_max {
+                    dead_letters.push(self.consumer.dead_letter(&leased.receipt));
+                } else {
+                    messages.push(leased);
+                }
+            }
+        }
+        let mut results = join_all(acks).await.into_iter().chain(join_all(dead_letters).await);
+        if let Some(status) = results.find_map(Result::err) {
+            debug!(group = self.consumer.group, reason = status.message, "failed to remove a popped message");
+            if messages.is_empty() {
+                return Err(status);
+            }
+        }
+        Ok(messages)
+    }
+
+    fn leased(
+        &self,
+        header: &PopResponse,
+        origin: Origin,
+        view: &MessageView<'_>,
+        unit: Bytes,
+    ) -> LeasedMessage {
+        let (queue_id, offset) = (view.queue_id, view.queue_offset);
+        let handle = Handle {
+            start_offset: offset,
+            pop_ms: header.pop_ms,
+            invisible_ms: header.invisible_ms,
+            revive_queue_id: header.revive_queue_id,
+            origin,
+            broker_name: self.consumer.caller.node.group.name().to_owned(),
+            queue_id,
+            offset: None,
+        };
+        // An ordered message is redelivered in place, so its attempts are counted in the table.
+        let in_place =
+            header.order_counts.as_deref().map(|counts| Parts::order_count(counts, origin, queue_id, offset));
+        let earlier =
+            in_place.map_or(view.reconsume_times.max(0), |count| i32::try_from(count).unwrap_or(i32::MAX));
+        LeasedMessage { unit, receipt: Receipt::new(handle, offset), attempt: earlier.saturating_add(1) }
+    }
+
+    /// A pop compares only the hashes of tags, and these SDKs do not check the tag again.
+    fn has_colliding_tag(&self, view: &MessageView<'_>) -> bool {
+        let (tags, tag) = (&self.subscription.tags_set, view.property(properties::TAGS).unwrap_or_default());
+        !tags.is_empty()
+            && self.subscription.matches(view.tag_hash())
+            && !tags.iter().any(|wanted| wanted == tag)
+    }
+}
+
+/// Where a pop's messages are stored. It never mixes retries with new messages.
+fn origin_of(header: &PopResponse) -> Origin {
+    let parts = Parts::read(header.start_offsets.as_deref().unwrap_or_default(), "");
+    parts.0.keys().next().map_or(Origin::Topic, |(origin, _)| *origin)
+}

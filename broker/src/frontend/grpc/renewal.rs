@@ -1,0 +1,221 @@
+//! Lease renewal for push consumers, which may work on a message for hours and always present its first handle.
+//!
+//! The node that delivered a message renews its lease while the client is connected, and gives the message back
+//! when the client leaves. The client may acknowledge at any node, so the lease table is the only record of what it
+//! still holds. Receipts are dropped as their leases end there, which also bounds their number.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use protocol::command::pop::{BatchAck, BatchAckRequest};
+use protocol::{Command, RequestCode};
+use tracing::debug;
+
+use super::caller::Caller;
+use super::receipt::{Consumer, Receipt};
+use crate::node::Node;
+use crate::state::RENEWAL_SINCE;
+
+/// How long after its delivery a message is renewed at most, as in RocketMQ's proxy.
+const RENEWAL_MAX: Duration = Duration::from_secs(3 * 3_600);
+/// The length of a lease while the group's feature level predates renewal.
+const UNRENEWED_LEASE: Duration = Duration::from_secs(300);
+/// The longest time between two passes over the receipts.
+const PASS_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// How long the last acknowledgements of a client that has left may take to arrive.
+const RELEASE_DELAY: Duration = Duration::from_millis(500);
+/// The most leases in one renewal, and the most that are given back at once.
+const BATCH_MAX: usize = 512;
+
+/// The leases of the push consumers on one connection.
+#[derive(Clone, Default)]
+pub struct Renewals(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// By client id, group and topic.
+    holders: BTreeMap<(String, String, String), Holder>,
+    has_task: bool,
+    /// Once the connection has closed, whether it was displaced.
+    closed: Option<bool>,
+}
+
+struct Holder {
+    consumer: Consumer,
+    leases: Vec<HeldLease>,
+}
+
+/// The times are monotonic.
+struct HeldLease {
+    receipt: Receipt,
+    delivered_at: Duration,
+    /// When the lease was granted or last renewed.
+    renewed_at: Duration,
+}
+
+/// The invisible time for a push consumer's pop.
+pub fn first_lease(node: &Node) -> Duration {
+    if can_renew(node) { lease(node) } else { lease(node).max(UNRENEWED_LEASE) }
+}
+
+fn lease(node: &Node) -> Duration {
+    Duration::from_millis(node.live().messages.renewed_lease_ms)
+}
+
+fn can_renew(node: &Node) -> bool {
+    node.group.views.borrow().group_feature_level >= RENEWAL_SINCE
+}
+
+impl Renewals {
+    /// Starts to renew leases that were granted at the monotonic time `granted_at`.
+    pub fn add(&self, consumer: &Consumer, receipts: Vec<Receipt>, granted_at: Duration) {
+        let leases = receipts.into_iter().map(|receipt| HeldLease {
+            receipt,
+            delivered_at: granted_at,
+            renewed_at: granted_at,
+        });
+        let mut state = self.0.lock();
+        if let Some(is_displaced) = state.closed {
+            if !is_displaced {
+                give_back(vec![Holder { consumer: consumer.clone(), leases: leases.collect() }], false);
+            }
+            return;
+        }
+        let key =
+            (consumer.caller.metadata.client_id.clone(), consumer.group.clone(), consumer.topic.clone());
+        let holder = state
+            .holders
+            .entry(key)
+            .or_insert_with(|| Holder { consumer: consumer.clone(), leases: Vec::new() });
+        // The client's credentials may have been rotated.
+        holder.consumer.caller = consumer.caller.clone();
+        holder.leases.extend(leases);
+        if !std::mem::replace(&mut state.has_task, true) {
+            platform::spawn(self.clone().run(Arc::clone(&consumer.caller.node)));
+        }
+    }
+
+    /// Gives back the messages of a client that is shutting down. It has not started on them, so they use up no
+    /// attempt.
+    pub fn release(&self, caller: &Caller) {
+        let mut state = self.0.lock();
+        let holders = std::mem::take(&mut state.holders).into_iter();
+        let (released, kept): (BTreeMap<_, _>, _) =
+            holders.partition(|((client_id, ..), _)| *client_id == caller.metadata.client_id);
+        state.holders = kept;
+        give_back(released.into_values().collect(), true);
+    }
+
+    /// Stops renewing, because the connection has closed. A displaced client is alive, and keeps its leases until
+    /// they expire. Any other may have crashed on one of its messages, so giving them back uses up an attempt.
+    pub fn close(&self, is_displaced: bool) {
+        let mut state = self.0.lock();
+        state.closed = Some(is_displaced);
+        let holders = std::mem::take(&mut state.holders);
+        if !is_displaced {
+            give_back(holders.into_values().collect(), false);
+        }
+    }
+
+    /// Runs until there are no leases left. A lease is renewed when half of it has passed, and a renewal that
+    /// fails is repeated by the next pass.
+    async fn run(self, node: Arc<Node>) {
+        loop {
+            let lease = lease(&node);
+            tokio::time::sleep((lease / 8).min(PASS_INTERVAL_MAX)).await;
+            let now = node.monotonic();
+            let is_due = |held: &HeldLease| now.saturating_sub(held.renewed_at) >= lease / 2;
+            let renewals: Vec<_> = {
+                let mut state = self.0.lock();
+                state.holders.retain(|_, holder| holder.prune());
+                if state.holders.is_empty() {
+                    state.has_task = false;
+                    return;
+                }
+                let holders = state.holders.iter().filter(|_| can_renew(&node));
+                let start = |(key, holder): (&(String, String, String), &Holder)| {
+                    let due: Vec<_> = holder.leases.iter().filter(|held| is_due(held)).collect();
+                    (!due.is_empty()).then(|| (key.clone(), renew(&holder.consumer, &due, lease)))
+                };
+                holders.filter_map(start).collect()
+            };
+            for (key, renewal) in renewals {
+                if renewal.await
+                    && let Some(holder) = self.0.lock().holders.get_mut(&key)
+                {
+                    holder
+                        .leases
+                        .iter_mut()
+                        .filter(|held| is_due(held))
+                        .for_each(|held| held.renewed_at = now);
+                }
+            }
+        }
+    }
+}
+
+impl Holder {
+    /// Drops the leases that have ended or reached [`RENEWAL_MAX`]. Returns whether any are left.
+    fn prune(&mut self) -> bool {
+        let Self { consumer, leases } = self;
+        let node = &consumer.caller.node;
+        let (now, lease) = (node.monotonic(), lease(node));
+        let tables = node.group.tables();
+        leases.retain(|held| {
+            let age = now.saturating_sub(held.delivered_at);
+            match tables.popped(&consumer.queue_of(&held.receipt)) {
+                Some(popped) => age < RENEWAL_MAX && !popped.has_ended(held.receipt.lease()),
+                // The topic or the group was deleted, or this node has yet to apply the first pop.
+                None => age < lease,
+            }
+        });
+        !leases.is_empty()
+    }
+}
+
+/// Starts to renew leases. The future resolves to whether that succeeded.
+fn renew(consumer: &Consumer, due: &[&HeldLease], lease: Duration) -> impl Future<Output = bool> + use<> {
+    let item = |held: &&HeldLease| {
+        let Receipt { handle, offset } = &held.receipt;
+        BatchAck {
+            consumer_group: consumer.group.clone(),
+            topic: consumer.topic.clone(),
+            retry: handle.origin.word().to_owned(),
+            start_offset: *offset,
+            queue_id: handle.queue_id,
+            revive_queue_id: handle.revive_queue_id,
+            pop_ms: handle.pop_ms,
+            invisible_ms: lease.as_millis() as i64,
+            bits: vec![1],
+        }
+    };
+    let requests = join_all(due.chunks(BATCH_MAX).map(|batch| {
+        let body = BatchAckRequest { acks: batch.iter().map(item).collect() };
+        let body = body.to_json(consumer.caller.node.group.name());
+        consumer.caller.request(Command::request(RequestCode::RENEW_LEASES).with_body(body))
+    }));
+    async {
+        let failure = requests.await.into_iter().find_map(Result::err);
+        failure
+            .inspect(|status| debug!(reason = status.message, "failed to renew leases; retrying"))
+            .is_none()
+    }
+}
+
+/// Has the messages that are still unacknowledged redelivered. If that fails, their leases expire instead.
+fn give_back(holders: Vec<Holder>, suspend: bool) {
+    for mut holder in holders {
+        platform::spawn(async move {
+            tokio::time::sleep(RELEASE_DELAY).await;
+            holder.prune();
+            for batch in holder.leases.chunks(BATCH_MAX) {
+                let change =
+                    |held: &HeldLease| holder.consumer.change_invisible(held.receipt.clone(), 0, suspend);
+                join_all(batch.iter().map(change)).await;
+            }
+        });
+    }
+}
