@@ -104,7 +104,7 @@ pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
 pub(crate) fn proxy(args: &ProxyArgs) -> anyhow::Result<ExitCode> {
     let platform = Platform::os();
     let mut properties = property_file::read(&*platform.disk, args.config.as_deref())?;
-    let groups = (!args.group.is_empty()).then(|| args.group.join(";"));
+    let [groups, grpc] = [&args.group, &args.grpc].map(|ports| (!ports.is_empty()).then(|| ports.join(";")));
     let options = [
         ("namesrvAddr", &args.namesrv_addrs),
         ("bindAddress", &args.bind),
@@ -112,6 +112,7 @@ pub(crate) fn proxy(args: &ProxyArgs) -> anyhow::Result<ExitCode> {
         ("httpPort", &args.http_port),
         ("advertiseHost", &args.advertise),
         ("groupPorts", &groups),
+        ("grpcPorts", &grpc),
     ];
     for (key, value) in options {
         if let Some(value) = value {

@@ -17,6 +17,7 @@ use protocol::ResponseCode as code;
 use protocol::command::session::{OpenRequest, OpenResponse, WATCH_HOLD_MS, WatchRequest, WatchResponse};
 use rand::Rng;
 use remoting::Connection;
+use settings::Endpoint;
 use store::codec::{LEVEL_ADVICE, NUMBERED_SINCE};
 use tokio::time::{sleep, timeout};
 
@@ -146,11 +147,14 @@ pub async fn watch(
         let _ = timeout(LEVEL_TIMEOUT, views.wait_for(has_risen)).await; // checked next
         check_level(node)?;
     }
+    let grpc_addr = node.services.grpc_addresses.of(node.group.node_id());
     Ok(success(request).with_header(&WatchResponse {
         broker_name: node.group.name().to_owned(),
         serving_term,
         applied_index,
         is_trusted: node.config.network.trusted_proxies.contains(connection.peer().ip()),
+        grpc_port: grpc_addr.and_then(|addr| Endpoint::parse(&addr)).map(|addr| addr.port.into()),
+        is_ready: Some(node.group.is_caught_up() && !node.group.is_disk_full()),
     }))
 }
 

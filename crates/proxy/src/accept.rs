@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
-use platform::{Connection, Listener, Net, ResettingNet};
+use platform::{Connection, Listener, Net};
 use remoting::LogLimit;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -21,6 +21,7 @@ const RESERVED_FILES: u64 = 24;
 /// The network on which clients connect.
 #[derive(Clone)]
 pub(crate) struct ClientNet {
+    inner: Arc<dyn Net>,
     limit: usize,
     slots: Arc<Semaphore>,
     log_limit: Arc<LogLimit>,
@@ -39,23 +40,28 @@ struct LimitedReader {
 
 impl ClientNet {
     /// Admits as many clients as the open file limit allows. Each needs two descriptors.
-    pub fn new() -> Self {
+    pub fn new(inner: Arc<dyn Net>) -> Self {
         let files = (platform::open_files_max() / 10 * 9).saturating_sub(RESERVED_FILES);
         let limit = ((files / 2) as usize).clamp(1, Semaphore::MAX_PERMITS);
-        Self { limit, slots: Arc::new(Semaphore::new(limit)), log_limit: Arc::default() }
+        Self { inner, limit, slots: Arc::new(Semaphore::new(limit)), log_limit: Arc::default() }
+    }
+
+    /// Another network whose clients count toward the same limit.
+    pub fn over(&self, inner: Arc<dyn Net>) -> Self {
+        Self { inner, ..self.clone() }
     }
 }
 
 impl Net for ClientNet {
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
-            let listener = ResettingNet.listen(addr).await?;
+            let listener = self.inner.listen(addr).await?;
             Ok(Box::new(LimitedListener { listener, net: self.clone() }) as Box<dyn Listener>)
         })
     }
 
     fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
-        ResettingNet.connect(addr)
+        self.inner.connect(addr)
     }
 }
 

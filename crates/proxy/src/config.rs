@@ -36,6 +36,8 @@ pub struct Config {
     pub group_ports: BTreeMap<String, u16>,
     /// `groupPortRange`: the range from which other groups get their ports; `None` if they are not served.
     pub group_port_range: Option<RangeInclusive<u16>>,
+    /// `grpcPorts`: the gRPC port of each listed broker group. Default none.
+    pub grpc_ports: BTreeMap<String, u16>,
     /// `maxBufferedBytes`: the limit on the in-flight requests of all clients and, separately, on their
     /// unwritten responses.
     pub buffered_bytes_max: usize,
@@ -83,15 +85,8 @@ impl Config {
                 |text| if text.is_empty() { Some(None) } else { parse_host(text).map(Some) },
                 |host| host.clone().unwrap_or_default(),
             ),
-            group_ports: reader.parsed(
-                "groupPorts",
-                BTreeMap::new(),
-                "brokerName=port;brokerName=port, each name once",
-                parse_group_ports,
-                |ports| {
-                    ports.iter().map(|(name, port)| format!("{name}={port}")).collect::<Vec<_>>().join(";")
-                },
-            ),
+            group_ports: read_group_ports(&mut reader, "groupPorts"),
+            grpc_ports: read_group_ports(&mut reader, "grpcPorts"),
             group_port_range: reader.parsed(
                 "groupPortRange",
                 Some(20_000..=20_999),
@@ -124,7 +119,8 @@ impl Config {
     /// The ports that are configured explicitly.
     pub(crate) fn fixed_ports(&self) -> impl Iterator<Item = u16> {
         let group_ports = self.group_ports.values().flat_map(|port| [*port, port - VIP_PORT_OFFSET]);
-        self.namesrv_port.into_iter().chain(self.http_port).chain(group_ports)
+        let grpc_ports = self.grpc_ports.values().copied();
+        self.namesrv_port.into_iter().chain(self.http_port).chain(group_ports).chain(grpc_ports)
     }
 
     fn check(&self, reader: &mut Reader) {
@@ -133,7 +129,15 @@ impl Config {
             let reason = format!(
                 "port {port} is used twice; a group also takes the port {VIP_PORT_OFFSET} below its own"
             );
-            reader.reject(&["listenPort", "httpPort", "groupPorts"], reason);
+            reader.reject(&["listenPort", "httpPort", "groupPorts", "grpcPorts"], reason);
+        }
+        let is_served =
+            |name: &String| self.group_port_range.is_some() || self.group_ports.contains_key(name);
+        if let Some(name) = self.grpc_ports.keys().find(|name| !is_served(name)) {
+            reader.reject(
+                &["grpcPorts"],
+                format!("the group {name:?} is not served: list it in groupPorts too"),
+            );
         }
         if self.group_ports.is_empty()
             && self.group_port_range.is_none()
@@ -174,6 +178,13 @@ fn parse_host(text: &str) -> Option<String> {
         Err(_) => Endpoint::parse(&format!("{text}:1"))?.host,
     };
     (!host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())).then_some(host)
+}
+
+fn read_group_ports(reader: &mut Reader, name: &'static str) -> BTreeMap<String, u16> {
+    let allowed = "brokerName=port;brokerName=port, each name once";
+    reader.parsed(name, BTreeMap::new(), allowed, parse_group_ports, |ports| {
+        ports.iter().map(|(name, port)| format!("{name}={port}")).collect::<Vec<_>>().join(";")
+    })
 }
 
 fn parse_group_ports(text: &str) -> Option<BTreeMap<String, u16>> {
@@ -223,6 +234,12 @@ pub(crate) mod tests {
             ("namesrvAddr=a:1\ngroupPorts=x=10911,y=10921", "brokerName=port;"),
             ("namesrvAddr=a:1\ngroupPorts=x=1", "brokerName=port"),
             ("namesrvAddr=a:1\ngroupPortRange=none", "no broker group would be served"),
+            ("namesrvAddr=a:1\ngrpcPorts=8081", "brokerName=port"),
+            ("namesrvAddr=a:1\ngrpcPorts=x=8081;y=8081", "port 8081 is used twice"),
+            (
+                "namesrvAddr=a:1\ngroupPorts=x=10911\ngroupPortRange=none\ngrpcPorts=y=8081",
+                "\"y\" is not served",
+            ),
             ("namesrvAddr=a:1\ngroupPortRange=9-1", "first-last"),
             ("namesrvAddr=a:1\nadvertiseHost=h:1", "without a port"),
             ("namesrvAddr=a:1\nadvertiseHost=0.0.0.0", "that clients can reach"),

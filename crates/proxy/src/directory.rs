@@ -40,6 +40,8 @@ pub(crate) struct Directory {
     /// The network on which clients connect.
     pub net: Arc<dyn Net>,
     pub server_config: ServerConfig,
+    /// The groups in `grpcPorts`, which exist before a name server lists them.
+    pub grpc_groups: BTreeMap<String, Arc<Group>>,
     served: Mutex<BTreeMap<String, ServedGroup>>,
     /// When the last refresh began. Locked during a refresh, so that no group gets two ports.
     refreshed: tokio::sync::Mutex<Option<Instant>>,
@@ -65,7 +67,9 @@ impl Directory {
             outbound_bytes_max: CONNECTION_RESPONSE_BYTES_MAX,
             ..ServerConfig::default()
         };
+        let grpc_groups = config.grpc_ports.keys().map(|name| (name.clone(), Arc::new(Group::new(name))));
         let directory = Self {
+            grpc_groups: grpc_groups.collect(),
             memory: Arc::new(ResponseMemory::new(config.buffered_bytes_max)),
             upstream: Arc::new(upstream),
             config,
@@ -228,7 +232,7 @@ impl Directory {
     }
 
     async fn serve(&self, name: &str, port: u16) -> io::Result<()> {
-        let group = Arc::new(Group::new(name));
+        let group = self.grpc_groups.get(name).cloned().unwrap_or_else(|| Arc::new(Group::new(name)));
         let frontend = Arc::new(Frontend::new(group, Arc::clone(&self.upstream), Arc::clone(&self.memory)));
         let listen = |port| {
             Server::start(

@@ -18,10 +18,14 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
+use crate::grpc_nodes::{GrpcNodes, NodeReport};
 use crate::upstream::Upstream;
 
 /// A node that leaves a poll unanswered for this long counts as down.
 const WATCH_TIMEOUT: Duration = Duration::from_millis(WATCH_HOLD_MS + 2_000);
+/// A node that leaves a poll unanswered for this long is no longer healthy enough for gRPC clients. Unlike a
+/// session, they can use any other node.
+const WATCH_OVERDUE: Duration = Duration::from_millis(WATCH_HOLD_MS + 500);
 /// The interval between liveness checks of a node without sessions.
 const LEGACY_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a node that is down and unlisted is still polled. It may come back while the name servers are
@@ -84,12 +88,17 @@ pub(crate) struct Counters {
     pub refused: AtomicU64,
     /// Requests that failed during a failover with an unknown outcome.
     pub unknown: AtomicU64,
+    /// Open gRPC connections.
+    pub grpc_connections: AtomicU64,
+    /// gRPC connections that were closed because their node was unhealthy.
+    pub grpc_displaced: AtomicU64,
 }
 
 /// A broker group's nodes, its current leader and its counters.
 pub(crate) struct Group {
     pub name: String,
     pub leader: watch::Sender<Option<Leader>>,
+    pub grpc_nodes: watch::Sender<GrpcNodes>,
     /// A log index that the leader has applied.
     pub applied_index: AtomicI64,
     pub counters: Counters,
@@ -101,6 +110,7 @@ impl Group {
         Self {
             name: name.to_owned(),
             leader: watch::Sender::new(None),
+            grpc_nodes: watch::Sender::new(GrpcNodes::default()),
             applied_index: AtomicI64::new(0),
             counters: Counters::default(),
             nodes: Mutex::default(),
@@ -148,6 +158,10 @@ impl Group {
         }
     }
 
+    fn set_report(&self, addr: &str, report: Option<NodeReport>) {
+        self.grpc_nodes.send_if_modified(|nodes| nodes.update(addr, report));
+    }
+
     fn choose_leader(&self, nodes: &Nodes) {
         let leading = nodes.states.iter().filter_map(|(addr, state)| match *state {
             NodeState::Leading { term, trusts_proxy } => {
@@ -188,6 +202,7 @@ impl Group {
         loop {
             let Err(error) = self.poll_connection(&addr, &upstream).await;
             self.set_state(&addr, NodeState::Down(error.to_string()));
+            self.set_report(&addr, None);
             sleep(RECONNECT_PAUSE).await;
             let mut nodes = self.lock();
             if nodes.listed.broker_addrs.values().any(|listed| *listed == addr) {
@@ -209,9 +224,16 @@ impl Group {
         let mut known = WatchRequest::default();
         loop {
             let request = Command::request_of_broker(WATCH_LEADER).with_header(&known);
-            let response = connection.0.call(request, WATCH_TIMEOUT).await?;
+            let mut call = std::pin::pin!(connection.0.call(request, WATCH_TIMEOUT));
+            let response = if let Ok(response) = timeout(WATCH_OVERDUE, &mut call).await {
+                response?
+            } else {
+                self.set_report(addr, None);
+                call.await?
+            };
             if response.code != ResponseCode::SUCCESS {
                 self.set_state(addr, NodeState::Legacy);
+                self.set_report(addr, None);
                 let _ = timeout(LEGACY_INTERVAL, closed.0.notified()).await; // the next call finds out which
                 continue;
             }
@@ -219,6 +241,7 @@ impl Group {
             if status.broker_name != self.name {
                 return Err(PollError::OtherGroup(status.broker_name));
             }
+            self.set_report(addr, Some(NodeReport::new(addr, &status)));
             known.serving_term = Some(status.serving_term);
             if status.serving_term == 0 {
                 self.set_state(addr, NodeState::Following);

@@ -56,10 +56,24 @@ async fn metrics(State(Context { directory, .. }): State<Context>, headers: Head
 }
 
 /// `node_id` is the broker group, as in the brokers' own metrics.
+fn labels(group: &Group) -> [(&'static str, &str); 1] {
+    [("node_id", &group.name)]
+}
+
+fn write_grpc_metrics(directory: &Directory, out: &mut Families<'_>) -> fmt::Result {
+    let groups = || directory.grpc_groups.values().map(|group| (labels(group), group));
+    let rows = groups().map(|(labels, group)| (labels, group.grpc_nodes.borrow().healthy().len() as i64));
+    out.gauges("rocketmq_proxy_grpc_nodes", "Healthy nodes that serve gRPC.", rows)?;
+    let rows = groups()
+        .map(|(labels, group)| (labels, group.counters.grpc_connections.load(Ordering::Relaxed) as i64));
+    out.gauges("rocketmq_proxy_grpc_connections", "gRPC client connections.", rows)?;
+    let rows =
+        groups().map(|(labels, group)| (labels, group.counters.grpc_displaced.load(Ordering::Relaxed)));
+    let help = "gRPC connections closed because their node was down or behind.";
+    out.counters("rocketmq_proxy_grpc_displaced_connections", help, rows)
+}
+
 fn write_metrics(directory: &Directory, out: &mut Families<'_>) -> fmt::Result {
-    fn labels(group: &Group) -> [(&'static str, &str); 1] {
-        [("node_id", &group.name)]
-    }
     let frontends = directory.frontends();
     let groups = || frontends.iter().map(|frontend| &*frontend.group);
     let rows = frontends.iter().map(|frontend| (labels(&frontend.group), frontend.relays().len() as i64));
@@ -81,6 +95,7 @@ fn write_metrics(directory: &Directory, out: &mut Families<'_>) -> fmt::Result {
         "Requests interrupted by a failover or an outage, by result.",
         rows,
     )?;
+    write_grpc_metrics(directory, out)?;
     let memory = &directory.memory;
     out.gauge(
         "rocketmq_proxy_response_bytes",

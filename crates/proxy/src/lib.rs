@@ -8,6 +8,7 @@
 //! | `group.rs` | tracks the leader of one group |
 //! | `frontend.rs`, `relay.rs`, `open_request.rs`, `memory.rs` | relays one client connection, and keeps its open requests |
 //! | `link.rs`, `upstream.rs` | connects it to the leader, and moves it to the next one |
+//! | `grpc.rs`, `grpc_nodes.rs` | passes gRPC connections through to a healthy node |
 //!
 //! The protocol between proxy and node is `protocol::command::session`.
 
@@ -16,6 +17,8 @@ mod config;
 mod directory;
 mod frontend;
 mod group;
+mod grpc;
+mod grpc_nodes;
 mod http;
 mod link;
 mod memory;
@@ -31,8 +34,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use platform::{Platform, watch};
-use remoting::Server;
+use platform::{Net, Platform, ResettingNet, watch};
+use remoting::{LogLimit, Server};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info};
@@ -41,6 +44,7 @@ pub use config::Config;
 
 use accept::ClientNet;
 use directory::Directory;
+use grpc::PassThrough;
 use namesrv::NamesrvFrontend;
 use relay::Relay;
 use upstream::Upstream;
@@ -72,8 +76,12 @@ pub async fn run(
     let tls = tls::Server::new(config.tls.clone(), &platform)?;
     let upstream = Upstream::new(&config, &platform)?;
     let (bind, namesrv_port, http_port) = (config.bind, config.namesrv_port, config.http_port);
-    let net = tls.wrap(tls::proxy_protocol::wrap(Arc::new(ClientNet::new()), config.trusted_proxies.clone()));
-    let directory = Directory::start(config, upstream, net).await?;
+    let clients = ClientNet::new(Arc::new(ResettingNet));
+    // A reset could discard a node's last responses, and gRPC clients do notice a graceful close.
+    let grpc_clients = clients.over(Arc::clone(&platform.net));
+    let [net, grpc_net] = [clients, grpc_clients]
+        .map(|net| tls::proxy_protocol::wrap(Arc::new(net), config.trusted_proxies.clone()));
+    let directory = Directory::start(config, upstream, tls.wrap(net)).await?;
     let mut servers = Vec::new();
     if let Some(port) = namesrv_port {
         let (addr, handler) =
@@ -81,6 +89,7 @@ pub async fn run(
         servers.push(Server::start(&*directory.net, addr, handler, directory.server_config.clone()).await?);
     }
     let mut tasks = JoinSet::new();
+    serve_grpc(&directory, &*grpc_net, &mut tasks).await?;
     // HTTP keeps responding during the shutdown, so that probes can observe it.
     let (_keep_serving, http_shutdown) = watch::channel(false);
     if let Some(port) = http_port {
@@ -114,6 +123,27 @@ pub async fn run(
     tokio::join!(join_all(servers.into_iter().map(Server::shutdown)), fail_open_requests);
     tasks.shutdown().await;
     directory.upstream.shutdown().await;
+    Ok(())
+}
+
+/// Opens the ports in `grpcPorts`.
+async fn serve_grpc(directory: &Directory, net: &dyn Net, tasks: &mut JoinSet<()>) -> io::Result<()> {
+    let config = &directory.config;
+    for (name, group) in &directory.grpc_groups {
+        let addr = SocketAddr::new(config.bind, config.grpc_ports[name]);
+        let listener = net.listen(addr).await.map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot listen on {addr} for gRPC (--grpc): {error}"))
+        })?;
+        let pass_through = PassThrough {
+            group: Arc::clone(group),
+            upstream: Arc::clone(&directory.upstream),
+            requires_tls: config.tls.mode == tls::Mode::Enforcing,
+            idle_timeout: config.idle_close,
+            log_limit: LogLimit::default(),
+        };
+        tasks.spawn(Arc::new(pass_through).serve(listener));
+        info!(group = name, port = addr.port(), "listening for gRPC clients; their TLS ends at the nodes");
+    }
     Ok(())
 }
 

@@ -68,18 +68,28 @@ impl Upstream {
         on_behalf_of: Option<&Connection>,
         handler: Arc<dyn Handler>,
     ) -> io::Result<OwnedConnection> {
-        let mut net = Arc::clone(&self.net);
-        if let Some(client) = on_behalf_of {
-            net = Arc::new(WithHeader {
-                net,
-                header: tls::proxy_protocol::v2_header(client.peer(), client.local()),
-            });
-        }
+        let mut net = self.net_for(on_behalf_of.map(|client| (client.peer(), client.local())));
         if let Some(tls) = &self.tls {
             net = tls.wrap(net);
         }
         let socket = timeout(CONNECT_TIMEOUT, net.connect(addr)).await??;
         Ok(OwnedConnection(self.client.adopt(socket, handler)))
+    }
+
+    /// Like [`Self::connect`], but without TLS, framing or a timeout. `on_behalf_of` is the peer and the local
+    /// address of a client connection.
+    pub async fn connect_plain(
+        &self,
+        addr: &str,
+        on_behalf_of: Option<(SocketAddr, SocketAddr)>,
+    ) -> io::Result<platform::Connection> {
+        self.net_for(on_behalf_of).connect(addr).await
+    }
+
+    fn net_for(&self, client: Option<(SocketAddr, SocketAddr)>) -> Arc<dyn Net> {
+        let net = Arc::clone(&self.net);
+        let Some((peer, local)) = client else { return net };
+        Arc::new(WithHeader { net, header: tls::proxy_protocol::v2_header(peer, local) })
     }
 
     /// Tries the name servers in turn until one responds.

@@ -41,6 +41,10 @@ header! {
         pub applied_index: i64 => "appliedIndex",
         /// Whether the node accepts a PROXY protocol header from the caller.
         pub is_trusted: bool => "trusted",
+        /// The port on which the node serves gRPC; absent if it serves none.
+        pub grpc_port: Option<i32> => "grpcPort",
+        /// Whether the node is caught up with its group and has disk space; absent from older builds.
+        pub is_ready: Option<bool> => "ready",
     }
 
     /// Opens a session.

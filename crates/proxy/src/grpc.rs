@@ -1,0 +1,158 @@
+//! A group's gRPC port: passes each client connection through to a healthy node, byte for byte.
+//!
+//! The proxy parses neither TLS nor HTTP/2, so it cannot move a connection. It closes the connection instead,
+//! and the client connects again.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use platform::{Connection, Listener};
+use remoting::LogLimit;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
+
+use crate::group::Group;
+use crate::upstream::Upstream;
+
+/// How long a new connection waits for a healthy node. After that any node will do, because it can tell the
+/// client what is wrong.
+const HEALTHY_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a new connection waits for any node.
+const NODE_TIMEOUT: Duration = Duration::from_millis(2_500);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a node may be unhealthy before its connections are closed. It spans two of the node's reports, so
+/// that an election closes none.
+const LEAVE_AFTER: Duration = Duration::from_secs(1);
+/// How long one direction may continue after the other has ended.
+const LINGER: Duration = Duration::from_secs(1);
+/// The buffer for each direction of a connection.
+const BUFFER_BYTES: usize = 16 << 10;
+
+/// The pass-through for one group.
+pub(crate) struct PassThrough {
+    pub group: Arc<Group>,
+    pub upstream: Arc<Upstream>,
+    /// Whether plaintext connections are rejected.
+    pub requires_tls: bool,
+    pub idle_timeout: Duration,
+    pub log_limit: LogLimit,
+}
+
+impl PassThrough {
+    /// Serves the clients of `listener`, which limits their number. Dropping the future closes them all.
+    pub async fn serve(self: Arc<Self>, listener: Box<dyn Listener>) {
+        let mut connections = JoinSet::new();
+        loop {
+            tokio::select! {
+                accepted = listener.accept() => match accepted {
+                    Ok(client) => drop(connections.spawn(Arc::clone(&self).serve_client(client))),
+                    Err(error) => {
+                        self.warn(&format!("failed to accept a gRPC client: {error}"));
+                        sleep(RETRY_INTERVAL).await;
+                    }
+                },
+                Some(_) = connections.join_next() => {}
+            }
+            self.group.counters.grpc_connections.store(connections.len() as u64, Ordering::Relaxed);
+        }
+    }
+
+    async fn serve_client(self: Arc<Self>, client: Connection) {
+        let Ok(Ok((first_byte, client))) = timeout(self.idle_timeout, tls::peek_first_byte(client)).await
+        else {
+            return;
+        };
+        if self.requires_tls && first_byte != tls::FIRST_BYTE {
+            let client = client.peer;
+            return self
+                .warn(&format!("closed a plaintext gRPC client, {client}: tls.server.mode is enforcing"));
+        }
+        let (addr, node) = match self.connect((client.peer, client.local)).await {
+            Ok(connected) => connected,
+            Err(error) => return self.warn(&format!("closed a gRPC client: {error}")),
+        };
+        tokio::select! {
+            () = pass_through(client, node, self.idle_timeout) => {}
+            () = self.wait_until_unhealthy(&addr) => {
+                self.group.counters.grpc_displaced.fetch_add(1, Ordering::Relaxed);
+                self.warn(&format!("{addr} is down or behind; closing its gRPC clients so that they move"));
+            }
+        }
+    }
+
+    /// Connects to the best node that accepts, and returns its gRPC address too. `client` is the peer and the
+    /// local address of the client's connection.
+    async fn connect(&self, client: (SocketAddr, SocketAddr)) -> io::Result<(String, Connection)> {
+        let started = Instant::now();
+        let mut cause = "no responding node serves gRPC".to_owned();
+        while started.elapsed() < NODE_TIMEOUT {
+            let mut targets = self.group.grpc_nodes.borrow().healthy();
+            if targets.is_empty() && started.elapsed() >= HEALTHY_TIMEOUT {
+                targets = self.group.grpc_nodes.borrow().responding();
+            }
+            for target in targets {
+                let on_behalf_of = target.trusts_proxy.then_some(client);
+                let connecting = self.upstream.connect_plain(&target.addr, on_behalf_of);
+                match timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or_else(|late| Err(late.into())) {
+                    Ok(node) => return Ok((target.addr, node)),
+                    Err(error) => cause = format!("cannot connect to {}: {error}", target.addr),
+                }
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        Err(io::Error::other(cause))
+    }
+
+    /// Returns once the node at `addr` has been unhealthy for [`LEAVE_AFTER`] while another was healthy.
+    async fn wait_until_unhealthy(&self, addr: &str) {
+        let mut nodes = self.group.grpc_nodes.subscribe();
+        loop {
+            // Neither wait can fail, because the group owns the sender.
+            let _ = nodes.wait_for(|nodes| nodes.should_leave(addr)).await;
+            if timeout(LEAVE_AFTER, nodes.wait_for(|nodes| !nodes.should_leave(addr))).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn warn(&self, message: &str) {
+        if let Some(suppressed) = self.log_limit.admit() {
+            warn!(group = self.group.name, suppressed, "{message}");
+        }
+    }
+}
+
+/// Copies in both directions until either side closes, or nothing has moved for `idle_timeout`.
+async fn pass_through(client: Connection, node: Connection, idle_timeout: Duration) {
+    let progress = Notify::new();
+    let mut requests = std::pin::pin!(copy(client.reader, node.writer, &progress));
+    let mut responses = std::pin::pin!(copy(node.reader, client.writer, &progress));
+    let idle = async { while timeout(idle_timeout, progress.notified()).await.is_ok() {} };
+    let remaining = tokio::select! {
+        () = &mut requests => responses,
+        () = &mut responses => requests,
+        () = idle => return,
+    };
+    let _ = timeout(LINGER, remaining).await; // the connection is closed either way
+}
+
+async fn copy(
+    mut from: Box<dyn AsyncRead + Send + Unpin>,
+    mut to: Box<dyn AsyncWrite + Send + Unpin>,
+    progress: &Notify,
+) {
+    let mut buffer = Vec::with_capacity(BUFFER_BYTES);
+    while from.read_buf(&mut buffer).await.is_ok_and(|bytes| bytes > 0) && to.write_all(&buffer).await.is_ok()
+    {
+        buffer.clear();
+        progress.notify_one();
+    }
+    let _ = to.shutdown().await; // it may be closed already
+}
