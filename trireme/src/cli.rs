@@ -130,14 +130,17 @@ pub(crate) struct ForwardedArgs {
 #[command(after_help = "\
 Ports (before --port-offset):
   name server     9876          HTTP 9879
-  proxy  clients 30899, 30901   HTTP 30903   name server 30905 (with --advertise)
-  n0     clients 30909, 30911   HTTP 30913   peers 30915
-  n1     clients 30919, 30921   HTTP 30923   peers 30925
-  n2     clients 30929, 30931   HTTP 30933   peers 30935
+  proxy  clients 30899, 30901   HTTP 30903   gRPC 8081    name server 30905 (with --advertise)
+  n0     clients 30909, 30911   HTTP 30913   gRPC 30917   peers 30915
+  n1     clients 30919, 30921   HTTP 30923   gRPC 30927   peers 30925
+  n2     clients 30929, 30931   HTTP 30933   gRPC 30937   peers 30935
   demo page                     HTTP 30907
 
 Point applications at the name server. Topic routes lead to the proxy, which keeps clients connected when a \
 node dies. A node that dies is restarted after three seconds. Ctrl-C stops everything.
+
+RocketMQ 5 clients use the proxy's gRPC port instead. If it is taken, 8091 is used. --set grpcServerPort=PORT \
+chooses another, and 0 turns gRPC off.
 
 The demo page kills, pauses and restarts nodes, and shows the effect on a producer. Each node has a console at \
 /ui/ on its HTTP port.
@@ -248,6 +251,9 @@ pub(crate) struct ProxyArgs {
     /// (groupPorts)
     #[arg(long, value_name = "NAME=PORT")]
     pub group: Vec<String>,
+    /// Pass a broker group's gRPC clients through on PORT; repeatable (grpcPorts)
+    #[arg(long, value_name = "NAME=PORT")]
+    pub grpc: Vec<String>,
     /// Override a property; repeatable
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,

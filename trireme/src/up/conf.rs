@@ -13,6 +13,9 @@ const SEGMENT_BYTES: u64 = 256 << 20;
 /// The start of every property file that `up` writes. It is how `up` recognizes its own files.
 pub(crate) const HEADER: &str = "# Written by trireme up at each start";
 
+/// With `--set`, this property is the port of the whole group, so it does not reach the nodes.
+const GRPC_PORT: &str = "grpcServerPort";
+
 /// The line that lets a node's console make changes.
 pub(crate) const WRITABLE_CONSOLE: &str = "consoleMode = write\n";
 
@@ -68,6 +71,16 @@ pub(crate) fn broker(
 /// The lines that put the proxy at `address` into a node's routes. Its connections come from `source`.
 pub(crate) fn behind_proxy(address: &Endpoint, source: IpAddr) -> String {
     format!("groupAddress = {address}\ntrustedProxies = {source}\n")
+}
+
+/// The line that gives a node its gRPC port, or turns gRPC off.
+pub(crate) fn node_grpc(addr: Option<SocketAddr>) -> String {
+    format!("{GRPC_PORT} = {}\n", addr.map_or(0, |addr| addr.port()))
+}
+
+/// The line that gives the proxy the group's gRPC port.
+pub(crate) fn proxy_grpc(group: &str, addr: SocketAddr) -> String {
+    format!("grpcPorts = {}={}\n", escape(group), addr.port())
 }
 
 /// The proxy's file, without its TLS settings. It serves one group, and stands in for the name server only
@@ -127,6 +140,9 @@ pub(crate) fn proxy_tls(server: &ServerSettings, upstream: Option<&ClientSetting
 pub(crate) fn with_set(mut conf: String, set: &[String]) -> String {
     for pair in set {
         let (key, value) = pair.split_once('=').expect("the caller validated the pairs");
+        if key.trim() == GRPC_PORT {
+            continue;
+        }
         let key: String = key.trim().chars().fold(String::new(), |mut key, c| {
             if " :=#!\t".contains(c) {
                 key.push('\\');

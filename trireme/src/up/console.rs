@@ -69,6 +69,7 @@ pub(crate) fn welcome(
         let pid = state(pids[index]);
         lines.push(format!("  {name:<12} {:<18} HTTP {:<18} {pid}", node.remoting, node.http));
     }
+    lines.extend(grpc_endpoints(plan));
     lines.extend(links(plan));
     let cwd = std::env::current_dir().unwrap_or_default();
     lines.extend(match plan.hosts.advertised {
@@ -76,6 +77,18 @@ pub(crate) fn welcome(
         None => next_steps(plan, pids, leader, &cwd),
     });
     lines.join("\n")
+}
+
+/// Where RocketMQ 5 clients connect, if any node serves gRPC.
+fn grpc_endpoints(plan: &Plan) -> Option<String> {
+    let endpoints = plan.grpc_endpoints(&plan.hosts.for_clients())?;
+    let survives = plan.nodes.iter().filter(|node| node.grpc.is_some()).count() > 1;
+    let advice = match plan.grpc_ports().len() {
+        1 if survives => "this endpoint, whichever node fails",
+        1 => "this endpoint",
+        _ => "these endpoints, or any one of them",
+    };
+    Some(format!("\nRocketMQ 5 clients (gRPC) use {advice}:\n  {endpoints}"))
 }
 
 /// The links to the demo page and the consoles.
@@ -121,12 +134,16 @@ fn next_steps_when_advertised(plan: &Plan, program: &str) -> Vec<String> {
     // By default Docker also opens a port to other machines, although they cannot follow a loopback route.
     let is_loopback = matches!(plan.hosts.for_clients().as_str(), "127.0.0.1" | "localhost");
     let bind = if is_loopback { "127.0.0.1:" } else { "" };
-    let published: Vec<_> = ports.map(|(outside, inside)| format!("-p {bind}{outside}:{inside}")).collect();
+    let publish = |(outside, inside)| format!("-p {bind}{outside}:{inside}");
+    let published: Vec<_> = ports.map(publish).collect();
+    let grpc: Vec<_> = plan.grpc_ports().into_iter().map(|port| publish((port, port))).collect();
+    let grpc =
+        if grpc.is_empty() { String::new() } else { format!("\nFor gRPC clients: {}", grpc.join(" ")) };
     let namesrv = plan.proxy.as_ref().and_then(|proxy| proxy.routes).unwrap_or(plan.namesrv_addr);
     vec![
         String::new(),
         format!("The name server on port {namesrv_port} routes clients to {routed_to}."),
-        format!("In a container, publish: {}", published.join(" ")),
+        format!("In a container, publish: {}{grpc}", published.join(" ")),
         String::new(),
         "Try this on the same machine, or in the container with docker exec:".to_owned(),
         format!("  {program} admin sendMessage -n {namesrv} -t TopicTest -p Hello"),
@@ -173,6 +190,10 @@ mod tests {
         let (mut plan, _) =
             Plan::new(&args, Path::new("/home/me/trireme-data"), Path::new("/home/me/trireme"), 3).unwrap();
         plan.demo_url = Some("http://127.0.0.1:30907/".to_owned());
+        for node in &mut plan.nodes {
+            node.grpc = Some(node.remoting);
+        }
+        plan.proxy.as_mut().unwrap().grpc = "127.0.0.1:8081".parse().ok();
         let pids = [Some(4_194_303), None, Some(4_194_304)];
         let text = welcome(
             &plan,
@@ -190,6 +211,7 @@ mod tests {
             "pid 4194304",
             "down",
             "kill -9 4194304",
+            "whichever node fails:\n  127.0.0.1:8081\n",
             "  http://127.0.0.1:30907/\n",
             "  http://127.0.0.1:30933/ui/\n",
         ] {

@@ -12,6 +12,7 @@ mod control;
 mod demo;
 mod files;
 mod foreign;
+mod grpc;
 mod leader_watch;
 mod members;
 mod plan;
@@ -68,6 +69,9 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
             console::line(&format!("note: {notice}"));
         }
         ports::check(&*platform.net, &plan).await?;
+        for note in grpc::assign(&*platform.net, &mut plan, args.port_offset).await {
+            console::line(&format!("note: {note}"));
+        }
         for name in members::missing(disk, &dir, node_count) {
             console::line(&format!(
                 "note: the data of {name} is missing; it will rejoin the group as an empty node"

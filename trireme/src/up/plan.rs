@@ -61,6 +61,8 @@ pub(crate) struct Node {
     pub raft: SocketAddr,
     /// The HTTP address.
     pub http: SocketAddr,
+    /// The gRPC address, once one has been assigned.
+    pub grpc: Option<SocketAddr>,
     /// The store directory.
     pub store: PathBuf,
     /// The directory of its segment files.
@@ -81,6 +83,19 @@ pub(crate) struct Proxy {
     pub routes: Option<SocketAddr>,
     /// The HTTP address, for readiness and metrics.
     pub http: SocketAddr,
+    /// The group's gRPC address, once one has been assigned.
+    pub grpc: Option<SocketAddr>,
+}
+
+/// What `--set grpcServerPort` asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GrpcPort {
+    /// It is not set.
+    Default,
+    /// The proxy's port.
+    Fixed(u16),
+    /// No process serves gRPC.
+    Off,
 }
 
 /// Everything that will run.
@@ -110,6 +125,8 @@ pub(crate) struct Plan {
     pub nodes: Vec<Node>,
     /// `None` if clients connect to the nodes directly.
     pub proxy: Option<Proxy>,
+    /// The port for gRPC clients.
+    pub grpc_port: GrpcPort,
     /// Whether the nodes serve their consoles.
     pub has_consoles: bool,
     /// Whether the nodes start with an `accessMode` other than `off`.
@@ -158,6 +175,11 @@ impl Plan {
             hosts,
             tls: client_tls(&config),
             segment: SegmentSize::of(&config),
+            grpc_port: match config.network.grpc_listen {
+                None => GrpcPort::Off,
+                Some(_) if config.network.is_grpc_port_default => GrpcPort::Default,
+                Some(addr) => GrpcPort::Fixed(addr.port()),
+            },
             has_consoles: config.console.mode != ConsoleMode::Off,
             has_access_control: config.access.mode != AccessMode::Off,
             demo_addr: (!args.no_demo).then(|| SocketAddr::new(args.demo_host, DEMO_PORT + args.port_offset)),
@@ -180,6 +202,21 @@ impl Plan {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         let addr = host.map_or_else(|| node.http.to_string(), |host| format!("{host}:{}", node.http.port()));
         self.has_consoles.then(|| format!("{scheme}://{addr}/ui/"))
+    }
+
+    /// The ports that gRPC clients connect to: the proxy's, or else those of the nodes.
+    pub(crate) fn grpc_ports(&self) -> Vec<u16> {
+        match self.proxy.as_ref().and_then(|proxy| proxy.grpc) {
+            Some(addr) => vec![addr.port()],
+            None => self.nodes.iter().filter_map(|node| Some(node.grpc?.port())).collect(),
+        }
+    }
+
+    /// [`Self::grpc_ports`] at `host`, in the form that the SDKs take. `None` if no node serves gRPC.
+    pub(crate) fn grpc_endpoints(&self, host: &str) -> Option<String> {
+        let endpoint = |port| Endpoint { host: host.to_owned(), port }.to_string();
+        let endpoints: Vec<_> = self.grpc_ports().into_iter().map(endpoint).collect();
+        (!endpoints.is_empty()).then(|| endpoints.join(";"))
     }
 
     /// The name server first, then the nodes, then the proxy.
@@ -274,7 +311,7 @@ impl Layout<'_> {
             name: id,
         };
         let segments_dir = config.storage.segments_dir();
-        let node = Node { process, remoting, registered, raft, http, store, segments_dir };
+        let node = Node { process, remoting, registered, raft, http, grpc: None, store, segments_dir };
         if !matches_plan(&config, &node, hosts.bind, namesrv, self.node_count) {
             bail!(
                 "--set must not change addresses, ports, peers or store paths, because trireme up manages \
@@ -304,7 +341,7 @@ impl Layout<'_> {
             log: self.dir.join("logs/proxy.log"),
             listeners,
         };
-        Proxy { process, remoting, advertised: self.group_address(), routes, http }
+        Proxy { process, remoting, advertised: self.group_address(), routes, http, grpc: None }
     }
 }
 

@@ -14,6 +14,8 @@ use super::plan::Plan;
 struct UpState<'a> {
     namesrv: String,
     namesrv_http: String,
+    /// The endpoints for gRPC clients, or `null` if no node serves gRPC.
+    grpc: Option<String>,
     cluster: &'a str,
     group: &'a str,
     nodes: Vec<UpNode<'a>>,
@@ -42,6 +44,8 @@ struct UpNode<'a> {
     remoting: String,
     raft: String,
     http: String,
+    /// `null` if the node serves no gRPC.
+    grpc: Option<String>,
     store: &'a Path,
     log: &'a Path,
     /// The command line that starts this node.
@@ -69,6 +73,7 @@ fn render(plan: &Plan, pids: &[Option<u32>], proxy_pid: Option<u32>) -> String {
         remoting: node.remoting.to_string(),
         raft: node.raft.to_string(),
         http: node.http.to_string(),
+        grpc: node.grpc.map(|addr| addr.to_string()),
         store: &node.store,
         log: &node.process.log,
         command: &node.process.command,
@@ -76,6 +81,7 @@ fn render(plan: &Plan, pids: &[Option<u32>], proxy_pid: Option<u32>) -> String {
     let up = UpState {
         namesrv: plan.namesrv_addr.to_string(),
         namesrv_http: plan.namesrv_http.to_string(),
+        grpc: plan.grpc_endpoints(&plan.hosts.local.to_string()),
         cluster: &plan.cluster,
         group: &plan.group,
         nodes: nodes.collect(),
@@ -103,12 +109,15 @@ mod tests {
         let crate::cli::Command::Up(args) = crate::cli::Cli::parse_from(["trireme", "up"]).command else {
             panic!()
         };
-        let (plan, _) = Plan::new(&args, Path::new("/d"), Path::new("/bin/trireme"), 1).unwrap();
+        let (mut plan, _) = Plan::new(&args, Path::new("/d"), Path::new("/bin/trireme"), 1).unwrap();
+        plan.nodes[0].grpc = "127.0.0.1:30917".parse().ok();
+        plan.proxy.as_mut().unwrap().grpc = "127.0.0.1:8081".parse().ok();
         let text = render(&plan, &[Some(77)], Some(76));
         let value: serde_json::Value = serde_json::from_str(&text).unwrap();
         let expected = serde_json::json!({
             "namesrv": "127.0.0.1:9876",
             "namesrvHttp": "127.0.0.1:9879",
+            "grpc": "127.0.0.1:8081",
             "cluster": "RaftCluster",
             "group": "RaftNode00",
             "nodes": [{
@@ -117,6 +126,7 @@ mod tests {
                 "remoting": "127.0.0.1:30911",
                 "raft": "127.0.0.1:30915",
                 "http": "127.0.0.1:30913",
+                "grpc": "127.0.0.1:30917",
                 "store": "/d/n0",
                 "log": "/d/logs/n0.log",
                 "command": ["/bin/trireme", "broker", "-c", "/d/conf/broker-n0.conf"],

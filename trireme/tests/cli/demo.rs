@@ -143,6 +143,7 @@ async fn the_page_kills_pauses_and_restarts_nodes_and_nothing_is_lost() {
     assert!(
         has_topic(&group) && page.0.contains(&format!("http://127.0.0.1:{}/ui/", 30_923 + group.port_offset))
     );
+    assert!(page.0.contains(&format!("gRPC <code>127.0.0.1:{}</code>", 8_081 + group.port_offset)));
 
     let first = demo.wait_for_text("survives 1 failure").await.leader().to_owned();
     demo.click(&first, "kill");

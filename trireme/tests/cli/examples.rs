@@ -13,9 +13,9 @@ use crate::TRIREME;
 /// How long to wait for the group to start or an example to exit.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The port offsets to try. The highest base port is n2's 30935.
+/// The port offsets to try. The highest base port is n2's 30937.
 const PORT_OFFSETS: Range<u16> = 1_040..1_820;
-/// A group's ports span 36 numbers.
+/// A group's ports span 39 numbers, apart from the name server's and the proxy's gRPC port.
 const PORT_OFFSET_STEP: u16 = 40;
 
 /// Name, arguments after the name server address, and expected output.

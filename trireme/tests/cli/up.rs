@@ -1,5 +1,6 @@
-//! `trireme up` with and without its proxy: routes, restarts, TLS, and directories of the last release.
+//! `trireme up` with and without its proxy: routes, gRPC, restarts, TLS, and directories of the last release.
 
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -74,6 +75,17 @@ fn kill(process: &Value) {
     kill_process(pid, Signal::KILL).unwrap();
 }
 
+/// Whether a plaintext HTTP/2 server responds at `addr`.
+fn serves_grpc(addr: &Value) -> bool {
+    const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    let mut stream = TcpStream::connect(addr.as_str().unwrap()).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.write_all(PREFACE_AND_SETTINGS).unwrap();
+    let mut frame_header = [0; 9];
+    // The server's first frame is its own SETTINGS.
+    stream.read_exact(&mut frame_header).is_ok() && frame_header[3] == 4
+}
+
 #[tokio::test]
 async fn the_proxy_hides_a_dead_leader_is_restarted_and_stops_first() {
     let group = start(&[]);
@@ -82,9 +94,16 @@ async fn the_proxy_hides_a_dead_leader_is_restarted_and_stops_first() {
     let without_retries = producer(&group, 0).await;
     assert_eq!(route(&without_retries).await, json!([["RaftNode00", proxy["remoting"]]]));
     assert_eq!(send(&without_retries).await, 0);
+    let endpoint = group.state()["grpc"].clone();
+    assert_eq!(endpoint, format!("127.0.0.1:{}", 8_081 + group.port_offset));
+    group.wait_for_line("whichever node fails");
+    assert_eq!(endpoint, group.wait_for_line("").trim());
+    assert!(serves_grpc(&endpoint));
+    assert!(group.state()["nodes"].as_array().unwrap().iter().all(|node| serves_grpc(&node["grpc"])));
 
     kill(&leader(&group).await);
     assert_eq!(send(&without_retries).await, 1);
+    assert!(serves_grpc(&endpoint));
 
     kill(&proxy);
     let restarted = || group.state()["proxy"]["pid"].as_u64().filter(|pid| proxy["pid"] != *pid);
@@ -112,9 +131,20 @@ async fn direct_puts_the_leader_into_routes() {
     let group = start(&["--direct", "--nodes", "1"]);
     create_topic(&group).await;
     assert_eq!(group.state()["proxy"], Value::Null);
+    assert_eq!(group.state()["grpc"], group.state()["nodes"][0]["grpc"]);
+    assert!(serves_grpc(&group.state()["grpc"]));
     let producer = producer(&group, 0).await;
     assert_eq!(route(&producer).await, json!([["RaftNode00", leader(&group).await["remoting"]]]));
     assert_eq!(send(&producer).await, 0);
+}
+
+#[test]
+fn a_grpc_port_that_is_taken_is_replaced() {
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let set = format!("grpcServerPort={}", taken.local_addr().unwrap().port());
+    let group = start(&["--nodes", "1", "--set", &set]);
+    assert_eq!(group.state()["grpc"], format!("127.0.0.1:{}", 8_091 + group.port_offset));
+    assert!(serves_grpc(&group.state()["grpc"]));
 }
 
 /// Forwards connections to `target`, as a container engine does for a published port.
@@ -139,6 +169,10 @@ async fn clients_use_the_advertised_address_and_local_tools_do_not_need_it() {
     let proxy_port = 30_901 + group.port_offset;
     let mapping = format!("-p 127.0.0.1:{}:{proxy_port}", published.local_addr().unwrap().port());
     assert!(group.wait_for_line("publish").ends_with(&mapping));
+    let grpc_port = 8_081 + group.port_offset;
+    assert!(
+        group.wait_for_line("For gRPC clients").ends_with(&format!("-p 127.0.0.1:{grpc_port}:{grpc_port}"))
+    );
 
     // Nothing responds at the advertised address yet.
     let suggested = group.wait_for_line("admin sendMessage");
@@ -147,6 +181,7 @@ async fn clients_use_the_advertised_address_and_local_tools_do_not_need_it() {
 
     // Another local address shows that the proxy listens on all of them.
     publish(published, format!("127.0.0.2:{proxy_port}"));
+    assert!(serves_grpc(&json!(format!("127.0.0.2:{grpc_port}"))));
     create_topic(&group).await;
     let producer = producer(&group, 0).await;
     assert_eq!(route(&producer).await, json!([["RaftNode00", advertised]]));
@@ -169,6 +204,7 @@ async fn the_proxy_requires_tls_and_a_client_certificate_if_the_nodes_do() {
     ];
     let args: Vec<_> = set.iter().flat_map(|pair| ["--set", pair]).chain(["--nodes", "1"]).collect();
     let group = start(&args);
+    assert!(!serves_grpc(&group.state()["grpc"]), "plaintext gRPC must be rejected too");
     let tls = |identity| Some(Tls { identity, trust: None });
     for (tls, is_accepted) in
         [(tls(Some(ours)), true), (tls(Some(other)), false), (tls(None), false), (None, false)]
@@ -213,6 +249,7 @@ async fn a_directory_of_the_last_release_continues_behind_the_proxy() {
     let producer = producer(&new, 0).await;
     assert_eq!(send(&producer).await, 1);
     assert_eq!(route(&producer).await, json!([["RaftNode00", new.state()["proxy"]["remoting"]]]));
+    assert!(serves_grpc(&new.state()["grpc"]));
 }
 
 #[test]

@@ -54,7 +54,13 @@ impl Page<'_> {
                     }
                 }
             },
-            footer: html! { span { (plan.group) } span { "namesrvAddr " code { (plan.namesrv_addr) } } },
+            footer: html! {
+                span { (plan.group) }
+                span { "namesrvAddr " code { (plan.namesrv_addr) } }
+                @if let Some(endpoints) = plan.grpc_endpoints(&plan.hosts.for_clients()) {
+                    span { "gRPC " code { (endpoints) } }
+                }
+            },
             ..document(lang, main)
         }
         .respond(StatusCode::OK)
