@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use protocol::Command;
 use protocol::command::route::{
-    QueryDataVersion, QueryDataVersionResponse, RegisterBodyError, RegisterBroker, RegisterBrokerBody,
-    RegisterBrokerResponse,
+    GRPC_FIELD, GrpcNode, QueryDataVersion, QueryDataVersionResponse, RegisterBodyError, RegisterBroker,
+    RegisterBrokerBody, RegisterBrokerResponse,
 };
 use protocol::route::{DataVersion, KvTable, TopicConfig};
 
@@ -16,6 +16,10 @@ use crate::route_table::{Queues, RegisterOutcome, Registration};
 
 /// First byte of a zlib stream with the usual window. No JSON text starts with it.
 const ZLIB: u8 = 0x78;
+/// The values of `message.type` that are passed on to gRPC clients.
+const MESSAGE_TYPES: [&str; 7] = ["NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "LITE", "MIXED"];
+/// Far more than a group's gRPC addresses take.
+const GRPC_BYTES_MAX: usize = 16 << 10;
 
 pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> HandlerResult {
     let mut header: RegisterBroker = read(command)?;
@@ -37,7 +41,8 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
         RegisterBodyError::Crc { .. } => RequestError::system(format!("crc32 not match: {error}")),
         _ => RequestError::system(format!("register broker failed: {error}")),
     })?;
-    let registration = registration(header, body, group_address, drain_address, connection);
+    let registration =
+        registration(header, body, group_address, drain_address, grpc_node(command)?, connection);
     let (group, addr, broker_id) = (registration.group.clone(), registration.addr.clone(), registration.id);
     let switches = shared.live.switches();
     let is_complete = switches.delete_topic_with_broker_registration
@@ -68,6 +73,7 @@ fn registration(
     body: RegisterBrokerBody,
     group_address: Option<&str>,
     drain_address: Option<&str>,
+    grpc: GrpcNode,
     connection: u64,
 ) -> Registration {
     let wrapper = body.topic_config_serialize_wrapper;
@@ -79,6 +85,7 @@ fn registration(
         addr: header.broker_addr,
         group_address: group_address.map(str::to_owned),
         drain_address: drain_address.map(str::to_owned),
+        grpc,
         ha_addr: header.ha_server_addr,
         zone: header.zone_name,
         acting_master: header.enable_acting_master,
@@ -94,12 +101,26 @@ fn registration(
     }
 }
 
+fn grpc_node(command: &Command) -> Result<GrpcNode, RequestError> {
+    let Some(field) = command.ext.get(GRPC_FIELD) else { return Ok(GrpcNode::default()) };
+    let rejected = |cause| RequestError::system(format!("register broker failed: {GRPC_FIELD} {cause}"));
+    if field.len() > GRPC_BYTES_MAX {
+        return Err(rejected(format!(
+            "of {} bytes exceeds the limit of {GRPC_BYTES_MAX} bytes",
+            field.len()
+        )));
+    }
+    GrpcNode::read(field.as_bytes()).map_err(|error| rejected(format!("is malformed: {error}")))
+}
+
 fn queues(config: &TopicConfig) -> Queues {
+    let message_type = config.attributes.get("message.type");
     Queues {
         read: config.read_queue_nums,
         write: config.write_queue_nums,
         perm: config.perm,
         topic_sys_flag: config.topic_sys_flag,
+        message_type: message_type.and_then(|name| MESSAGE_TYPES.into_iter().find(|known| known == name)),
     }
 }
 

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use protocol::code::response;
-use protocol::command::route::{BrokerMemberGroup, BrokerMemberGroupBody, GetBrokerMemberGroup};
+use protocol::command::route::{
+    BrokerMemberGroup, BrokerMemberGroupBody, GRPC_FIELD, GetBrokerMemberGroup, GrpcRoute,
+};
 use protocol::route::{BrokerData, ClusterInfo, QueueData, TopicRouteData};
 use protocol::{Command, names};
 
@@ -16,8 +18,11 @@ use crate::route_table::{Group, LEADER_ID, RouteTable};
 /// client requires.
 pub(super) fn by_topic(shared: &Shared, command: &Command) -> HandlerResult {
     let topic = command.ext.get("topic");
-    let route = topic.and_then(|topic| route(&shared.table(), topic));
-    let (Some(topic), Some(mut route)) = (topic, route) else {
+    let route = topic.and_then(|topic| {
+        let table = shared.table();
+        Some((route(&table, topic)?, command.ext.contains(GRPC_FIELD).then(|| grpc_route(&table, topic))))
+    });
+    let (Some(topic), Some((mut route, grpc))) = (topic, route) else {
         let topic = topic.unwrap_or("null");
         let remark = format!("No topic route info in name server for the topic: {topic}");
         return Err(RequestError::new(response::TOPIC_NOT_EXIST, remark));
@@ -27,7 +32,16 @@ pub(super) fn by_topic(shared: &Shared, command: &Command) -> HandlerResult {
         let is_registered = |name: &str| route.broker_datas.iter().any(|broker| broker.broker_name == name);
         route.order_topic_conf = conf.and_then(|conf| order_conf(&conf, is_registered));
     }
-    Ok(success(command).with_body(route.to_bytes()))
+    let response = success(command).with_body(route.to_bytes());
+    Ok(match grpc {
+        Some(grpc) => response.with(GRPC_FIELD, String::from_utf8_lossy(&grpc.to_bytes())),
+        None => response,
+    })
+}
+
+fn grpc_route(table: &RouteTable, topic: &str) -> GrpcRoute {
+    let groups = table.route(topic).into_iter().flatten();
+    GrpcRoute { groups: groups.map(|(group, queues)| (group.name.clone(), group.grpc(queues))).collect() }
 }
 
 fn route(table: &RouteTable, topic: &str) -> Option<TopicRouteData> {

@@ -54,6 +54,7 @@ pub(super) fn add(shared: &Shared, command: &Command) -> HandlerResult {
         TopicRouteData::read(&command.body).map_err(|error| RequestError::system(error.to_string()))?;
     let queues = route.queue_datas.into_iter().map(|data| {
         let queues = Queues {
+            message_type: None,
             read: data.read_queue_nums,
             write: data.write_queue_nums,
             perm: data.perm,

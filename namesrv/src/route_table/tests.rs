@@ -8,7 +8,7 @@ use super::*;
 const NOW: Duration = Duration::from_secs(1_000);
 
 fn queues(perm: i32) -> Queues {
-    Queues { read: 4, write: 4, perm, topic_sys_flag: 0 }
+    Queues { read: 4, write: 4, perm, topic_sys_flag: 0, message_type: None }
 }
 
 fn version(term: i64, counter: i64) -> DataVersion {
@@ -24,6 +24,7 @@ fn broker(id: i64, port: u16, version: DataVersion) -> Registration {
         addr: format!("h:{port}"),
         group_address: None,
         drain_address: None,
+        grpc: protocol::command::route::GrpcNode::default(),
         ha_addr: format!("h:{}", port + 1),
         zone: None,
         acting_master: Some(false),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use protocol::command::route::{GrpcGroup, GrpcNode};
 use protocol::route::DataVersion;
 
 /// The broker id of a group's leader.
@@ -27,6 +28,8 @@ pub(crate) struct Queues {
     pub perm: i32,
     /// Bits: 1 unit, 2 unit subscription.
     pub topic_sys_flag: i32,
+    /// The topic's `message.type`.
+    pub message_type: Option<&'static str>,
 }
 
 /// One broker's registration (request 103).
@@ -43,6 +46,8 @@ pub(crate) struct Registration {
     pub group_address: Option<String>,
     /// Its `drainAddress`, while it is draining.
     pub drain_address: Option<String>,
+    /// Its gRPC addresses. Empty from a broker that registers none.
+    pub grpc: GrpcNode,
     pub ha_addr: String,
     pub zone: Option<String>,
     /// `None` from brokers before RocketMQ 5.0, whose followers never set topics.
@@ -152,6 +157,7 @@ pub(crate) struct Member {
     pub addr: String,
     /// While it is draining: since when, on the caller's clock, and its `drainAddress`.
     pub drain: Option<(Duration, String)>,
+    pub grpc: GrpcNode,
     pub ha_addr: String,
     pub version: DataVersion,
     pub filter_servers: Vec<String>,
@@ -213,6 +219,24 @@ impl Group {
         let address = self.address.as_deref()?;
         let newest = self.members.values().filter_map(|member| member.drain.as_ref()).max();
         Some(newest.map_or(address, |(_, drain_address)| drain_address))
+    }
+
+    /// Returns how gRPC clients reach the group. The addresses come from the member that knows the most, and
+    /// from the leader if there is a tie.
+    pub fn grpc(&self, queues: Queues) -> GrpcGroup {
+        let nodes = || self.members.values().map(|member| &member.grpc);
+        let source = nodes().rev().max_by_key(|node| node.members.len()).cloned().unwrap_or_default();
+        let is_registered = |addr: &&String| nodes().any(|node| node.address.as_ref() == Some(addr));
+        GrpcGroup {
+            available: source.members.iter().filter(is_registered).cloned().collect(),
+            endpoints: source.endpoints,
+            group_host: self
+                .address
+                .as_ref()
+                .and_then(|address| Some(address.rsplit_once(':')?.0.to_owned())),
+            members: source.members,
+            message_type: queues.message_type.map(str::to_owned),
+        }
     }
 
     /// Returns the registered leader.
@@ -302,6 +326,7 @@ impl Group {
         let member = Member {
             addr: new.addr.clone(),
             drain: new.drain_address.clone().map(|address| (draining_since, address)),
+            grpc: new.grpc.clone(),
             ha_addr: new.ha_addr.clone(),
             version,
             filter_servers: new.filter_servers.clone(),

@@ -1,6 +1,7 @@
 //! Name server requests: registration (103, 104, 322, 904), routes (105, 106, 901), key-value configuration
 //! (100–102, 219), and permissions and topics (205, 216, 217, 224, 327).
 
+mod grpc;
 mod register;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ pub use crate::route::{
     BrokerData, ClusterInfo, DataVersion, KvTable, MessageQueue, QueueData, TopicConfig, TopicConfigError,
     TopicFilterType, TopicList, TopicRouteData,
 };
+pub use grpc::{GRPC_FIELD, GrpcGroup, GrpcNode, GrpcRoute};
 pub use register::{RegisterBodyError, RegisterBrokerBody, TopicConfigWrapper};
 
 /// The broker id of a group's leader.
