@@ -274,6 +274,7 @@ impl Observer {
             has_group: peer.has_group.load(Ordering::Relaxed),
             is_mismatched: self.network.has_alarm(Alarm::Peer(peer.id)),
             metadata: peer.metadata().unwrap_or_default(),
+            feature_level: peer.feature_level(),
         });
         peers.collect()
     }

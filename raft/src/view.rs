@@ -66,6 +66,8 @@ pub struct PeerView {
     pub is_mismatched: bool,
     /// The application metadata from its handshake. Empty before the first one.
     pub metadata: Bytes,
+    /// The highest feature level that its build supports. Meaningless before the first handshake.
+    pub feature_level: u16,
 }
 
 /// A node's state at one point in time. Indexes are inclusive, and 0 if there is no such entry yet.

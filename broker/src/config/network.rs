@@ -13,6 +13,10 @@ use super::{Failover, Machine, Quorum};
 const VIP_PORT_OFFSET: u16 = 2;
 /// The HTTP port defaults to this far above `listenPort`. One above is RocketMQ's HA port.
 const HTTP_PORT_OFFSET: u16 = 2;
+/// The port of RocketMQ's proxy.
+const GRPC_PORT_DEFAULT: u64 = 8081;
+/// The most addresses that a gRPC route lists for one broker group.
+pub(crate) const GRPC_ENDPOINTS_MAX: usize = 16;
 
 /// The property that sets the group's stable address.
 pub(crate) const GROUP_ADDRESS: &str = "groupAddress";
@@ -32,6 +36,14 @@ pub struct Network {
     /// `httpAddress` and `httpPort` (extensions): status, health and metrics. Default `bindAddress` and
     /// `listenPort` + 2. `None` if the port is 0.
     pub http_listen: Option<SocketAddr>,
+    /// `bindAddress` and `grpcServerPort`: the port for RocketMQ 5 clients. Default 8081. `None` if the port is
+    /// 0, or if it is the default and another of the node's listeners has it.
+    pub grpc_listen: Option<SocketAddr>,
+    /// Whether `grpcServerPort` is unset, in which case the node starts even if the port is taken.
+    pub is_grpc_port_default: bool,
+    /// `grpcEndpoints` (extension): the addresses that gRPC routes show for this group. Empty for `auto`, the
+    /// default.
+    pub grpc_endpoints: Vec<String>,
     /// `brokerIP1`: the host advertised to clients. Default the first non-loopback local address.
     pub advertised_host: String,
     /// `groupAddress`, live: the `host:port` that topic routes show instead of the nodes. Default none.
@@ -77,8 +89,10 @@ impl Network {
         let http_default = u64::from(port.checked_add(HTTP_PORT_OFFSET).unwrap_or(0));
         let http_port = reader.integer("httpPort", http_default, 0..=65535, "") as u16;
         let http_ip = reader.ip("httpAddress", bind);
+        let is_grpc_port_default = !reader.is_set("grpcServerPort");
+        let grpc_port = reader.integer("grpcServerPort", GRPC_PORT_DEFAULT, 0..=65535, "") as u16;
         let store_ip = advertised_host.parse().unwrap_or(machine.local_ip);
-        let network = Self {
+        let mut network = Self {
             namesrv_addrs,
             listen: SocketAddr::new(bind, port),
             vip_listen: SocketAddr::new(bind, port.saturating_sub(VIP_PORT_OFFSET)),
@@ -87,6 +101,9 @@ impl Network {
                 [second, second - VIP_PORT_OFFSET].map(|port| SocketAddr::new(bind, port))
             }),
             http_listen: (http_port > 0).then(|| SocketAddr::new(http_ip, http_port)),
+            grpc_listen: (grpc_port > 0).then(|| SocketAddr::new(bind, grpc_port)),
+            is_grpc_port_default,
+            grpc_endpoints: read_grpc_endpoints(reader),
             store_host: SocketAddr::new(store_ip, port),
             advertised_host,
             group_address: read_routed_address(reader, GROUP_ADDRESS),
@@ -105,7 +122,7 @@ impl Network {
                 "these must differ, or clients would keep their connections",
             );
         }
-        check_ports(reader, &network, quorum);
+        check_ports(reader, &mut network, quorum);
         network
     }
 
@@ -140,12 +157,32 @@ impl Network {
     }
 }
 
+/// Whether a client could connect to `endpoint`.
+pub(crate) fn is_reachable(endpoint: &Endpoint) -> bool {
+    match endpoint.host.parse::<IpAddr>() {
+        Ok(ip) => !ip.is_unspecified(),
+        Err(_) => settings::is_host_name(&endpoint.host),
+    }
+}
+
+fn read_grpc_endpoints(reader: &mut Reader) -> Vec<String> {
+    let parse = |text: &str| {
+        if text.trim().eq_ignore_ascii_case("auto") {
+            return Some(Vec::new());
+        }
+        let parts = text.split(';').map(str::trim).filter(|part| !part.is_empty());
+        let addrs = parts.map(|part| Some(Endpoint::parse(part).filter(is_reachable)?.to_string()));
+        addrs.collect::<Option<Vec<_>>>().filter(|addrs| addrs.len() <= GRPC_ENDPOINTS_MAX)
+    };
+    let allowed = format!(
+        "auto, or up to {GRPC_ENDPOINTS_MAX} {HOST_AND_PORT} that clients can connect to, separated by semicolons"
+    );
+    let show = |addrs: &Vec<String>| if addrs.is_empty() { "auto".to_owned() } else { addrs.join(";") };
+    reader.parsed("grpcEndpoints", Vec::new(), &allowed, parse, show)
+}
+
 /// `none` clears the address. So does an empty value, but that is awkward on a command line.
 fn read_routed_address(reader: &mut Reader, name: &'static str) -> Option<String> {
-    let is_reachable = |Endpoint { host, .. }: &Endpoint| match host.parse::<IpAddr>() {
-        Ok(ip) => !ip.is_unspecified(),
-        Err(_) => host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte)),
-    };
     let parse = |text: &str| match text.trim() {
         "" | "none" => Some(None),
         text => Endpoint::parse(text).filter(is_reachable).map(|address| Some(address.to_string())),
@@ -181,8 +218,9 @@ fn read_register_period(reader: &mut Reader) -> u64 {
     period
 }
 
-/// Rejects configurations in which two of the node's listeners share a port.
-fn check_ports(reader: &mut Reader, network: &Network, quorum: &Quorum) {
+/// Rejects configurations in which two of the node's listeners share a port. The default gRPC port yields
+/// instead, because a file that predates it may use that port for something else.
+fn check_ports(reader: &mut Reader, network: &mut Network, quorum: &Quorum) {
     let second = network.second_listen.map_or([None; 2], |addrs| addrs.map(Some));
     let listeners = [
         ("listenPort", &["listenPort"][..], Some(network.listen)),
@@ -195,6 +233,7 @@ fn check_ports(reader: &mut Reader, network: &Network, quorum: &Quorum) {
             &["dLegerPeers", "dLegerSelfId"],
             quorum.is_group.then_some(quorum.listen),
         ),
+        ("grpcServerPort", &["grpcServerPort"], network.grpc_listen),
     ];
     for (index, (label, names, addr)) in listeners.iter().enumerate() {
         for (other_label, other_names, other_addr) in &listeners[..index] {
@@ -202,6 +241,15 @@ fn check_ports(reader: &mut Reader, network: &Network, quorum: &Quorum) {
                 && addr.port() == other.port()
                 && (addr.ip() == other.ip() || addr.ip().is_unspecified() || other.ip().is_unspecified())
             {
+                if *label == "grpcServerPort" && network.is_grpc_port_default {
+                    network.grpc_listen = None;
+                    reader.derive("grpcServerPort", "0");
+                    reader.warn(format!(
+                        "gRPC is off, because its default port {} is {other_label}; set grpcServerPort",
+                        addr.port()
+                    ));
+                    continue;
+                }
                 let mut names = [*other_names, *names].concat();
                 names.dedup();
                 reader.reject(&names, format!("{other_label} and {label} are both port {}", addr.port()));

@@ -188,6 +188,11 @@ fn rejects_invalid_combinations() {
             group("listenPort=9000\nhttpPort=8998"),
             "listenPort - 2 for old clients and httpPort are both port 8998",
         ),
+        (group("listenPort=9000\ngrpcServerPort=9002"), "httpPort and grpcServerPort are both port 9002"),
+        (group("grpcServerPort=65536"), "grpcServerPort"),
+        (group("grpcEndpoints=mq.example"), "auto, or up to 16 host:port"),
+        (group("grpcEndpoints=a:1;0.0.0.0:8081"), "that clients can connect to"),
+        (group("grpcEndpoints=::1:8081"), "that clients can connect to"),
         (group("raftHeartbeatMs=150"), "twice the heartbeat (150 ms)"),
         (
             group("raftElectionTimeoutMsMin=900\nraftElectionTimeoutMsMax=900"),
@@ -284,6 +289,15 @@ fn accepts_the_dledger_spelling() {
     assert!(
         config.notices[0].to_string().contains("enableDLedgerCommitLog is treated as enableDLegerCommitLog")
     );
+}
+
+#[test]
+fn the_default_grpc_port_yields_to_the_other_ports() {
+    let network = |text| read(&group(text)).unwrap().network;
+    assert_eq!(network("").grpc_listen.unwrap().port(), 8081);
+    assert_eq!(network("httpPort=8081").grpc_listen, None);
+    assert!(!network("grpcServerPort=8081").is_grpc_port_default);
+    assert_eq!(network("grpcEndpoints=[::1]:1; mq.example:2").grpc_endpoints, ["[::1]:1", "mq.example:2"]);
 }
 
 #[test]

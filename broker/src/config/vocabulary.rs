@@ -67,6 +67,7 @@ pub(super) const IMPORTANT: &[&str] = &[
     "brokerIP1",
     "listenPort",
     "httpPort",
+    "grpcServerPort",
     "enableDLegerCommitLog",
     "dLegerGroup",
     "dLegerPeers",

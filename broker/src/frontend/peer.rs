@@ -14,7 +14,7 @@ use tracing::warn;
 use crate::clients::{push, sync};
 use crate::frontend::dispatch::unsupported;
 use crate::housekeeping::pause_detector;
-use crate::housekeeping::{repair, retention, second_name};
+use crate::housekeeping::{grpc_gossip, repair, retention, second_name};
 use crate::node::Node;
 use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
@@ -110,6 +110,7 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         }
         Ok(PeerRequest::SyncClients(request)) => sync::handle_poll(&node, from, request).await,
         Ok(PeerRequest::PushToClient(request)) => push::handle_peer_request(&node, request).await,
+        Ok(PeerRequest::GrpcAddresses(theirs)) => grpc_gossip::handle_peer_request(&node, from, theirs),
         Ok(PeerRequest::Status) => {
             let uptime = node.services.peer_status.uncorrected(node.monotonic());
             PeerResponse::Status {

@@ -7,6 +7,7 @@
 //! | `disk.rs` | keeps a disk reserve for Raft's own writes and for releasing pins |
 //! | `displace.rs` | moves clients off a lagging node, if a load balancer can reroute them |
 //! | `drain.rs` | shuts down without disturbing clients |
+//! | `grpc_gossip.rs` | exchanges gRPC addresses with the other members |
 //! | `idle_clients.rs` | disconnects clients that stopped sending heartbeats |
 //! | `log_start.rs` | trims queues, index and segments to the replicated log start |
 //! | `pause_detector.rs` | discards stale requests after the process was paused |
@@ -29,8 +30,9 @@
 pub mod access_changes;
 pub mod clock_watch;
 pub mod disk;
-mod displace;
+pub mod displace;
 pub mod drain;
+pub mod grpc_gossip;
 pub mod idle_clients;
 pub mod log_start;
 pub mod pause_detector;

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use platform::watch;
 use protocol::command::route::{
-    DataVersion, RegisterBroker, RegisterBrokerBody, TopicConfig, TopicConfigWrapper, UnregisterBroker,
+    DataVersion, GRPC_FIELD, GrpcNode, RegisterBroker, RegisterBrokerBody, TopicConfig, TopicConfigWrapper,
+    UnregisterBroker,
 };
 use protocol::proof::CHALLENGE;
 use protocol::{Command, RequestCode, ResponseCode as code, names, perm};
@@ -215,6 +216,7 @@ pub async fn register(
     };
     let group_address = node.live().network.group_address.clone().filter(|_| !registration.is_second);
     let group_address = group_address.as_deref().unwrap_or(RegisterBroker::NO_GROUP_ADDRESS);
+    let grpc = String::from_utf8_lossy(&grpc_node(node).to_bytes()).into_owned();
     let connection = client.connection(addr).await?;
     let slices = slices(topics, SLICE_BYTES);
     // A slice implies nothing about the topics that it omits.
@@ -244,6 +246,7 @@ pub async fn register(
         let request = Command::request_of_broker(RequestCode::REGISTER_BROKER)
             .with_header(&header)
             .with(RegisterBroker::GROUP_ADDRESS, group_address)
+            .with(GRPC_FIELD, &grpc)
             .with_body(body);
         let request =
             if is_complete { request.with(RegisterBroker::TOPICS_ARE_COMPLETE, true) } else { request };
@@ -266,6 +269,16 @@ pub async fn register(
         "registration accepted"
     );
     Ok(connection)
+}
+
+fn grpc_node(node: &Node) -> GrpcNode {
+    let addresses = &node.services.grpc_addresses;
+    let voters = node.group.views.borrow().voters.clone();
+    GrpcNode {
+        address: addresses.of(node.group.node_id()),
+        endpoints: node.config.network.grpc_endpoints.clone(),
+        members: addresses.of_all(&voters),
+    }
 }
 
 /// Sends a request to a name server, authenticated if a secret is configured. The first request on a

@@ -6,6 +6,7 @@ pub mod confirm_error;
 pub mod deleted_unread;
 pub mod events;
 pub mod group;
+pub mod grpc_addresses;
 pub mod leader;
 pub mod local_time;
 pub mod offset_buffer;
@@ -49,6 +50,10 @@ use crate::node::reader_pool::ReaderPool;
 use crate::node::registrar::Registrar;
 use crate::stats::Stats;
 use crate::stats::rpc_times::RpcTimes;
+
+/// The attachment of a connection that stands for one gRPC client in the registry. The client's socket has a
+/// connection of its own, which it may share with other clients.
+pub struct GrpcClient;
 
 /// One broker process. Every handler receives a reference to it.
 pub struct Node {
@@ -150,7 +155,8 @@ impl Node {
 
     /// The number of open client connections.
     pub fn connection_count(&self) -> usize {
-        self.lock_connections().len()
+        let connections = self.lock_connections();
+        connections.values().filter(|connection| connection.attachment::<GrpcClient>().is_none()).count()
     }
 
     /// Looks up an open connection.

@@ -9,6 +9,7 @@ use store::LogRange;
 use store::codec::{self, Record};
 
 use crate::node::clients::wire::{PushError, PushRequest, SyncRequest, SyncResponse};
+use crate::node::grpc_addresses::AddressTable;
 use crate::state::{Change, ChangeId, Outcome};
 
 /// A call from one node's broker to another's.
@@ -62,6 +63,8 @@ pub enum PeerRequest {
     SyncClients(SyncRequest),
     /// A request for a client of the called node. Requires feature level 9.
     PushToClient(PushRequest),
+    /// The gRPC addresses that the calling node knows. The called node's build must support feature level 9.
+    GrpcAddresses(AddressTable),
 }
 
 /// A node's request to advance the log start.
@@ -132,6 +135,8 @@ pub enum PeerResponse {
     Clients(SyncResponse),
     /// A [`PeerRequest::PushToClient`] failed. Otherwise the response is `Frame` or `Accepted`.
     PushFailed(PushError),
+    /// The gRPC addresses that the called node knows.
+    GrpcAddresses(AddressTable),
 }
 
 impl Record for PeerResponse {
@@ -305,6 +310,18 @@ mod tests {
             body(&PeerResponse::SegmentsDeleted(response)),
             [&10_u32.to_be_bytes()[..], &7_u64.to_be_bytes(), &[0]].concat()
         );
+    }
+
+    #[test]
+    fn the_encoding_of_grpc_addresses_is_stable() {
+        let table = AddressTable::from([(1, Some("a:1".to_owned())), (2, None)]);
+        let number = u64::to_be_bytes;
+        let entries = [&number(2)[..], &number(1), &[1], &number(3), b"a:1", &number(2), &[0]].concat();
+        assert_eq!(
+            body(&PeerRequest::GrpcAddresses(table.clone())),
+            [&12_u32.to_be_bytes(), &entries[..]].concat()
+        );
+        assert_eq!(body(&PeerResponse::GrpcAddresses(table)), [&13_u32.to_be_bytes(), &entries[..]].concat());
     }
 
     #[test]

@@ -303,6 +303,8 @@ pub struct Status {
     pub started_ms: u64,
     /// The client address.
     pub remoting: String,
+    /// The address for gRPC clients. `None` if the node does not serve them.
+    pub grpc: Option<String>,
 }
 
 /// Feature levels, which determine the formats that may be written.
@@ -389,6 +391,8 @@ pub struct Peer {
     pub remoting: Option<String>,
     /// The HTTP address, once it has reported it.
     pub http: Option<String>,
+    /// The address for gRPC clients, once it has reported one.
+    pub grpc: Option<String>,
     /// The highest log index that it is known to have. Only a leader knows this.
     pub matched_index: Option<u64>,
     /// How many entries it is behind; `None` if unknown.

@@ -87,6 +87,7 @@ pub(super) fn build_status(node: &Node) -> Status {
         connections: node.connection_count() as u64,
         started_ms: node.started_ms,
         remoting: node.config.network.advertised_addr(),
+        grpc: node.services.grpc_addresses.of(node.group.node_id()),
     }
 }
 
@@ -169,6 +170,7 @@ fn peer(node: &Node, view: &View, peer: &PeerView) -> Peer {
         addr: peer.addr.clone(),
         remoting: member.remoting.or(remoting),
         http: member.http.or(http),
+        grpc: node.services.grpc_addresses.of(peer.id),
         matched_index: peer.matched_index,
         // The lag of an unreachable peer is unknown rather than 0, however recently it was caught up.
         lag_entries: lag_entries(&node.events.peers, view, peer),

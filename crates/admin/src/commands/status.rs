@@ -47,6 +47,7 @@ impl AdminCommand for Status {
             ("lastContactMs", "Contact ms"),
             ("diskUsedPercent", "Disk %"),
             ("flush", "Flush"),
+            ("grpc", "gRPC"),
             ("error", "Wrong"),
         ]);
         for row in &rows {
@@ -67,6 +68,7 @@ impl AdminCommand for Status {
                 json!(row.contact_ms),
                 json!(disk.map(|disk| disk.used_percent)),
                 json!(status.map(|status| &status.flush)),
+                json!(status.and_then(|status| status.grpc.as_ref())),
                 if row.problems.is_empty() { Value::Null } else { json!(row.problems.join("; ")) },
             ]);
         }

@@ -86,8 +86,13 @@ fn replication(cx: &Context, health: &Health<'_>, node: &Node, status: &Status) 
         "{version}; supports feature level {build}, the group uses {group}",
         "{version}；支持特性级别 {build}，该组使用 {group}"
     );
+    let grpc = match &status.grpc {
+        Some(addr) => html! { span.mono { (addr) } },
+        None => html! { (lang.pick("None", "无")) },
+    };
     let rows = [
         (lang.pick("Client address", "客户端地址"), html! { span.mono { (status.remoting) } }),
+        (lang.pick("gRPC address", "gRPC 地址"), grpc),
         (lang.pick("Version", "版本"), html! { (version) }),
         (lang.pick("Started", "启动于"), cx.time(status.started_ms as i64)),
         (lang.pick("Term", "任期"), number(status.term)),

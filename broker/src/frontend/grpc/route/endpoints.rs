@@ -1,0 +1,237 @@
+//! Chooses the addresses that a route shows for a broker group, in a form that the caller's SDK can use.
+
+use std::net::IpAddr;
+
+use grpc::Metadata;
+use grpc::messages::{Address, AddressScheme, Code, Endpoints, Status};
+use protocol::Language;
+use protocol::command::route::GrpcGroup;
+use settings::Endpoint;
+
+use crate::config::network::{GRPC_ENDPOINTS_MAX, is_reachable};
+
+/// The longest DNS name.
+const HOST_BYTES_MAX: usize = 253;
+
+/// How a caller connects: its SDK, and the addresses that it was configured with.
+pub struct Client {
+    language: Language,
+    /// Whether it is a Node SDK that passes the addresses to its gRPC library without a scheme.
+    omits_scheme: bool,
+    configured: Vec<Endpoint>,
+}
+
+impl Client {
+    /// Ignores addresses that nobody else could connect to, such as `0.0.0.0`.
+    ///
+    /// # Errors
+    /// Fails if there are too many addresses.
+    pub fn new(metadata: &Metadata, endpoints: Option<&Endpoints>) -> Result<Self, Status> {
+        let addresses = endpoints.map_or(&[][..], |endpoints| &endpoints.addresses);
+        if addresses.len() > 4 * GRPC_ENDPOINTS_MAX {
+            let (count, limit) = (addresses.len(), 4 * GRPC_ENDPOINTS_MAX);
+            return Err(Status::new(
+                Code::IllegalAccessPoint,
+                format!("{count} endpoints exceed the limit of {limit}"),
+            ));
+        }
+        let parse = |address: &Address| {
+            let host = address.host.trim().trim_start_matches('[').trim_end_matches(']');
+            let port = u16::try_from(address.port).ok().filter(|port| *port > 0)?;
+            (host.len() <= HOST_BYTES_MAX)
+                .then(|| Endpoint { host: host.to_owned(), port })
+                .filter(is_reachable)
+        };
+        let language = metadata.language;
+        let omits_scheme =
+            language == Language::NodeJs && (vec![1]..=vec![1, 0, 8]).contains(&version(metadata));
+        Ok(Self { language, omits_scheme, configured: addresses.iter().filter_map(parse).collect() })
+    }
+
+    /// The endpoints of the answering node's group. `others` are the other groups in the route.
+    pub fn own_group(&self, own: &GrpcGroup, others: &[&GrpcGroup]) -> Option<Endpoints> {
+        if !own.endpoints.is_empty() || !self.is_indirect(own) {
+            return self.direct(own);
+        }
+        let is_foreign = |addr: &&Endpoint| {
+            others.iter().any(|other| contains(&other.members, addr) || contains(&other.endpoints, addr))
+        };
+        let repeated: Vec<_> = self
+            .configured
+            .iter()
+            .filter(|addr| !is_foreign(addr))
+            .take(GRPC_ENDPOINTS_MAX)
+            .cloned()
+            .collect();
+        self.encode(&repeated, repeated.first()).or_else(|| self.direct(own))
+    }
+
+    /// The endpoints of a group other than `own`, or `None` if it does not serve gRPC.
+    pub fn other_group(&self, group: &GrpcGroup, own: &GrpcGroup) -> Option<Endpoints> {
+        // A caller that came through a load balancer probably cannot reach the other group's nodes either.
+        let balancer = || {
+            let port = Endpoint::parse(group.members.first()?)?.port;
+            Endpoint::parse(&format!("{}:{port}", group.group_host.as_ref()?))
+        };
+        let balancer =
+            balancer().filter(|balancer| !self.configured.iter().any(|addr| is_same(addr, balancer)));
+        match balancer {
+            Some(addr) if group.endpoints.is_empty() && self.is_indirect(own) => {
+                self.encode(&[], Some(&addr))
+            }
+            _ => self.direct(group),
+        }
+    }
+
+    /// Whether the caller reached `own` through a mapped port, a load balancer or another name. One address of a
+    /// member is enough to show that it can reach the members. The rest may be down, or belong to other groups.
+    fn is_indirect(&self, own: &GrpcGroup) -> bool {
+        !self.configured.is_empty() && !self.configured.iter().any(|addr| contains(&own.members, addr))
+    }
+
+    /// The group's `grpcEndpoints`, or else its members.
+    fn direct(&self, group: &GrpcGroup) -> Option<Endpoints> {
+        if !group.endpoints.is_empty() {
+            let endpoints = parse_all(&group.endpoints);
+            let known = endpoints.iter().find(|addr| self.configured.iter().any(|used| is_same(addr, used)));
+            return self.encode(&endpoints, known.or(endpoints.first()));
+        }
+        let mut members = parse_all(&group.members);
+        // Rust spreads its calls over all addresses, so each one that is down would fail its share of them.
+        if self.language == Language::Rust && members.iter().any(|addr| contains(&group.available, addr)) {
+            members.retain(|addr| contains(&group.available, addr));
+        }
+        let best = group.available.first().and_then(|addr| Endpoint::parse(addr));
+        self.encode(&members, best.as_ref().or(members.first()))
+    }
+
+    /// Encodes `all` if the SDK can fail over between them, and otherwise only `best`.
+    fn encode(&self, all: &[Endpoint], best: Option<&Endpoint>) -> Option<Endpoints> {
+        let best = best?;
+        let scheme = scheme_of(best);
+        let is_one_family =
+            scheme != AddressScheme::DomainName && all.iter().all(|addr| scheme_of(addr) == scheme);
+        let (scheme, addrs) = match self.language {
+            _ if all.len() < 2 => (scheme, std::slice::from_ref(best)),
+            Language::Java | Language::Go | Language::Rust | Language::Python | Language::Cpp
+                if is_one_family =>
+            {
+                (scheme, all)
+            }
+            Language::NodeJs if self.omits_scheme && is_one_family && scheme == AddressScheme::Ipv4 => {
+                // The joined addresses are then a valid target. Without this, a producer would never leave a dead
+                // node, because it ignores later routes.
+                let mut addresses: Vec<_> = all.iter().map(address).collect();
+                addresses[0].host.insert_str(0, "ipv4:");
+                return Some(Endpoints { scheme: scheme.into(), addresses });
+            }
+            // `DOMAIN_NAME` allows only one address, but these SDKs resolve each host whatever the scheme says.
+            Language::Java | Language::Go | Language::Rust => (AddressScheme::Ipv4, all),
+            _ => (scheme, std::slice::from_ref(best)),
+        };
+        Some(Endpoints { scheme: scheme.into(), addresses: addrs.iter().map(address).collect() })
+    }
+}
+
+/// The leading numbers of the SDK's version.
+pub fn version(metadata: &Metadata) -> Vec<u32> {
+    metadata.client_version.split(['.', '-']).take(3).map_while(|number| number.parse().ok()).collect()
+}
+
+fn parse_all(addrs: &[String]) -> Vec<Endpoint> {
+    addrs.iter().filter_map(|addr| Endpoint::parse(addr)).take(GRPC_ENDPOINTS_MAX).collect()
+}
+
+fn contains(addrs: &[String], wanted: &Endpoint) -> bool {
+    addrs.iter().filter_map(|addr| Endpoint::parse(addr)).any(|addr| is_same(&addr, wanted))
+}
+
+fn is_same(one: &Endpoint, other: &Endpoint) -> bool {
+    one.port == other.port
+        && match (one.host.parse::<IpAddr>(), other.host.parse::<IpAddr>()) {
+            (Ok(one), Ok(other)) => one == other,
+            _ => one.host.eq_ignore_ascii_case(&other.host),
+        }
+}
+
+fn scheme_of(endpoint: &Endpoint) -> AddressScheme {
+    match endpoint.host.parse() {
+        Ok(IpAddr::V4(_)) => AddressScheme::Ipv4,
+        Ok(IpAddr::V6(_)) => AddressScheme::Ipv6,
+        Err(_) => AddressScheme::DomainName,
+    }
+}
+
+/// The SDKs join host and port with a colon, so an IPv6 host needs its brackets.
+fn address(Endpoint { host, port }: &Endpoint) -> Address {
+    Address {
+        host: if host.contains(':') { format!("[{host}]") } else { host.clone() },
+        port: (*port).into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Language::{Dotnet, Go, Java, NodeJs, Python, Rust};
+
+    use super::*;
+
+    fn list(addrs: &str) -> Vec<String> {
+        addrs.split_whitespace().map(str::to_owned).collect()
+    }
+
+    fn group(members: &str, available: &str) -> GrpcGroup {
+        GrpcGroup { members: list(members), available: list(available), ..GrpcGroup::default() }
+    }
+
+    fn client(language: Language, configured: &str) -> Client {
+        let addresses = parse_all(&list(configured)).iter().map(address).collect();
+        Client::new(&Metadata { language, ..Metadata::default() }, Some(&Endpoints { scheme: 0, addresses }))
+            .unwrap()
+    }
+
+    fn text(endpoints: Option<Endpoints>) -> String {
+        let Some(endpoints) = endpoints else { return "none".to_owned() };
+        let addrs: Vec<_> =
+            endpoints.addresses.iter().map(|addr| format!("{}:{}", addr.host, addr.port)).collect();
+        format!("{:?} {}", endpoints.scheme(), addrs.join(" "))
+    }
+
+    #[test]
+    fn each_sdk_gets_a_form_that_it_can_use() {
+        let (names, ipv6) = (group("a:1 b:1 c:1", "c:1 a:1"), group("[::1]:1 [::2]:1", "[::2]:1"));
+        for (language, configured, own, expected) in [
+            (Java, "B:1", &names, "Ipv4 a:1 b:1 c:1"),
+            (Go, "", &names, "Ipv4 a:1 b:1 c:1"),
+            (Rust, "a:1", &names, "Ipv4 a:1 c:1"),
+            (Python, "c:1", &names, "DomainName c:1"),
+            (Python, "[0::2]:1", &ipv6, "Ipv6 [::1]:1 [::2]:1"),
+            (NodeJs, "[::2]:1", &ipv6, "Ipv6 [::2]:1"),
+            (Java, "x:1 a:1", &names, "Ipv4 a:1 b:1 c:1"),
+            (Java, "a:2", &names, "DomainName a:2"),
+            (Java, "0.0.0.0:1", &names, "Ipv4 a:1 b:1 c:1"),
+            (Go, "x:1 y:1", &names, "Ipv4 x:1 y:1"),
+            (Dotnet, "10.0.0.1:1 10.0.0.2:1", &names, "Ipv4 10.0.0.1:1"),
+        ] {
+            assert_eq!(
+                text(client(language, configured).own_group(own, &[])),
+                expected,
+                "{language:?} {configured}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_group_never_gets_the_address_of_another() {
+        let own = group("a:1", "a:1");
+        let other = GrpcGroup { group_host: Some("lb".to_owned()), ..group("b:1", "b:1") };
+        assert_eq!(text(client(Java, "b:1 mapped:1").own_group(&own, &[&other])), "DomainName mapped:1");
+        for (configured, expected) in [("a:1", "b:1"), ("mapped:1", "lb:1"), ("lb:1", "b:1")] {
+            assert_eq!(
+                text(client(Java, configured).other_group(&other, &own)),
+                format!("DomainName {expected}")
+            );
+        }
+        assert_eq!(text(client(Java, "a:1").other_group(&GrpcGroup::default(), &own)), "none");
+    }
+}

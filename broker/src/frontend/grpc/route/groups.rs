@@ -1,0 +1,141 @@
+//! Finds the broker groups that have a topic: this node's from its tables, and the others from the name servers.
+
+use std::collections::BTreeMap;
+
+use grpc::messages::{Code, Endpoints, Status};
+use protocol::command::route::{GrpcGroup, QueueData};
+use protocol::{names, perm};
+use raft::PeerView;
+
+use super::endpoints::Client;
+use super::name_server;
+use crate::node::Node;
+use crate::node::services::route_cache::{CachedRoute, GroupRoute};
+use crate::state::TopicConfig;
+use crate::topics::attributes::MESSAGE_TYPE;
+use crate::topics::defaults;
+
+/// The number of queues that a send asks for when it creates a topic.
+const DEFAULT_QUEUES: i32 = 4;
+
+/// A topic on one broker group.
+pub struct TopicGroup {
+    pub name: String,
+    pub endpoints: Endpoints,
+    /// Its permission is masked by the broker's.
+    pub topic: TopicConfig,
+}
+
+/// Returns the groups that serve `topic` to gRPC clients, ordered by name. There is at least one.
+///
+/// # Errors
+/// Returns `TOPIC_NOT_FOUND` only if a name server confirms it, or none is configured.
+pub async fn find(node: &Node, topic: &str, client: &Client) -> Result<Vec<TopicGroup>, Status> {
+    let mut route = name_server::lookup(node, topic).await;
+    let local = local_topic(node, topic, &mut route)?;
+    let own = own_addresses(node);
+    let others: Vec<_> =
+        route.groups.into_values().map(|(group, _)| without_own_addresses(group, &own)).collect();
+    let mut groups: Vec<_> = others
+        .iter()
+        .filter_map(|group| {
+            let endpoints = client.other_group(&group.grpc, &own)?;
+            let topic = topic_config(topic, group, local.as_ref());
+            Some(TopicGroup { name: group.queues.broker_name.clone(), endpoints, topic })
+        })
+        .collect();
+    let addresses: Vec<_> = others.iter().map(|group| &group.grpc).collect();
+    if let Some((topic, endpoints)) = local.zip(client.own_group(&own, &addresses)) {
+        groups.push(TopicGroup { name: node.group.name().to_owned(), endpoints, topic });
+    }
+    if groups.is_empty() {
+        let names: Vec<_> = others.iter().map(|group| group.queues.broker_name.as_str()).collect();
+        let message =
+            format!("topic {topic} is only on broker groups that do not serve gRPC: {}", names.join(", "));
+        return Err(Status::new(Code::InternalServerError, message));
+    }
+    groups.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(groups)
+}
+
+/// Returns the topic as this node's group serves it, and removes that group from `route`.
+fn local_topic(node: &Node, topic: &str, route: &mut CachedRoute) -> Result<Option<TopicConfig>, Status> {
+    // A follower may not have applied a new topic yet.
+    let registered = route.groups.remove(node.group.name());
+    let registered = registered.filter(|(_, absent_since)| route.is_current && absent_since.is_none());
+    let stored = node.group.tables().topic(topic).cloned();
+    let mut config = match stored.or_else(|| Some(topic_config(topic, &registered?.0, None))) {
+        Some(config) => config,
+        None if !route.groups.is_empty() => return Ok(None),
+        // Creating it here could split a topic that another group already has.
+        None if !route.is_current => {
+            let message = format!("cannot look up topic {topic}: no name server has responded");
+            return Err(Status::new(Code::InternalServerError, message));
+        }
+        None => future_topic(node, topic)
+            .ok_or_else(|| Status::new(Code::TopicNotFound, format!("topic {topic} does not exist")))?,
+    };
+    config.perm &= node.live().identity.permission as i32;
+    if route.is_write_wiped {
+        config.perm &= !perm::WRITE;
+    }
+    Ok(Some(config))
+}
+
+/// The topic that its first message will create, if any. The SDKs refuse to start without a route.
+fn future_topic(node: &Node, topic: &str) -> Option<TopicConfig> {
+    let (tables, config) = (node.group.tables(), node.live());
+    if let Some(group) = names::group_of_dlq_topic(topic) {
+        return tables
+            .group(group)
+            .map(|_| TopicConfig { perm: perm::READ, ..defaults::dead_letter_topic(group) });
+    }
+    if !config.messages.auto_create_topic || topic.starts_with(names::RETRY_PREFIX) {
+        return None;
+    }
+    // A new group's leader may not have created the template yet.
+    let (queues, perm) = match tables.topic(names::AUTO_CREATE_TOPIC) {
+        Some(template) => (template.write_queue_nums, template.perm),
+        None => (config.messages.default_topic_queues as i32, perm::ALL),
+    };
+    perm::is_inherited(perm).then(|| TopicConfig::new(topic, queues.min(DEFAULT_QUEUES), perm))
+}
+
+/// Rebuilds a topic from a name server's route. If the route cannot tell its message type, that of `local` applies.
+fn topic_config(topic: &str, group: &GroupRoute, local: Option<&TopicConfig>) -> TopicConfig {
+    let QueueData { read_queue_nums, write_queue_nums, perm, .. } = group.queues;
+    let assumed = local.filter(|_| group.is_assumed).and_then(|local| local.attributes.get(MESSAGE_TYPE));
+    let message_type = group.grpc.message_type.as_ref().or(assumed);
+    let attributes: BTreeMap<_, _> =
+        message_type.map(|name| (MESSAGE_TYPE.to_owned(), name.clone())).into_iter().collect();
+    TopicConfig { write_queue_nums, attributes, ..TopicConfig::new(topic, read_queue_nums, perm) }
+}
+
+/// The addresses of this node's group. This node is the first available one, unless it is draining.
+fn own_addresses(node: &Node) -> GrpcGroup {
+    let (view, addresses) = (node.group.raft.view(), &node.services.grpc_addresses);
+    // No node is caught up during an election.
+    let is_available = |peer: &&PeerView| {
+        peer.health
+            .as_ref()
+            .is_some_and(|health| health.unfit.is_none() && (health.is_caught_up || view.leader.is_none()))
+    };
+    let own = (!node.services.routes.is_draining()).then(|| node.group.node_id());
+    let peers = view.peers.iter().filter(|peer| view.voters.contains(&peer.id)).filter(is_available);
+    let available = own.into_iter().chain(peers.map(|peer| peer.id));
+    GrpcGroup {
+        available: available.filter_map(|id| addresses.of(id)).collect(),
+        endpoints: node.config.network.grpc_endpoints.clone(),
+        members: addresses.of_all(&[&view.voters[..], &[node.group.node_id()]].concat()),
+        ..GrpcGroup::default()
+    }
+}
+
+/// If two groups share a host, the address that is assumed for the other one belongs to this one.
+fn without_own_addresses(mut group: GroupRoute, own: &GrpcGroup) -> GroupRoute {
+    if group.is_assumed {
+        group.grpc.members.retain(|addr| !own.members.contains(addr));
+        group.grpc.available.retain(|addr| !own.members.contains(addr));
+    }
+    group
+}

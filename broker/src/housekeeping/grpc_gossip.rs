@@ -1,0 +1,80 @@
+//! Exchanges the table of gRPC addresses with the other members.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use platform::watch;
+use raft::{NodeId, PeerView};
+use store::codec;
+
+use crate::node::Node;
+use crate::node::grpc_addresses::AddressTable;
+use crate::node::peer_call::{PeerRequest, PeerResponse};
+
+/// Builds below this feature level do not serve gRPC, and would log each request as an error.
+const GRPC_SINCE: u16 = 9;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// An address only changes when its node restarts, and that node then reports it unasked.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The interval while a peer that is up has not responded.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Runs until shutdown. Start it once this node's own address is in the table.
+pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
+    let mut views = node.group.raft.views();
+    loop {
+        let peers = views.borrow().peers.clone();
+        let is_complete =
+            join_all(peers.iter().map(|peer| exchange(&node, peer))).await.iter().all(|is_done| *is_done);
+        let has_changed = |now: &[PeerView]| !now.iter().map(state).eq(peers.iter().map(state));
+        tokio::select! {
+            biased;
+            _ = shutdown.wait_for(|stop| *stop) => return,
+            changed = views.wait_for(|view| has_changed(&view.peers)) => if changed.is_err() { return },
+            () = tokio::time::sleep(if is_complete { INTERVAL } else { RETRY_INTERVAL }) => {}
+        }
+    }
+}
+
+fn state(peer: &PeerView) -> (NodeId, bool, u16) {
+    (peer.id, peer.health.is_some(), peer.feature_level)
+}
+
+/// Returns false if the exchange should be retried soon.
+async fn exchange(node: &Node, peer: &PeerView) -> bool {
+    if peer.metadata.is_empty() {
+        return true;
+    }
+    if peer.feature_level < GRPC_SINCE {
+        if node.services.grpc_addresses.set(peer.id, None) {
+            node.registrar.trigger();
+        }
+        return true;
+    }
+    let Some(theirs) = call(node, peer.id).await else { return peer.health.is_none() };
+    merge(node, peer.id, theirs);
+    true
+}
+
+async fn call(node: &Node, peer: NodeId) -> Option<AddressTable> {
+    let request = codec::encode(&PeerRequest::GrpcAddresses(node.services.grpc_addresses.table())).ok()?;
+    let response = node.group.raft.call_peer(peer, Bytes::from(request), RESPONSE_TIMEOUT).await.ok()?;
+    match codec::decode(&response).ok()? {
+        PeerResponse::GrpcAddresses(theirs) => Some(theirs),
+        _ => None,
+    }
+}
+
+/// Handles a peer's half of the exchange.
+pub fn handle_peer_request(node: &Node, from: NodeId, theirs: AddressTable) -> PeerResponse {
+    merge(node, from, theirs);
+    PeerResponse::GrpcAddresses(node.services.grpc_addresses.table())
+}
+
+fn merge(node: &Node, from: NodeId, theirs: AddressTable) {
+    if node.services.grpc_addresses.merge(node.group.node_id(), from, theirs) {
+        node.registrar.trigger();
+    }
+}
