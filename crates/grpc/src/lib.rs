@@ -2,6 +2,8 @@
 //!
 //! The crate knows nothing about topics or nodes. What a call means is up to the service.
 
+#[cfg(feature = "client")]
+pub mod client;
 pub mod digest;
 pub mod limits;
 mod link;
@@ -10,6 +12,8 @@ mod metadata;
 mod server;
 mod service;
 
+#[cfg(feature = "client")]
+pub use client::Client;
 pub use link::Link;
 pub use metadata::{Metadata, Signature};
 pub use server::Server;

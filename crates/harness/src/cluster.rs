@@ -254,6 +254,11 @@ impl Cluster {
         format!("{}:{}", host(self.hosts.as_ref(), id), self.ports.port(node_port(id, Port::Http)))
     }
 
+    /// `host:port` where the node serves gRPC.
+    pub fn grpc_addr(&self, id: usize) -> String {
+        format!("{}:{}", host(self.hosts.as_ref(), id), self.ports.port(node_port(id, Port::Grpc)))
+    }
+
     /// The links between the nodes.
     ///
     /// # Panics

@@ -42,7 +42,7 @@ pub const LAYERS: &[(&str, &[&str])] = &[
     ("crates/harness", &["platform", "protocol", "remoting", "web"]),
     ("crates/bench", &["admin", "harness", "platform", "protocol"]),
     ("jepsen", &["admin", "harness", "platform", "protocol"]),
-    ("cluster-tests", &["client", "harness", "jepsen", "platform", "protocol", "tls", "web"]),
+    ("cluster-tests", &["client", "grpc", "harness", "jepsen", "platform", "protocol", "tls", "web"]),
     (
         "trireme",
         &[

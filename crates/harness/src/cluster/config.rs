@@ -83,6 +83,7 @@ pub(super) enum Port {
     Remoting = 2,
     Http = 4,
     Raft = 5,
+    Grpc = 6,
 }
 
 const PORTS_PER_NODE: u16 = 8;
@@ -157,6 +158,7 @@ pub(super) fn node_properties(
         ("bindAddress", host(hosts, id)),
         ("listenPort", ports.port(node_port(id, Port::Remoting)).to_string()),
         ("httpPort", ports.port(node_port(id, Port::Http)).to_string()),
+        ("grpcServerPort", ports.port(node_port(id, Port::Grpc)).to_string()),
         ("namesrvAddr", format!("{}:{}", own_host(hosts), ports.port(NAMESRV_PORT))),
         ("storePathRootDir", store_dir(dir, id).display().to_string()),
         ("enableDLegerCommitLog", "true".to_owned()),
@@ -198,6 +200,7 @@ mod tests {
         for id in 0..NODES_MAX {
             let remoting = node_port(id, Port::Remoting);
             ports.extend([remoting - 2, remoting, node_port(id, Port::Http), node_port(id, Port::Raft)]);
+            ports.push(node_port(id, Port::Grpc));
             ports.extend((0..NODES_MAX).map(|to| link_port(NODES_MAX, id, to)));
         }
         let all = ports.len();

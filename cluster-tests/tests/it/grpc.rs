@@ -1,0 +1,6 @@
+//! RocketMQ 5 clients, which speak gRPC.
+
+mod clients;
+mod consume;
+mod send;
+mod support;
