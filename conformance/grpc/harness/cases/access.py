@@ -45,7 +45,7 @@ def access(scenario: Scenario) -> None:
     scenario.create_topic("NORMAL")
     writer, reader = create_user(scenario, "producer"), create_user(scenario, "consumer", "-g", f"{scenario.name}-group*")
     scenario.cleanup.callback(cluster.admin, "access", "off")
-    cluster.admin("access", "enforce")
+    cluster.admin("access", "enforce", "--force")
     cluster.wait_until_applied()
     # Routes repeat a mapped port, which keeps every call at the follower.
     relay = Relay(cluster.follower().grpc)
