@@ -46,7 +46,9 @@ enum LetterError {
     NotWritable(String),
     #[error("consumer group {0} does not exist; resend with --to-topic instead")]
     NoGroup(String),
-    #[error("the members of {0} are pull consumers that read no retry topic; resend with --to-topic instead")]
+    #[error(
+        "the members of {0} are FIFO or pull consumers that read no retry topic; resend with --to-topic instead"
+    )]
     NoReader(String),
     #[error(transparent)]
     Denied(Rejection),
@@ -205,10 +207,10 @@ impl Resend<'_> {
             let topic = self.node.group.tables().topic(origin).cloned();
             topic.ok_or_else(|| LetterError::NoTopic(origin.to_owned()))?
         } else {
-            let name = if self.pops(origin) {
-                names::pop_retry_topic(group, origin)
-            } else if ignores_retries(self.node, group) {
+            let name = if ignores_retries(self.node, group, origin) {
                 return Err(LetterError::NoReader(group.clone()));
+            } else if pops(self.node, group, origin) {
+                names::pop_retry_topic(group, origin)
             } else {
                 names::retry_topic(group)
             };
@@ -221,24 +223,6 @@ impl Resend<'_> {
             return Err(LetterError::NotWritable(target.name));
         }
         Ok(target)
-    }
-
-    /// Whether the group gets its retries of `topic` through the pop retry topic. A push consumer reads the
-    /// plain retry topic even if it pops. Consumers that are online count for more than what the group once did.
-    fn pops(&self, topic: &str) -> bool {
-        let group = &self.header.consumer_group;
-        let retry_topic = names::retry_topic(group);
-        if self.node.clients().consumers.subscription(group, &retry_topic).is_some() {
-            return false;
-        }
-        if self.node.services.pop_waiters.count(topic, group, -1) > 0 {
-            return true;
-        }
-        let tables = self.node.group.tables();
-        let queues = tables.topic(topic).map_or(0, |topic| topic.read_queue_nums);
-        let queue = |queue_id| PoppedQueue { group: group.clone(), topic: topic.to_owned(), queue_id };
-        tables.consumer_offset(group, &retry_topic, 0).is_none()
-            && (0..queues).any(|queue_id| tables.popped(&queue(queue_id)).is_some())
     }
 
     fn copy(
@@ -284,8 +268,30 @@ fn unique_key(letter: &MessageView<'_>) -> String {
     own.unwrap_or_else(|| origin_message_id(letter))
 }
 
-/// Whether the group has members online, and they are pull consumers that do not subscribe to its retry topic.
-pub fn ignores_retries(node: &Node, group: &str) -> bool {
+/// Whether the group gets its retries of `topic` through the pop retry topic. A push consumer reads the
+/// plain retry topic even if it pops. Consumers that are online count for more than what the group once did.
+fn pops(node: &Node, group: &str, topic: &str) -> bool {
+    let retry_topic = names::retry_topic(group);
+    if node.clients().consumers.subscription(group, &retry_topic).is_some() {
+        return false;
+    }
+    if node.services.pop_waiters.count(topic, group, -1) > 0 {
+        return true;
+    }
+    let tables = node.group.tables();
+    let queues = tables.topic(topic).map_or(0, |topic| topic.read_queue_nums);
+    let queue = |queue_id| PoppedQueue { group: group.to_owned(), topic: topic.to_owned(), queue_id };
+    tables.consumer_offset(group, &retry_topic, 0).is_none()
+        && (0..queues).any(|queue_id| tables.popped(&queue(queue_id)).is_some())
+}
+
+/// Whether the group would never read a retry of `topic`: it pops in order, or it has members online and they are
+/// pull consumers that do not subscribe to its retry topic.
+pub fn ignores_retries(node: &Node, group: &str, topic: &str) -> bool {
+    // This comes first, because a gRPC simple consumer registers as a pull consumer.
+    if pops(node, group, topic) {
+        return node.group.tables().group(group).is_some_and(|config| config.consume_message_orderly);
+    }
     let consumers = &node.clients().consumers;
     consumers.is_online(group)
         && consumers.consume_type(group) == Some(ConsumeType::ConsumeActively)

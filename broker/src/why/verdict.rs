@@ -56,8 +56,10 @@ impl Case<'_> {
 
     fn notes(&self, verdict: &Verdict, membership: &Membership) -> Vec<Note> {
         let (inquiry, latest) = (self.inquiry, self.copy.unwrap_or(self.record));
-        let has_no_reader =
-            || inquiry.tables.group(self.group).is_none() || ignores_retries(&inquiry.node, self.group);
+        let has_no_reader = || {
+            inquiry.tables.group(self.group).is_none()
+                || ignores_retries(&inquiry.node, self.group, &self.record.topic)
+        };
         let mut notes = Vec::from_iter(latest.property(RESENT_FROM).map(|_| Note::Resent));
         match verdict {
             Verdict::DeadLetter { at_ms, .. } => {

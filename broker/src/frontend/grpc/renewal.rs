@@ -62,7 +62,7 @@ pub fn first_lease(node: &Node) -> Duration {
 }
 
 fn lease(node: &Node) -> Duration {
-    Duration::from_millis(node.live().messages.renewed_lease_ms)
+    Duration::from_millis(node.config.messages.renewed_lease_ms)
 }
 
 fn can_renew(node: &Node) -> bool {
