@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use platform::Platform;
 use platform::watch;
 use raft::node_name;
@@ -18,15 +18,15 @@ use crate::config::BrokerConfig;
 use crate::delay;
 use crate::events::observer;
 use crate::frontend::admission::Admission;
-use crate::frontend::http;
 use crate::frontend::remoting::RemotingService;
 use crate::frontend::second_name::SecondNameService;
 use crate::frontend::session::SessionService;
+use crate::frontend::{self, http};
 use crate::handlers;
 use crate::housekeeping::watchdog::{Watchdog, is_available, successor};
 use crate::housekeeping::{
-    access_changes, disk, drain, log_start, pause_detector, periodic, queue_flush, rates, registration,
-    repair, scrub, second_name, step_down, system_topics,
+    access_changes, disk, drain, grpc_gossip, log_start, pause_detector, periodic, queue_flush, rates,
+    registration, repair, scrub, second_name, step_down, system_topics,
 };
 use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
@@ -166,9 +166,7 @@ async fn run_until_shutdown<Guard>(
     if let Err(error) = registration.await {
         warn!(%error, "the registration task failed");
     }
-    for server in servers {
-        server.shutdown().await;
-    }
+    servers.shutdown().await;
     client.shutdown().await;
     tasks.shutdown().await;
     if let Err(error) = node.group.queues.flush().and_then(|()| node.group.index.flush()) {
@@ -182,17 +180,42 @@ async fn run_until_shutdown<Guard>(
     fatal.map_or(Ok(()), |reason| Err(RunError::Fatal(reason)))
 }
 
+/// The servers for clients.
+struct Servers {
+    remoting: Vec<Server>,
+    grpc: Option<grpc::Server>,
+}
+
+impl Servers {
+    async fn shutdown(self) {
+        let remoting = async {
+            for server in self.remoting {
+                server.shutdown().await;
+            }
+        };
+        tokio::join!(remoting, OptionFuture::from(self.grpc.map(grpc::Server::shutdown)));
+    }
+}
+
 /// Binds the node's ports and starts the client and HTTP servers.
 async fn serve(
     node: &Arc<Node>,
     console: Option<Mount>,
     tasks: &mut JoinSet<()>,
     stopping: watch::Receiver<bool>,
-) -> Result<Vec<Server>, RunError> {
+) -> Result<Servers, RunError> {
     let network = &node.config.network;
     let tls = &node.services.tls_server;
     tasks.spawn(platform::in_current_group(Arc::clone(tls).watch_files()));
     let net = tls.wrap(Arc::clone(&node.platform.net));
+    // Bound first, because the other ports report its address.
+    let grpc_listener = frontend::grpc::bind::bind(node).await;
+    let grpc_listener = grpc_listener.map_err(|(addr, source)| RunError::Listen {
+        addr,
+        what: "gRPC, grpcServerPort",
+        source,
+    })?;
+    tasks.spawn(platform::in_current_group(grpc_gossip::run(Arc::clone(node), stopping.clone())));
     let mut servers = Vec::new();
     if let Some(addr) = network.http_listen {
         let listener = net.listen(addr).await;
@@ -201,7 +224,7 @@ async fn serve(
         tasks.spawn(platform::in_current_group(rates::run(Arc::clone(node), stopping.clone())));
         let (console, server) = http::console::start(node, handlers::spec_for, console);
         servers.extend(server);
-        let node = Arc::clone(node);
+        let (node, stopping) = (Arc::clone(node), stopping.clone());
         tasks.spawn(platform::in_current_group(async move {
             if let Err(error) = http::serve(listener, node, console, stopping).await {
                 error!(%error, "the HTTP server failed");
@@ -235,7 +258,9 @@ async fn serve(
         let server = Server::start(&*net, addr, handler, config.clone()).await;
         servers.push(server.map_err(|source| RunError::Listen { addr, what, source })?);
     }
-    Ok(servers)
+    let grpc = grpc_listener
+        .map(|listener| frontend::grpc::start(node, handlers::spec_for, listener, &config, stopping));
+    Ok(Servers { remoting: servers, grpc })
 }
 
 /// Proposes batches of buffered consumer offsets.

@@ -311,13 +311,13 @@ impl BrokerArgs {
     pub(crate) fn ignored_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         if self.enable_proxy {
-            warnings.push("ignoring --enable-proxy: Trireme has no gRPC proxy".to_owned());
+            warnings.push("ignoring --enable-proxy: the broker serves gRPC itself".to_owned());
         }
         if let Some(file) = &self.proxy_config {
-            warnings.push(format!("ignoring -pc {}: Trireme has no gRPC proxy", file.display()));
+            warnings.push(format!("ignoring -pc {}: the broker serves gRPC itself", file.display()));
         }
         if let Some(mode) = &self.proxy_mode {
-            warnings.push(format!("ignoring -pm {mode}: Trireme has no gRPC proxy"));
+            warnings.push(format!("ignoring -pm {mode}: the broker serves gRPC itself"));
         }
         warnings.extend(self.rest.iter().map(|arg| match arg.split_once('=') {
             Some(_) => {
@@ -427,8 +427,8 @@ mod tests {
         assert_eq!(
             ignored,
             [
-                "ignoring --enable-proxy: Trireme has no gRPC proxy",
-                "ignoring -pc proxy.json: Trireme has no gRPC proxy"
+                "ignoring --enable-proxy: the broker serves gRPC itself",
+                "ignoring -pc proxy.json: the broker serves gRPC itself"
             ]
         );
         let (config, _, ignored) = parse_broker("trireme broker -bc f -pm local");

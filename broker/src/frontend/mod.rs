@@ -2,6 +2,7 @@
 
 pub mod admission;
 mod dispatch;
+pub mod grpc;
 pub mod http;
 pub mod peer;
 pub mod remoting;

@@ -16,7 +16,7 @@ use crate::node::leader::LEADER_TIMEOUT;
 /// How long a connection stays open on a node that is cut off or behind. Admission rejects its pulls and
 /// sends first, which matters because several clients wait for an unanswered request to time out even if the
 /// connection closes. The delay also throttles clients that are routed back to this node.
-const GRACE: Duration = LEADER_TIMEOUT.saturating_add(Duration::from_millis(300));
+pub const GRACE: Duration = LEADER_TIMEOUT.saturating_add(Duration::from_millis(300));
 /// A node that has just started is about to catch up, and holds requests until then.
 const STARTUP: Duration = Duration::from_secs(5);
 
@@ -35,7 +35,9 @@ impl Displacer {
     /// Closes the connections whose grace period has ended. Call it several times per second.
     pub(super) fn tick(&mut self, node: &Node) {
         let now = node.monotonic();
-        let Some(reason) = displace_reason(node).filter(|_| now >= self.started + STARTUP) else {
+        let Some(reason) = reason_to_move_clients(node)
+            .filter(|_| node.is_behind_group_address() && now >= self.started + STARTUP)
+        else {
             *self = Self::new(self.started);
             return;
         };
@@ -54,9 +56,9 @@ impl Displacer {
 }
 
 /// The reason to move clients to another node, if any. An election is not such a reason.
-fn displace_reason(node: &Node) -> Option<String> {
+pub fn reason_to_move_clients(node: &Node) -> Option<String> {
     let reason = node.group.behind_reason()?;
     let has_peers = !node.group.views.borrow().peers.is_empty();
     let has_alternative = node.services.routes.fallback(node.group.node_id(), node.monotonic()).is_some();
-    (has_peers && has_alternative && node.is_behind_group_address()).then_some(reason)
+    (has_peers && has_alternative).then_some(reason)
 }

@@ -26,7 +26,7 @@ use crate::pull;
 /// The longest that a drain takes.
 pub const DRAINED_WITHIN: Duration = REDIRECT_DELAY.saturating_add(ROUTE_REFRESH_TIMEOUT);
 /// Time for the load balancer to drop a draining node, so that redirected clients do not reach it again.
-const REDIRECT_DELAY: Duration = Duration::from_secs(5);
+pub const REDIRECT_DELAY: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The drain ends early after this long without an available peer. A busy peer can go quiet for a moment, and
 /// a transfer can fail once.

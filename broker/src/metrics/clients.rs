@@ -8,10 +8,8 @@ use protocol::names;
 use web::metrics::Families;
 
 use super::values::bool_label;
-use crate::node::Node;
-
-/// The only client protocol that the broker supports.
-const PROTOCOL: (&str, &str) = ("protocol_type", "remoting");
+use crate::node::clients::ClientInfo;
+use crate::node::{GrpcClient, Node};
 
 pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     connections(node, out)?;
@@ -30,12 +28,18 @@ pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
 fn connections(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     let mut producers: BTreeMap<_, u64> = BTreeMap::new();
     let mut consumers: BTreeMap<_, u64> = BTreeMap::new();
+    let open = node.lock_connections().clone();
+    let protocol_of = |client: &ClientInfo| {
+        let connection = client.endpoint.local().and_then(|id| open.get(&id));
+        let is_grpc = connection.is_some_and(|connection| connection.attachment::<GrpcClient>().is_some());
+        if is_grpc { "grpc_v2" } else { "remoting" }
+    };
     {
         let clients = node.clients();
         // Count only this node's clients, so that the values can be summed across nodes.
         let all_producers = clients.producers.names().flat_map(|group| clients.producers.clients(group));
         for client in all_producers.filter(|client| client.endpoint.local().is_some()) {
-            *producers.entry(client.metric_labels()).or_default() += 1;
+            *producers.entry((client.metric_labels(), protocol_of(client))).or_default() += 1;
         }
         for group in clients.consumers.names() {
             let mode = consume_mode(clients.consumers.consume_type(group));
@@ -43,22 +47,22 @@ fn connections(node: &Node, out: &mut Families<'_>) -> fmt::Result {
             for client in
                 clients.consumers.local_members(group).filter(|client| seen.insert(&client.client_id))
             {
-                let key = (group.to_owned(), client.metric_labels(), mode);
+                let key = (group.to_owned(), client.metric_labels(), mode, protocol_of(client));
                 *consumers.entry(key).or_default() += 1;
             }
         }
     }
-    let rows = producers.iter().map(|((language, version), count)| {
-        ([("language", language.as_str()), ("version", version), PROTOCOL], *count)
+    let rows = producers.iter().map(|(((language, version), protocol), count)| {
+        ([("language", language.as_str()), ("version", version), ("protocol_type", protocol)], *count)
     });
     out.gauges("rocketmq_producer_connections", "Connected producers.", rows)?;
-    let rows = consumers.iter().map(|((group, (language, version), mode), count)| {
+    let rows = consumers.iter().map(|((group, (language, version), mode, protocol), count)| {
         let labels = [
             ("consumer_group", group.as_str()),
             ("language", language),
             ("version", version),
             ("consume_mode", mode),
-            PROTOCOL,
+            ("protocol_type", protocol),
             ("is_system", bool_label(names::is_system_group(group))),
         ];
         (labels, *count)

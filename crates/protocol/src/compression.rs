@@ -35,6 +35,14 @@ pub fn inflate(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, CompressionErr
     read_limited("zlib", ZlibDecoder::new(bytes), bytes_max)
 }
 
+/// Decompresses a gzip stream to at most `bytes_max` bytes.
+///
+/// # Errors
+/// Fails if the stream is corrupt or the output is too long.
+pub fn gunzip(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, CompressionError> {
+    read_limited("gzip", flate2::read::MultiGzDecoder::new(bytes), bytes_max)
+}
+
 /// Deflates `bytes` into a zlib stream, at the level that clients use.
 ///
 /// # Panics

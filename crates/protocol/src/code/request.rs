@@ -325,6 +325,16 @@ super::table::codes! {
     RESEND_DEAD_LETTERS = 7130,
     /// To the broker. A Trireme extension.
     PLAN_DEAD_LETTERS = 7131,
+    /// To the broker. A Trireme extension.
+    RENEW_LEASES = 7140,
+    /// To the broker. A Trireme extension.
+    CHECK_PRODUCE_ACCESS = 7141,
+    /// To the broker. A Trireme extension.
+    CHECK_CONSUME_ACCESS = 7142,
+    /// To the broker. A Trireme extension.
+    CHECK_ROUTE_ACCESS = 7143,
+    /// To the broker. A Trireme extension.
+    DEAD_LETTER_POPPED = 7144,
     /// To the broker.
     POP_MESSAGE = 200_050,
     /// To the broker.

@@ -1,0 +1,179 @@
+//! One HTTP/2 connection. It identifies the caller of each call, and passes the call to its handler.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::stream::BoxStream;
+use grpc::messages::{
+    AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse,
+    Code, EndTransactionRequest, ForwardMessageToDeadLetterQueueRequest, HeartbeatRequest,
+    NotifyClientTerminationRequest, QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest,
+    QueryRouteResponse, RecallMessageRequest, RecallMessageResponse, ReceiveMessageRequest,
+    SendMessageRequest, SendMessageResponse, Status, TelemetryCommand,
+};
+use grpc::{Delivery, Link, Messaging, Metadata, Outcome, TelemetryStream};
+use platform::watch;
+use protocol::Language;
+use remoting::LocalConnection;
+
+use super::caller::Caller;
+use super::members::Members;
+use super::pipeline::Pipeline;
+use super::renewal::Renewals;
+use super::{ack, names, receive, route, send, settings, telemetry, transaction};
+use crate::node::Node;
+
+/// The state of one connection.
+pub struct Channel {
+    node: Arc<Node>,
+    link: Link,
+    connection: Arc<LocalConnection>,
+    members: Members,
+    renewals: Renewals,
+    leaving: watch::Sender<bool>,
+    /// Whether the connection has a client that tries the other nodes' addresses, and stays with the one it finds.
+    can_move: AtomicBool,
+}
+
+impl Channel {
+    pub fn new(node: &Arc<Node>, pipeline: &Arc<Pipeline>, link: Link) -> Self {
+        Self {
+            node: Arc::clone(node),
+            connection: pipeline.open(&link),
+            members: Members::new(Arc::clone(pipeline), link.clone()),
+            link,
+            renewals: Renewals::default(),
+            leaving: watch::channel(false).0,
+            can_move: AtomicBool::new(false),
+        }
+    }
+
+    /// Tells the clients to reconnect. Their streams and polls end, and their other calls finish.
+    pub fn go_away(&self) {
+        if !self.leaving.send_replace(true) {
+            self.link.go_away();
+        }
+    }
+
+    /// Whether a client would settle on another node if this one turned it away for a moment.
+    pub fn can_move(&self) -> bool {
+        self.can_move.load(Ordering::Relaxed)
+    }
+
+    /// Whether the broker has closed the connection on its side, as it does after a pause.
+    pub fn is_rejected(&self) -> bool {
+        !self.connection.connection().is_open()
+    }
+
+    fn caller(&self, metadata: Metadata) -> Result<Caller, Status> {
+        Caller::new(&self.node, &self.connection, self.leaving.subscribe(), metadata)
+    }
+}
+
+impl Messaging for Channel {
+    fn query_route(
+        self: Arc<Self>,
+        metadata: Metadata,
+        request: QueryRouteRequest,
+    ) -> Outcome<QueryRouteResponse> {
+        Box::pin(async move { route::query_route(&self.caller(metadata)?, request).await })
+    }
+
+    fn query_assignment(
+        self: Arc<Self>,
+        metadata: Metadata,
+        request: QueryAssignmentRequest,
+    ) -> Outcome<QueryAssignmentResponse> {
+        Box::pin(async move { route::query_assignment(&self.caller(metadata)?, request).await })
+    }
+
+    fn heartbeat(self: Arc<Self>, metadata: Metadata, request: HeartbeatRequest) -> Outcome<()> {
+        Box::pin(async move { self.members.heartbeat(&self.caller(metadata)?, request).await })
+    }
+
+    fn notify_termination(
+        self: Arc<Self>,
+        metadata: Metadata,
+        request: NotifyClientTerminationRequest,
+    ) -> Outcome<()> {
+        Box::pin(async move {
+            let caller = self.caller(metadata)?;
+            self.members.terminate(&caller, request).await?;
+            self.renewals.release(&caller);
+            Ok(())
+        })
+    }
+
+    fn send(
+        self: Arc<Self>,
+        metadata: Metadata,
+        request: SendMessageRequest,
+    ) -> Outcome<SendMessageResponse> {
+        Box::pin(async move { send::send(&self.caller(metadata)?, &self.members, request).await })
+    }
+
+    fn end_transaction(self: Arc<Self>, metadata: Metadata, request: EndTransactionRequest) -> Outcome<()> {
+        Box::pin(async move { transaction::end(&self.caller(metadata)?, request).await })
+    }
+
+    fn recall(
+        self: Arc<Self>,
+        metadata: Metadata,
+        request: RecallMessageRequest,
+    ) -> Outcome<RecallMessageResponse> {
+        Box::pin(async move { send::recall(&self.caller(metadata)?, request).await })
+    }
+
+    fn receive(self: Arc<Self>, metadata: Metadata, request: ReceiveMessageRequest) -> Outcome<Delivery> {
+        Box::pin(async move {
+            let caller = self.caller(metadata)?;
+            let topic = names::topic(request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref()))?;
+            let subscription = settings::subscription_data(topic, request.filter_expression.as_ref())?;
+            let delivery = receive::receive(caller.clone(), self.renewals.clone(), request).await;
+            if delivery.as_ref().err().is_none_or(|status| status.code() == Code::MessageNotFound) {
+                self.members.record_receive(&caller, subscription);
+            }
+            delivery
+        })
+    }
+
+    fn ack(self: Arc<Self>, metadata: Metadata, request: AckMessageRequest) -> Outcome<AckMessageResponse> {
+        Box::pin(async move { ack::ack(&self.caller(metadata)?, request).await })
+    }
+
+    fn change_invisible(
+        self: Arc<Self>,
+        metadata: Metadata,
+        request: ChangeInvisibleDurationRequest,
+    ) -> Outcome<ChangeInvisibleDurationResponse> {
+        Box::pin(async move { ack::change_invisible(&self.caller(metadata)?, request).await })
+    }
+
+    fn dead_letter(
+        self: Arc<Self>,
+        metadata: Metadata,
+        request: ForwardMessageToDeadLetterQueueRequest,
+    ) -> Outcome<()> {
+        Box::pin(async move { ack::dead_letter(&self.caller(metadata)?, request).await })
+    }
+
+    fn telemetry(
+        self: Arc<Self>,
+        metadata: Metadata,
+        incoming: BoxStream<'static, TelemetryCommand>,
+    ) -> TelemetryStream {
+        if matches!(metadata.language, Language::Java | Language::Go | Language::Python | Language::Cpp) {
+            self.can_move.store(true, Ordering::Relaxed);
+        }
+        match self.caller(metadata).and_then(|caller| self.members.join(&caller, true)) {
+            Ok(member) => telemetry::serve(member, incoming),
+            Err(status) => telemetry::refuse(status),
+        }
+    }
+
+    fn on_close(&self) {
+        let is_displaced = *self.leaving.borrow() || self.is_rejected();
+        self.members.close(is_displaced);
+        self.renewals.close(is_displaced);
+    }
+}

@@ -1,0 +1,221 @@
+//! The clients on one HTTP/2 connection, and their entries in the client registry.
+//!
+//! Some SDKs share a connection among all clients in a process. The registry knows one client per connection, so
+//! each gets an in-process connection of its own, and leaves the registry when that closes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+
+use grpc::Link;
+use grpc::messages::{ClientType, Code, HeartbeatRequest, NotifyClientTerminationRequest, Status};
+use parking_lot::Mutex;
+use protocol::command::heartbeat::{HeartbeatData, ProducerData};
+use protocol::subscription::SubscriptionData;
+use protocol::{Command, RequestCode, ResponseCode};
+use remoting::LocalConnection;
+use tokio::sync::Notify;
+
+use super::caller::Caller;
+use super::pipeline::Pipeline;
+use super::{names, settings};
+
+const MEMBERS_MAX: usize = 1_024;
+/// Limit on the topics that a client is registered for without having listed them in its settings.
+const UNLISTED_TOPICS_MAX: usize = 256;
+
+/// The registered clients of one connection.
+pub struct Members {
+    pipeline: Arc<Pipeline>,
+    link: Link,
+    joined: Mutex<Vec<Weak<Member>>>,
+}
+
+/// One registered client. It is owned by its `Telemetry` stream, if it has one.
+pub struct Member {
+    /// The client, on the connection under which it is registered.
+    pub caller: Caller,
+    has_stream: bool,
+    unlisted: Mutex<Unlisted>,
+    /// Notified when the client's calls have revealed a topic or a filter.
+    pub changed: Notify,
+}
+
+/// What a client's calls reveal. Producers list only the topics that they were started with, and the Rust SDK lists
+/// no subscriptions.
+#[derive(Clone, Default)]
+struct Unlisted {
+    transaction_topics: BTreeSet<String>,
+    subscriptions: BTreeMap<String, SubscriptionData>,
+}
+
+impl Members {
+    pub fn new(pipeline: Arc<Pipeline>, link: Link) -> Self {
+        Self { pipeline, link, joined: Mutex::default() }
+    }
+
+    /// Adds a client. Another stream of the same client stays registered until it ends.
+    ///
+    /// # Errors
+    /// Fails if the connection has too many clients.
+    pub fn join(&self, caller: &Caller, has_stream: bool) -> Result<Arc<Member>, Status> {
+        let earlier = self.find(&caller.metadata.client_id);
+        let unlisted = earlier.first().map(|member| member.unlisted.lock().clone()).unwrap_or_default();
+        let caller = caller.on(&self.pipeline.open_member(&self.link));
+        let member =
+            Arc::new(Member { caller, has_stream, unlisted: Mutex::new(unlisted), changed: Notify::new() });
+        let mut members = self.joined.lock();
+        members.retain(|member| member.strong_count() > 0);
+        if members.len() >= MEMBERS_MAX {
+            let text = format!("a connection cannot have more than {MEMBERS_MAX} clients");
+            return Err(Status::new(Code::TooManyRequests, text));
+        }
+        members.push(Arc::downgrade(&member));
+        Ok(member)
+    }
+
+    /// The members with this client id. There is usually one.
+    fn find(&self, client_id: &str) -> Vec<Arc<Member>> {
+        let mut members: Vec<_> = self.joined.lock().iter().filter_map(Weak::upgrade).collect();
+        members.retain(|member| {
+            member.caller.metadata.client_id == client_id && member.connection().connection().is_open()
+        });
+        members
+    }
+
+    /// Makes a producer eligible for the check-backs of `topic`, to which it has sent a half message.
+    pub fn record_transaction(&self, caller: &Caller, topic: &str) {
+        for member in self.find(&caller.metadata.client_id) {
+            let topics = &mut member.unlisted.lock().transaction_topics;
+            if topics.len() < UNLISTED_TOPICS_MAX && topics.insert(topic.to_owned()) {
+                member.changed.notify_one();
+            }
+        }
+    }
+
+    /// Records the topic and filter of a receive that has succeeded.
+    pub fn record_receive(&self, caller: &Caller, mut subscription: SubscriptionData) {
+        subscription.sub_version = caller.node.now_ms() as i64;
+        for member in self.find(&caller.metadata.client_id) {
+            let known = &mut member.unlisted.lock().subscriptions;
+            let is_news = match known.get(&subscription.topic) {
+                Some(known) => known.sub_string != subscription.sub_string,
+                None => known.len() < UNLISTED_TOPICS_MAX,
+            };
+            if is_news {
+                known.insert(subscription.topic.clone(), subscription.clone());
+                member.changed.notify_one();
+            }
+        }
+    }
+
+    /// Handles `Heartbeat`. A client's stream keeps it registered, so this only matters for a consumer that has
+    /// none on this connection. After its node has died, an SDK may take minutes to open another.
+    ///
+    /// # Errors
+    /// Fails if the caller may not consume as the group, or this node is behind.
+    pub async fn heartbeat(&self, caller: &Caller, request: HeartbeatRequest) -> Result<(), Status> {
+        let client_id = caller.metadata.client_id.clone();
+        // A producer's heartbeat tells it whether to use this endpoint again, so it passes admission too.
+        if request.client_type() == ClientType::Producer
+            || request.group.as_ref().is_none_or(|group| group.name.is_empty())
+        {
+            return caller
+                .request(heartbeat_command(&HeartbeatData { client_id, ..HeartbeatData::default() }))
+                .await
+                .map(drop);
+        }
+        let group = names::group(request.group.as_ref())?;
+        let consumer = settings::consumer_data(request.client_type(), group, Vec::new())?;
+        authorize_group(caller, group).await?;
+        let (streams, mut others): (Vec<_>, Vec<_>) =
+            self.find(&client_id).into_iter().partition(|member| member.has_stream);
+        if !streams.is_empty() {
+            for member in others {
+                member.connection().connection().close();
+            }
+            return Ok(());
+        }
+        let member = others.pop().map_or_else(|| self.join_without_stream(caller), Ok)?;
+        let beat = HeartbeatData { client_id, consumer_data_set: vec![consumer], ..HeartbeatData::default() };
+        caller.on(member.connection()).request(member.heartbeat(beat)).await.map(drop)
+    }
+
+    /// The member lives until its connection is closed, which happens when its heartbeats stop.
+    fn join_without_stream(&self, caller: &Caller) -> Result<Arc<Member>, Status> {
+        let member = self.join(caller, false)?;
+        let owner = Arc::clone(&member);
+        platform::spawn(async move {
+            while let Some(request) = owner.connection().next_request().await {
+                let response = Command::response_to(&request, ResponseCode::SYSTEM_ERROR);
+                owner
+                    .connection()
+                    .respond(response.with_remark("the client has no Telemetry stream to this node"));
+            }
+        });
+        Ok(member)
+    }
+
+    /// Handles `NotifyClientTermination`.
+    ///
+    /// # Errors
+    /// Fails if the caller may not consume as the group, or this node is behind.
+    pub async fn terminate(
+        &self,
+        caller: &Caller,
+        request: NotifyClientTerminationRequest,
+    ) -> Result<(), Status> {
+        match request.group.as_ref().filter(|group| !group.name.is_empty()) {
+            Some(group) => authorize_group(caller, names::group(Some(group))?).await?,
+            None => drop(caller.request(Command::request(RequestCode::UNREGISTER_CLIENT)).await?),
+        }
+        let user =
+            |caller: &Caller| caller.metadata.signature.as_ref().map(|signature| signature.user().to_owned());
+        for member in
+            self.find(&caller.metadata.client_id).iter().filter(|member| user(&member.caller) == user(caller))
+        {
+            member.connection().connection().close();
+        }
+        Ok(())
+    }
+
+    /// Ends all registrations. Displaced consumers remain members for a grace period.
+    pub fn close(&self, is_displaced: bool) {
+        let members = std::mem::take(&mut *self.joined.lock());
+        for member in members.iter().filter_map(Weak::upgrade) {
+            let connection = member.connection().connection();
+            if is_displaced { connection.displace() } else { connection.close() }
+        }
+    }
+}
+
+impl Member {
+    pub fn connection(&self) -> &Arc<LocalConnection> {
+        &self.caller.connection
+    }
+
+    /// Builds the request that registers the client, from `beat` and from what the client has left out of it.
+    pub fn heartbeat(&self, mut beat: HeartbeatData) -> Command {
+        let unlisted = self.unlisted.lock().clone();
+        beat.producer_data_set
+            .extend(unlisted.transaction_topics.into_iter().map(|group_name| ProducerData { group_name }));
+        if let Some(consumer) =
+            beat.consumer_data_set.first_mut().filter(|consumer| consumer.subscription_data_set.is_empty())
+        {
+            consumer.subscription_data_set.extend(unlisted.subscriptions.into_values());
+            // An empty list would remove the subscriptions of the whole group.
+            beat.without_sub = consumer.subscription_data_set.is_empty();
+        }
+        heartbeat_command(&beat)
+    }
+}
+
+fn heartbeat_command(beat: &HeartbeatData) -> Command {
+    Command::request(RequestCode::HEART_BEAT).with_body(beat.to_bytes())
+}
+
+async fn authorize_group(caller: &Caller, group: &str) -> Result<(), Status> {
+    caller
+        .request(Command::request(RequestCode::CHECK_CONSUME_ACCESS).with("consumerGroup", group))
+        .await
+        .map(drop)
+}

@@ -1,0 +1,63 @@
+//! The frontend for RocketMQ 5's gRPC clients.
+//!
+//! It translates each call into remoting requests, which take the same path as those from the client port. Any
+//! node therefore serves any call, with the same permission check, forwarding and client registry.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `bind.rs`, `acceptor.rs` | the port, and moving clients to other nodes |
+//! | `channel.rs` | one HTTP/2 connection |
+//! | `caller.rs`, `pipeline.rs`, `status.rs` | passing requests to the pipeline, and translating its errors |
+//! | `route/` | routes and assignments |
+//! | `send.rs`, `outgoing.rs`, `transaction.rs` | producers' calls |
+//! | `receive.rs`, `delivered.rs`, `ack.rs`, `renewal.rs` | consumers' calls |
+//! | `telemetry.rs`, `members.rs`, `settings.rs`, `commands.rs` | registration, settings and the broker's commands |
+
+mod acceptor;
+mod ack;
+mod backoff;
+pub mod bind;
+mod caller;
+mod channel;
+mod commands;
+mod delivered;
+mod leased;
+mod members;
+mod names;
+mod outgoing;
+mod pipeline;
+mod receipt;
+mod receive;
+mod renewal;
+mod reserved;
+mod route;
+mod send;
+mod settings;
+mod status;
+mod telemetry;
+mod topic_type;
+mod transaction;
+
+use std::sync::Arc;
+
+use platform::{Listener, watch};
+use remoting::ServerConfig;
+
+use crate::node::Node;
+use crate::request::HandlerTable;
+use acceptor::Acceptor;
+use pipeline::Pipeline;
+
+/// Serves gRPC on `listener`, within the limits that `config` shares with the client port. Once `stopping` is true,
+/// clients are told to reconnect.
+pub fn start(
+    node: &Arc<Node>,
+    table: HandlerTable,
+    listener: Box<dyn Listener>,
+    config: &ServerConfig,
+    stopping: watch::Receiver<bool>,
+) -> grpc::Server {
+    let acceptor = Arc::new(Acceptor::new(node, Pipeline::new(node, table, config)));
+    platform::spawn(Arc::clone(&acceptor).supervise(stopping));
+    grpc::Server::with_listener(listener, acceptor, Arc::clone(&config.shared))
+}

@@ -1,0 +1,214 @@
+//! Validates a message from a gRPC producer and converts it to its stored form. The checks have the order, the
+//! limits and the codes of RocketMQ's proxy. No I/O.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use grpc::messages::{Code, Encoding, Message, MessageType, Status, SystemProperties, Timestamp};
+use protocol::compression::{self, CompressionError};
+use protocol::message::properties;
+
+use super::reserved::is_reserved;
+use crate::access::authorize::printable;
+
+const USER_PROPERTIES_MAX: usize = 128;
+/// Limit on the user properties, the tag and the keys together.
+const USER_BYTES_MAX: usize = 16 << 10;
+const MESSAGE_GROUP_BYTES_MAX: usize = 63;
+const RECOVERY_S_MAX: i64 = 3_600;
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
+/// What the conversion needs to know about the node.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    pub body_bytes_max: usize,
+    pub delay_ms_max: i64,
+    pub now_ms: i64,
+}
+
+/// A valid message.
+#[derive(Debug)]
+pub struct Outgoing {
+    pub id: String,
+    pub kind: MessageType,
+    pub properties: String,
+    /// Never compressed.
+    pub body: Bytes,
+    pub born_ms: i64,
+}
+
+impl Outgoing {
+    /// The message group of a FIFO message.
+    pub fn group(&self) -> Option<&str> {
+        properties::get(&self.properties, properties::SHARDING_KEY)
+    }
+}
+
+/// Whether converting `message` means decompressing it.
+pub fn is_compressed(message: &Message) -> bool {
+    message.system_properties.as_ref().is_some_and(|system| system.body_encoding() == Encoding::Gzip)
+}
+
+/// # Errors
+/// Returns the first check that fails.
+pub fn convert(message: Message, limits: Limits) -> Result<Outgoing, Status> {
+    let body = body(&message, limits.body_bytes_max)?;
+    let system = message.system_properties.unwrap_or_default();
+    let mut text = user_properties(&message.user_properties, &system)?;
+    add_identity(&mut text, &system)?;
+    add_delivery_options(&mut text, &system, limits)?;
+    let kind = kind_of(&text);
+    let born_ms = system.born_timestamp.map_or(limits.now_ms, Timestamp::as_ms);
+    Ok(Outgoing { id: system.message_id, kind, properties: text, body, born_ms })
+}
+
+/// Decompresses the body, because remoting clients cannot read gzip. Some SDKs label zlib as gzip.
+fn body(message: &Message, bytes_max: usize) -> Result<Bytes, Status> {
+    let too_large =
+        || Status::new(Code::MessageBodyTooLarge, format!("message body cannot exceed the max {bytes_max}"));
+    let mut body = message.body.clone();
+    if is_compressed(message) && !body.is_empty() {
+        let decompress =
+            if body.starts_with(&GZIP_MAGIC) { compression::gunzip } else { compression::inflate };
+        body = decompress(&body, bytes_max).map(Bytes::from).map_err(|error| match error {
+            CompressionError::TooLong { .. } => too_large(),
+            error @ CompressionError::Broken { .. } => Status::new(Code::MessageCorrupted, error.to_string()),
+        })?;
+    }
+    match body.len() {
+        0 => Err(Status::new(Code::MessageBodyEmpty, "message body cannot be empty")),
+        bytes if bytes > bytes_max => Err(too_large()),
+        _ => Ok(body),
+    }
+}
+
+/// Encodes the user properties, the tag and the keys.
+fn user_properties(user: &BTreeMap<String, String>, system: &SystemProperties) -> Result<String, Status> {
+    if user.len() > USER_PROPERTIES_MAX {
+        let text = format!("too many user properties, max is {USER_PROPERTIES_MAX}");
+        return Err(Status::new(Code::MessagePropertiesTooLarge, text));
+    }
+    for (name, value) in user {
+        let problem = if is_reserved(name) {
+            "property is used by system"
+        } else if name.is_empty() || has_control(name) || has_control(value) {
+            "property has an empty name or a control character"
+        } else {
+            continue;
+        };
+        return Err(Status::new(Code::IllegalMessagePropertyKey, format!("{problem}: {}", printable(name))));
+    }
+    let tag = system.tag();
+    if is_malformed(tag) || tag.contains('|') {
+        return Err(Status::new(
+            Code::IllegalMessageTag,
+            "tag cannot be blank, or contain '|' or a control character",
+        ));
+    }
+    if system.keys.iter().any(|key| is_malformed(key)) {
+        return Err(Status::new(
+            Code::IllegalMessageKey,
+            "key cannot be blank or contain a control character",
+        ));
+    }
+    let keys: Vec<&str> = system.keys.iter().map(String::as_str).filter(|key| !key.is_empty()).collect();
+    let user_bytes = user.iter().map(|(name, value)| name.len() + value.len());
+    if user_bytes.chain(keys.iter().map(|key| key.len())).sum::<usize>() + tag.len() > USER_BYTES_MAX {
+        let text = format!("the total size of user property is too large, max is {USER_BYTES_MAX}");
+        return Err(Status::new(Code::MessagePropertiesTooLarge, text));
+    }
+    let mut text = properties::to_text(user.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    for (name, value) in [(properties::TAGS, tag), (properties::KEYS, &keys.join(" "))] {
+        if !value.is_empty() {
+            properties::append(&mut text, name, value);
+        }
+    }
+    Ok(text)
+}
+
+/// Adds the id, the producer's host and the trace context.
+fn add_identity(text: &mut String, system: &SystemProperties) -> Result<(), Status> {
+    // The id is indexed like a key, and keys are separated by spaces.
+    if system.message_id.is_empty() || system.message_id.contains(|c: char| c == ' ' || c.is_ascii_control())
+    {
+        let text = "message id cannot be empty, or contain a space or a control character";
+        return Err(Status::new(Code::IllegalMessageId, text));
+    }
+    properties::append(text, properties::UNIQ_KEY, &system.message_id);
+    for (name, value) in [
+        (properties::BORN_HOST, system.born_host.as_str()),
+        (properties::TRACE_CONTEXT, system.trace_context()),
+    ] {
+        if has_control(value) {
+            return Err(Status::new(Code::BadRequest, format!("{name} cannot contain a control character")));
+        }
+        if !value.is_empty() {
+            properties::set(text, name, value);
+        }
+    }
+    Ok(())
+}
+
+/// Adds the properties that make a message transactional, delayed, FIFO or prioritized.
+fn add_delivery_options(text: &mut String, system: &SystemProperties, limits: Limits) -> Result<(), Status> {
+    if system.lite_topic.as_ref().is_some_and(|name| !name.is_empty()) {
+        return Err(Status::new(Code::Unsupported, "lite topics are not supported"));
+    }
+    if system.message_type() == MessageType::Transaction {
+        properties::append(text, properties::TRANSACTION_PREPARED, "true");
+        if let Some(recovery) = system.orphaned_transaction_recovery_duration {
+            if !(0..=RECOVERY_S_MAX).contains(&recovery.seconds) {
+                let text = format!("the transaction recovery time must be between 0 and {RECOVERY_S_MAX} s");
+                return Err(Status::new(Code::BadRequest, text));
+            }
+            properties::set(text, properties::CHECK_IMMUNITY_TIME_IN_SECONDS, &recovery.seconds.to_string());
+        }
+    }
+    if let Some(due) = system.delivery_timestamp {
+        if due.as_ms().saturating_sub(limits.now_ms) > limits.delay_ms_max {
+            let text = format!("the max delay time of message is too large, max is {}", limits.delay_ms_max);
+            return Err(Status::new(Code::IllegalDeliveryTime, text));
+        }
+        properties::append(text, properties::TIMER_DELIVER_MS, &due.as_ms().max(0).to_string());
+    }
+    let group = system.message_group();
+    if is_malformed(group) || group.len() > MESSAGE_GROUP_BYTES_MAX {
+        let text = format!(
+            "message group cannot be blank, contain a control character, or exceed {MESSAGE_GROUP_BYTES_MAX} bytes"
+        );
+        return Err(Status::new(Code::IllegalMessageGroup, text));
+    }
+    if !group.is_empty() {
+        properties::set(text, properties::SHARDING_KEY, group);
+    }
+    // The Node SDK gives every message priority 0.
+    if let Some(priority) =
+        system.priority.filter(|priority| *priority != 0 || system.message_type() == MessageType::Priority)
+    {
+        properties::set(text, properties::PRIORITY, &priority.to_string());
+    }
+    Ok(())
+}
+
+/// The type follows from the properties, whatever the producer calls it.
+fn kind_of(text: &str) -> MessageType {
+    let kinds = [
+        (properties::TRANSACTION_PREPARED, MessageType::Transaction),
+        (properties::TIMER_DELIVER_MS, MessageType::Delay),
+        (properties::SHARDING_KEY, MessageType::Fifo),
+        (properties::PRIORITY, MessageType::Priority),
+    ];
+    kinds
+        .into_iter()
+        .find(|(name, _)| properties::get(text, name).is_some())
+        .map_or(MessageType::Normal, |(_, kind)| kind)
+}
+
+fn has_control(text: &str) -> bool {
+    text.bytes().any(|byte| byte.is_ascii_control())
+}
+
+/// Empty text is well formed: it stands for no value.
+fn is_malformed(text: &str) -> bool {
+    !text.is_empty() && (text.trim().is_empty() || has_control(text))
+}

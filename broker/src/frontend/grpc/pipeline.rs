@@ -1,0 +1,76 @@
+//! The gRPC frontend's entry to the request pipeline.
+
+use std::sync::Arc;
+
+use grpc::Link;
+use protocol::Command;
+use remoting::{Connection, Handler, LocalConnection, Responder, ServerConfig};
+
+use crate::access;
+use crate::frontend::admission::Admission;
+use crate::frontend::dispatch::{Executor, dispatch};
+use crate::frontend::remoting::RemotingService;
+use crate::node::{GrpcClient, Node};
+use crate::request::execute::execute;
+use crate::request::{HandlerSpec, HandlerTable, Request, ResponseSink};
+
+/// Limit on the requests in flight for one HTTP/2 connection, including those of canceled calls.
+const REQUESTS_MAX: usize = 16_384;
+/// Check-backs and admin requests wait while this much is queued for a client that does not read its stream.
+const QUEUED_BYTES_MAX: usize = 1 << 20;
+
+/// Opens in-process connections, which are admitted, authorized and forwarded like those on the client port.
+pub struct Pipeline {
+    handler: Arc<dyn Handler>,
+    config: ServerConfig,
+}
+
+impl Pipeline {
+    pub fn new(node: &Arc<Node>, table: HandlerTable, config: &ServerConfig) -> Self {
+        let service = TranslatedRequests(RemotingService { node: Arc::clone(node), table });
+        let config = ServerConfig {
+            in_flight_requests_max: REQUESTS_MAX,
+            outbound_bytes_max: QUEUED_BYTES_MAX,
+            ..config.clone()
+        };
+        Self { handler: Arc::new(Admission::new(node, table, service)), config }
+    }
+
+    /// Opens the connection for the calls on `link`.
+    pub fn open(&self, link: &Link) -> Arc<LocalConnection> {
+        Arc::new(LocalConnection::open(link.peer(), link.local(), Arc::clone(&self.handler), &self.config))
+    }
+
+    /// Opens the connection under which one client on `link` is registered.
+    pub fn open_member(&self, link: &Link) -> Arc<LocalConnection> {
+        let member = self.open(link);
+        member.connection().attach(GrpcClient);
+        member
+    }
+}
+
+struct TranslatedRequests(RemotingService);
+
+impl Handler for TranslatedRequests {
+    fn on_request(&self, connection: &Arc<Connection>, request: Command, responder: Responder) {
+        if !self.0.close_if_stale(connection) {
+            dispatch(&self.0.node, self.0.table, connection, [(request, responder)], self);
+        }
+    }
+
+    fn on_open(&self, connection: &Arc<Connection>) {
+        self.0.on_open(connection);
+    }
+
+    fn on_close(&self, connection: &Arc<Connection>) {
+        self.0.on_close(connection);
+    }
+}
+
+impl Executor for TranslatedRequests {
+    /// A pop does not make its connection a member of the group, because clients register on their own.
+    fn execute(&self, node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
+        access::log_change(node, spec.permissions, &request);
+        execute(node, spec, request, sink);
+    }
+}

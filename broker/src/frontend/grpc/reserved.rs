@@ -1,0 +1,62 @@
+//! The properties that belong to RocketMQ. gRPC clients can neither set nor see them as user properties.
+
+use protocol::message::properties as name;
+
+const RESERVED: [&str; 51] = [
+    name::TRACE_SWITCH,
+    name::MSG_REGION,
+    name::KEYS,
+    name::TAGS,
+    name::WAIT,
+    name::DELAY_TIME_LEVEL,
+    name::RETRY_TOPIC,
+    name::REAL_TOPIC,
+    name::REAL_QUEUE_ID,
+    name::TRANSACTION_PREPARED,
+    name::PRODUCER_GROUP,
+    name::MIN_OFFSET,
+    name::MAX_OFFSET,
+    name::BUYER_ID,
+    name::ORIGIN_MESSAGE_ID,
+    name::TRANSFER_FLAG,
+    name::CORRECTION_FLAG,
+    name::MQ2_FLAG,
+    name::RECONSUME_TIME,
+    name::UNIQ_KEY,
+    name::MAX_RECONSUME_TIMES,
+    name::CONSUME_START_TIMESTAMP,
+    name::POP_CK,
+    name::POP_CK_OFFSET,
+    name::FIRST_POP_TIME,
+    name::TRANSACTION_PREPARED_QUEUE_OFFSET,
+    name::DUP_INFO,
+    name::EXTEND_UNIQ_INFO,
+    name::INSTANCE_ID,
+    name::CORRELATION_ID,
+    name::MESSAGE_REPLY_TO_CLIENT,
+    name::MESSAGE_TTL,
+    name::REPLY_MESSAGE_ARRIVE_TIME,
+    name::PUSH_REPLY_TIME,
+    name::CLUSTER,
+    name::MESSAGE_TYPE,
+    name::INNER_MULTI_QUEUE_OFFSET,
+    name::TIMER_DELAY_MS,
+    name::TIMER_DELAY_SEC,
+    name::TIMER_DELIVER_MS,
+    name::TIMER_ENQUEUE_MS,
+    name::TIMER_DEQUEUE_MS,
+    name::TIMER_ROLL_TIMES,
+    name::TIMER_OUT_MS,
+    name::TIMER_DEL_UNIQKEY,
+    name::TIMER_DELAY_LEVEL,
+    name::BORN_HOST,
+    name::BORN_TIMESTAMP,
+    name::DLQ_ORIGIN_TOPIC,
+    name::DLQ_ORIGIN_MESSAGE_ID,
+    name::CRC32,
+];
+
+/// Whether a property with this name is reserved.
+pub fn is_reserved(name: &str) -> bool {
+    RESERVED.contains(&name)
+}

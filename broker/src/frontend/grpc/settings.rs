@@ -1,0 +1,135 @@
+//! A client's settings: what they register, and the values that the server fills in.
+
+use grpc::messages::{
+    ClientType, Code, Duration, FilterExpression, FilterType, Metric, PubSub, RetryPolicy, Settings, Status,
+};
+use protocol::command::heartbeat::{
+    ConsumeFromWhere, ConsumeType, ConsumerData, HeartbeatData, MessageModel, ProducerData,
+};
+use protocol::subscription::{SQL92, SubscriptionData};
+
+use super::caller::Caller;
+use super::{backoff, names};
+use crate::filter;
+use crate::state::GroupConfig;
+
+/// The values of RocketMQ's proxy.
+const SEND_ATTEMPTS: i32 = 3;
+const RECEIVE_BATCH_SIZE: i32 = 32;
+const POLL_MS: i64 = 20_000;
+
+/// Translates settings into the heartbeat that registers their client. A producer joins one group per topic,
+/// named after it.
+///
+/// # Errors
+/// Fails if a name, a filter or the client's type is invalid.
+pub fn to_heartbeat(client_id: &str, settings: &Settings) -> Result<HeartbeatData, Status> {
+    let mut beat = HeartbeatData { client_id: client_id.to_owned(), ..HeartbeatData::default() };
+    match &settings.pub_sub {
+        Some(PubSub::Publishing(publishing)) => {
+            for topic in &publishing.topics {
+                beat.producer_data_set
+                    .push(ProducerData { group_name: names::topic(Some(topic))?.to_owned() });
+            }
+        }
+        Some(PubSub::Subscription(subscription)) => {
+            let entries = subscription.subscriptions.iter();
+            let subscriptions = entries.map(|entry| {
+                subscription_data(names::topic(entry.topic.as_ref())?, entry.expression.as_ref())
+            });
+            let group = names::group(subscription.group.as_ref())?;
+            beat.consumer_data_set.push(consumer_data(
+                settings.client_type(),
+                group,
+                subscriptions.collect::<Result<_, _>>()?,
+            )?);
+        }
+        None => {
+            return Err(Status::new(
+                Code::BadRequest,
+                "there is no publishing or subscription data in settings",
+            ));
+        }
+    }
+    Ok(beat)
+}
+
+/// Describes a consumer as RocketMQ's proxy does.
+///
+/// # Errors
+/// Fails unless the client is a push consumer or a simple consumer.
+pub fn consumer_data(
+    client_type: ClientType,
+    group: &str,
+    subscriptions: Vec<SubscriptionData>,
+) -> Result<ConsumerData, Status> {
+    let consume_type = match client_type {
+        ClientType::PushConsumer | ClientType::Unspecified => ConsumeType::ConsumePassively,
+        ClientType::SimpleConsumer => ConsumeType::ConsumeActively,
+        ClientType::LitePushConsumer | ClientType::LiteSimpleConsumer => {
+            return Err(Status::new(Code::UnrecognizedClientType, "lite topics are not supported"));
+        }
+        ClientType::Producer | ClientType::PullConsumer => {
+            return Err(Status::new(
+                Code::UnrecognizedClientType,
+                format!("a {client_type:?} cannot subscribe"),
+            ));
+        }
+    };
+    Ok(ConsumerData {
+        consume_from_where: Some(ConsumeFromWhere::LastOffset),
+        consume_type: Some(consume_type),
+        group_name: group.to_owned(),
+        message_model: Some(MessageModel::Clustering),
+        subscription_data_set: subscriptions,
+        unit_mode: false,
+    })
+}
+
+/// Translates a filter. An SQL92 expression is compiled when it is used.
+///
+/// # Errors
+/// Returns `ILLEGAL_FILTER_EXPRESSION` if a tag expression is malformed.
+pub fn subscription_data(topic: &str, filter: Option<&FilterExpression>) -> Result<SubscriptionData, Status> {
+    let expression = filter.map_or("", |filter| &filter.expression);
+    if filter.is_some_and(|filter| filter.r#type() == FilterType::Sql) {
+        return Ok(SubscriptionData {
+            topic: topic.to_owned(),
+            expression_type: SQL92.to_owned(),
+            sub_string: Some(expression.to_owned()),
+            ..SubscriptionData::default()
+        });
+    }
+    filter::parse_tags(topic, expression)
+        .map_err(|error| Status::new(Code::IllegalFilterExpression, error.to_string()))
+}
+
+/// Returns the client's settings with the server's values. This node must be caught up.
+pub fn complete(caller: &Caller, mut settings: Settings) -> Settings {
+    let (node, dialect) =
+        (&caller.node, backoff::Dialect::of(caller.metadata.language, caller.sdk_version()));
+    settings.metric = Some(Metric { on: false, endpoints: None });
+    match &mut settings.pub_sub {
+        Some(PubSub::Publishing(publishing)) => {
+            publishing.max_body_size = node.live().messages.body_bytes_max.try_into().unwrap_or(i32::MAX);
+            // The broker checks the type, and knows whether the topic restricts it.
+            publishing.validate_message_type = false;
+            let strategy = Some(backoff::for_sends(dialect));
+            settings.backoff_policy = Some(RetryPolicy { max_attempts: SEND_ATTEMPTS, strategy });
+        }
+        Some(PubSub::Subscription(subscription)) => {
+            let name = subscription.group.as_ref().map_or("", |group| &group.name);
+            let group = node.group.tables().group(name).cloned().unwrap_or_else(|| GroupConfig::new(name));
+            subscription.fifo = Some(group.consume_message_orderly);
+            subscription.receive_batch_size = Some(RECEIVE_BATCH_SIZE);
+            subscription.long_polling_timeout = Some(Duration::from_ms(POLL_MS));
+            let max_attempts = group.retry_max_times.saturating_add(1).max(1);
+            settings.backoff_policy = Some(RetryPolicy {
+                max_attempts,
+                strategy: Some(backoff::for_retries(&group.retry_policy, dialect)),
+            });
+        }
+        None => {}
+    }
+    settings
+}

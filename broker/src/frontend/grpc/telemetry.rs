@@ -1,0 +1,183 @@
+//! The `Telemetry` stream. It keeps its client registered, supplies its settings, and carries the broker's commands.
+//!
+//! No other call depends on the stream, because a client may make that call at another node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{self, BoxStream, StreamExt};
+use grpc::messages::{Code, Command, PubSub, ReconnectEndpointsCommand, Settings, Status, TelemetryCommand};
+use grpc::{StreamError, TelemetryStream};
+use protocol::command::heartbeat::HeartbeatData;
+use protocol::{Language, RequestCode};
+use tokio::time::{Instant, sleep_until};
+
+use super::caller::Caller;
+use super::commands::{self, ConsumerFacts};
+use super::members::Member;
+use super::settings;
+
+/// How often the registration is renewed, and changes to the group's settings are sent to the client. The server
+/// detects a dead client with pings.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+/// How soon a registration is tried again while this node is behind.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// The first Java SDK that understands the command to reconnect.
+const RECONNECTS_SINCE: [u32; 3] = [5, 2, 2];
+
+type Item = Result<TelemetryCommand, StreamError>;
+
+/// Serves one stream. It runs only while the server polls it, so a client that does not read holds no memory.
+pub fn serve(member: Arc<Member>, incoming: BoxStream<'static, TelemetryCommand>) -> TelemetryStream {
+    let connected_ms = member.caller.node.now_ms();
+    let session = Session {
+        member,
+        incoming,
+        client: None,
+        refresh_at: Instant::now() + REFRESH_INTERVAL,
+        connected_ms,
+        is_over: false,
+    };
+    stream::unfold(session, |mut session| async { session.next().await.map(|item| (item, session)) }).boxed()
+}
+
+/// A stream that ends after reporting `status`.
+pub fn refuse(status: Status) -> TelemetryStream {
+    stream::iter([Ok(TelemetryCommand { status: Some(status), command: None })]).boxed()
+}
+
+struct Session {
+    member: Arc<Member>,
+    incoming: BoxStream<'static, TelemetryCommand>,
+    client: Option<Box<Client>>,
+    refresh_at: Instant,
+    connected_ms: u64,
+    is_over: bool,
+}
+
+/// What a client has said about itself.
+struct Client {
+    settings: Settings,
+    heartbeat: HeartbeatData,
+    /// The response to `settings`, once it has been sent.
+    response: Option<Settings>,
+}
+
+impl Session {
+    async fn next(&mut self) -> Option<Item> {
+        while !self.is_over {
+            let member = Arc::clone(&self.member);
+            let item = tokio::select! {
+                biased;
+                () = member.caller.leaving() => return self.leave(),
+                request = member.connection().next_request() => match request {
+                    Some(request) => commands::translate(&member.caller, &request, &self.facts()).map(command).map(Ok),
+                    // The client has terminated, or the broker has dropped its registration.
+                    None => return None,
+                },
+                () = sleep_until(self.refresh_at) => self.refresh().await,
+                () = member.changed.notified() => self.refresh().await,
+                received = self.incoming.next() => self.receive(received?).await,
+            };
+            if item.is_some() {
+                return item;
+            }
+        }
+        None
+    }
+
+    /// Ends the stream, so that the client opens another on its new connection.
+    fn leave(&mut self) -> Option<Item> {
+        self.is_over = true;
+        self.member.connection().connection().displace();
+        let reconnect = Command::ReconnectEndpoints(ReconnectEndpointsCommand { nonce: String::new() });
+        understands_reconnect(&self.member.caller).then(|| Ok(command(reconnect)))
+    }
+
+    async fn receive(&mut self, received: TelemetryCommand) -> Option<Item> {
+        match received.command? {
+            Command::Settings(settings) => match self.adopt(settings) {
+                Ok(()) => self.refresh().await,
+                Err(status) => Some(self.fail(status)),
+            },
+            result => {
+                commands::complete(&self.member.caller, result, received.status.as_ref(), &self.facts());
+                None
+            }
+        }
+    }
+
+    fn adopt(&mut self, settings: Settings) -> Result<(), Status> {
+        let caller = &self.member.caller;
+        let mut heartbeat = settings::to_heartbeat(&caller.metadata.client_id, &settings)?;
+        match self.client.take() {
+            // SDKs repeat their settings. The subscriptions keep their versions.
+            Some(client) if client.settings.pub_sub == settings.pub_sub => heartbeat = client.heartbeat,
+            _ => {
+                let consumers = heartbeat.consumer_data_set.iter_mut();
+                for subscription in consumers.flat_map(|consumer| &mut consumer.subscription_data_set) {
+                    subscription.sub_version = caller.node.now_ms() as i64;
+                }
+            }
+        }
+        self.client = Some(Box::new(Client { settings, heartbeat, response: None }));
+        Ok(())
+    }
+
+    /// Registers the client, and returns its settings unless it already has them.
+    async fn refresh(&mut self) -> Option<Item> {
+        self.refresh_at = Instant::now() + REFRESH_INTERVAL;
+        let client = self.client.as_mut()?;
+        match Box::pin(register(&self.member, client)).await {
+            Ok(()) => {
+                let response = settings::complete(&self.member.caller, client.settings.clone());
+                let is_new = client.response.replace(response.clone()).as_ref() != Some(&response);
+                is_new.then(|| Ok(command(Command::Settings(response))))
+            }
+            // Not every SDK reopens a stream that has failed.
+            Err(status) if matches!(status.code(), Code::TooManyRequests | Code::InternalServerError) => {
+                self.refresh_at = Instant::now() + RETRY_INTERVAL;
+                None
+            }
+            Err(status) => Some(self.fail(status)),
+        }
+    }
+
+    /// Ends the stream as RocketMQ's proxy does.
+    fn fail(&mut self, status: Status) -> Item {
+        self.is_over = true;
+        match status.code() {
+            Code::Unauthorized => Ok(TelemetryCommand { status: Some(status), command: None }),
+            _ => Err(StreamError::Invalid(status.message)),
+        }
+    }
+
+    fn facts(&self) -> ConsumerFacts<'_> {
+        let client = self.client.as_deref();
+        let pub_sub = client.and_then(|client| client.response.as_ref()?.pub_sub.as_ref());
+        ConsumerFacts {
+            data: client.and_then(|client| client.heartbeat.consumer_data_set.first()),
+            is_fifo: matches!(pub_sub, Some(PubSub::Subscription(subscription)) if subscription.fifo()),
+            connected_ms: self.connected_ms,
+        }
+    }
+}
+
+/// A remoting producer's heartbeat needs no permission, since it names no topic. Here the groups are topics.
+async fn register(member: &Member, client: &Client) -> Result<(), Status> {
+    if client.response.is_none() {
+        for producer in &client.heartbeat.producer_data_set {
+            member.caller.authorize(RequestCode::CHECK_PRODUCE_ACCESS, &producer.group_name, None).await?;
+        }
+    }
+    member.caller.request(member.heartbeat(client.heartbeat.clone())).await.map(drop)
+}
+
+fn command(command: Command) -> TelemetryCommand {
+    TelemetryCommand { status: Some(Status::ok()), command: Some(command) }
+}
+
+fn understands_reconnect(caller: &Caller) -> bool {
+    caller.metadata.language == Language::Java
+        && caller.sdk_version().is_some_and(|version| version >= RECONNECTS_SINCE)
+}
