@@ -9,7 +9,7 @@ class WaitedTooLong(Exception):
     """A condition did not come true in time; the text says which, and what was seen last."""
 
 
-def wait_for(what, look, within_s):
+def wait_for(what, look, within_s, every_s=LOOK_EVERY_S):
     """Returns the first true value of `look()`.
 
     `look` may raise: that counts as "not yet", and the last error is named when the deadline passes.
@@ -26,4 +26,4 @@ def wait_for(what, look, within_s):
             seen = f"{type(error).__name__}: {error}"
         if time.monotonic() > deadline:
             raise WaitedTooLong(f"waited {within_s} s for {what}; last seen: {seen}")
-        time.sleep(LOOK_EVERY_S)
+        time.sleep(every_s)

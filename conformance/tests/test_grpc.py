@@ -59,7 +59,8 @@ class Order(unittest.TestCase):
 
 class Report(unittest.TestCase):
     def test_finds_the_longest_gap(self) -> None:
-        self.assertEqual(longest_gap([1, 2, 5, 6]), 3)
+        self.assertEqual(longest_gap([1, 2, 5, 6], 0, 7), 3)
+        self.assertEqual(longest_gap([-9, 1, 2, 60], 0, 7), 5)
 
     def test_says_yes_only_if_every_case_passed(self) -> None:
         cells = [feature_cell({Outcome.PASSED, other}) for other in (Outcome.PASSED, Outcome.ABSENT, Outcome.FAILED, None)]

@@ -1,5 +1,6 @@
 """Producers and consumers, as handles on the clients inside a program."""
 
+import concurrent.futures
 import dataclasses
 import threading
 import time
@@ -163,10 +164,14 @@ class SimpleConsumer(Consumer):
     def _consume(self) -> None:
         while not self.closed.is_set() and self.program.is_running:
             try:
-                for delivery in self.receive():
-                    self._ack_with_retries(delivery)
+                self._ack_all(self.receive())
             except (SdkError, ProgramError) as error:
                 self._pause_after(error)
+
+    def _ack_all(self, deliveries: list[Delivery]) -> None:
+        # Concurrently, so that a slow disk does not make the consumer fall behind.
+        with concurrent.futures.ThreadPoolExecutor(RECEIVE_MAX) as pool:
+            list(pool.map(self._ack_with_retries, deliveries))
 
     def _ack_with_retries(self, delivery: Delivery) -> None:
         deadline = time.monotonic() + ACK_RETRY_S

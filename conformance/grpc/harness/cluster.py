@@ -6,7 +6,7 @@ import json
 import pathlib
 import signal
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from failover.cluster import Process
 from suite import remoting
@@ -23,6 +23,8 @@ SETTINGS = (
     "transactionCheckInterval=1000",
     "transactionCheckMax=1000",
 )
+# The broker's default for how long it leases a message to a push consumer at a time.
+PUSH_LEASE_S = 60
 SECOND_GROUP = "RaftNode01"
 SECOND_GROUP_PORT_OFFSET = 100
 
@@ -59,15 +61,15 @@ class Node:
 
 
 class Cluster:
-    """A name server, three nodes and, unless `is_direct`, a proxy."""
+    """A name server, a proxy and three nodes."""
 
-    def __init__(self, trireme: pathlib.Path, directory: pathlib.Path, port_offset: int, settings: Sequence[str] = SETTINGS,
-                 is_direct: bool = False) -> None:
-        self.trireme, self.directory = trireme, directory
+    def __init__(self, trireme: pathlib.Path, directory: pathlib.Path, port_offset: int, push_lease_s: int = PUSH_LEASE_S) -> None:
+        self.trireme, self.directory, self.push_lease_s = trireme, directory, push_lease_s
         self.nodes: list[Node] = []
         # `address` is the one gRPC endpoint that `trireme up` prints.
         self.name = self.namesrv = self.address = ""
-        self._group = Group(trireme, directory, port_offset, restart=False, settings=settings, direct=is_direct)
+        settings = [*SETTINGS, f"defaultInvisibleTimeMills={push_lease_s * 1000}"]
+        self._group = Group(trireme, directory, port_offset, restart=False, settings=settings)
 
     @property
     def port_offset(self) -> int:

@@ -18,9 +18,16 @@ INTERVAL_S = 0.1
 PROGRESS = 10
 
 
-def longest_gap(times: Iterable[float]) -> float:
-    """The longest time between two consecutive events."""
-    return max(later - earlier for earlier, later in itertools.pairwise(times))
+def longest_gap(times: Iterable[float], start: float, end: float) -> float:
+    """The longest time without an event between `start` and `end`."""
+    return max(later - earlier for earlier, later in itertools.pairwise([start, *(at for at in times if start < at < end), end]))
+
+
+def fifo_pause(consumer: Consumer, start: float, end: float) -> float:
+    """The longest time for which any one message group made no progress."""
+    deliveries = first_deliveries(consumer.deliveries)
+    times = ([delivery.at for delivery in deliveries if delivery.message.message_group == group] for group in MESSAGE_GROUPS)
+    return max(longest_gap(each, start, end) for each in times)
 
 
 class Sender:
@@ -84,6 +91,7 @@ class Load:
     def finish(self) -> None:
         """Stops sending, fails on any loss or reordering, and records the longest pauses."""
         scenario = self._scenario
+        period = (self._started_at, time.time())
         scenario.wait("the last sends", lambda: [sender.stop() for sender in self._senders].count(False) == 0)
         sent = [message for sender in self._senders for message, _ in sender.acknowledged]
         for consumer in [self._unordered, *self._fifo]:
@@ -91,13 +99,14 @@ class Load:
             check_deliveries(sent, consumer.deliveries)
         for consumer in self._fifo:
             check_order(sent, consumer.deliveries)
-        scenario.figures["sends"] = max(self._pause(at for _, at in sender.acknowledged) for sender in self._senders)
-        scenario.figures["receives"] = self._receive_pause(self._unordered)
-        scenario.figures["FIFO receives"] = max(map(self._receive_pause, self._fifo))
+        scenario.figures = {
+            "sends": max(longest_gap((at for _, at in sender.acknowledged), *period) for sender in self._senders),
+            "receives": longest_gap((delivery.at for delivery in first_deliveries(self._unordered.deliveries)), *period),
+            "FIFO receives": max(fifo_pause(consumer, *period) for consumer in self._fifo),
+            "slowest message": self._slowest_message(),
+        }
 
-    def _receive_pause(self, consumer: Consumer) -> float:
-        deliveries = first_deliveries(consumer.deliveries)
-        return max(self._pause(each.at for each in deliveries if each.message.message_group == group) for group in MESSAGE_GROUPS)
-
-    def _pause(self, times: Iterable[float]) -> float:
-        return longest_gap([self._started_at, *(at for at in times if at > self._started_at)])
+    def _slowest_message(self) -> float:
+        acknowledged = {message.label: at for sender in self._senders for message, at in sender.acknowledged if at > self._started_at}
+        deliveries = (delivery for consumer in [self._unordered, *self._fifo] for delivery in first_deliveries(consumer.deliveries))
+        return max(delivery.at - acknowledged[delivery.message.label] for delivery in deliveries if delivery.message.label in acknowledged)

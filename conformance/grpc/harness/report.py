@@ -19,7 +19,7 @@ FEATURES = {
     "push consumer": ("retries", "dead-letter", "dead-letter-fifo", "renewal"),
 }
 PAUSE_CASES = {"leader-kills": "all nodes", "leader-kills-one-address": "one address"}
-PAUSES = ("sends", "receives", "FIFO receives")
+PAUSES = ("sends", "receives", "FIFO receives", "slowest message")
 
 
 class Outcome(enum.StrEnum):
@@ -49,7 +49,7 @@ class Result:
         if self.outcome is Outcome.ABSENT:
             return f"{self.sdk} {self.case}: absent, {self.reason}"
         pauses = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in self.pauses.items())
-        return f"{self.sdk} {self.case}: ok in {self.seconds:.1f} s" + (f"; longest pause of {pauses}" if pauses else "")
+        return f"{self.sdk} {self.case}: ok in {self.seconds:.1f} s" + (f"; longest waits: {pauses}" if pauses else "")
 
 
 def markdown(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

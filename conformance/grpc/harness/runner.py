@@ -28,6 +28,7 @@ class Settings:
     trireme: pathlib.Path
     directory: pathlib.Path
     deadline_s: float
+    push_lease_s: int
     keeps_logs: bool
 
 
@@ -37,7 +38,7 @@ class Run:
     def __init__(self, sdk: Sdk, settings: Settings, port_offset: int) -> None:
         self._sdk, self._settings = sdk, settings
         self._directory = settings.directory / sdk.name
-        self._cluster = Cluster(settings.trireme, self._directory / "cluster", port_offset)
+        self._cluster = Cluster(settings.trireme, self._directory / "cluster", port_offset, settings.push_lease_s)
         self._programs = Programs(self._directory / "programs", settings.deadline_s)
 
     def run(self, cases: Sequence[Case]) -> list[Result]:
@@ -59,9 +60,8 @@ class Run:
         if not cases:
             return []
         self._cluster.start()
-        shared = sorted((case for case in cases if not case.is_exclusive), key=lambda case: not case.is_slow)
         with concurrent.futures.ThreadPoolExecutor(CASES_AT_ONCE) as pool:
-            results = list(pool.map(self._run_case, shared))
+            results = list(pool.map(self._run_case, [case for case in cases if not case.is_exclusive]))
         return results + [self._run_case(case) for case in cases if case.is_exclusive]
 
     def _run_case(self, case: Case, attempt: int = 1) -> Result:

@@ -21,6 +21,8 @@ T = TypeVar("T")
 C = TypeVar("C", bound=Client)
 
 QUEUES = 4
+# Many conditions run `trireme admin`.
+LOOK_EVERY_S = 0.25
 # Some SDKs only understand whole seconds.
 RETRY_POLICY = json.dumps({"type": "CUSTOMIZED", "customizedRetryPolicy": {"next": [1000] * 18}})
 
@@ -113,8 +115,8 @@ class Scenario:
         self.cleanup.callback(client.abandon)
         return client
 
-    def wait(self, what: str, look: Callable[[], T | None]) -> T:
-        """Returns the first true value of `look()`."""
+    def wait(self, what: str, look: Callable[[], T | None], extra_s: float = 0) -> T:
+        """Returns the first true value of `look()`. `extra_s` is how long that must take even on a fast machine."""
 
         def look_while_running() -> T | None:
             if not all(client.program.is_running for client in self.clients):
@@ -122,7 +124,7 @@ class Scenario:
             return look()
 
         try:
-            found: T = wait_for(what, look_while_running, self.programs.deadline_s)
+            found: T = wait_for(what, look_while_running, self.programs.deadline_s + extra_s, LOOK_EVERY_S)
         except WaitedTooLong as error:
             errors = "".join(f"; {client.name} last failed with {client.errors[-1]}" for client in self.clients if client.errors)
             raise Failure(f"{error}{errors}") from None

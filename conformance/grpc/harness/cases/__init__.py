@@ -2,4 +2,5 @@
 
 from . import access, addresses, consuming, crossing, failover, protocol, sending
 
-CASES = [*sending.CASES, *consuming.CASES, *crossing.CASES, *addresses.CASES, *access.CASES, *failover.CASES, *protocol.CASES]
+# The cases that wait longest come first.
+CASES = [*consuming.CASES, *sending.CASES, *crossing.CASES, *addresses.CASES, *access.CASES, *failover.CASES, *protocol.CASES]

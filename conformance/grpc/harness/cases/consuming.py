@@ -12,9 +12,6 @@ from ..scenario import Inconclusive, Scenario
 from ..sdk import Feature
 from .sending import HOUR_MS, due_in
 
-# How long the broker leases a message to a push consumer at a time.
-PUSH_LEASE_S = 60
-
 
 def expect_filtered(scenario: Scenario, expression: str, filter_type: str, rejected: list[Message], accepted: list[Message]) -> None:
     """Fails unless each kind of consumer receives only `accepted`."""
@@ -121,7 +118,6 @@ def dead_letter_simple(scenario: Scenario) -> None:
     consumer = scenario.simple(scenario.subscription(retries=0))
     scenario.next_delivery(consumer, INVISIBLE_MS)
     consumer.run()
-    scenario.wait("the lease to end", lambda: time.time() > consumer.deliveries[0].at + INVISIBLE_MS / 1000)
     expect_dead_letter(scenario, consumer.subscription.group, sent)
     expect_attempts(consumer, "m", 1)
 
@@ -147,9 +143,9 @@ def renewal(scenario: Scenario) -> None:
     consumer = scenario.push(handler=lambda delivery: delivery.message.label != "held" or release.wait())
     scenario.wait("the first delivery", lambda: consumer.deliveries)
     # This message is the clock: by the time it arrives, a lease that was not renewed has ended.
-    clock = scenario.producer().send(scenario.message("clock", deliver_at_ms=due_in(PUSH_LEASE_S + 10))).message
-    scenario.wait("the lease to end", lambda: time.time() > consumer.deliveries[0].at + PUSH_LEASE_S)
-    scenario.wait("the delayed message", lambda: "clock" in consumer.labels())
+    hold_s = scenario.cluster.push_lease_s + 5
+    clock = scenario.producer().send(scenario.message("clock", deliver_at_ms=due_in(hold_s))).message
+    scenario.wait("the delayed message", lambda: "clock" in consumer.labels(), extra_s=hold_s)
     release.set()
     scenario.wait_until_consumed(consumer)
     check_deliveries([held, clock], consumer.deliveries)
@@ -157,6 +153,7 @@ def renewal(scenario: Scenario) -> None:
 
 
 CASES = [
+    Case("renewal", renewal, needs=(Feature.PUSH,)),
     Case("tags", tags),
     Case("sql", sql, needs=(Feature.SQL,)),
     Case("redelivery", redelivery),
@@ -165,5 +162,4 @@ CASES = [
     Case("dead-letter", dead_letter, needs=(Feature.PUSH,)),
     Case("dead-letter-simple", dead_letter_simple),
     Case("dead-letter-fifo", dead_letter_fifo, needs=(Feature.PUSH,)),
-    Case("renewal", renewal, needs=(Feature.PUSH,), is_slow=True),
 ]

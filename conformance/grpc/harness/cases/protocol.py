@@ -113,18 +113,28 @@ def consume_probes(topic: str, group: str, broker: str) -> Iterator[Probe]:
         "a short invisible time": {"invisible_duration": "1s"},
         "a long invisible time": {"invisible_duration": "50000s"},
         "an invalid tag filter": {"filter_expression": {"type": "TAG", "expression": "||"}},
+        "an unknown group": {"group": {"name": f"{group}-unknown"}},
+        "a write-only topic": {"message_queue": {"topic": {"name": f"{topic}-write-only"}, "id": -1, "broker": {"name": broker}}},
         "no match": {"filter_expression": {"type": "TAG", "expression": "none"}},
         "an illegal group": {"group": {"name": "no spaces"}},
     }
     for name, change in changes.items():
         yield Probe(f"receive: {name}", "ReceiveMessage", {**receive, **change})
+    yield Probe("receive: invalid SQL92", "ReceiveMessage", {**receive, "filter_expression": {"type": "SQL", "expression": "a >"}},
+                difference=("INTERNAL_SERVER_ERROR", "ILLEGAL_FILTER_EXPRESSION"))
     expired = f"0 1000 10000 0 0 {broker} 0 0 0"
     for name, handle in {"a malformed handle": "nonsense", "an expired handle": expired}.items():
         entry = {"message_id": "id", "receipt_handle": handle}
-        yield Probe(f"ack: {name}", "AckMessage", {**names, "entries": [entry]})
-        yield Probe(f"change: {name}", "ChangeInvisibleDuration", {**names, **entry, "invisible_duration": "10s"})
+        # A push consumer retries an internal error forever, but gives up on an invalid handle.
+        difference = None if handle == expired else ("INTERNAL_SERVER_ERROR", "INVALID_RECEIPT_HANDLE")
+        yield Probe(f"ack: {name}", "AckMessage", {**names, "entries": [entry]}, difference=difference)
+        yield Probe(f"change: {name}", "ChangeInvisibleDuration", {**names, **entry, "invisible_duration": "10s"}, difference=difference)
     yield Probe("change: a long invisible time", "ChangeInvisibleDuration", {**names, **entry, "invisible_duration": "50000s"})
     yield Probe("end: no transaction id", "EndTransaction", {"topic": names["topic"], "message_id": "id", "resolution": "COMMIT"})
+    foreign = {"message_id": "id", "receipt_handle": f"0 {time.time() * 1000:.0f} 3600000 0 0 no-such-broker 0 0 0"}
+    yield Probe("ack: an unknown broker", "AckMessage", {**names, "entries": [foreign]})
+    yield Probe("recall: a malformed handle", "RecallMessage", {"topic": {"name": f"{topic}-delay"}, "recall_handle": "nonsense"},
+                difference=("INTERNAL_SERVER_ERROR", "BAD_REQUEST"))
     yield Probe("an offset query", "QueryOffset", {})
 
 
@@ -133,7 +143,10 @@ def statuses(scenario: Scenario) -> None:
     cluster, topic = scenario.cluster, scenario.name
     for suffix, permission in {"untyped": "6", "read-only": "4", "write-only": "2"}.items():
         cluster.change("updateTopic", "-t", f"{topic}-{suffix}", "-p", permission)
+    cluster.change("updateTopic", "-t", f"{topic}-delay", "-a", "+message.type=DELAY")
     scenario.create_topic("NORMAL")
+    scenario.cleanup.callback(cluster.change, "updateBrokerConfig", "-k", "autoCreateSubscriptionGroup", "-v", "true")
+    cluster.change("updateBrokerConfig", "-k", "autoCreateSubscriptionGroup", "-v", "false")
     group, raw = scenario.subscription().group, scenario.programs.of(RAW)
     proxy = scenario.cleanup.enter_context(rocketmq_proxy(cluster, scenario.programs.directory / scenario.unique("proxy"), jvm.LIGHT))
     endpoints, wrong = (proxy, cluster.follower().grpc), []
