@@ -5,6 +5,7 @@
 //! | `server.rs` | ports that accept both TLS and plain text, distinguished by the first byte |
 //! | `proxy_protocol.rs` | the header that a load balancer sends ahead of TLS |
 //! | `handshake.rs` | the listener that runs both of these handshakes |
+//! | `invalid_sni.rs` | handshakes with clients whose server name is not a host name |
 //! | `client.rs` | outgoing TLS connections |
 //! | `peers.rs` | TLS between the nodes of a group, with optional certificates |
 //! | `certificate.rs` | loading and generating certificates and keys |
@@ -15,6 +16,7 @@ mod advice;
 mod certificate;
 mod client;
 mod handshake;
+mod invalid_sni;
 mod peers;
 pub mod proxy_protocol;
 mod server;

@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use platform::{Clock, Connection, Disk, Net, Platform};
 use rustls::ServerConfig;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use tokio::time::{sleep, timeout};
@@ -20,7 +21,7 @@ use crate::certificate::{self, Certified};
 use crate::handshake::{self, FIRST_BYTE_TIMEOUT, Handshaker};
 use crate::settings::{ClientAuth, Mode, ServerSettings};
 use crate::stream::{FIRST_BYTE, into_connection, join_halves, peek_first_byte};
-use crate::{TlsError, advice, provider};
+use crate::{TlsError, advice, invalid_sni, provider};
 
 /// How often the certificate files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
@@ -34,8 +35,32 @@ pub struct Server {
     settings: ServerSettings,
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
-    config: ArcSwapOption<ServerConfig>,
+    config: ArcSwapOption<Configs>,
     state: Mutex<State>,
+}
+
+/// Two configurations with the same certificate and client verification.
+struct Configs {
+    standard: Arc<ServerConfig>,
+    /// For clients whose server name [`invalid_sni`] has hidden.
+    invalid_sni: Arc<ServerConfig>,
+}
+
+impl Configs {
+    fn new(
+        verifier: Arc<dyn ClientCertVerifier>,
+        resolver: Arc<SingleCertAndKey>,
+    ) -> Result<Self, rustls::Error> {
+        let build = move |provider| -> Result<_, rustls::Error> {
+            let builder =
+                ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+            Ok(builder.with_client_cert_verifier(verifier.clone()).with_cert_resolver(resolver.clone()))
+        };
+        let mut invalid_sni = build(invalid_sni::provider())?;
+        // Resumption hashes a truncated `ClientHello`, in which the name would stay hidden.
+        invalid_sni.send_tls13_tickets = 0;
+        Ok(Self { standard: Arc::new(build(provider())?), invalid_sni: Arc::new(invalid_sni) })
+    }
 }
 
 #[derive(Default)]
@@ -94,10 +119,7 @@ impl Server {
                 verifier.build().map_err(|error| rustls::Error::General(error.to_string()))?
             }
         };
-        let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-        let config = config.with_client_cert_verifier(verifier);
-        let config = config.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        self.config.store(Some(Arc::new(config)));
+        self.config.store(Some(Arc::new(Configs::new(verifier, Arc::new(SingleCertAndKey::from(key)))?)));
         let mut state = self.lock();
         (state.files, state.not_after_ms) = (files, not_after_ms);
         Ok(true)
@@ -171,7 +193,13 @@ impl Server {
             self.log_rejection(from, "it does not use TLS, and tls.server.mode is enforcing", "");
             return None;
         }
-        let mut config = self.config.load_full()?;
+        let (is_hidden, connection) = match alpn {
+            // Only gRPC clients are known to send invalid names.
+            Some(_) => timeout(HANDSHAKE_TIMEOUT, invalid_sni::hide(connection)).await.ok()?.ok()?,
+            None => (false, connection),
+        };
+        let configs = self.config.load_full()?;
+        let mut config = Arc::clone(if is_hidden { &configs.invalid_sni } else { &configs.standard });
         if let Some(protocol) = alpn {
             Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
         }
