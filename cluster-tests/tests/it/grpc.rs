@@ -2,5 +2,7 @@
 
 mod clients;
 mod consume;
+mod proxy;
+mod route;
 mod send;
 mod support;
