@@ -20,8 +20,8 @@ use tracing::warn;
 use crate::group::Group;
 use crate::upstream::Upstream;
 
-/// How long a new connection waits for a healthy node. After that any node will do, because it can tell the
-/// client what is wrong.
+/// How long a new connection waits for a healthy node. After that it goes to any node, which decides for
+/// itself what it can serve.
 const HEALTHY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a new connection waits for any node.
 const NODE_TIMEOUT: Duration = Duration::from_millis(2_500);
