@@ -8,7 +8,7 @@ pub const SEND_BYTES_MAX: usize = 16 << 20;
 pub const REQUEST_BYTES_MAX: usize = 1 << 20;
 /// The most messages in one `SendMessage` request.
 pub const SEND_MESSAGES_MAX: usize = 8_192;
-/// The most strings, byte strings and nested messages in one request.
+/// The most fields in one request, counting each entry of a list.
 pub const FIELDS_MAX: usize = 131_072;
 /// The largest header list of a call, as HTTP/2 counts it.
 pub const HEADER_BYTES_MAX: u32 = 8 << 10;

@@ -14,7 +14,8 @@ use remoting::{Reservation, SharedLimits};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::activity::Activity;
-use super::request::{Kind, Reader, RequestError, reserve};
+use super::fields::Kind;
+use super::request::{Reader, RequestError, reserve};
 use super::response::{self, Body, Item, Items, failure, item, single, status_item};
 use crate::limits::STREAMING_CALLS_MAX;
 use crate::messages::{
@@ -44,7 +45,7 @@ enum Route {
 }
 
 fn route(path: &str) -> Route {
-    let unary = |start: Start| Route::Unary(Kind::Other, start);
+    let unary = |start: Start| Route::Unary(Kind::Flat, start);
     match path.strip_prefix(MESSAGING_SERVICE).unwrap_or(path) {
         "SendMessage" => Route::Unary(Kind::Send, |s, m, r| Ok(reply(s.send(m, decode(r)?)))),
         "ReceiveMessage" => Route::Receive,
@@ -53,8 +54,10 @@ fn route(path: &str) -> Route {
         "ForwardMessageToDeadLetterQueue" => unary(|s, m, r| Ok(confirm(s.dead_letter(m, decode(r)?)))),
         "EndTransaction" => unary(|s, m, r| Ok(confirm(s.end_transaction(m, decode(r)?)))),
         "RecallMessage" => unary(|s, m, r| Ok(reply(s.recall(m, decode(r)?)))),
-        "QueryRoute" => unary(|s, m, r| Ok(reply(s.query_route(m, decode(r)?)))),
-        "QueryAssignment" => unary(|s, m, r| Ok(reply(s.query_assignment(m, decode(r)?)))),
+        "QueryRoute" => Route::Unary(Kind::Route, |s, m, r| Ok(reply(s.query_route(m, decode(r)?)))),
+        "QueryAssignment" => {
+            Route::Unary(Kind::Assignment, |s, m, r| Ok(reply(s.query_assignment(m, decode(r)?))))
+        }
         "Heartbeat" => unary(|s, m, r| Ok(confirm(s.heartbeat(m, decode(r)?)))),
         "NotifyClientTermination" => unary(|s, m, r| Ok(confirm(s.notify_termination(m, decode(r)?)))),
         "Telemetry" => Route::Telemetry,
@@ -162,7 +165,7 @@ impl Calls {
 
     async fn receive(self: Arc<Self>, metadata: Metadata, body: Incoming) -> Result<Items, RequestError> {
         let slot = self.open_stream().await?;
-        let admitted = Box::pin(self.reader(body, Kind::Other).only()).await?;
+        let admitted = Box::pin(self.reader(body, Kind::Receive).only()).await?;
         let request: ReceiveMessageRequest = decode(admitted.bytes)?;
         self.activity.room().await;
         let outcome = Arc::clone(&self.messaging).receive(metadata, request).await;
@@ -176,7 +179,7 @@ impl Calls {
     async fn telemetry(self: Arc<Self>, metadata: Metadata, body: Incoming) -> Result<Items, RequestError> {
         let slot = self.open_stream().await?;
         let (report, mut reported) = oneshot::channel();
-        let incoming = commands(self.reader(body, Kind::Other), report);
+        let incoming = commands(self.reader(body, Kind::Telemetry), report);
         let outgoing = Arc::clone(&self.messaging).telemetry(metadata, incoming);
         let outgoing = outgoing.map(|command| command.map(item).map_err(stream_status));
         // The service sees only that the commands have ended. The client is told why.

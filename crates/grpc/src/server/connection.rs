@@ -23,8 +23,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use super::activity::{Activity, Health};
 use super::calls::Calls;
+use super::input::Input;
+use super::output::Output;
 use super::preface::{self, PrefaceError};
-use super::socket::{Output, Socket};
 use crate::limits::{
     CALLS_MAX, CHECK_INTERVAL, GO_AWAY_GRACE, HEADER_BYTES_MAX, PING_INTERVAL, STALL_TIMEOUT,
 };
@@ -108,7 +109,8 @@ async fn run(
     shared: &Shared,
 ) -> Result<(), CloseError> {
     let activity = Arc::new(Activity::default());
-    let (socket, output) = Socket::new(socket, Arc::clone(&activity));
+    let output = Output::new(socket.writer);
+    let socket = tokio::io::join(Input::new(socket.reader, Arc::clone(&activity)), output.clone());
     let calls = Calls::new(messaging, Arc::clone(&shared.limits), Arc::clone(&activity));
     let service = service_fn(move |request| Arc::clone(&calls).respond(request).map(Ok::<_, Infallible>));
     let mut work = Work { started: Started::default(), calls: FuturesUnordered::new(), output };
@@ -178,7 +180,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Started
 struct Work {
     started: Started,
     calls: FuturesUnordered<BoxFuture<'static, ()>>,
-    output: Arc<Mutex<Output>>,
+    output: Output,
 }
 
 impl Work {
@@ -201,7 +203,7 @@ impl Work {
             }
             self.calls.extend(started);
         }
-        match self.output.lock().poll_flush(task) {
+        match self.output.poll_write_out(task) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error.into())),
             _ => Poll::Pending,
         }

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `connection.rs` | the task that runs a connection and all of its calls |
 //! | `preface.rs` | the first bytes, which tell an HTTP/2 client from any other |
-//! | `socket.rs` | batched writes, and the count of control frames |
+//! | `input.rs`, `authority.rs` | what is counted and changed in the input before the HTTP/2 library sees it |
+//! | `output.rs` | batched writes |
 //! | `activity.rs` | unsent bytes, and the checks for stalls, floods and idleness |
 //! | `calls.rs` | the dispatch table |
 //! | `request.rs` | reading requests within the size, time and memory limits |
@@ -12,13 +13,15 @@
 //! | `response.rs` | encoding responses |
 
 mod activity;
+mod authority;
 mod calls;
 mod connection;
 mod fields;
+mod input;
+mod output;
 mod preface;
 mod request;
 mod response;
-mod socket;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -3,15 +3,15 @@
 //! A message is judged by its five-byte prefix, and its memory is reserved before any more of it is kept.
 //! tonic's decoder allocates as soon as it has seen the prefix, so it is not used.
 
+use std::sync::Arc;
+
 use bytes::{Buf, Bytes};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use remoting::Reservation;
-use remoting::SharedLimits;
-use std::sync::Arc;
+use remoting::{Reservation, SharedLimits};
 use tokio::time::timeout;
 
-use super::fields::Counts;
+use super::fields::{Counts, Kind};
 use crate::limits::{
     FIELDS_MAX, MEMORY_TIMEOUT, PAUSE_TIMEOUT, REQUEST_BYTES_MAX, SEND_BYTES_MAX, SEND_MESSAGES_MAX,
     STREAMING_CALLS_MAX, UPLOAD_TIMEOUT,
@@ -44,6 +44,8 @@ pub(super) enum RequestError {
     Excess,
     #[error("the request is marked as compressed, but the call names no compression")]
     Compressed,
+    #[error("the request is malformed: it is not valid protobuf")]
+    NotProtobuf,
     #[error("the request is malformed: {0}")]
     Malformed(#[from] prost::DecodeError),
 }
@@ -56,17 +58,10 @@ impl From<RequestError> for Status {
             E::TooLarge(_) | E::TooManyMessages(_) | E::TooManyFields(_) => Code::PayloadTooLarge,
             E::TooManyStreams | E::NoMemory => Code::TooManyRequests,
             E::Timeout => Code::RequestTimeout,
-            E::Incomplete | E::Excess | E::Compressed | E::Malformed(_) => Code::BadRequest,
+            E::Incomplete | E::Excess | E::Compressed | E::NotProtobuf | E::Malformed(_) => Code::BadRequest,
         };
         Self::new(code, error.to_string())
     }
-}
-
-/// Selects the limits for a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Send,
-    Other,
 }
 
 /// An encoded message that is safe to decode.
@@ -122,15 +117,13 @@ impl Reader {
         match self.kind {
             _ if is_compressed => return Err(RequestError::Compressed),
             Kind::Send if length > SEND_BYTES_MAX => return Err(RequestError::SendTooLarge(length)),
-            Kind::Other if length > REQUEST_BYTES_MAX => return Err(RequestError::TooLarge(length)),
+            Kind::Send => {}
+            _ if length > REQUEST_BYTES_MAX => return Err(RequestError::TooLarge(length)),
             _ => {}
         }
         let encoded = reserve(self.limits.reserve(length)).await?;
         let bytes = self.take(length).await?;
-        let counts = match self.kind {
-            Kind::Send => Counts::of_send(&bytes),
-            Kind::Other => Counts::of_request(&bytes),
-        };
+        let counts = Counts::of(self.kind, &bytes).ok_or(RequestError::NotProtobuf)?;
         if counts.messages > SEND_MESSAGES_MAX {
             return Err(RequestError::TooManyMessages(counts.messages));
         }
