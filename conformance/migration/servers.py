@@ -67,7 +67,8 @@ class Servers:
         for node in NODES:
             properties = self.node_properties(NEW, node, self.first_port + 50)
             http_port = self.first_port + 90 + node
-            overrides = [f"--set={name}={value}" for name, value in {**properties, "httpPort": http_port}.items()]
+            properties = {**properties, "httpPort": http_port, "grpcServerPort": 0}
+            overrides = [f"--set={name}={value}" for name, value in properties.items()]
             self.start(f"{NEW}-n{node}", [str(self.trireme), "broker", "-c", str(ROOT / "conf" / f"{NEW}-n{node}.conf"), *overrides])
         for node in NODES:
             wait_until_ready(f"http://127.0.0.1:{self.first_port + 90 + node}/readyz")

@@ -50,7 +50,7 @@ class Cluster(contextlib.ExitStack):
             name, port = f"RaftNode0{index + 1}", FURTHER_GROUPS_PORT + self.group.port_offset + 10 * index
             proxy_port = port + 7
             properties = {"brokerClusterName": NAME, "brokerName": name, "bindAddress": "127.0.0.1", "brokerIP1": "127.0.0.1",
-                          "listenPort": port, "httpAddress": "127.0.0.1", "httpPort": port + 2,
+                          "listenPort": port, "httpAddress": "127.0.0.1", "httpPort": port + 2, "grpcServerPort": 0,
                           "storePathRootDir": self.directory / name, "mappedFileSizeCommitLog": 64 << 20}
             if is_proxied:
                 properties |= {"groupAddress": f"127.0.0.1:{proxy_port}", "trustedProxies": "127.0.0.1"}

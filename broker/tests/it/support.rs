@@ -89,7 +89,8 @@ impl Node {
         let (port, http) = (ports.port(3), ports.port(4));
         let text = format!(
             "brokerClusterName={CLUSTER}\nbrokerName={BROKER}\nbrokerIP1=127.0.0.1\nbindAddress=127.0.0.1\n\
-             listenPort={port}\nhttpPort={http}\nstorePathRootDir={}\nmappedFileSizeCommitLog=33554432\n{extra}",
+             listenPort={port}\nhttpPort={http}\ngrpcServerPort=0\nstorePathRootDir={}\n\
+             mappedFileSizeCommitLog=33554432\n{extra}",
             dir.path().join("store").display()
         );
         let properties = Properties::parse(text.as_bytes(), "test.conf").unwrap();

@@ -41,7 +41,8 @@ fn snapshot(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 /// to start.
 fn start(dir: &Path, settings: &[&str]) -> Option<String> {
     let port = format!("listenPort={}", free_port());
-    let fixed = [&port, "httpPort=0", "bindAddress=127.0.0.1", "mappedFileSizeCommitLog=8388608"];
+    let fixed =
+        [&port, "httpPort=0", "grpcServerPort=0", "bindAddress=127.0.0.1", "mappedFileSizeCommitLog=8388608"];
     let mut child = Command::new(TRIREME)
         .arg("broker")
         .args(fixed.iter().chain(settings).flat_map(|setting| ["--set", setting]))

@@ -233,7 +233,7 @@ fn a_node_is_ready_when_only_the_others_are_missing() {
     let conf = dir.path().join("broker.conf");
     let text = format!(
         "brokerName=g\nenableDLegerCommitLog=true\ndLegerGroup=g\ndLegerSelfId=n0\ndLegerPeers={members}\nlistenPort={listen}\n\
-         httpPort={http}\nbrokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nstorePathRootDir={}\n",
+         httpPort={http}\ngrpcServerPort=0\nbrokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nstorePathRootDir={}\n",
         dir.path().join("store").display()
     );
     std::fs::write(&conf, text).unwrap();

@@ -31,9 +31,10 @@ impl Server {
         let (ports, dir) = (PortBlock::claim().unwrap(), tempfile::tempdir().unwrap());
         let (port, http_port, conf) = (ports.port(5), ports.port(7), dir.path().join("server.conf"));
         let own = match role {
-            "broker" => {
-                "storePathRootDir=store\nbrokerIP1=127.0.0.1\nmappedFileSizeCommitLog=8388608".to_owned()
-            }
+            "broker" => format!(
+                "storePathRootDir=store\nbrokerIP1=127.0.0.1\nmappedFileSizeCommitLog=8388608\ngrpcServerPort={}",
+                ports.port(8)
+            ),
             "namesrv" => format!("httpPort={http_port}\nkvConfigPath=kv.json"),
             _ => format!("httpPort={http_port}\nnamesrvAddr=127.0.0.1:{}", ports.port(9)),
         };
