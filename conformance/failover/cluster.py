@@ -147,9 +147,10 @@ class Cluster:
         self.client_namesrv = f"127.0.0.1:{port}"
 
     def start_haproxy(self, nodes: list[dict[str, typing.Any]]) -> None:
-        """Starts HAProxy with the shipped sample, changing only its addresses."""
+        """Starts HAProxy with the shipped sample, changing only its addresses and leaving out gRPC."""
         port = HAPROXY_PORT + self.port_offset
         text = (ROOT / "conf" / "haproxy.cfg").read_text().replace("log /dev/log", "log stderr")
+        text = text.partition("frontend broker-a-grpc")[0]
         text = text.replace("bind :10911", f"bind 127.0.0.1:{port}").replace("bind :10909", f"bind 127.0.0.1:{port - 2}")
         for node in nodes:
             server = f"server {node['id']} {node['remoting']} port {node['http'].rpartition(':')[2]}"

@@ -29,9 +29,11 @@ impl Net for RecordingNet {
     }
 }
 
-/// Starts `haproxy` with the sample, changing only its addresses and where it logs.
+/// Starts `haproxy` with the sample, changing only its addresses and where it logs. Its gRPC sections are
+/// left to `deploy/tests`.
 fn start_haproxy(cluster: &Cluster, port: u16) -> Child {
-    let mut config = include_str!("../../../conf/haproxy.cfg")
+    let (sample, _) = include_str!("../../../conf/haproxy.cfg").split_once("frontend broker-a-grpc").unwrap();
+    let mut config = sample
         .replace("log /dev/log", "log stdout format raw")
         .replace("bind :10911", &format!("bind 127.0.0.1:{port}"))
         .replace("bind :10909", &format!("bind 127.0.0.1:{}", port - 2));

@@ -13,8 +13,8 @@ COMMAND_TIMEOUT_S = 300
 
 # Command, and the Debian package that has it.
 DEBIAN_TOOLS = {
-    "buildah": "buildah", "crun": "crun", "dnsmasq": "dnsmasq-base", "dpkg-shlibdeps": "dpkg-dev", "ip": "iproute2",
-    "nft": "nftables", "openssl": "openssl", "promtool": "prometheus", "systemd-analyze": "systemd",
+    "buildah": "buildah", "crun": "crun", "dnsmasq": "dnsmasq-base", "dpkg-shlibdeps": "dpkg-dev", "haproxy": "haproxy",
+    "ip": "iproute2", "nft": "nftables", "openssl": "openssl", "promtool": "prometheus", "systemd-analyze": "systemd",
 }
 CONDA_TOOLS = ["docker-compose", "etcd", "helm", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"]
 CONDA_PACKAGES = ["docker-compose=5.5", "etcd=3.4", "kubernetes-client=1.34", "kubernetes-helm=4.2", "kubernetes-server=1.34"]
