@@ -26,7 +26,7 @@ ENV PATH=/usr/bin \
 USER 3000:3000
 WORKDIR /var/lib/trireme
 VOLUME /var/lib/trireme
-# The name server and the proxy of `trireme up`.
-EXPOSE 9876 30901
+# The name server and the proxy of `trireme up`, and gRPC.
+EXPOSE 9876 30901 8081
 ENTRYPOINT ["trireme"]
 CMD ["up"]

@@ -3,6 +3,7 @@
 #   docker compose exec namesrv mqadmin leader
 #   docker compose kill n0
 # Applications use 127.0.0.1:9876 as their namesrvAddr on this machine, and namesrv:9876 in a container on this network.
+# RocketMQ 5 clients use the endpoint 127.0.0.1:8081 on this machine, and proxy:8081 in a container.
 name: trireme
 
 x-service: &service
@@ -74,12 +75,18 @@ services:
 
   proxy:
     <<: *service
-    command: [proxy, --bind=0.0.0.0, --group=broker-a=10911, "--advertise=${TRIREME_ADVERTISE:-127.0.0.1}"]
+    command:
+      - proxy
+      - --bind=0.0.0.0
+      - --group=broker-a=10911
+      - --grpc=broker-a=8081
+      - --advertise=${TRIREME_ADVERTISE:-127.0.0.1}
     # Authentication is off, so these ports accept only local connections by default.
     ports:
       - "${TRIREME_BIND:-127.0.0.1}:9876:9876"
       - "${TRIREME_BIND:-127.0.0.1}:10909:10909"
       - "${TRIREME_BIND:-127.0.0.1}:10911:10911"
+      - "${TRIREME_BIND:-127.0.0.1}:${TRIREME_GRPC_PORT:-8081}:8081"
     depends_on: [namesrv]
     healthcheck:
       <<: *healthcheck

@@ -62,6 +62,7 @@ class ChartTest(unittest.TestCase):
             namespace.kubectl("run", "unrestricted", "--image=trireme")
         notes = namespace.deploy({})
         self.assertIn("trireme-namesrv.defaults.svc.cluster.local:9876", notes)
+        self.assertIn("trireme-broker-a.defaults.svc.cluster.local:8081", notes)
         self.assertIn("upgrade hold", notes)
         self.wait_for_pods(namespace, 5)
         self.assertEqual(sorted(namespace.all("persistentvolumeclaims")), [f"data-trireme-broker-a-{index}" for index in range(3)])
@@ -133,11 +134,20 @@ class ChartTest(unittest.TestCase):
             ({"broker": {"properties": {"peerSecret": "three banks of oars"}}}, "is a secret"),
             ({"proxy": {"enabled": True}}, "proxy.advertiseHost"),
             ({"proxy": {"enabled": True, "advertiseHost": "mq", "nameServerPort": 10909}}, "one of the groups also uses"),
+            ({"proxy": {"enabled": True, "advertiseHost": "mq", "firstGrpcPort": 10911}}, "proxy.firstGrpcPort"),
+            ({"broker": {"properties": {"grpcServerPort": 9000}}}, "must be 8081"),
             ({"tls": {"mode": "enforcing"}}, "tls.secretName"),
         ]:
             with self.subTest(values), self.assertRaises(RuntimeError) as raised:
                 run("helm", "template", CHART, "--values", values_file(values))
             self.assertIn(cause, str(raised.exception).split("\n", 1)[1])
+
+    def test_grpc_can_be_kept_inside_or_turned_off(self):
+        values = {"proxy": {"enabled": True, "advertiseHost": "mq", "firstGrpcPort": 0}, "broker": {"properties": {"grpcServerPort": 0}}}
+        proxy, broker = (run("helm", "template", CHART, "--show-only", f"templates/{name}.yaml", "--values", values_file(values))
+                         for name in ("proxy", "broker"))
+        self.assertNotRegex(proxy, r"-grpc|grpcPorts = \w")
+        self.assertIn("grpcServerPort = 0", broker)
 
     def test_a_build_number_is_a_valid_image_tag(self):
         self.assertIn('"trireme:20261226"', run("helm", "template", CHART, "--values", values_file({"image": {"tag": 20261226}})))

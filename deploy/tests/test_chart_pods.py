@@ -16,6 +16,7 @@ from kubernetes.loop import Loop
 from kubernetes.namespace import Namespace
 from kubernetes.services import DNS_CACHE_S, Services
 from suite.waiting import wait_for
+from support.grpc_load import GrpcLoad
 from support.image import build_image
 from support.load import StockLoad, violations
 from support.network import Network
@@ -102,6 +103,12 @@ class PodTest(unittest.TestCase):
         with urllib.request.urlopen(urllib.request.Request(f"http://{host}:10913{path}", method=method), timeout=5) as response:
             return response.read().decode()
 
+    def start_grpc_load(self, endpoints):
+        load = GrpcLoad()
+        self.addCleanup(load.kill)
+        load.start(endpoints)
+        return load
+
     def sample(self):
         sample = Sample(time.monotonic(), {}, 0)
         for name, pod in self.kubelet.pods().items():
@@ -128,6 +135,7 @@ class PodTest(unittest.TestCase):
             for topic in load.topics():
                 self.admin("updateTopic", "-c", "DefaultCluster", "-t", topic, "-r", "4", "-w", "4")
             load.start(f"{prefix}trireme-namesrv.update.svc.{DOMAIN}:9876", retries=False)
+        grpc = self.start_grpc_load(f"trireme-broker-a.update.svc.{DOMAIN}:8081")
 
         # The first node to be replaced comes back with an empty volume, and copies the log slowly.
         def throttle(name, host):
@@ -147,16 +155,18 @@ class PodTest(unittest.TestCase):
         self.wait_for_rollout()
         sampler.stop()
         results = {name: result for load in loads.values() for name, result in load.finish().items()}
+        grpc_figures = grpc.finish()
         self.namespace.helm("test", "trireme")
 
         caught_up = list(caught_up_nodes(samples))
         lagging_at = [sample.at for sample, nodes in zip(samples, caught_up) if NODES[2] in sample.applied.keys() - nodes]
-        print(f"\n{len(samples)} samples in {samples[-1].at - samples[0].at:.0f} s")
+        print(f"\n{len(samples)} samples in {samples[-1].at - samples[0].at:.0f} s\n{grpc_figures}")
         for name, result in results.items():
             print(f"{name}: {result.sent} sends, {len(result.failures)} failed, slowest {result.slowest_send_s:.1f} s, "
                   f"longest delivery delay {result.longest_wait_s:.1f} s, {result.redeliveries} redeliveries")
         self.assertEqual([sample for sample, nodes in zip(samples, caught_up) if len(nodes) < 2][:3], [])
         self.assertEqual(violations(results), [])
+        self.assertEqual(grpc.failures, [])
         self.assertGreater(max(lagging_at, default=0) - min(lagging_at, default=0), 2 * DNS_CACHE_S, "the empty node must lag for a while")
         # At this rate, sends would rarely meet a closing connection. So also check that none could have.
         draining = [[(sample.at, sample.sends[name]) for sample in samples if name in sample.sends] for name in NODES]
@@ -170,6 +180,37 @@ class PodTest(unittest.TestCase):
             self.assertIn("+08:00", self.http(pod.host.address, "/events?limit=1"))
             self.assertTrue([json.loads(line) for line in pod.container.logs().splitlines()])
         self.http(f"trireme-broker-a.update.svc.{DOMAIN}", "/access/clear", "POST")
+
+        # The Service has put the gRPC client on one of the nodes.
+        grpc = self.start_grpc_load(f"trireme-broker-a.update.svc.{DOMAIN}:8081")
+        for name in NODES:
+            self.kubelet.pods()[name].crash()
+            grpc.wait_until_flowing()
+            self.wait_for(f"{name} to be ready", lambda name=name: self.kubelet.pods()[name].reported == ("Running", True))
+        print(f"with crashes, {grpc.finish()}")
+
+    def test_an_outside_grpc_client_reaches_two_groups_through_the_proxy_while_a_leader_crashes(self):
+        self.start_cluster("outside")
+        groups = [{"name": name, "properties": {"grpcEndpoints": f"mq.example.com:{port}"}}
+                  for name, port in (("broker-a", 8081), ("broker-b", 8091))]
+        notes = self.namespace.deploy({**VALUES, "groups": groups,
+                                       "proxy": {"enabled": True, "replicas": 1, "advertiseHost": "mq.example.com"}})
+        self.assertIn("mq.example.com:8081", notes)
+        self.wait_for_rollout()
+        self.admin("health", "--wait", "120")
+        self.network.set_record("mq.example.com", [self.namespace.get("services", "trireme-proxy")["spec"]["clusterIP"]])
+        grpc = GrpcLoad()
+        self.addCleanup(grpc.kill)
+        self.admin("updateTopic", "-c", "DefaultCluster", "-t", grpc.topic, "-r", "1", "-w", "1")
+        grpc.start("mq.example.com:8081")
+        (proxy,) = (pod for name, pod in self.kubelet.pods().items() if "proxy" in name)
+        with urllib.request.urlopen(f"http://{proxy.host.address}:9878/metrics", timeout=5) as response:
+            used = re.findall(r'^rocketmq_proxy_grpc_connections{.*node_id="(.+?)".*} [1-9]', response.read().decode(), re.MULTILINE)
+        self.assertEqual(used, ["broker-a", "broker-b"])
+
+        leader = json.loads(self.http(f"trireme-broker-a.outside.svc.{DOMAIN}", "/leader"))["leader"]
+        self.kubelet.pods()[NODES[int(leader.removeprefix("n"))]].crash()
+        print(grpc.finish(), end=" ")
 
     def test_two_groups_with_users_and_tls_serve_an_outside_client_and_survive_a_reinstall(self):
         self.start_cluster("secure")

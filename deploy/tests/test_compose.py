@@ -7,6 +7,7 @@ import urllib.request
 
 from suite.waiting import wait_for
 from support.containers import Container, new_volume
+from support.grpc_load import GrpcLoad
 from support.image import build_image
 from support.load import StockLoad, violations
 from support.network import Network
@@ -101,7 +102,9 @@ class Compose(unittest.TestCase):
             self.assertLessEqual({port["host_ip"] for port in service.get("ports", [])}, {"127.0.0.1"}, name)
 
     def test_variables_open_the_proxy_to_other_machines(self):
-        proxy = read_services(TRIREME_BIND="0.0.0.0", TRIREME_ADVERTISE="mq.test", TRIREME_IMAGE="mine:1")["proxy"]
+        proxy = read_services(TRIREME_BIND="0.0.0.0", TRIREME_ADVERTISE="mq.test", TRIREME_IMAGE="mine:1",
+                              TRIREME_GRPC_PORT="18081")["proxy"]
+        self.assertIn(("18081", 8081), [(port["published"], port["target"]) for port in proxy["ports"]])
         self.assertEqual(({port["host_ip"] for port in proxy["ports"]}, proxy["image"]), ({"0.0.0.0"}, "mine:1"))
         self.assertIn("--advertise=mq.test", proxy["command"])
 
@@ -116,6 +119,9 @@ class Compose(unittest.TestCase):
         for topic in [*load.topics(), "TopicTest"]:
             project.mqadmin("updateTopic", "-c", "DefaultCluster", "-t", topic, "-r", "4", "-w", "4")
         load.start("127.0.0.1:9876", retries=False)
+        grpc = GrpcLoad()
+        self.addCleanup(grpc.kill)
+        grpc.start("127.0.0.1:8081")
 
         # The second kill leaves a majority only if the first node has rejoined at its new address.
         for _ in range(2):
@@ -123,13 +129,14 @@ class Compose(unittest.TestCase):
             self.assertIn(leader, project.mqadmin("leader"))
             project.kill(leader)
             load.wait_until_flowing()
+            grpc.wait_until_flowing()
             self.assertIn(project.leader(), project.mqadmin("leader"))
             self.assertIn("SEND_OK", project.mqadmin("sendMessage", "-t", "TopicTest", "-p", f"after-{leader}"))
             project.start(leader)
             project.wait_until_healthy()
         results = load.finish()
         self.assertEqual(violations(results), [])
-        print(f"slowest send {max(result.slowest_send_s for result in results.values()):.2f} s", end=" ")
+        print(f"slowest send {max(result.slowest_send_s for result in results.values()):.2f} s;", grpc.finish(), end=" ")
 
         # `docker compose down`, and `up` again with the same volumes.
         self.assertEqual([project.stop(name) for name in ("proxy", *NODES, "namesrv")], [0] * 5)

@@ -10,6 +10,7 @@ import signal
 import unittest
 
 from support.containers import Container, Mount, new_volume
+from support.grpc_load import GrpcLoad
 from support.image import build_image
 from support.load import StockLoad, violations
 from support.network import Network
@@ -75,6 +76,12 @@ class Image(unittest.TestCase):
         load.start(namesrv, retries=False)
         return load
 
+    def start_grpc_load(self, endpoints):
+        load = GrpcLoad()
+        self.addCleanup(load.kill)
+        load.start(endpoints)
+        return load
+
     def test_it_holds_one_program_and_runs_as_user_3000(self):
         self.assertEqual((self.image.user, self.image.volumes), ("3000:3000", [DATA]))
         programs = {path.name: path.resolve().name for path in self.image.root.rglob("*bin/*")}
@@ -88,9 +95,11 @@ class Image(unittest.TestCase):
         leader = self.run_manual_steps(container)
         self.assertEqual(pathlib.Path(f"/proc/{pid_of(leader)}").stat().st_uid, 3000)
         load = self.start_load(container, "127.0.0.1:9876")
+        grpc = self.start_grpc_load("127.0.0.1:8081")
         os.kill(pid_of(leader), signal.SIGKILL)
         load.wait_until_flowing()
         self.assertEqual(violations(load.finish()), [])
+        print(grpc.finish(), end=" ")
         self.assertIn(f"{leader}, the leader, is down", container.logs())
         container.output_of("mqadmin", "sendMessage", "-n", "127.0.0.1:9876", "-t", "TopicTest", "-p", "kept-in-the-volume")
 
@@ -105,11 +114,12 @@ class Image(unittest.TestCase):
 
     def test_the_ports_can_be_published_under_other_numbers(self):
         options, namesrv = re.search(r"the ports are taken \| `(.+?)` \| `(.+?)`", MANUAL).groups()
-        container = self.docker_run(*shlex.split(options), "trireme", *SMALL_SEGMENTS)
+        container = self.docker_run(*shlex.split(options), "-p", "127.0.0.1:18081:8081", "trireme", *SMALL_SEGMENTS)
         self.run_manual_steps(container)
         load = self.start_load(container, namesrv, ["go"])
         load.wait_until_flowing()
         self.assertEqual(violations(load.finish()), [])
+        self.start_grpc_load("localhost:18081").finish()
         self.assertIn("SEND_OK", container.output_of("mqadmin", "sendMessage", "-n", "127.0.0.1:30905", "-t", "TopicTest", "-p", "inside"))
 
     def test_another_container_can_use_it_by_name(self):

@@ -31,7 +31,7 @@ log:
 antiAffinity: required
 
 # The broker groups, each a StatefulSet of three nodes. An entry may have its own `properties` and `storage`, which
-# override those under `broker`. Add groups at the end, because the position determines the proxy's port.
+# override those under `broker`. Add groups at the end, because the position determines the proxy's ports.
 groups:
   - name: broker-a
 
@@ -90,6 +90,8 @@ proxy:
   nameServerPort: 9876
   # The port of the first group; each further group's is 10 higher. The VIP channel uses the port two below each.
   firstGroupPort: 10911
+  # The first group's port for RocketMQ 5 clients (gRPC); each further group's is 10 higher. 0 keeps them out.
+  firstGrpcPort: 8081
   service:
     # LoadBalancer, NodePort or ClusterIP. With NodePort, the ports above must be in the cluster's node port range.
     type: ClusterIP

@@ -8,6 +8,7 @@ import ssl
 import time
 from collections.abc import Callable
 
+from suite.waiting import wait_for
 from support.containers import Container, Mount
 from support.image import Image
 from support.network import Host, Network
@@ -21,6 +22,8 @@ from .namespace import Namespace
 UNVERIFIED = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 UNVERIFIED.check_hostname = False
 UNVERIFIED.verify_mode = ssl.CERT_NONE
+
+RESTART_TIMEOUT_S = 60
 
 
 def expand(text: str, variables: dict[str, str]) -> str:
@@ -82,10 +85,9 @@ class PodWorker:
         (self.spec,) = pod["spec"]["containers"]
         self.host = kubelet.network.add_host()
         kubelet.on_new_host(self.name, self.host)
-        self.container = self.start(kubelet.images[self.spec["image"]], kubelet.domain)
-        ports = {port["name"]: port["containerPort"] for port in self.spec.get("ports", [])}
-        self.probes = {kind: Probe(self.spec[f"{kind}Probe"], self.host.address, ports)
-                       for kind in ("startup", "readiness", "liveness") if f"{kind}Probe" in self.spec}
+        self.image, self.domain = kubelet.images[self.spec["image"]], kubelet.domain
+        self.container, self.probes = self.start(self.image, self.domain), self.new_probes()
+        self.must_crash = False
         self.reported: tuple[str, bool] | None = None
         self.deleted_at: float | None = None
         self.is_signaled = False
@@ -108,6 +110,18 @@ class PodWorker:
             groups=[] if fs_group is None else [fs_group],
             resolver_options=f"search {self.namespace.name}.svc.{domain} svc.{domain} {domain}\noptions ndots:5")
 
+    def new_probes(self) -> dict[str, Probe]:
+        """The probes of a container that has just started, by kind."""
+        ports = {port["name"]: port["containerPort"] for port in self.spec.get("ports", [])}
+        return {kind: Probe(self.spec[f"{kind}Probe"], self.host.address, ports)
+                for kind in ("startup", "readiness", "liveness") if f"{kind}Probe" in self.spec}
+
+    def crash(self) -> None:
+        """Kills the container, and returns once it has been started again at the same address."""
+        self.must_crash = True
+        wait_for(f"{self.name} to restart", lambda: self.loop.error or not self.must_crash, RESTART_TIMEOUT_S)
+        self.loop.check()
+
     def is_terminating(self) -> bool:
         """Whether the pod has been deleted."""
         return "deletionTimestamp" in self.pod["metadata"]
@@ -116,6 +130,11 @@ class PodWorker:
         """Takes the pod one step further."""
         if self.is_terminating():
             self.terminate()
+        elif self.must_crash:
+            self.container.kill()
+            self.report("Running", is_ready=False)
+            self.container, self.probes = self.start(self.image, self.domain), self.new_probes()
+            self.must_crash = False
         elif self.container.is_running():
             self.report("Running", self.run_probes())
         elif self.pod["spec"]["restartPolicy"] == "Never":

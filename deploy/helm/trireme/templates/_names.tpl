@@ -29,6 +29,12 @@ A release name may contain dots and start with a digit, but a Service's name may
 {{ include "trireme.name" . }}-headless.{{ .root.Release.Namespace }}.svc.{{ .root.Values.clusterDomain }}
 {{- end -}}
 
+{{/* The host at which outside clients reach the proxies, in the form that goes before a port. Takes the root. */}}
+{{- define "trireme.outsideHost" -}}
+{{- $host := .Values.proxy.advertiseHost -}}
+{{ contains ":" $host | ternary (printf "[%s]" $host) $host }}
+{{- end -}}
+
 {{/* Every DNS name of a component's Services, for httpNames. */}}
 {{- define "trireme.serviceNames" -}}
 {{- $names := list -}}

@@ -18,6 +18,8 @@ chart's, nor any that matches the regular expression `reserved`.
     {{- fail (printf "the property %s is a secret, but properties are stored in a ConfigMap; see existingSecret" $key) -}}
   {{- else if and (eq $key "tls.server.need.client.auth") (eq (toString $value) "require") -}}
     {{- fail "tls.server.need.client.auth=require would reject the kubelet's probes, which have no certificate" -}}
+  {{- else if and (eq $key "grpcServerPort") (not (has (toString $value) (list "0" "8081"))) -}}
+    {{- fail "grpcServerPort must be 8081, the port of the Services, or 0 to turn gRPC off" -}}
   {{- else if or (hasKey $.own $key) (regexMatch (printf "^(bindAddress|listenPort|httpPort|httpAddress|tls.server.mode|%s)$" $.reserved) $key) -}}
     {{- fail (printf "the chart sets the property %s itself; remove it from `properties`" $key) -}}
   {{- else -}}
@@ -94,8 +96,12 @@ tls.client.trustCertPath: /etc/trireme/tls/ca.crt
 {{- define "trireme.proxyProperties" -}}
 {{- $proxy := .root.Values.proxy -}}
 {{- $ports := list -}}
+{{- $grpcPorts := list -}}
 {{- range $index, $group := .root.Values.groups -}}
 {{- $ports = append $ports (printf "%s=%d" $group.name (add $proxy.firstGroupPort (mul 10 $index))) -}}
+{{- if $proxy.firstGrpcPort -}}
+{{- $grpcPorts = append $grpcPorts (printf "%s=%d" $group.name (add $proxy.firstGrpcPort (mul 10 $index))) -}}
+{{- end -}}
 {{- end -}}
 {{- $own := dict
   "namesrvAddr" (include "trireme.nameServers" .root)
@@ -104,6 +110,7 @@ tls.client.trustCertPath: /etc/trireme/tls/ca.crt
   "advertiseHost" (required "set proxy.advertiseHost to the name or IP address at which clients reach the proxy" $proxy.advertiseHost)
   "groupPorts" (join ";" $ports)
   "groupPortRange" "none"
+  "grpcPorts" (join ";" $grpcPorts)
 -}}
 {{- $own = merge $own (include "trireme.tlsProperties" (dict "root" .root "isClient" true) | fromYaml) -}}
 {{- include "trireme.propertyFile" (dict "own" $own "extra" $proxy.properties "reserved" "") -}}

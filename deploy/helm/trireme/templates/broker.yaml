@@ -8,7 +8,7 @@
 ---
 {{ include "trireme.configAndBudget" $component }}
 ---
-# The groupAddress. Each node's drainAddress is another port of this Service.
+# The groupAddress, and the endpoint of gRPC clients. Each node's drainAddress is another port of this Service.
 apiVersion: v1
 kind: Service
 metadata:
@@ -19,6 +19,7 @@ spec:
   ports:
     - {name: client, port: 10911, targetPort: client, appProtocol: tcp}
     - {name: vip, port: 10909, targetPort: vip, appProtocol: tcp}
+    - {name: grpc, port: 8081, targetPort: grpc, appProtocol: tcp}
     - {name: http, port: 10913, targetPort: http}
     {{- range $index := until 3 }}
     - {name: drain-n{{ $index }}, port: {{ add 11901 (mul 10 $index) }}, targetPort: client, appProtocol: tcp}
@@ -38,6 +39,7 @@ spec:
   ports:
     - {name: client, port: 10911, targetPort: client, appProtocol: tcp}
     - {name: vip, port: 10909, targetPort: vip, appProtocol: tcp}
+    - {name: grpc, port: 8081, targetPort: grpc, appProtocol: tcp}
     - {name: http, port: 10913, targetPort: http}
     - {name: peer, port: 10915, targetPort: peer, appProtocol: tcp}
 ---
@@ -80,6 +82,7 @@ spec:
           ports:
             - {name: client, containerPort: 10911}
             - {name: vip, containerPort: 10909}
+            - {name: grpc, containerPort: 8081}
             - {name: http, containerPort: 10913}
             - {name: peer, containerPort: 10915}
           startupProbe:

@@ -11,6 +11,14 @@
 {{- if ne (values $ports | uniq | len) (len $ports) }}
 {{- fail (printf "proxy.nameServerPort is %v, which one of the groups also uses; see proxy.firstGroupPort" $settings.nameServerPort) }}
 {{- end }}
+{{- if $settings.firstGrpcPort }}
+{{- range $index := until (len .Values.groups) }}
+{{- $_ := set $ports (printf "group-%d-grpc" $index) (add $settings.firstGrpcPort (mul 10 $index)) }}
+{{- end }}
+{{- if ne (values $ports | uniq | len) (len $ports) }}
+{{- fail (printf "proxy.firstGrpcPort is %v, which gives a group a port that the proxy already uses" $settings.firstGrpcPort) }}
+{{- end }}
+{{- end }}
 {{- include "trireme.configAndBudget" $component }}
 ---
 # Routes name the proxy's own ports, so the Service must not translate them.
