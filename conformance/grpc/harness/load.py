@@ -1,6 +1,8 @@
 """A steady FIFO load that keeps running while nodes are killed, and the pauses that it saw."""
 
+import collections
 import itertools
+import statistics
 import threading
 import time
 from collections.abc import Iterable
@@ -37,6 +39,7 @@ class Sender:
         self.message_group = message_group
         self.acknowledged: list[tuple[Message, float]] = []
         self._scenario, self._producer = scenario, producer
+        self._latencies_s = collections.deque([0.0] * 9, maxlen=9)
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
 
@@ -50,18 +53,24 @@ class Sender:
         return not self._thread.is_alive()
 
     def _run(self) -> None:
-        while not self._stopping.wait(INTERVAL_S):
+        while not self._stopping.wait(self._interval_s()):
             message = self._scenario.message(f"{self.message_group}-{len(self.acknowledged)}", message_group=self.message_group)
             while not self._try(message):
                 if self._producer.closed.wait(RETRY_PAUSE_S):
                     return
 
+    def _interval_s(self) -> float:
+        # A FIFO listener may acknowledge all groups one message at a time. On a busy machine, slow down so that it keeps up.
+        return max(INTERVAL_S, statistics.median(self._latencies_s) * len(MESSAGE_GROUPS) * 1.5)
+
     def _try(self, message: Message) -> bool:
+        began = time.monotonic()
         try:
             self._producer.send(message)
         except (SdkError, ProgramError) as error:
             self._producer.errors.append(error)
             return False
+        self._latencies_s.append(time.monotonic() - began)
         self.acknowledged.append((message, time.time()))
         return True
 

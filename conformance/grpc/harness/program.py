@@ -16,7 +16,8 @@ from .sdk import Sdk
 
 Json = dict[str, Any]
 
-TIMEOUT = re.compile(r"deadline.?exceeded|timeout|timed out", re.IGNORECASE)
+# The Java SDK reports a start that timed out as a cancellation.
+TIMEOUT = re.compile(r"deadline.?exceeded|timeout|timed out|task was cancelled", re.IGNORECASE)
 # Keeps message bodies from filling the transcript.
 TRANSCRIPT_LINE_MAX = 1000
 

@@ -15,6 +15,7 @@ from .sdks import jvm
 VERSION = "5.5.0"
 MAIN = "org.apache.rocketmq.proxy.ProxyStartup"
 STARTED = "startup successfully"
+START_ATTEMPTS = 3
 # Ports that `trireme up` does not use; the cluster's port offset is added to each.
 GRPC_PORT = 8091
 REMOTING_PORT = 8092
@@ -28,6 +29,16 @@ def install(sdk: Sdk) -> None:
 PROXY = Sdk("proxy", f"RocketMQ proxy {VERSION}", frozenset(), install, lambda sdk, home: jvm.java(sdk, home, MAIN, ()), directory="jvm")
 
 
+def start(process: Process, log: pathlib.Path) -> None:
+    """Starts the proxy, and again if it exits, as it does when its first request times out on a busy machine."""
+    for _ in range(START_ATTEMPTS):
+        process.start()
+        wait_for(f"RocketMQ's proxy (log: {log})", lambda: STARTED in log.read_text() or process.has_exited(), TIMEOUT_S)
+        if not process.has_exited():
+            return
+    raise RuntimeError(f"RocketMQ's proxy did not start; see {log}")
+
+
 @contextlib.contextmanager
 def rocketmq_proxy(cluster: Cluster, home: pathlib.Path, options: Sequence[str]) -> Iterator[str]:
     """Runs the proxy with its default settings and these JVM options, and yields its gRPC address."""
@@ -36,11 +47,8 @@ def rocketmq_proxy(cluster: Cluster, home: pathlib.Path, options: Sequence[str])
     conf.write_text(json.dumps({"rocketMQClusterName": cluster.name, "namesrvAddr": cluster.namesrv, "proxyMode": "CLUSTER",
                                 "grpcServerPort": port, "remotingListenPort": REMOTING_PORT + cluster.port_offset}))
     process = Process(["env", f"RMQ_PROXY_HOME={home}", *map(str, jvm.java(PROXY, home, MAIN, options)), "-pc", str(conf)], log)
-    process.start()
     try:
-        wait_for(f"RocketMQ's proxy (log: {log})", lambda: STARTED in log.read_text() or process.has_exited(), TIMEOUT_S)
-        if process.has_exited():
-            raise RuntimeError(f"RocketMQ's proxy exited: {log.read_text()[-500:]}")
+        start(process, log)
         yield f"127.0.0.1:{port}"
     finally:
         process.kill()

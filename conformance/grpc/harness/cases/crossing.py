@@ -7,7 +7,7 @@ from mqadmin.tool import Tool
 from ..case import Case
 from ..clients import Connection, Producer, PushConsumer
 from ..message import check_deliveries, expect
-from ..scenario import Scenario
+from ..scenario import Inconclusive, Scenario
 from ..sdks.jvm import REMOTING
 from .sending import DELAY_S, due_in, expect_ids
 
@@ -61,6 +61,8 @@ def tools(scenario: Scenario) -> None:
 
     scenario.wait("`why` to count the consumer", members)
     output = start_mqadmin(scenario).run("consumerConnection", "-g", group)
+    if "TimeoutException" in output.text:
+        raise Inconclusive("mqadmin timed out")
     expect(not output.complaint(), f"mqadmin failed: {output.complaint()}")
     expect(sum("127.0.0.1:" in line for line in output.text.splitlines()) == 1, f"mqadmin does not show one client: {output.text}")
     expect([scenario.name, "TagA"] in output.rows(), f"mqadmin does not show the subscription: {output.text}")

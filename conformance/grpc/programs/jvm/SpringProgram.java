@@ -151,11 +151,12 @@ public final class SpringProgram extends GrpcProgram {
     }
 
     private static Message<byte[]> message(Fields fields) {
-        // The starter also sends every header as a user property, so the unprefixed name, which is reserved, cannot be used.
-        return MessageBuilder.withPayload(fields.bytes("body"))
-            .copyHeaders(fields.map("properties"))
-            .setHeader("rocketmq_KEYS", String.join(" ", fields.list("keys")))
-            .build();
+        MessageBuilder<byte[]> builder = MessageBuilder.withPayload(fields.bytes("body")).copyHeaders(fields.map("properties"));
+        if (!fields.list("keys").isEmpty()) {
+            // The starter also sends every header as a user property, so the unprefixed name, which is reserved, cannot be used.
+            builder.setHeader("rocketmq_KEYS", String.join(" ", fields.list("keys")));
+        }
+        return builder.build();
     }
 
     private static Map<String, Object> receipt(SendReceipt receipt) {
