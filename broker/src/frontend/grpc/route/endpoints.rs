@@ -121,7 +121,7 @@ impl Client {
             Language::NodeJs if self.omits_scheme && is_one_family && scheme == AddressScheme::Ipv4 => {
                 // The joined addresses are then a valid target. Without this, a producer would never leave a dead
                 // node, because it ignores later routes.
-                let mut addresses: Vec<_> = all.iter().map(address).collect();
+                let mut addresses: Vec<_> = all.iter().map(|addr| address(addr, self.language)).collect();
                 addresses[0].host.insert_str(0, "ipv4:");
                 return Some(Endpoints { scheme: scheme.into(), addresses });
             }
@@ -129,7 +129,10 @@ impl Client {
             Language::Java | Language::Go | Language::Rust => (AddressScheme::Ipv4, all),
             _ => (scheme, std::slice::from_ref(best)),
         };
-        Some(Endpoints { scheme: scheme.into(), addresses: addrs.iter().map(address).collect() })
+        Some(Endpoints {
+            scheme: scheme.into(),
+            addresses: addrs.iter().map(|addr| address(addr, self.language)).collect(),
+        })
     }
 }
 
@@ -162,12 +165,10 @@ fn scheme_of(endpoint: &Endpoint) -> AddressScheme {
     }
 }
 
-/// The SDKs join host and port with a colon, so an IPv6 host needs its brackets.
-fn address(Endpoint { host, port }: &Endpoint) -> Address {
-    Address {
-        host: if host.contains(':') { format!("[{host}]") } else { host.clone() },
-        port: (*port).into(),
-    }
+/// Only Go brackets an IPv6 host by itself. The other SDKs just join host and port with a colon.
+fn address(Endpoint { host, port }: &Endpoint, language: Language) -> Address {
+    let needs_brackets = host.contains(':') && language != Language::Go;
+    Address { host: if needs_brackets { format!("[{host}]") } else { host.clone() }, port: (*port).into() }
 }
 
 #[cfg(test)]
@@ -185,7 +186,7 @@ mod tests {
     }
 
     fn client(language: Language, configured: &str) -> Client {
-        let addresses = parse_all(&list(configured)).iter().map(address).collect();
+        let addresses = parse_all(&list(configured)).iter().map(|addr| address(addr, language)).collect();
         Client::new(&Metadata { language, ..Metadata::default() }, Some(&Endpoints { scheme: 0, addresses }))
             .unwrap()
     }
@@ -207,6 +208,7 @@ mod tests {
             (Python, "c:1", &names, "DomainName c:1"),
             (Python, "[0::2]:1", &ipv6, "Ipv6 [::1]:1 [::2]:1"),
             (NodeJs, "[::2]:1", &ipv6, "Ipv6 [::2]:1"),
+            (Go, "[::2]:1", &ipv6, "Ipv6 ::1:1 ::2:1"),
             (Java, "x:1 a:1", &names, "Ipv4 a:1 b:1 c:1"),
             (Java, "a:2", &names, "DomainName a:2"),
             (Java, "0.0.0.0:1", &names, "Ipv4 a:1 b:1 c:1"),
