@@ -1,0 +1,129 @@
+//! Routes that span several broker groups, or several builds.
+
+use client::Admin;
+use grpc::messages::{Code, MessageQueue, MessageType, Permission};
+use harness::views::Consistency;
+use harness::{Cluster, ClusterOptions, ClusterView, GROUP_NAME, WAIT_TIMEOUT, eventually};
+
+use super::{addrs, assigned_ids, connect, members, topic, wait_for_addrs, wait_for_code, wait_for_route};
+use crate::fixture::{GROUP, TOPIC, TestGroup, permit};
+use crate::grpc::support::assert_code;
+
+/// Sorts before [`GROUP_NAME`].
+const OTHER: &str = "Another";
+
+/// Starts a group of one node that registers with the name server of `cluster`.
+async fn start_other(cluster: &Cluster, name: &str, property: (&str, &str)) -> Cluster {
+    let options = ClusterOptions { nodes: 1, ..ClusterOptions::new(&format!("grpc-{name}")) };
+    let options = options.with("brokerName", name).with("namesrvAddr", cluster.namesrv_addr());
+    let other = Cluster::prepare(options.with(property.0, property.1)).await.unwrap();
+    other.start_node(0).await.unwrap();
+    other.wait_for("a leader", ClusterView::leader).await;
+    other
+}
+
+fn names(queues: &[MessageQueue]) -> Vec<&str> {
+    queues.iter().map(|queue| queue.broker.as_ref().unwrap().name.as_str()).collect()
+}
+
+#[tokio::test]
+async fn every_group_gives_the_same_route_even_without_a_name_server() {
+    let group = TestGroup::start_with(ClusterOptions::new("grpc-groups").with("secondName", true)).await;
+    let (cluster, leader) = (&group.cluster, group.wait_for_convergence().await);
+    let other = start_other(cluster, OTHER, ("grpcEndpoints", "mq.example:8081")).await;
+    let plain = start_other(cluster, "Plain", ("grpcServerPort", "0")).await;
+    let admin = Admin::start(cluster.namesrv_addr().as_str()).await.unwrap();
+    for (addr, config) in [
+        (other.broker_addr(0), topic(TOPIC, 1, 1, None)),
+        (plain.broker_addr(0), topic(TOPIC, 1, 1, None)),
+        (plain.broker_addr(0), topic("remoting_only", 1, 1, None)),
+        (cluster.broker_addr(leader), topic("fifo", 2, 2, Some("FIFO"))),
+    ] {
+        admin.create_topic_at(&addr, &config).await.unwrap();
+    }
+
+    let outside = connect(&other, 0).await;
+    let is_complete =
+        |queues: &[MessageQueue]| queues.len() == 4 && addrs(&queues[3]) == members(cluster, 0..3);
+    let route = wait_for_route(&outside, TOPIC, "both groups", is_complete).await;
+    assert_eq!(names(&route), [OTHER, GROUP_NAME, GROUP_NAME, GROUP_NAME]);
+    assert_eq!(addrs(&route[0]), ["mq.example:8081"]);
+    let inside = connect(cluster, leader).await;
+    assert_eq!(wait_for_route(&inside, TOPIC, "both groups", is_complete).await, route);
+    assert_eq!(assigned_ids(&inside, TOPIC, GROUP).await, [-1, -1]);
+
+    let fifo = wait_for_route(&outside, "fifo", "the other group's topic", |queues| queues.len() == 2).await;
+    assert_eq!(names(&fifo), [GROUP_NAME; 2]);
+    assert_eq!(fifo[0].accept_message_types, [MessageType::Fifo as i32]);
+    let response = outside.route("remoting_only").await;
+    assert!(assert_code(response.status.as_ref(), Code::InternalServerError).ends_with("serve gRPC: Plain"));
+
+    admin.wipe_write_perm(OTHER).await.unwrap();
+    wait_for_route(&outside, TOPIC, "a read-only group", |queues| queues[0].permission() == Permission::Read)
+        .await;
+    admin.add_write_perm(OTHER).await.unwrap();
+    wait_for_route(&outside, TOPIC, "a writable group", |queues| queues == route).await;
+
+    cluster.kill(leader).await.unwrap();
+    let rust = outside.clone().with_language("RUST");
+    let survivors = members(cluster, (0..3).filter(|node| *node != leader));
+    wait_for_route(&rust, TOPIC, "the survivors", |queues| addrs(&queues[3]) == survivors).await;
+    assert_eq!(outside.route(TOPIC).await.message_queues, route);
+
+    assert_code(outside.route("future").await.status.as_ref(), Code::Ok);
+    cluster.kill_namesrv().await.unwrap();
+    // Once this topic's cached route has expired, so have the older ones.
+    wait_for_code(&outside, "future", Code::InternalServerError).await;
+    assert_eq!(outside.route(TOPIC).await.message_queues, route);
+    assert_eq!(outside.route("fifo").await.message_queues, fifo);
+    for cluster in [plain, other, group.cluster] {
+        cluster.finish().await.unwrap();
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
+async fn a_node_of_the_last_release_is_left_out_until_it_is_upgraded() {
+    let _permit = permit().await;
+    let released = harness::binary::released().unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::new("grpc-mixed")).await.unwrap();
+    cluster.set_binary(1, released.clone());
+    cluster.set_namesrv_binary(released);
+    cluster.start_namesrv().await.unwrap();
+    for node in 0..3 {
+        cluster.start_node(node).await.unwrap();
+    }
+    let leader = cluster.wait_for("a leader", ClusterView::converged).await;
+    if leader == 1 {
+        cluster.transfer_leader(1, 0).await.unwrap();
+    }
+    let admin = Admin::start(cluster.namesrv_addr().as_str()).await.unwrap();
+    admin.create_topic_at(&cluster.broker_addr(0), &topic(TOPIC, 3, 3, None)).await.unwrap();
+    let java = connect(&cluster, 2).await;
+    wait_for_addrs(&java, &members(&cluster, [0, 2])).await;
+
+    // The old node still reads the handshake of the new ones, and gets no call that it cannot decode.
+    eventually("the old node to know the leader's address", WAIT_TIMEOUT, async || {
+        cluster
+            .query_leader(1, Consistency::Local)
+            .await
+            .ok()?
+            .addr
+            .filter(|addr| *addr != cluster.broker_addr(1))
+    })
+    .await;
+    let log = harness::files::read(&cluster.dir().join("n1.1.log")).unwrap();
+    assert!(!log.contains("peer-request"), "{log}");
+
+    // The old name server passes on no gRPC addresses, and the assumed one is the asking node's own.
+    let other = start_other(&cluster, OTHER, ("traceOn", "true")).await;
+    admin.create_topic_at(&other.broker_addr(0), &topic(TOPIC, 1, 1, None)).await.unwrap();
+    assert_eq!(names(&connect(&other, 0).await.route(TOPIC).await.message_queues), [OTHER]);
+    other.finish().await.unwrap();
+
+    cluster.stop(1).await.unwrap();
+    cluster.set_binary(1, tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap());
+    cluster.start_node(1).await.unwrap();
+    wait_for_addrs(&connect(&cluster, 2).await, &members(&cluster, 0..3)).await;
+    cluster.finish().await.unwrap();
+}
