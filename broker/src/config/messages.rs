@@ -69,7 +69,7 @@ pub struct Messages {
     /// `popInflightMessageThreshold`: the most unacknowledged popped messages per group and queue. Default
     /// 10,000.
     pub pop_inflight_max: u64,
-    /// `defaultInvisibleTimeMills`: the length of a gRPC push consumer's lease, which is renewed. Default 60 s.
+    /// `defaultInvisibleTimeMills`: how long a gRPC push consumer's lease lasts after a renewal. Default 60 s.
     pub renewed_lease_ms: u64,
     /// `traceOn`: returned to clients in every response; whether they may trace. Default true.
     pub trace_on: bool,

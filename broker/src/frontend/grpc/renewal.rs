@@ -21,6 +21,9 @@ use crate::state::RENEWAL_SINCE;
 
 /// How long after its delivery a message is renewed at most, as in RocketMQ's proxy.
 const RENEWAL_MAX: Duration = Duration::from_secs(3 * 3_600);
+/// The length of a lease until its first renewal. It is short, because the response to a pop may be lost in a
+/// failover, and those messages stay invisible for this long.
+const FIRST_LEASE: Duration = Duration::from_secs(10);
 /// The length of a lease while the group's feature level predates renewal.
 const UNRENEWED_LEASE: Duration = Duration::from_secs(300);
 /// The longest time between two passes over the receipts.
@@ -52,13 +55,12 @@ struct Holder {
 struct HeldLease {
     receipt: Receipt,
     delivered_at: Duration,
-    /// When the lease was granted or last renewed.
-    renewed_at: Duration,
+    renew_at: Duration,
 }
 
 /// The invisible time for a push consumer's pop.
 pub fn first_lease(node: &Node) -> Duration {
-    if can_renew(node) { lease(node) } else { lease(node).max(UNRENEWED_LEASE) }
+    if can_renew(node) { lease(node).min(FIRST_LEASE) } else { lease(node).max(UNRENEWED_LEASE) }
 }
 
 fn lease(node: &Node) -> Duration {
@@ -72,11 +74,9 @@ fn can_renew(node: &Node) -> bool {
 impl Renewals {
     /// Starts to renew leases that were granted at the monotonic time `granted_at`.
     pub fn add(&self, consumer: &Consumer, receipts: Vec<Receipt>, granted_at: Duration) {
-        let leases = receipts.into_iter().map(|receipt| HeldLease {
-            receipt,
-            delivered_at: granted_at,
-            renewed_at: granted_at,
-        });
+        let renew_at = granted_at + lease(&consumer.caller.node).min(FIRST_LEASE) / 2;
+        let leases =
+            receipts.into_iter().map(|receipt| HeldLease { receipt, delivered_at: granted_at, renew_at });
         let mut state = self.0.lock();
         if let Some(is_displaced) = state.closed {
             if !is_displaced {
@@ -109,14 +109,21 @@ impl Renewals {
         give_back(released.into_values().collect(), true);
     }
 
-    /// Stops renewing, because the connection has closed. A displaced client is alive, and keeps its leases until
-    /// they expire. Any other may have crashed on one of its messages, so giving them back uses up an attempt.
+    /// Stops renewing, because the connection has closed. A displaced client is alive, so its leases are
+    /// renewed one last time. Any other may have crashed on one of its messages, so giving them back uses up an
+    /// attempt.
     pub fn close(&self, is_displaced: bool) {
         let mut state = self.0.lock();
         state.closed = Some(is_displaced);
         let holders = std::mem::take(&mut state.holders);
+        drop(state);
         if !is_displaced {
-            give_back(holders.into_values().collect(), false);
+            return give_back(holders.into_values().collect(), false);
+        }
+        for Holder { consumer, leases } in
+            holders.values().filter(|holder| can_renew(&holder.consumer.caller.node))
+        {
+            drop(renew(consumer, &Vec::from_iter(leases), lease(&consumer.caller.node)));
         }
     }
 
@@ -127,7 +134,7 @@ impl Renewals {
             let lease = lease(&node);
             tokio::time::sleep((lease / 8).min(PASS_INTERVAL_MAX)).await;
             let now = node.monotonic();
-            let is_due = |held: &HeldLease| now.saturating_sub(held.renewed_at) >= lease / 2;
+            let is_due = |held: &HeldLease| now >= held.renew_at;
             let renewals: Vec<_> = {
                 let mut state = self.0.lock();
                 state.holders.retain(|_, holder| holder.prune());
@@ -150,7 +157,7 @@ impl Renewals {
                         .leases
                         .iter_mut()
                         .filter(|held| is_due(held))
-                        .for_each(|held| held.renewed_at = now);
+                        .for_each(|held| held.renew_at = now + lease / 2);
                 }
             }
         }
