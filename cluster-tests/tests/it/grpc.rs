@@ -6,3 +6,4 @@ mod proxy;
 mod route;
 mod send;
 mod support;
+mod transport;

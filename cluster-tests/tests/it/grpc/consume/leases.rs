@@ -1,0 +1,186 @@
+//! What becomes of a lease: acknowledgements, retries, dead letters, renewal, and clients that leave.
+
+use client::{BrowseOrder, ResendOptions, TimeRange};
+use futures_util::future::join_all;
+use grpc::messages::{
+    ClientType, Code, Duration, NotifyClientTerminationRequest, NotifyClientTerminationResponse,
+    ReceiveMessageRequest, ReceiveMessageResponse,
+};
+use harness::{ClusterOptions, WAIT_TIMEOUT, eventually};
+use protocol::command::dead_letter::LetterStatus;
+use protocol::command::pop::PollingInfoRequest;
+use protocol::command::why::{GroupAnswer, Note, Verdict, WhyRequest};
+use protocol::{Command, RequestCode, names};
+
+use super::{
+    LEASE_MS, Stage, assert_ack, assert_empty, change, collect, dead_letter, deliveries, polling, push,
+    simple, with_handle,
+};
+use crate::grpc::support::{assert_code, consumer_settings, message, receive_request, resource, system};
+
+#[tokio::test]
+async fn leases_end_as_their_consumers_decide() {
+    let stage = Stage::start(ClusterOptions::new("grpc-leases")).await;
+    tokio::join!(
+        each_acknowledgement_has_a_result(&stage),
+        only_a_current_lease_makes_a_dead_letter(&stage),
+        retries_end_in_the_dead_letter_topic(&stage),
+        tools_know_simple_consumers(&stage, "tools", false),
+        tools_know_simple_consumers(&stage, "tools_fifo", true),
+        renewal_keeps_the_first_handle(&stage, "renewed", false),
+        renewal_keeps_the_first_handle(&stage, "renewed_fifo", true),
+        a_canceled_receive_uses_no_attempt(&stage),
+        a_client_that_shuts_down_uses_no_attempt(&stage),
+    );
+    stage.group.cluster.finish().await.unwrap();
+}
+
+async fn each_acknowledgement_has_a_result(stage: &Stage) {
+    let client = stage.prepare("acks", &["a", "b", "c"]).await;
+    let mut messages = collect(&client, &simple("acks"), 3).await;
+    let (status, changed) = change(&client, "acks", &messages[1], 60_000).await;
+    assert_code(Some(&status), Code::Ok);
+    let (status, echoed) = change(&client, "acks", &messages[1], 60_000).await;
+    assert_eq!((status.code(), &echoed), (Code::InvalidReceiptHandle, &messages[1]));
+    assert_eq!(change(&client, "acks", &changed, -1).await.0.code(), Code::IllegalInvisibleTime);
+
+    let foreign = system(&changed).receipt_handle().replace(harness::GROUP_NAME, "other");
+    messages.extend([with_handle(&changed, "junk"), with_handle(&changed, &foreign)]);
+    let at_leader = stage.connect(stage.leader, "acks").await;
+    let response = at_leader.ack("acks", &messages).await;
+    assert_code(response.status.as_ref(), Code::MultipleResults);
+    let codes: Vec<_> = response.entries.iter().map(|entry| entry.status.as_ref().unwrap().code()).collect();
+    let invalid = Code::InvalidReceiptHandle;
+    assert_eq!(codes, [Code::Ok, invalid, Code::Ok, invalid, invalid]);
+    assert_ack(&client, "another_group", std::slice::from_ref(&changed), invalid).await;
+    assert_ack(&client, "acks", &[changed], Code::Ok).await;
+    assert_ack(&client, "acks", &vec![messages.remove(0); 1_025], Code::BadRequest).await;
+}
+
+async fn only_a_current_lease_makes_a_dead_letter(stage: &Stage) {
+    let client = stage.prepare("letters", &["leased", "not leased"]).await;
+    let one = ReceiveMessageRequest { batch_size: 1, ..simple("letters") };
+    let leased = collect(&client, &one, 1).await.remove(0);
+    let (prefix, _offset) = system(&leased).receipt_handle().rsplit_once(' ').unwrap();
+    dead_letter(&client, "letters", &with_handle(&leased, &format!("{prefix} 1"))).await;
+    dead_letter(&client, "stranger", &leased).await;
+    assert_eq!(
+        dead_letter(&client, "letters", &with_handle(&leased, "junk")).await,
+        Code::InvalidReceiptHandle
+    );
+
+    let repeats = join_all((0..8).map(|_| dead_letter(&client, "letters", &leased))).await;
+    assert_eq!(repeats, [Code::Ok; 8]);
+    assert_eq!((stage.dead_letter_count("letters").await, stage.dead_letter_count("stranger").await), (1, 0));
+    assert_eq!(change(&client, "letters", &leased, 0).await.0.code(), Code::InvalidReceiptHandle);
+}
+
+async fn retries_end_in_the_dead_letter_topic(stage: &Stage) {
+    let client = stage.prepare("retries", &["poison"]).await;
+    stage.create_group("retries", false, 1).await;
+    let mut id = String::new();
+    for attempt in 1..=2 {
+        let messages = collect(&client, &simple("retries"), 1).await;
+        assert_eq!(deliveries(&messages), [("poison", attempt)]);
+        id.clone_from(&system(&messages[0]).message_id);
+        change(&client, "retries", &messages[0], 0).await;
+    }
+    let from_letters = receive_request(&names::dlq_topic("retries"), "retries");
+    let (letters, ()) =
+        tokio::join!(collect(&client, &from_letters, 1), assert_empty(&client, simple("retries"), 3_000));
+    let origin = system(&letters[0]).dead_letter_queue.as_ref().unwrap();
+    assert_eq!((&*origin.topic, &origin.message_id, &letters[0].body[..]), ("retries", &id, &b"poison"[..]));
+    assert_ack(&client, "retries", &letters, Code::Ok).await;
+    assert_eq!(stage.dead_letter_count("retries").await, 1);
+}
+
+async fn why(stage: &Stage, name: &str, id: &str) -> GroupAnswer {
+    let request =
+        WhyRequest { id: Some(id.to_owned()), group: Some(name.to_owned()), ..WhyRequest::default() };
+    let mut response = stage.admin.why_at(&stage.group.leader_addr().await, &request).await.unwrap();
+    response.messages.remove(0).groups.remove(0)
+}
+
+async fn tools_know_simple_consumers(stage: &Stage, name: &str, is_fifo: bool) {
+    let client = stage.prepare(name, &["done", "failed"]).await;
+    stage.create_group(name, is_fifo, 16).await;
+    let mut telemetry = client.telemetry(consumer_settings(ClientType::SimpleConsumer, name, name)).await;
+    telemetry.next().await.unwrap();
+    let messages = collect(&client, &simple(name), 2).await;
+    assert_ack(&client, name, &messages[..1], Code::Ok).await;
+    let [done, failed] = [0, 1].map(|index| &system(&messages[index]).message_id);
+    let is_online = async || (why(stage, name, done).await.members == Some(1)).then_some(());
+    eventually("the leader to know the consumer", WAIT_TIMEOUT, is_online).await;
+    assert!(matches!(why(stage, name, done).await.verdict, Verdict::Acknowledged { .. }));
+    assert!(matches!(why(stage, name, failed).await.verdict, Verdict::Invisible { .. }));
+    let (admin, leader) = (&stage.admin, stage.group.leader_addr().await);
+    let stats = admin.consume_stats_at(&leader, name, Some(name)).await.unwrap().offset_table;
+    assert_eq!(stats.values().map(|queue| queue.broker_offset - queue.consumer_offset).sum::<i64>(), 1);
+
+    assert_eq!(dead_letter(&client, name, &messages[1]).await, Code::Ok);
+    let answer = why(stage, name, failed).await;
+    assert!(matches!(answer.verdict, Verdict::DeadLetter { .. }), "{answer:?}");
+    assert_eq!(answer.notes.contains(&Note::NoRetryReader), is_fifo);
+    let ranges = admin.queue_ranges_at(&leader, &names::dlq_topic(name), TimeRange::ALL).await.unwrap();
+    let mut letters = admin.browse_at(&leader, ranges, BrowseOrder::OldestFirst);
+    let offsets = [letters.next_place().await.unwrap().unwrap().commitlog_offset];
+    // A FIFO group reads no retry topic, so a copy there would be lost.
+    for to_topic in if is_fifo { &[false, true][..] } else { &[false] } {
+        let options = ResendOptions { to_topic: *to_topic, ..ResendOptions::default() };
+        let result = admin.resend_dead_letters_at(&leader, name, &offsets, options).await.results.remove(0);
+        assert_eq!(result.status == LetterStatus::Resent, *to_topic == is_fifo, "{result:?}");
+    }
+    assert_eq!(deliveries(&collect(&client, &simple(name), 1).await), [("failed", 1)]);
+}
+
+async fn renewal_keeps_the_first_handle(stage: &Stage, name: &str, is_fifo: bool) {
+    let client = stage.prepare(name, &["slow", "abandoned"]).await;
+    stage.create_group(name, is_fifo, 16).await;
+    let messages = collect(&client, &push(name), 2).await;
+    let other = stage.connect(stage.leader, "other").await;
+    assert_empty(&other, simple(name), 2 * LEASE_MS).await;
+    assert_ack(&other, name, &messages[..1], Code::Ok).await;
+    drop(client);
+    assert_eq!(deliveries(&collect(&other, &simple(name), 1).await), [("abandoned", 2)]);
+}
+
+async fn a_canceled_receive_uses_no_attempt(stage: &Stage) {
+    let client = stage.prepare("canceled", &[]).await;
+    let longest = Some(Duration::from_ms(12 * 3_600_000));
+    let request =
+        ReceiveMessageRequest { invisible_duration: longest, ..polling(simple("canceled"), 20_000) };
+    let raw = client.raw.clone();
+    let call = tokio::spawn(async move {
+        raw.server_stream::<ReceiveMessageResponse>("ReceiveMessage", &request).await.unwrap().message().await
+    });
+    let header = PollingInfoRequest {
+        consumer_group: "canceled".to_owned(),
+        topic: "canceled".to_owned(),
+        queue_id: -1,
+    };
+    let leader = stage.group.leader_addr().await;
+    eventually("the pop to wait at the leader", WAIT_TIMEOUT, async || {
+        let info = Command::request(RequestCode::POLLING_INFO).with_header(&header);
+        (stage.admin.ask_at(&leader, info).await.ok()?.ext.get("pollingNum")? == "1").then_some(())
+    })
+    .await;
+    call.abort();
+    assert!(call.await.unwrap_err().is_cancelled());
+    // A round trip, so that the node has seen the reset. The forwarded pop is still waiting.
+    client.route("canceled").await;
+    assert_code(client.send([message("canceled", "late")]).await.status.as_ref(), Code::Ok);
+    assert_eq!(deliveries(&collect(&client, &simple("canceled"), 1).await), [("late", 1)]);
+}
+
+async fn a_client_that_shuts_down_uses_no_attempt(stage: &Stage) {
+    let leaving = stage.prepare("leaving", &["cached", "busy"]).await;
+    let staying = leaving.clone().with_header("x-mq-client-id", "staying");
+    let one = ReceiveMessageRequest { batch_size: 1, ..push("leaving") };
+    collect(&leaving, &one, 1).await;
+    let busy = collect(&staying, &one, 1).await;
+    let request = NotifyClientTerminationRequest { group: resource("leaving") };
+    let response: NotifyClientTerminationResponse = leaving.call("NotifyClientTermination", &request).await;
+    assert_code(response.status.as_ref(), Code::Ok);
+    assert_eq!(deliveries(&collect(&staying, &one, 1).await), [("cached", 1)]);
+    assert_ack(&staying, "leaving", &busy, Code::Ok).await;
+}
