@@ -8,7 +8,6 @@ HEADING = re.compile(r"^## (.+)$", re.MULTILINE)
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # The name of a file stands in the line above its block.
 FILE_NAME = re.compile(r"`([^`]+)`:\n+$")
-NAMESRV = "127.0.0.1:9876"
 
 
 @dataclasses.dataclass
@@ -19,13 +18,18 @@ class Section:
     files: dict[str, str]
     terminals: list[str]
 
-    def write(self, home: pathlib.Path, namesrv: str) -> None:
-        """Writes its files, with the address of this name server."""
+    def with_address(self, printed: str, actual: str) -> "Section":
+        """A copy in which the address `actual` replaces the one that the page prints."""
+        files = {name: text.replace(printed, actual) for name, text in self.files.items()}
+        return Section(self.name, files, [commands.replace(printed, actual) for commands in self.terminals])
+
+    def write(self, home: pathlib.Path) -> None:
+        """Writes its files."""
         home.mkdir(parents=True)
         for name, text in self.files.items():
             path = home / name
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(text.replace(NAMESRV, namesrv), encoding="utf-8")
+            path.write_text(text, encoding="utf-8")
 
 
 def sections(page: str) -> list[Section]:

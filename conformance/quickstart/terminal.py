@@ -4,6 +4,7 @@ import os
 import pathlib
 import signal
 import subprocess
+from collections.abc import Mapping
 
 from suite.waiting import wait_for
 
@@ -13,10 +14,10 @@ LINES_SHOWN = 20
 class Terminal:
     """A shell that runs commands one after the other, and stops at the first that fails."""
 
-    def __init__(self, commands: str, home: pathlib.Path, programs: pathlib.Path) -> None:
-        """Starts them in the directory `home`, with `programs` on the path."""
+    def __init__(self, commands: str, home: pathlib.Path, programs: pathlib.Path, variables: Mapping[str, str]) -> None:
+        """Starts them in the directory `home`, with `programs` on the path and `variables` in the environment."""
         self.log = home / f"terminal-{len(list(home.glob('terminal-*')))}.log"
-        environment = dict(os.environ, PATH=f"{programs}:{os.environ['PATH']}")
+        environment = dict(os.environ, PATH=f"{programs}:{os.environ['PATH']}", **variables)
         with self.log.open("wb") as log:
             self.process = subprocess.Popen(
                 ["bash", "-ec", commands],
