@@ -181,10 +181,7 @@ fn add_delivery_options(text: &mut String, system: &SystemProperties, limits: Li
     if !group.is_empty() {
         properties::set(text, properties::SHARDING_KEY, group);
     }
-    // The Node SDK gives every message priority 0.
-    if let Some(priority) =
-        system.priority.filter(|priority| *priority != 0 || system.message_type() == MessageType::Priority)
-    {
+    if let Some(priority) = system.priority {
         properties::set(text, properties::PRIORITY, &priority.to_string());
     }
     Ok(())

@@ -120,8 +120,6 @@ async fn check_content(group: &TestGroup, client: &GrpcClient) {
     let mut sent = message_with("content", "消息 🚀", |system| {
         (system.tag, system.keys) =
             (Some("paid".to_owned()), vec!["k1".to_owned(), String::new(), "订单".to_owned()]);
-        // As the Node SDK sends it.
-        system.priority = Some(0);
     });
     sent.user_properties.insert("地区".to_owned(), "a=b c".to_owned());
     let entry = send_one(client, sent.clone()).await;
@@ -140,6 +138,9 @@ async fn check_content(group: &TestGroup, client: &GrpcClient) {
 
     send_one(client, message_with("urgent", "now", |system| system.priority = Some(2))).await;
     assert_eq!(pull(group, "urgent", 2).await.len(), 1);
+    // The Node SDK labels a message with priority 0 as normal.
+    send_one(client, message_with("urgent", "later", |system| system.priority = Some(0))).await;
+    assert_eq!(pull(group, "urgent", 0).await[0].properties[properties::PRIORITY], "0");
 }
 
 async fn check_batches(group: &TestGroup, client: &GrpcClient) {
