@@ -14,10 +14,10 @@ pub const FIELDS_MAX: usize = 131_072;
 pub const HEADER_BYTES_MAX: u32 = 8 << 10;
 
 /// The most calls in progress on one connection. Clients learn this from SETTINGS and queue further calls.
-pub const CALLS_MAX: u32 = 2_048;
+pub const CALLS_MAX: u32 = 4_096;
 /// The most `ReceiveMessage` and `Telemetry` calls on one connection. It is below [`CALLS_MAX`], so that
 /// acknowledgments never queue behind long polls.
-pub const STREAMING_CALLS_MAX: usize = 1_024;
+pub const STREAMING_CALLS_MAX: usize = 2_048;
 /// The most PING, SETTINGS, PRIORITY and `RST_STREAM` frames in one [`CHECK_INTERVAL`], beyond those that
 /// responses can account for.
 pub const CONTROL_FRAMES_MAX: usize = 10_000;

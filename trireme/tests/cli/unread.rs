@@ -28,6 +28,7 @@ impl Node {
         let set = [
             format!("storePathRootDir={}", dir.path().display()),
             format!("listenPort={port}"),
+            "grpcServerPort=0".to_owned(),
             "bindAddress=127.0.0.1".to_owned(),
             "brokerIP1=127.0.0.1".to_owned(),
             "mappedFileSizeCommitLog=33554432".to_owned(),

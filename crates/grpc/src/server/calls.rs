@@ -38,6 +38,7 @@ type Start = fn(Arc<dyn Messaging>, Metadata, Bytes) -> Result<BoxFuture<'static
 
 enum Route {
     Unary(Kind, Start),
+    ChangeInvisible,
     Receive,
     Telemetry,
     Health,
@@ -50,7 +51,7 @@ fn route(path: &str) -> Route {
         "SendMessage" => Route::Unary(Kind::Send, |s, m, r| Ok(reply(s.send(m, decode(r)?)))),
         "ReceiveMessage" => Route::Receive,
         "AckMessage" => unary(|s, m, r| Ok(reply(s.ack(m, decode(r)?)))),
-        "ChangeInvisibleDuration" => unary(change_invisible),
+        "ChangeInvisibleDuration" => Route::ChangeInvisible,
         "ForwardMessageToDeadLetterQueue" => unary(|s, m, r| Ok(confirm(s.dead_letter(m, decode(r)?)))),
         "EndTransaction" => unary(|s, m, r| Ok(confirm(s.end_transaction(m, decode(r)?)))),
         "RecallMessage" => unary(|s, m, r| Ok(reply(s.recall(m, decode(r)?)))),
@@ -128,6 +129,11 @@ impl Calls {
         let metadata = Metadata::read(&head.headers);
         let items = match route(head.uri.path()) {
             Route::Unary(kind, start) => self.unary(kind, start, metadata, body).boxed(),
+            // A status in the response would come without the receipt handle, and the client would lose it.
+            Route::ChangeInvisible => {
+                let call = self.unary(Kind::Flat, change_invisible, metadata, body);
+                call.or_else(|error| future::ok(failure(refusal_status(error)))).boxed()
+            }
             Route::Receive => self.receive(metadata, body).boxed(),
             Route::Telemetry => self.telemetry(metadata, body).boxed(),
             // A node that should not get calls does not accept the connection.

@@ -1,4 +1,6 @@
-//! The server, with a service that records its calls.
+//! Tests of the server, with a service that records its calls.
+//!
+//! They need the test client: `cargo test -p trireme-grpc --features client`. A workspace build has it.
 
 #![expect(clippy::unwrap_used, reason = "tests may panic, their helpers too")]
 

@@ -111,6 +111,16 @@ async fn without_memory_a_large_request_is_refused_and_small_ones_pass() {
     assert_eq!(status_of(&client, "SendMessage", &request).await, Status::ok());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_refused_change_of_the_invisible_time_has_no_response_to_take_a_handle_from() {
+    let fixture = Fixture::with_pipes();
+    let client = fixture.client().await;
+    let _all = fixture.limits.reserve(MEMORY_BYTES).await;
+    assert_eq!(status_of(&client, "AckMessage", &()).await.code(), Code::TooManyRequests);
+    let error = client.unary::<()>("ChangeInvisibleDuration", &()).await.unwrap_err();
+    assert_eq!(error.code(), CallCode::ResourceExhausted);
+}
+
 #[tokio::test]
 async fn long_polls_beyond_the_limit_are_refused_and_leave_room_for_other_calls() {
     let fixture = Fixture::start().await;
