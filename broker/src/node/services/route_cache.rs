@@ -1,4 +1,4 @@
-//! What the name servers last said about the topics that gRPC clients have asked for.
+//! The route cache: the name servers' latest routes for the topics that gRPC clients use.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
