@@ -37,11 +37,12 @@ pub(crate) async fn assign(net: &dyn Net, plan: &mut Plan, port_offset: u16) -> 
 
 /// Gives the proxy its port. Returns a note if that is not the expected one.
 async fn assign_group_port(net: &dyn Net, plan: &mut Plan, port_offset: u16) -> Option<String> {
+    if plan.proxy.is_none() {
+        let note = "grpcServerPort is ignored without a proxy: each node has its own port";
+        return matches!(plan.grpc_port, GrpcPort::Fixed(_)).then(|| note.to_owned());
+    }
     let [default, substitute] = GROUP_PORTS.map(|port| port + port_offset);
     let wanted = match plan.grpc_port {
-        GrpcPort::Fixed(_) if plan.proxy.is_none() => {
-            return Some("grpcServerPort is ignored without a proxy: each node has its own port".to_owned());
-        }
         GrpcPort::Fixed(port) => port,
         GrpcPort::Default | GrpcPort::Off => default,
     };
