@@ -1,0 +1,147 @@
+//! gRPC clients behind `trireme proxy`.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use grpc::messages::{Code, Duration, ReceiveMessageRequest};
+use harness::raw_client::Queue;
+use harness::{ClientProxy, ClientProxyOptions, ClusterOptions, GROUP_NAME, WAIT_TIMEOUT, eventually};
+use platform::{Connection, Listener, Net, Platform, PortBlock, TokioNet};
+use tokio::io::AsyncWriteExt;
+use tokio::time::timeout;
+
+use super::support::{GrpcClient, assert_code, endpoints, message, receive_request};
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
+
+const TOPIC: &str = "proxied";
+/// The client that [`Balancer`] reports.
+const CLIENT: &str = "192.0.2.7:4097";
+
+/// Starts each connection with a PROXY header, as a load balancer in front of the proxy would.
+struct Balancer;
+
+impl Net for Balancer {
+    fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+        TokioNet.listen(addr)
+    }
+
+    fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
+        Box::pin(async move {
+            let mut connection = TokioNet.connect(addr).await?;
+            let header = tls::proxy_protocol::v2_header(CLIENT.parse().unwrap(), connection.peer);
+            connection.writer.write_all(&header).await?;
+            Ok(connection)
+        })
+    }
+}
+
+struct Proxied {
+    group: TestGroup,
+    proxy: ClientProxy,
+    addr: String,
+}
+
+impl Proxied {
+    async fn wait_for_metric(&self, name: &str, value: u64) {
+        let (name, value) = (format!("rocketmq_proxy_grpc_{name}"), format!(" {value}"));
+        eventually(&format!("{name} to be{value}"), WAIT_TIMEOUT, async || {
+            let metrics = self.proxy.get("/metrics").await.ok()?;
+            metrics.lines().any(|line| line.starts_with(&name) && line.ends_with(&value)).then_some(())
+        })
+        .await;
+    }
+
+    /// Connects while all nodes are healthy. Returns the client and the leader, which it is connected to.
+    async fn connect_to_leader(&self) -> (GrpcClient, usize) {
+        let leader = self.group.wait_for_convergence().await;
+        self.wait_for_metric("nodes", 3).await;
+        self.proxy.wait_until_ready().await.unwrap();
+        let client = GrpcClient::connect_to(&TokioNet, &self.addr, "proxied").await;
+        send(&client).await;
+        (client, leader)
+    }
+
+    /// Waits until `client` has lost its connection, and checks that a new one is served.
+    async fn expect_to_move(&self, client: GrpcClient) {
+        timeout(WAIT_TIMEOUT, client.raw.closed()).await.expect("the connection is closed");
+        send(&GrpcClient::connect_to(&TokioNet, &self.addr, "proxied").await).await;
+    }
+
+    /// TLS ends at the node, which learns the client's address and repeats the proxy's in routes.
+    async fn check_addresses(&self) {
+        let net =
+            tls::wrap_client(Arc::new(Balancer), &tls::ClientSettings::default(), &Platform::os()).unwrap();
+        let client = GrpcClient::connect_to(&*net, &self.addr, "balanced").await;
+        send(&client).await;
+        let broker = client.route(TOPIC).await.message_queues.remove(0).broker.unwrap();
+        assert_eq!(broker.endpoints, Some(endpoints(&[&self.addr])));
+
+        let queue = Queue { topic: TOPIC.into(), queue_id: 0 };
+        let (leader, pull) = (self.group.leader_addr().await, self.group.client.pull_request(&queue, 0, 1));
+        let pulled = self.group.client.call_ok(&leader, pull, REQUEST_TIMEOUT).await.unwrap();
+        assert_eq!(protocol::message::parse(&pulled.body).unwrap().born_host.to_string(), CLIENT);
+        self.wait_for_metric("connections", 1).await;
+    }
+}
+
+/// Sends until a message is stored. The connection must stay open meanwhile.
+async fn send(client: &GrpcClient) {
+    let is_stored =
+        async || (client.send([message(TOPIC, "oars")]).await.status?.code() == Code::Ok).then_some(());
+    eventually("a send", WAIT_TIMEOUT, is_stored).await;
+}
+
+#[tokio::test]
+async fn a_connection_outlasts_a_change_of_leader_but_not_its_node() {
+    let group =
+        TestGroup::start_with(ClusterOptions::new("grpc-proxy").with("trustedProxies", "127.0.0.1")).await;
+    group.client.create_topic(&group.leader_addr().await, TOPIC, 1, REQUEST_TIMEOUT).await.unwrap();
+    let ports = PortBlock::claim().unwrap();
+    let options = ClientProxyOptions::default()
+        .with("grpcPorts", format!("{GROUP_NAME}={}", ports.port(1)))
+        .with("trustedProxies", "127.0.0.1");
+    let proxy = group.cluster.start_proxy(options).await.unwrap();
+    let test = Proxied { group, proxy, addr: format!("127.0.0.1:{}", ports.port(1)) };
+    let (group, cluster) = (&test.group, &test.group.cluster);
+    test.check_addresses().await;
+    test.wait_for_metric("connections", 0).await;
+
+    let (client, old) = test.connect_to_leader().await;
+    cluster.transfer_leader(old, group.followers(old)[0]).await.unwrap();
+    // The poll lasts longer than the proxy would take to close the connection.
+    let long_polling_timeout = Some(Duration::from_ms(2_500));
+    let poll =
+        ReceiveMessageRequest { long_polling_timeout, ..receive_request(crate::fixture::TOPIC, "idle") };
+    assert_code(client.receive(&poll).await.status.as_ref(), Code::MessageNotFound);
+    send(&client).await;
+    test.wait_for_metric("displaced", 0).await;
+
+    cluster.pause(old).await.unwrap();
+    test.expect_to_move(client).await;
+    test.wait_for_metric("displaced", 1).await;
+    cluster.resume(old).await.unwrap();
+
+    let (client, leader) = test.connect_to_leader().await;
+    cluster.pause(leader).await.unwrap();
+    test.expect_to_move(client).await;
+    cluster.resume(leader).await.unwrap();
+
+    let (client, leader) = test.connect_to_leader().await;
+    cluster.links().isolate(leader);
+    test.expect_to_move(client).await;
+    cluster.links().heal();
+
+    let (client, leader) = test.connect_to_leader().await;
+    cluster.kill(leader).await.unwrap();
+    test.expect_to_move(client).await;
+
+    // Without a node to go to, a client is not left waiting.
+    cluster.kill_together(&group.followers(leader)).await.unwrap();
+    let client = GrpcClient::connect_to(&TokioNet, &test.addr, "alone").await;
+    timeout(WAIT_TIMEOUT, client.raw.closed()).await.expect("the connection is closed");
+    cluster.heal().await.unwrap();
+    test.connect_to_leader().await;
+    test.group.verify().await;
+}
