@@ -22,8 +22,8 @@ class Case:
     has_faults: bool = False
     # The one SDK that it applies to, if it does not test the SDK itself.
     only: Sdk | None = None
-    # The other programs that it uses.
-    helpers: tuple[Sdk, ...] = ()
+    # Install the other programs that it uses.
+    installs: tuple[Callable[[], None], ...] = ()
 
     def applies_to(self, sdk: Sdk) -> bool:
         """Whether it is part of the SDK's run at all."""

@@ -5,7 +5,6 @@ import itertools
 import json
 import os
 import pathlib
-import re
 import subprocess
 import threading
 import time
@@ -16,19 +15,12 @@ from .sdk import Sdk
 
 Json = dict[str, Any]
 
-# The Java SDK reports a start that timed out as a cancellation.
-TIMEOUT = re.compile(r"deadline.?exceeded|timeout|timed out|task was cancelled", re.IGNORECASE)
 # Keeps message bodies from filling the transcript.
 TRANSCRIPT_LINE_MAX = 1000
 
 
 class SdkError(Exception):
     """A call of the SDK failed."""
-
-    @property
-    def is_timeout(self) -> bool:
-        """Whether one of the SDK's own deadlines passed, which a busy machine is enough to cause."""
-        return bool(TIMEOUT.search(str(self)))
 
 
 class ProgramError(Exception):

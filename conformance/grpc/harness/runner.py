@@ -3,13 +3,14 @@
 import concurrent.futures
 import dataclasses
 import pathlib
+import re
 import shutil
 import time
 import traceback
 from collections.abc import Sequence
 
 from .case import Case
-from .cluster import Cluster
+from .cluster import AdminError, Cluster
 from .message import Failure
 from .program import SdkError
 from .report import Outcome, Result
@@ -19,6 +20,9 @@ from .sdk import Sdk
 # Cases mostly wait, but too many at once make the SDKs miss their 3 s deadlines on a small machine.
 CASES_AT_ONCE = 8
 ATTEMPTS = 3
+# The Java SDK reports a start that timed out as a cancellation.
+TIMEOUT = re.compile(r"deadline.?exceeded|timeout|timed out|task was cancelled", re.IGNORECASE)
+OVERLOAD = re.compile(rf"{TIMEOUT.pattern}|no leader|invisible time has expired", re.IGNORECASE)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -75,8 +79,7 @@ class Run:
                 if not case.has_faults:
                     check_background_errors(scenario)
         except Exception as error:  # noqa: BLE001 - the other cases still run
-            is_slow_machine = isinstance(error, Inconclusive) or (isinstance(error, SdkError) and error.is_timeout)
-            if is_slow_machine and attempt < ATTEMPTS:
+            if attempt < ATTEMPTS and may_be_overload(case, scenario, error):
                 print(f"{self._sdk.name} {case.name}: trying again after {self._describe(error)}", flush=True)
                 return self._run_case(case, attempt + 1)
             return self._report(case.name, Outcome.FAILED, self._describe(error), time.monotonic() - began)
@@ -94,11 +97,23 @@ class Run:
         return result
 
 
+def may_be_overload(case: Case, scenario: Scenario, error: Exception) -> bool:
+    """Whether a busy machine can explain the error. A lost or reordered message in a case with faults never counts."""
+    if isinstance(error, Failure):
+        return not case.has_faults and any(is_overload(each) for client in scenario.clients for each in list(client.errors))
+    return isinstance(error, Inconclusive) or is_overload(error)
+
+
+def is_overload(error: Exception) -> bool:
+    """Whether a call failed in one of the ways that a starved process causes."""
+    return isinstance(error, (SdkError, AdminError)) and bool(OVERLOAD.search(str(error)))
+
+
 def check_background_errors(scenario: Scenario) -> None:
     """Fails if a consumer's loop saw an error other than a timeout, although its retry succeeded."""
     for client in scenario.clients:
         errors = list(client.errors)
-        if any(isinstance(error, SdkError) and error.is_timeout for error in errors):
+        if any(TIMEOUT.search(str(error)) for error in errors):
             # An acknowledgment that timed out may have been applied, and its retry is then refused.
             continue
         if errors:

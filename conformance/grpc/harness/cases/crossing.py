@@ -1,8 +1,7 @@
 """gRPC clients together with remoting clients and tools."""
 
-import threading
-
 from mqadmin.tool import Tool
+from suite.clients import CACHE
 
 from ..case import Case
 from ..clients import Connection, Producer, PushConsumer
@@ -14,8 +13,6 @@ from .sending import DELAY_S, due_in, expect_ids
 MQADMIN_VERSION = "5.3.3"
 # Well above the 4 KiB at which the remoting client starts to compress.
 COMPRESSIBLE = "压缩 compressible ".encode() * 4000
-
-_mqadmin_install = threading.Lock()
 
 
 def from_remoting(scenario: Scenario) -> None:
@@ -60,7 +57,7 @@ def tools(scenario: Scenario) -> None:
         return next(entry["members"] for entry in scenario.explain(sent.message_id)["groups"] if entry["group"] == group)
 
     scenario.wait("`why` to count the consumer", members)
-    output = start_mqadmin(scenario).run("consumerConnection", "-g", group)
+    output = start_mqadmin(scenario).run("consumerConnection", "-g", group, within_s=scenario.programs.deadline_s)
     if "TimeoutException" in output.text:
         raise Inconclusive("mqadmin timed out")
     expect(not output.complaint(), f"mqadmin failed: {output.complaint()}")
@@ -73,15 +70,13 @@ def tools(scenario: Scenario) -> None:
 def start_mqadmin(scenario: Scenario) -> Tool:
     """RocketMQ's own tool, for the rest of the case."""
     mqadmin = Tool(MQADMIN_VERSION, scenario.programs.directory / scenario.unique("mqadmin"))
-    with _mqadmin_install:
-        mqadmin.prepare()
     mqadmin.namesrv = scenario.cluster.namesrv
     scenario.cleanup.callback(mqadmin.end)
     return mqadmin
 
 
 CASES = [
-    Case("from-remoting", from_remoting, helpers=(REMOTING,)),
-    Case("to-remoting", to_remoting, helpers=(REMOTING,)),
-    Case("tools", tools),
+    Case("from-remoting", from_remoting, installs=(REMOTING.prepare,)),
+    Case("to-remoting", to_remoting, installs=(REMOTING.prepare,)),
+    Case("tools", tools, installs=(Tool(MQADMIN_VERSION, CACHE).prepare,)),
 ]

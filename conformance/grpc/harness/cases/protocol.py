@@ -166,5 +166,5 @@ def same_definitions(_: Scenario) -> None:
 
 CASES = [
     Case("definitions", same_definitions, only=python.PYTHON),
-    Case("statuses", statuses, only=python.PYTHON, helpers=(RAW, PROXY), is_exclusive=True, is_slow=True),
+    Case("statuses", statuses, only=python.PYTHON, installs=(PROXY.prepare,), is_exclusive=True, is_slow=True),
 ]

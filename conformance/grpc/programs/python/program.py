@@ -196,7 +196,8 @@ def execute(command: Json) -> None:
     try:
         reply = OPERATIONS[command["op"]](command) or {}
     except Exception as error:  # noqa: BLE001 (the SDK raises plain exceptions)
-        reply = {"error": f"{type(error).__name__}: {error}"}
+        # The SDK can fail again while it cleans up, which hides the first error.
+        reply = {"error": ": ".join(f"{type(each).__name__}: {each}" for each in (error, error.__context__) if each)}
     emit({"id": command["id"], **reply})
 
 
