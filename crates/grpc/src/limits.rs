@@ -1,4 +1,4 @@
-//! What one client may ask of the server.
+//! The limits on a client's requests and connections.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a connection has been doing: the responses that it has not sent yet, and the signs of a client that is
+//! The activity of a connection: the responses that it has not sent yet, and the signs of a client that is
 //! dead, stalled, flooding or idle.
 
 use std::sync::Arc;

@@ -75,7 +75,7 @@ async fn oversized_headers_fail_only_their_call() {
     assert_eq!(wire.expect(DATA).await.stream, 3);
 }
 
-/// The clock stands still while there is work, so no timeout is what closes these connections.
+/// The paused clock does not advance while there is work, so no timeout is what closes these connections.
 #[tokio::test(start_paused = true)]
 async fn a_flood_closes_its_connection() {
     let fixture = Fixture::with_pipes();
