@@ -1,7 +1,5 @@
 //! What a receive returns: polls, filters, order and the form of messages.
 
-use std::time::Instant;
-
 use grpc::messages::{
     Code, Duration, Encoding, FilterExpression, FilterType, MessageType, ReceiveMessageRequest, Timestamp,
 };
@@ -11,6 +9,7 @@ use platform::{Clock, OsClock};
 use protocol::message::{properties, sys_flag};
 use protocol::pop::Handle;
 use protocol::{compression, names};
+use tokio::time::Instant;
 
 use super::{Stage, assert_ack, assert_empty, change, collect, deliveries, polling, push, simple};
 use crate::fixture::REQUEST_TIMEOUT;
@@ -170,7 +169,7 @@ async fn compressed_bodies_arrive_intact(stage: &Stage) {
         for (message, (encoding, body)) in messages.iter().zip([first, (Encoding::Identity, &plain)]) {
             assert!(system(message).body_encoding() == encoding && message.body == *body, "{language}");
             assert_eq!(system(message).body_digest, Some(grpc::digest::md5(body)));
-            assert_eq!(Vec::from_iter(message.user_properties.keys()), ["from"]);
+            assert_eq!(message.user_properties.keys().collect::<Vec<_>>(), ["from"]);
         }
         assert_ack(&client, language, &messages, Code::Ok).await;
     }
