@@ -17,6 +17,9 @@ import org.apache.rocketmq.common.message.MessageExt;
  * server, and `producer` also takes the `compression` to use for large bodies.
  */
 public final class RemotingProgram extends Program {
+    /** This client is not under test, and a cold JVM on a busy machine exceeds its default of 3 s. */
+    private static final int TIMEOUT_MS = 30_000;
+
     private static final class Producer extends DefaultMQProducer implements AutoCloseable {
         @Override
         public void close() {
@@ -46,6 +49,8 @@ public final class RemotingProgram extends Program {
         Producer producer = new Producer();
         producer.setProducerGroup(command.text("client"));
         producer.setNamesrvAddr(command.text("endpoints"));
+        producer.setMqClientApiTimeout(TIMEOUT_MS);
+        producer.setSendMsgTimeout(TIMEOUT_MS);
         if (command.has("compression")) {
             producer.setCompressType(CompressionType.of(command.text("compression")));
         }
@@ -56,6 +61,7 @@ public final class RemotingProgram extends Program {
     private DefaultMQPushConsumer push(Fields command) throws Exception {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(command.text("group"));
         consumer.setNamesrvAddr(command.text("endpoints"));
+        consumer.setMqClientApiTimeout(TIMEOUT_MS);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(command.text("topic"), command.text("filter"));
         consumer.registerMessageListener((MessageListenerConcurrently) (batch, context) ->
