@@ -12,7 +12,7 @@ use platform::Connection;
 use rustls::crypto::hash::{Context, Hash, HashAlgorithm, Output};
 use rustls::crypto::{CipherSuiteCommon, CryptoProvider};
 use rustls::pki_types::ServerName;
-use rustls::{CipherSuite, SupportedCipherSuite, Tls13CipherSuite};
+use rustls::{CipherSuite, NamedGroup, SupportedCipherSuite, Tls13CipherSuite};
 use tokio::io::AsyncReadExt;
 
 use crate::stream::with_prefix;
@@ -46,15 +46,18 @@ pub(crate) async fn hide(mut connection: Connection) -> io::Result<(bool, Connec
     Ok((is_invalid, with_prefix(connection, record)))
 }
 
-/// Returns a provider whose transcript hash undoes [`hide`]. It has only the mandatory cipher suite of TLS 1.3.
+/// Returns a provider whose transcript hash undoes [`hide`]. It has only the mandatory cipher suite of
+/// TLS 1.3, and only the group for which Go sends a key share: any other would take a second `ClientHello`.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     static SUITE: LazyLock<Tls13CipherSuite> = LazyLock::new(|| {
         let standard = standard_suite();
         let common = CipherSuiteCommon { hash_provider: &RestoringHash, ..standard.common };
         Tls13CipherSuite { common, ..*standard }
     });
-    let cipher_suites = vec![SupportedCipherSuite::Tls13(&SUITE)];
-    Arc::new(CryptoProvider { cipher_suites, ..CryptoProvider::clone(&crate::provider()) })
+    let mut provider = CryptoProvider::clone(&crate::provider());
+    provider.cipher_suites = vec![SupportedCipherSuite::Tls13(&SUITE)];
+    provider.kx_groups.retain(|group| group.name() == NamedGroup::X25519);
+    Arc::new(provider)
 }
 
 fn standard_suite() -> &'static Tls13CipherSuite {
@@ -163,8 +166,11 @@ mod tests {
         let created = rcgen::generate_simple_self_signed([NAME.to_owned()]).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(created.cert.der().clone()).unwrap();
-        let client =
-            ClientConfig::builder_with_provider(crate::provider()).with_safe_default_protocol_versions();
+        // Like Go, it supports several groups but has a key share only for X25519.
+        let mut client_provider = CryptoProvider::clone(&crate::provider());
+        client_provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
+        let client = ClientConfig::builder_with_provider(Arc::new(client_provider))
+            .with_safe_default_protocol_versions();
         let client = client.unwrap().with_root_certificates(roots).with_no_client_auth();
         let mut client = ClientConnection::new(Arc::new(client), NAME.try_into().unwrap()).unwrap();
         let mut record = Vec::new();
