@@ -66,7 +66,7 @@ async fn any_authority_is_accepted() {
     let mut wire = Wire::open(&fixture).await;
     let plain = wire::literal(":authority", "127.0.0.1:1%2C127.0.0.1:2");
     let huffman = [&[0x41, 0x80 | HUFFMAN_ENDPOINTS.len() as u8], HUFFMAN_ENDPOINTS].concat();
-    let from_table = vec![0x80 | 62];
+    let from_table = vec![0xBE]; // the newest entry
     for (id, authority) in [(1, plain), (3, huffman), (5, from_table)] {
         let block = [authority, wire::header_block("Heartbeat")].concat();
         wire.write(&wire::encode(HEADERS, wire::END_HEADERS, id, &block)).await;
