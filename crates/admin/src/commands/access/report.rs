@@ -109,6 +109,19 @@ fn is_pattern(denial: &Denial) -> bool {
             .contains(|character: char| matches!(character, '*' | ',') || character.is_whitespace())
 }
 
+/// Whether this is a gRPC client's route query, which producers and consumers both make. It must not earn a
+/// consumer the right to send.
+fn is_route_query(denial: &Denial) -> bool {
+    denial.actions == ["Pub", "Sub"]
+}
+
+/// Whether the rule for `denial` also allows `route_query`.
+fn reveals_role(denial: &Denial, route_query: &Denial) -> bool {
+    denial.resource == route_query.resource
+        && !is_route_query(denial)
+        && denial.actions.first().is_some_and(|action| route_query.actions.contains(action))
+}
+
 /// The access control state, merged from all nodes.
 pub(super) struct AccessStatus {
     /// The nodes' modes. There is more than one only during a change.
@@ -240,8 +253,13 @@ async fn commands(
             comments.push(comment(&format!(
                 "{subject} at {addr} requests {request}; its rule \"{rule}\" still applies"
             )));
-        } else {
+        } else if !is_route_query(denial) {
             requested.entry(denial.resource.clone()).or_default().extend(denial.actions.first().cloned());
+        } else if !denials.iter().any(|other| reveals_role(other, denial)) {
+            let resource = &denial.resource;
+            comments.push(comment(&format!(
+                "{subject} has only queried the route of {resource}; grant it Pub or Sub"
+            )));
         }
     }
     let (rules, restricted) = merge(requested, &existing.custom);
@@ -281,6 +299,24 @@ mod tests {
         );
         assert!(is_pattern_for("Pub", "Topic:secret ") && is_pattern_for("Pub", "Topic: secret"));
         assert!(!is_pattern_for("Pub", "Topic:orders") && !is_pattern_for("List", "Topic:*"));
+    }
+
+    #[test]
+    fn a_route_query_is_no_reason_for_a_rule() {
+        let denial = |actions: &[&str], resource: &str| Denial {
+            actions: actions.iter().map(ToString::to_string).collect(),
+            resource: resource.into(),
+            ..Denial::default()
+        };
+        let route = denial(&["Pub", "Sub"], "Topic:a");
+        assert!(is_route_query(&route) && !is_route_query(&denial(&["Pub"], "Topic:a")));
+        let others = [
+            denial(&["Sub"], "Topic:a"),
+            denial(&["Sub"], "Topic:b"),
+            denial(&["Get"], "Topic:a"),
+            route.clone(),
+        ];
+        assert_eq!(others.map(|other| reveals_role(&other, &route)), [true, false, false, false]);
     }
 
     #[test]
