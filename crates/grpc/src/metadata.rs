@@ -25,6 +25,12 @@ pub struct Metadata {
 }
 
 impl Metadata {
+    /// The SDK's major, minor and patch version, if it reports them.
+    pub fn sdk_version(&self) -> Option<[u32; 3]> {
+        let mut parts = self.client_version.split(['.', '-']).map(|part| part.parse().ok());
+        Some([parts.next()??, parts.next()??, parts.next()??])
+    }
+
     /// Reads the headers. A malformed one counts as missing.
     pub fn read(headers: &HeaderMap) -> Self {
         let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));

@@ -112,11 +112,6 @@ pub struct Delivery {
     pub timestamp: Timestamp,
 }
 
-/// Ends a `Telemetry` stream with a gRPC status.
+/// Ends a `Telemetry` stream with the gRPC status `INVALID_ARGUMENT` and this text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StreamError {
-    /// `INVALID_ARGUMENT`.
-    Invalid(String),
-    /// `UNAVAILABLE`. The client opens a new stream.
-    Unavailable(String),
-}
+pub struct StreamError(pub String);

@@ -19,11 +19,11 @@ use super::request::{Reader, RequestError, reserve};
 use super::response::{self, Body, Item, Items, failure, item, single, status_item};
 use crate::limits::STREAMING_CALLS_MAX;
 use crate::messages::{
-    ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse, Code, ReceiveContent,
+    ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse, Code, Command, ReceiveContent,
     ReceiveMessageRequest, ReceiveMessageResponse, Status, TelemetryCommand,
 };
 use crate::metadata::Metadata;
-use crate::service::{Delivery, Messaging, Outcome, StreamError};
+use crate::service::{Delivery, Messaging, Outcome};
 
 const MESSAGING_SERVICE: &str = "/apache.rocketmq.v2.MessagingService/";
 const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
@@ -32,6 +32,8 @@ const SERVING: u32 = 1;
 
 /// The memory that a call counts for, besides its request.
 const CALL_BYTES: usize = 4 << 10;
+/// How much larger than their encoding the copies of a client's settings may be, with their filters parsed.
+const SETTINGS_EXPANSION: usize = 16;
 
 /// Decodes a request and starts its unary call.
 type Start = fn(Arc<dyn Messaging>, Metadata, Bytes) -> Result<BoxFuture<'static, Item>, DecodeError>;
@@ -185,9 +187,10 @@ impl Calls {
     async fn telemetry(self: Arc<Self>, metadata: Metadata, body: Incoming) -> Result<Items, RequestError> {
         let slot = self.open_stream().await?;
         let (report, mut reported) = oneshot::channel();
-        let incoming = commands(self.reader(body, Kind::Telemetry), report);
+        let incoming = commands(self.reader(body, Kind::Telemetry), Arc::clone(&self.limits), report);
         let outgoing = Arc::clone(&self.messaging).telemetry(metadata, incoming);
-        let outgoing = outgoing.map(|command| command.map(item).map_err(stream_status));
+        let outgoing = outgoing
+            .map(|command| command.map(item).map_err(|error| tonic::Status::invalid_argument(error.0)));
         // The service sees only that the commands have ended. The client is told why.
         let refusal = stream::poll_fn(move |_| reported.try_recv().ok().map(Err).into());
         Ok(self.paced(outgoing.chain(refusal).boxed(), slot))
@@ -229,18 +232,45 @@ fn deliver(Delivery { messages, timestamp }: Delivery) -> Items {
 }
 
 /// The commands of a `Telemetry` stream. If one is refused, they end, and `report` gets the reason.
-fn commands(reader: Reader, report: oneshot::Sender<tonic::Status>) -> BoxStream<'static, TelemetryCommand> {
-    let next = |(mut reader, report): (Reader, oneshot::Sender<_>)| async move {
-        let message = reader.next().await.transpose()?;
-        match message.and_then(|message| Ok(decode(message.bytes)?)) {
-            Ok(command) => Some((command, (reader, report))),
+fn commands(
+    reader: Reader,
+    limits: Arc<SharedLimits>,
+    report: oneshot::Sender<tonic::Status>,
+) -> BoxStream<'static, TelemetryCommand> {
+    let commands = Commands { reader, limits, settings_memory: None };
+    let next = |(mut commands, report): (Commands, oneshot::Sender<_>)| async move {
+        match commands.next().await.transpose()? {
+            Ok(command) => Some((command, (commands, report))),
             Err(error) => {
                 let _ = report.send(refusal_status(error)); // the call may have been canceled
                 None
             }
         }
     };
-    stream::unfold((reader, report), next).fuse().boxed()
+    stream::unfold((commands, report), next).fuse().boxed()
+}
+
+struct Commands {
+    reader: Reader,
+    limits: Arc<SharedLimits>,
+    /// The service keeps a client's latest settings for as long as the stream lasts.
+    settings_memory: Option<Reservation>,
+}
+
+impl Commands {
+    async fn next(&mut self) -> Result<Option<TelemetryCommand>, RequestError> {
+        let Some(message) = self.reader.next().await? else { return Ok(None) };
+        let excess_bytes = message.bytes.len().saturating_sub(CALL_BYTES);
+        let command: TelemetryCommand = decode(message.bytes)?;
+        if matches!(command.command, Some(Command::Settings(_))) {
+            self.settings_memory = None;
+            if excess_bytes > 0 {
+                let memory = reserve(self.limits.reserve_spare(excess_bytes * SETTINGS_EXPANSION));
+                self.settings_memory = Some(Box::pin(memory).await?);
+            }
+        }
+        Ok(Some(command))
+    }
 }
 
 fn refusal_status(error: RequestError) -> tonic::Status {
@@ -251,11 +281,4 @@ fn refusal_status(error: RequestError) -> tonic::Status {
         _ => tonic::Code::InvalidArgument,
     };
     tonic::Status::new(code, status.message)
-}
-
-fn stream_status(error: StreamError) -> tonic::Status {
-    match error {
-        StreamError::Invalid(text) => tonic::Status::invalid_argument(text),
-        StreamError::Unavailable(text) => tonic::Status::unavailable(text),
-    }
 }

@@ -12,6 +12,9 @@ use crate::limits::PAUSE_TIMEOUT;
 /// What an HTTP/2 client sends first.
 pub(super) const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
+/// The first byte from a TLS client.
+const TLS_HANDSHAKE: u8 = 0x16;
+
 const HTTP1_RESPONSE: &[u8] = b"HTTP/1.1 505 HTTP Version Not Supported\r\n\
     content-type: text/plain\r\nconnection: close\r\n\r\n\
     This is Trireme's gRPC port, for RocketMQ 5 clients. It speaks only HTTP/2.\n";
@@ -24,6 +27,8 @@ const LINGER: Duration = Duration::from_secs(1);
 pub(super) enum PrefaceError {
     #[error("the client speaks HTTP/1, not gRPC")]
     Http1,
+    #[error("the client uses TLS, but tls.server.mode is disabled")]
+    Tls,
     #[error("the client does not speak gRPC; a remoting client needs the name server's address instead")]
     OtherProtocol,
     #[error("the client did not start HTTP/2 within {PAUSE_TIMEOUT:?}")]
@@ -49,8 +54,11 @@ async fn compare(socket: &mut Connection) -> Result<(), PrefaceError> {
             count => length += count,
         }
         if !PREFACE.starts_with(&bytes[..length]) {
-            let is_method = bytes[0].is_ascii_uppercase();
-            return Err(if is_method { PrefaceError::Http1 } else { PrefaceError::OtherProtocol });
+            return Err(match bytes[0] {
+                b'A'..=b'Z' => PrefaceError::Http1,
+                TLS_HANDSHAKE => PrefaceError::Tls,
+                _ => PrefaceError::OtherProtocol,
+            });
         }
     }
     Ok(())

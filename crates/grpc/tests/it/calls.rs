@@ -169,7 +169,7 @@ async fn telemetry_flows_both_ways_and_ends_with_a_status() {
     let client = client.with_header("x-mq-client-id", "unwelcome");
     let (_sender, mut commands) = client.bidirectional::<TelemetryCommand>("Telemetry").await.unwrap();
     let error = in_time(commands.message()).await.unwrap_err();
-    assert_eq!((error.code(), error.message()), (CallCode::Unavailable, "go elsewhere"));
+    assert_eq!((error.code(), error.message()), (CallCode::InvalidArgument, "bad settings"));
 }
 
 #[tokio::test]

@@ -111,6 +111,32 @@ async fn without_memory_a_large_request_is_refused_and_small_ones_pass() {
     assert_eq!(status_of(&client, "SendMessage", &request).await, Status::ok());
 }
 
+#[tokio::test]
+async fn large_settings_count_against_the_memory_while_their_stream_lasts() {
+    use grpc::messages::{Command, Settings, TelemetryCommand, Ua};
+    let fixture = Fixture::start().await;
+    let client = fixture.client().await;
+    let user_agent = Some(Ua { hostname: "h".repeat(1_000_000), ..Ua::default() });
+    let settings = TelemetryCommand {
+        status: None,
+        command: Some(Command::Settings(Settings { user_agent, ..Settings::default() })),
+    };
+    let mut streams = Vec::new();
+    let error = loop {
+        let (sender, mut commands) = client.bidirectional::<TelemetryCommand>("Telemetry").await.unwrap();
+        sender.send(&settings).await.unwrap();
+        match commands.message().await {
+            Ok(_) => streams.push((sender, commands)),
+            Err(error) => break error,
+        }
+        assert!(streams.len() < 8, "the settings were not counted");
+    };
+    assert_eq!(error.code(), CallCode::ResourceExhausted);
+    assert_serves(&client).await;
+    drop(streams);
+    fixture.wait_for_memory(|used| used == 0).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_refused_change_of_the_invisible_time_has_no_response_to_take_a_handle_from() {
     let fixture = Fixture::with_pipes();

@@ -174,7 +174,7 @@ impl Messaging for Recorder {
         incoming: BoxStream<'static, TelemetryCommand>,
     ) -> TelemetryStream {
         match metadata.client_id.as_str() {
-            "unwelcome" => stream::iter([Err(StreamError::Unavailable("go elsewhere".to_owned()))]).boxed(),
+            "unwelcome" => stream::iter([Err(StreamError("bad settings".to_owned()))]).boxed(),
             _ => incoming.map(Ok).boxed(),
         }
     }
