@@ -30,6 +30,9 @@ pub fn via_console(from: SocketAddr) -> SocketAddr {
     SocketAddr::new(from.ip(), CONSOLE_PORT)
 }
 
+/// The field in which the gRPC frontend names the client, since several may share a connection.
+pub const CLIENT_ID_FIELD: &str = "grpcClientId";
+
 /// The sender of a request.
 pub struct Caller<'a> {
     /// The user name that the caller claims, or empty if there is none.
@@ -37,6 +40,8 @@ pub struct Caller<'a> {
     pub from: SocketAddr,
     /// `None` for HTTP callers and forwarded requests.
     pub connection: Option<ConnectionId>,
+    /// The client id, if the request has one.
+    pub client_id: Option<&'a str>,
 }
 
 impl<'a> Caller<'a> {
@@ -46,6 +51,7 @@ impl<'a> Caller<'a> {
             user: request.ext.get(ACCESS_KEY).unwrap_or_default(),
             from: request.origin.client(),
             connection: request.origin.connection().map(|connection| connection.id()),
+            client_id: request.ext.get(CLIENT_ID_FIELD),
         }
     }
 }
@@ -54,7 +60,7 @@ impl<'a> Caller<'a> {
 pub fn record(node: &Node, caller: &Caller<'_>, denials: Vec<(Option<ResourceAccess>, AccessDenied)>) {
     let (now, now_ms, mode) = (node.monotonic(), node.now_ms(), node.live().access.mode.name());
     let (user, from, connection) = (printable(caller.user), caller.from, caller.connection);
-    let client = client_id(node, connection);
+    let client = client_id(node, connection).or_else(|| caller.client_id.map(printable));
     let mut log = node.services.denials.lock();
     for (requested, denied) in denials {
         if log.should_log(&user, &denied, now) {

@@ -239,10 +239,12 @@ impl Conditions {
             .filter(|peer| peers::is_responsive(view, peer.id) != Some(true))
             .map(|peer| node_name(peer.id))
             .collect();
-        let text = format!(
-            "lost quorum among {voters} voters: no response from {}; sends cannot be acknowledged",
-            silent.join(", ")
-        );
+        let cause = if silent.is_empty() {
+            String::new()
+        } else {
+            format!(": no response from {}", silent.join(", "))
+        };
+        let text = format!("lost quorum among {voters} voters{cause}; sends cannot be acknowledged");
         error!(group = node.group.name(), term = view.term, "{text}");
         node.events.record("quorum", text, json!({"lost": true, "silent": silent}));
     }

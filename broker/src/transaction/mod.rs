@@ -19,4 +19,5 @@ mod resume;
 mod schedule;
 
 pub use check_back::run_check_backs;
+pub use end::EndError;
 pub use half::{HalfMessage, check_final_size, check_half, is_half};

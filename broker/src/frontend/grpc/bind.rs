@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use platform::Listener;
 use settings::Endpoint;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::node::Node;
 
@@ -32,7 +32,10 @@ async fn listen(node: &Node) -> Result<Option<Box<dyn Listener>>, (SocketAddr, i
     let Some(addr) = network.grpc_listen else { return Ok(None) };
     let net = tls::proxy_protocol::wrap(Arc::clone(&node.platform.net), network.trusted_proxies.clone());
     match node.services.tls_server.wrap_h2(net).listen(addr).await {
-        Ok(listener) => Ok(Some(listener)),
+        Ok(listener) => {
+            info!(%addr, "listening for gRPC clients");
+            Ok(Some(listener))
+        }
         Err(error) if network.is_grpc_port_default => {
             warn!(
                 %addr, %error,

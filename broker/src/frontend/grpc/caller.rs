@@ -15,6 +15,8 @@ use remoting::{LocalConnection, Reply};
 
 use super::status;
 use crate::access::authorize::enabled_user;
+use crate::access::report::CLIENT_ID_FIELD;
+use crate::config::AccessMode;
 use crate::node::Node;
 
 /// The same limit as for a remoting client.
@@ -57,12 +59,6 @@ impl Caller {
     /// The same client, on another connection to the pipeline.
     pub fn on(&self, connection: &Arc<LocalConnection>) -> Self {
         Self { connection: Arc::clone(connection), ..self.clone() }
-    }
-
-    /// The SDK's major, minor and patch version, if it reports them.
-    pub fn sdk_version(&self) -> Option<[u32; 3]> {
-        let mut parts = self.metadata.client_version.split(['.', '-']).map(|part| part.parse().ok());
-        Some([parts.next()??, parts.next()??, parts.next()??])
     }
 
     /// Whether this node has told the client to reconnect. Calls that wait should end.
@@ -114,7 +110,10 @@ impl Caller {
         self.request(request).await.map(drop)
     }
 
-    fn sign(&self, request: Command) -> Command {
+    fn sign(&self, mut request: Command) -> Command {
+        if self.node.live().access.mode != AccessMode::Off {
+            request.ext.insert(CLIENT_ID_FIELD, &self.metadata.client_id);
+        }
         let Some(signature) = &self.metadata.signature else { return request };
         match enabled_user(&self.node, signature.user()) {
             Ok(user) if signature.is_made_with(&user.password.0) => {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::stream::BoxStream;
 use grpc::messages::{
     AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse,
-    Code, EndTransactionRequest, ForwardMessageToDeadLetterQueueRequest, HeartbeatRequest,
+    EndTransactionRequest, ForwardMessageToDeadLetterQueueRequest, HeartbeatRequest,
     NotifyClientTerminationRequest, QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest,
     QueryRouteResponse, RecallMessageRequest, RecallMessageResponse, ReceiveMessageRequest,
     SendMessageRequest, SendMessageResponse, Status, TelemetryCommand,
@@ -20,7 +20,7 @@ use super::caller::Caller;
 use super::members::Members;
 use super::pipeline::Pipeline;
 use super::renewal::Renewals;
-use super::{ack, names, receive, route, send, settings, telemetry, transaction};
+use super::{ack, receive, route, send, telemetry, transaction};
 use crate::node::Node;
 
 /// The state of one connection.
@@ -28,7 +28,7 @@ pub struct Channel {
     node: Arc<Node>,
     link: Link,
     connection: Arc<LocalConnection>,
-    members: Members,
+    members: Arc<Members>,
     renewals: Renewals,
     leaving: watch::Sender<bool>,
     /// Whether the connection has a client that tries the other nodes' addresses, and stays with the one it finds.
@@ -40,7 +40,7 @@ impl Channel {
         Self {
             node: Arc::clone(node),
             connection: pipeline.open(&link),
-            members: Members::new(Arc::clone(pipeline), link.clone()),
+            members: Arc::new(Members::new(Arc::clone(pipeline), link.clone())),
             link,
             renewals: Renewals::default(),
             leaving: watch::channel(false).0,
@@ -127,13 +127,8 @@ impl Messaging for Channel {
     fn receive(self: Arc<Self>, metadata: Metadata, request: ReceiveMessageRequest) -> Outcome<Delivery> {
         Box::pin(async move {
             let caller = self.caller(metadata)?;
-            let topic = names::topic(request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref()))?;
-            let subscription = settings::subscription_data(topic, request.filter_expression.as_ref())?;
-            let delivery = receive::receive(caller.clone(), self.renewals.clone(), request).await;
-            if delivery.as_ref().err().is_none_or(|status| status.code() == Code::MessageNotFound) {
-                self.members.record_receive(&caller, subscription);
-            }
-            delivery
+            self.members.record_receive(&caller, &request)?;
+            receive::receive(caller, self.renewals.clone(), request).await
         })
     }
 

@@ -7,17 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 use grpc::Link;
-use grpc::messages::{ClientType, Code, HeartbeatRequest, NotifyClientTerminationRequest, Status};
+use grpc::messages::{
+    ClientType, Code, HeartbeatRequest, NotifyClientTerminationRequest, ReceiveMessageRequest, Status,
+};
 use parking_lot::Mutex;
-use protocol::command::heartbeat::{HeartbeatData, ProducerData};
+use protocol::command::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
 use protocol::subscription::SubscriptionData;
 use protocol::{Command, RequestCode, ResponseCode};
-use remoting::LocalConnection;
+use remoting::{LocalConnection, LocalError};
 use tokio::sync::Notify;
 
 use super::caller::Caller;
 use super::pipeline::Pipeline;
-use super::{names, settings};
+use super::{names, settings, status};
 
 const MEMBERS_MAX: usize = 1_024;
 /// Limit on the topics that a client is registered for without having listed them in its settings.
@@ -27,7 +29,8 @@ const UNLISTED_TOPICS_MAX: usize = 256;
 pub struct Members {
     pipeline: Arc<Pipeline>,
     link: Link,
-    joined: Mutex<Vec<Weak<Member>>>,
+    /// `None` once the connection has closed.
+    joined: Mutex<Option<Vec<Weak<Member>>>>,
 }
 
 /// One registered client. It is owned by its `Telemetry` stream, if it has one.
@@ -48,22 +51,33 @@ struct Unlisted {
     subscriptions: BTreeMap<String, SubscriptionData>,
 }
 
+impl Unlisted {
+    /// Whether `subscription` is new or has changed, and there is room for it.
+    fn lacks(&self, subscription: &SubscriptionData) -> bool {
+        match self.subscriptions.get(&subscription.topic) {
+            Some(known) => known.sub_string != subscription.sub_string,
+            None => self.subscriptions.len() < UNLISTED_TOPICS_MAX,
+        }
+    }
+}
+
 impl Members {
     pub fn new(pipeline: Arc<Pipeline>, link: Link) -> Self {
-        Self { pipeline, link, joined: Mutex::default() }
+        Self { pipeline, link, joined: Mutex::new(Some(Vec::new())) }
     }
 
     /// Adds a client. Another stream of the same client stays registered until it ends.
     ///
     /// # Errors
-    /// Fails if the connection has too many clients.
+    /// Fails if the connection has too many clients, or has closed.
     pub fn join(&self, caller: &Caller, has_stream: bool) -> Result<Arc<Member>, Status> {
         let earlier = self.find(&caller.metadata.client_id);
         let unlisted = earlier.first().map(|member| member.unlisted.lock().clone()).unwrap_or_default();
         let caller = caller.on(&self.pipeline.open_member(&self.link));
         let member =
             Arc::new(Member { caller, has_stream, unlisted: Mutex::new(unlisted), changed: Notify::new() });
-        let mut members = self.joined.lock();
+        let mut joined = self.joined.lock();
+        let members = joined.as_mut().ok_or_else(|| status::of_local_error(LocalError::Closed))?;
         members.retain(|member| member.strong_count() > 0);
         if members.len() >= MEMBERS_MAX {
             let text = format!("a connection cannot have more than {MEMBERS_MAX} clients");
@@ -75,7 +89,7 @@ impl Members {
 
     /// The members with this client id. There is usually one.
     fn find(&self, client_id: &str) -> Vec<Arc<Member>> {
-        let mut members: Vec<_> = self.joined.lock().iter().filter_map(Weak::upgrade).collect();
+        let mut members: Vec<_> = self.joined.lock().iter().flatten().filter_map(Weak::upgrade).collect();
         members.retain(|member| {
             member.caller.metadata.client_id == client_id && member.connection().connection().is_open()
         });
@@ -92,20 +106,34 @@ impl Members {
         }
     }
 
-    /// Records the topic and filter of a receive that has succeeded.
-    pub fn record_receive(&self, caller: &Caller, mut subscription: SubscriptionData) {
-        subscription.sub_version = caller.node.now_ms() as i64;
-        for member in self.find(&caller.metadata.client_id) {
-            let known = &mut member.unlisted.lock().subscriptions;
-            let is_news = match known.get(&subscription.topic) {
-                Some(known) => known.sub_string != subscription.sub_string,
-                None => known.len() < UNLISTED_TOPICS_MAX,
-            };
-            if is_news {
-                known.insert(subscription.topic.clone(), subscription.clone());
-                member.changed.notify_one();
-            }
+    /// Registers a receiving consumer with its topic and filter, unless it already is. That happens in the
+    /// background, and a failure is left for the receive to report.
+    ///
+    /// # Errors
+    /// Fails if a name or the filter is invalid.
+    pub fn record_receive(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: &ReceiveMessageRequest,
+    ) -> Result<(), Status> {
+        let topic = names::topic(request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref()))?;
+        let mut subscription = settings::subscription_data(topic, request.filter_expression.as_ref())?;
+        let members = self.find(&caller.metadata.client_id);
+        if !members.is_empty() && !members.iter().any(|member| member.unlisted.lock().lacks(&subscription)) {
+            return Ok(());
         }
+        subscription.sub_version = caller.node.now_ms() as i64;
+        let client_type =
+            if request.auto_renew { ClientType::PushConsumer } else { ClientType::SimpleConsumer };
+        let consumer =
+            settings::consumer_data(client_type, names::group(request.group.as_ref())?, Vec::new())?;
+        let (members, caller) = (Arc::clone(self), caller.clone());
+        platform::spawn(async move {
+            let group = Some(consumer.group_name.as_str());
+            caller.authorize(RequestCode::CHECK_CONSUME_ACCESS, &subscription.topic, group).await?;
+            members.register(&caller, consumer, Some(subscription)).await
+        });
+        Ok(())
     }
 
     /// Handles `Heartbeat`. A client's stream keeps it registered, so this only matters for a consumer that has
@@ -127,15 +155,33 @@ impl Members {
         let group = names::group(request.group.as_ref())?;
         let consumer = settings::consumer_data(request.client_type(), group, Vec::new())?;
         authorize_group(caller, group).await?;
-        let (streams, mut others): (Vec<_>, Vec<_>) =
-            self.find(&client_id).into_iter().partition(|member| member.has_stream);
-        if !streams.is_empty() {
-            for member in others {
-                member.connection().connection().close();
-            }
-            return Ok(());
+        self.register(caller, consumer, None).await
+    }
+
+    /// Registers a consumer that has been authorized. If it has a stream, the stream does that.
+    async fn register(
+        &self,
+        caller: &Caller,
+        consumer: ConsumerData,
+        subscription: Option<SubscriptionData>,
+    ) -> Result<(), Status> {
+        let client_id = caller.metadata.client_id.clone();
+        let mut members = self.find(&client_id);
+        if members.is_empty() {
+            members.push(self.join_without_stream(caller)?);
         }
-        let member = others.pop().map_or_else(|| self.join_without_stream(caller), Ok)?;
+        if let Some(subscription) = subscription {
+            for member in &members {
+                member.add_subscription(&subscription);
+            }
+        }
+        let has_stream = members.iter().any(|member| member.has_stream);
+        members.retain(|member| !member.has_stream);
+        let kept = if has_stream { None } else { members.pop() };
+        for superseded in members {
+            superseded.connection().connection().close();
+        }
+        let Some(member) = kept else { return Ok(()) };
         let beat = HeartbeatData { client_id, consumer_data_set: vec![consumer], ..HeartbeatData::default() };
         caller.on(member.connection()).request(member.heartbeat(beat)).await.map(drop)
     }
@@ -180,7 +226,7 @@ impl Members {
 
     /// Ends all registrations. Displaced consumers remain members for a grace period.
     pub fn close(&self, is_displaced: bool) {
-        let members = std::mem::take(&mut *self.joined.lock());
+        let members = self.joined.lock().take().unwrap_or_default();
         for member in members.iter().filter_map(Weak::upgrade) {
             let connection = member.connection().connection();
             if is_displaced { connection.displace() } else { connection.close() }
@@ -191,6 +237,14 @@ impl Members {
 impl Member {
     pub fn connection(&self) -> &Arc<LocalConnection> {
         &self.caller.connection
+    }
+
+    fn add_subscription(&self, subscription: &SubscriptionData) {
+        let mut unlisted = self.unlisted.lock();
+        if unlisted.lacks(subscription) {
+            unlisted.subscriptions.insert(subscription.topic.clone(), subscription.clone());
+            self.changed.notify_one();
+        }
     }
 
     /// Builds the request that registers the client, from `beat` and from what the client has left out of it.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use grpc::messages::{Code, Encoding, Message, MessageType, Status, SystemProperties, Timestamp};
 use protocol::compression::{self, CompressionError};
-use protocol::message::properties;
+use protocol::message::{PROPERTIES_BYTES_MAX, properties};
 
 use super::reserved::is_reserved;
 use crate::access::authorize::printable;
@@ -57,6 +57,11 @@ pub fn convert(message: Message, limits: Limits) -> Result<Outgoing, Status> {
     let mut text = user_properties(&message.user_properties, &system)?;
     add_identity(&mut text, &system)?;
     add_delivery_options(&mut text, &system, limits)?;
+    if text.len() > PROPERTIES_BYTES_MAX {
+        let text =
+            format!("properties of {} bytes exceed the limit of {PROPERTIES_BYTES_MAX} bytes", text.len());
+        return Err(Status::new(Code::MessagePropertiesTooLarge, text));
+    }
     let kind = kind_of(&text);
     let born_ms = system.born_timestamp.map_or(limits.now_ms, Timestamp::as_ms);
     Ok(Outgoing { id: system.message_id, kind, properties: text, body, born_ms })
@@ -64,8 +69,12 @@ pub fn convert(message: Message, limits: Limits) -> Result<Outgoing, Status> {
 
 /// Decompresses the body, because remoting clients cannot read gzip. Some SDKs label zlib as gzip.
 fn body(message: &Message, bytes_max: usize) -> Result<Bytes, Status> {
-    let too_large =
-        || Status::new(Code::MessageBodyTooLarge, format!("message body cannot exceed the max {bytes_max}"));
+    let too_large = || {
+        Status::new(
+            Code::MessageBodyTooLarge,
+            format!("message body exceeds the limit of {bytes_max} bytes (maxMessageSize)"),
+        )
+    };
     let mut body = message.body.clone();
     if is_compressed(message) && !body.is_empty() {
         let decompress =
@@ -85,7 +94,7 @@ fn body(message: &Message, bytes_max: usize) -> Result<Bytes, Status> {
 /// Encodes the user properties, the tag and the keys.
 fn user_properties(user: &BTreeMap<String, String>, system: &SystemProperties) -> Result<String, Status> {
     if user.len() > USER_PROPERTIES_MAX {
-        let text = format!("too many user properties, max is {USER_PROPERTIES_MAX}");
+        let text = format!("{} user properties exceed the limit of {USER_PROPERTIES_MAX}", user.len());
         return Err(Status::new(Code::MessagePropertiesTooLarge, text));
     }
     for (name, value) in user {
@@ -113,8 +122,11 @@ fn user_properties(user: &BTreeMap<String, String>, system: &SystemProperties) -
     }
     let keys: Vec<&str> = system.keys.iter().map(String::as_str).filter(|key| !key.is_empty()).collect();
     let user_bytes = user.iter().map(|(name, value)| name.len() + value.len());
-    if user_bytes.chain(keys.iter().map(|key| key.len())).sum::<usize>() + tag.len() > USER_BYTES_MAX {
-        let text = format!("the total size of user property is too large, max is {USER_BYTES_MAX}");
+    let bytes = user_bytes.chain(keys.iter().map(|key| key.len())).sum::<usize>() + tag.len();
+    if bytes > USER_BYTES_MAX {
+        let text = format!(
+            "user properties, tag and keys of {bytes} bytes exceed the limit of {USER_BYTES_MAX} bytes"
+        );
         return Err(Status::new(Code::MessagePropertiesTooLarge, text));
     }
     let mut text = properties::to_text(user.iter().map(|(name, value)| (name.as_str(), value.as_str())));
@@ -165,8 +177,9 @@ fn add_delivery_options(text: &mut String, system: &SystemProperties, limits: Li
         }
     }
     if let Some(due) = system.delivery_timestamp {
-        if due.as_ms().saturating_sub(limits.now_ms) > limits.delay_ms_max {
-            let text = format!("the max delay time of message is too large, max is {}", limits.delay_ms_max);
+        let (delay_ms, limit) = (due.as_ms().saturating_sub(limits.now_ms), limits.delay_ms_max);
+        if delay_ms > limit {
+            let text = format!("delay of {delay_ms} ms exceeds the limit of {limit} ms (timerMaxDelaySec)");
             return Err(Status::new(Code::IllegalDeliveryTime, text));
         }
         properties::append(text, properties::TIMER_DELIVER_MS, &due.as_ms().max(0).to_string());

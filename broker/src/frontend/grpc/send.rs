@@ -110,9 +110,14 @@ fn select_queue(node: &Node, name: &str, message: &Outgoing) -> Result<i32, Stat
     let tables = node.group.tables();
     let topic = tables.topic(name);
     topic_type::check(topic, message.kind)?;
-    let is_writable = perm::is_writable(node.live().identity.permission as i32);
-    if !is_writable || topic.is_some_and(|topic| !topic.is_writable() || topic.write_queue_nums <= 0) {
-        return Err(Status::new(Code::Forbidden, "no writable queue"));
+    if !perm::is_writable(node.live().identity.permission as i32) {
+        return Err(Status::new(
+            Code::Forbidden,
+            "no writable queue: the broker is read-only (brokerPermission)",
+        ));
+    }
+    if topic.is_some_and(|topic| !topic.is_writable() || topic.write_queue_nums <= 0) {
+        return Err(Status::new(Code::Forbidden, format!("topic {name} has no writable queue")));
     }
     let Some(group) = message.group() else { return Ok(ANY_QUEUE) };
     let queues = match topic {

@@ -3,7 +3,6 @@
 use grpc::messages::{
     ClientType, Code, Duration, FilterExpression, FilterType, Metric, PubSub, RetryPolicy, Settings, Status,
 };
-use protocol::Language;
 use protocol::command::heartbeat::{
     ConsumeFromWhere, ConsumeType, ConsumerData, HeartbeatData, MessageModel, ProducerData,
 };
@@ -108,7 +107,7 @@ pub fn subscription_data(topic: &str, filter: Option<&FilterExpression>) -> Resu
 /// Returns the client's settings with the server's values. This node must be caught up.
 pub fn complete(caller: &Caller, mut settings: Settings) -> Settings {
     let (node, dialect) =
-        (&caller.node, backoff::Dialect::of(caller.metadata.language, caller.sdk_version()));
+        (&caller.node, backoff::Dialect::of(caller.metadata.language, caller.metadata.sdk_version()));
     settings.metric = Some(Metric { on: false, endpoints: None });
     match &mut settings.pub_sub {
         Some(PubSub::Publishing(publishing)) => {
@@ -122,8 +121,7 @@ pub fn complete(caller: &Caller, mut settings: Settings) -> Settings {
             let name = subscription.group.as_ref().map_or("", |group| &group.name);
             let group = node.group.tables().group(name).cloned().unwrap_or_else(|| GroupConfig::new(name));
             subscription.fifo = Some(group.consume_message_orderly);
-            subscription.receive_batch_size =
-                Some(receive_batch_size(caller.metadata.language, group.consume_message_orderly));
+            subscription.receive_batch_size = Some(RECEIVE_BATCH_SIZE);
             subscription.long_polling_timeout = Some(Duration::from_ms(POLL_MS));
             let max_attempts = group.retry_max_times.saturating_add(1).max(1);
             settings.backoff_policy = Some(RetryPolicy {
@@ -134,22 +132,4 @@ pub fn complete(caller: &Caller, mut settings: Settings) -> Settings {
         None => {}
     }
     settings
-}
-
-/// How many messages a push consumer may receive at once. While the Go SDK waits to retry a FIFO message, it goes
-/// on with the rest of the batch, so it keeps the order only if it gets one at a time.
-fn receive_batch_size(language: Language, is_fifo: bool) -> i32 {
-    if is_fifo && language == Language::Go { 1 } else { RECEIVE_BATCH_SIZE }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_fifo_consumer_in_go_receives_one_message_at_a_time() {
-        assert_eq!(receive_batch_size(Language::Go, true), 1);
-        assert_eq!(receive_batch_size(Language::Go, false), 32);
-        assert_eq!(receive_batch_size(Language::Python, true), 32);
-    }
 }

@@ -148,7 +148,7 @@ impl Session {
         self.is_over = true;
         match status.code() {
             Code::Unauthorized => Ok(TelemetryCommand { status: Some(status), command: None }),
-            _ => Err(StreamError::Invalid(status.message)),
+            _ => Err(StreamError(status.message)),
         }
     }
 
@@ -179,5 +179,5 @@ fn command(command: Command) -> TelemetryCommand {
 
 fn understands_reconnect(caller: &Caller) -> bool {
     caller.metadata.language == Language::Java
-        && caller.sdk_version().is_some_and(|version| version >= RECONNECTS_SINCE)
+        && caller.metadata.sdk_version().is_some_and(|version| version >= RECONNECTS_SINCE)
 }

@@ -66,6 +66,10 @@ async fn clients_of_a_follower_are_registered_and_checked() {
     check_client_without_stream(&group, &client, other).await;
     check_invalid_settings(&client).await;
     check_permissions(&group, &client, leader).await;
+    let report = web::views::Access::fetch(&TokioNet, &group.cluster.http_addr(follower), REQUEST_TIMEOUT)
+        .await
+        .unwrap();
+    assert!(!report.denials.is_empty() && report.denials.iter().all(|denial| denial.client_id == "one"));
     group.cluster.finish().await.unwrap();
 }
 
@@ -145,13 +149,14 @@ async fn check_client_without_stream(group: &TestGroup, client: &GrpcClient, oth
     let go = client.clone().with_header("x-mq-client-id", "go").with_language("GO");
     assert_code(heartbeat(&go, "audit").await.as_ref(), Code::Ok);
     wait_for_members(group, other, "audit", &["go"]).await;
+    // A receive is enough, because the Rust SDK may send its heartbeats to other nodes.
+    let rust = client.clone().with_header("x-mq-client-id", "rust").with_language("RUST");
     let mut request = receive_request(TOPIC, "audit");
     request.long_polling_timeout = Some(grpc::messages::Duration::from_ms(100));
-    request.filter_expression.as_mut().unwrap().expression = "paid".to_owned();
-    go.receive(&request).await;
+    "paid".clone_into(&mut request.filter_expression.as_mut().unwrap().expression);
+    rust.receive(&request).await;
     eventually("the subscription", WAIT_TIMEOUT, async || {
-        heartbeat(&go, "audit").await;
-        (wait_for_members(group, other, "audit", &["go"]).await["subscriptionTable"][TOPIC]["subString"]
+        (wait_for_members(group, other, "audit", &["go", "rust"]).await["subscriptionTable"][TOPIC]["subString"]
             == "paid")
             .then_some(())
     })

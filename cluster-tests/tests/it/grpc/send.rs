@@ -203,13 +203,14 @@ async fn check_invalid_messages(client: &GrpcClient) {
             Code::MessagePropertiesTooLarge,
         ),
         (with_property("p", &"v".repeat(16 << 10)), Code::MessagePropertiesTooLarge),
+        (with(|system| system.trace_context = Some("t".repeat(40_000))), Code::MessagePropertiesTooLarge),
         (with_property("DELAY", "3"), Code::IllegalMessagePropertyKey),
         (with_property("p", "v\u{2}DELAY\u{1}3"), Code::IllegalMessagePropertyKey),
         (with(|system| system.tag = Some("a||b".to_owned())), Code::IllegalMessageTag),
         (with(|system| system.keys = vec![" ".to_owned()]), Code::IllegalMessageKey),
-        (with(|system| system.message_id = "id\u{2}DELAY\u{1}3".to_owned()), Code::IllegalMessageId),
+        (with(|system| system.message_id.push_str("\u{2}DELAY\u{1}3")), Code::IllegalMessageId),
         (Message { system_properties: None, ..message(TOPIC, "body") }, Code::IllegalMessageId),
-        (with(|system| system.born_host = "host\u{2}DELAY\u{1}3".to_owned()), Code::BadRequest),
+        (with(|system| system.born_host.push_str("\u{2}DELAY\u{1}3")), Code::BadRequest),
         (with(|system| system.message_group = Some("g".repeat(64))), Code::IllegalMessageGroup),
         (
             with(|system| system.delivery_timestamp = Some(Timestamp { seconds: i64::MAX, nanos: 0 })),
@@ -279,8 +280,8 @@ async fn transactions_end_at_any_node_after_the_leader_has_died() {
         })
         .await;
     }
-    assert!(!end(&second, "payments", &rolled_back, Commit).await.unwrap().is_ok());
-    for id in ["", "1:2", &format!("{committed}-other")] {
+    assert_code(end(&second, "payments", &rolled_back, Commit).await.as_ref(), Code::BadRequest);
+    for id in ["", "1:2", &format!("{committed}-other"), &format!("9{committed}")] {
         assert_code(end(&second, "payments", id, Commit).await.as_ref(), Code::InvalidTransactionId);
     }
 

@@ -44,7 +44,7 @@ impl Client {
         };
         let language = metadata.language;
         let omits_scheme =
-            language == Language::NodeJs && (vec![1]..=vec![1, 0, 8]).contains(&version(metadata));
+            language == Language::NodeJs && metadata.sdk_version().is_some_and(|version| version <= [1, 0, 8]);
         Ok(Self { language, omits_scheme, configured: addresses.iter().filter_map(parse).collect() })
     }
 
@@ -134,11 +134,6 @@ impl Client {
             addresses: addrs.iter().map(|addr| address(addr, self.language)).collect(),
         })
     }
-}
-
-/// The leading numbers of the SDK's version.
-pub fn version(metadata: &Metadata) -> Vec<u32> {
-    metadata.client_version.split(['.', '-']).take(3).map_while(|number| number.parse().ok()).collect()
 }
 
 fn parse_all(addrs: &[String]) -> Vec<Endpoint> {

@@ -119,7 +119,7 @@ fn permission(is_readable: bool, is_writable: bool) -> Permission {
 fn is_known(kind: MessageType, metadata: &Metadata) -> bool {
     kind != MessageType::Priority
         || !matches!(metadata.language, Language::Java | Language::Dotnet)
-        || endpoints::version(metadata) >= vec![5, 2]
+        || metadata.sdk_version() >= Some([5, 2, 0])
 }
 
 /// The queues of a response, within its size limit.

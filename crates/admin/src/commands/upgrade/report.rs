@@ -15,7 +15,9 @@ fn features_of(level: u16) -> Option<&'static str> {
         6 => "ordered sends across a failover, and proxy sessions",
         7 => "returning a popped message without using up an attempt",
         8 => "users, and TLS between nodes",
-        9 => "group-wide retention, freeing full disks by relocation, and the shared client registry",
+        9 => {
+            "group-wide retention, freeing full disks by relocation, the shared client registry, and lease renewal"
+        }
         _ => "features that are newer than this tool",
     })
 }
