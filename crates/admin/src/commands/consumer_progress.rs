@@ -1,5 +1,7 @@
 //! `consumerProgress`: consumer offsets and lag.
 
+use std::collections::BTreeSet;
+
 use client::protocol::command::admin::ConsumeStats;
 use client::protocol::command::heartbeat::{ConsumeType, MessageModel};
 use client::protocol::{names, version};
@@ -38,7 +40,7 @@ impl AdminCommand for ConsumerProgress {
         let admin = context.admin().await?;
         match &self.group {
             Some(group) => group_progress(admin, group, self.topic.as_deref(), self.show_client.0).await,
-            None => all_groups(admin).await,
+            None => all_groups(admin, context.is_classic()).await,
         }
     }
 }
@@ -131,7 +133,16 @@ async fn owners(
     Ok(owners)
 }
 
-async fn all_groups(admin: &Admin) -> anyhow::Result<Report> {
+/// The groups that have retry topics. RocketMQ's `mqadmin` mistakes a pop's `GROUP+TOPIC` for another group.
+fn groups_of(topics: &[String], is_classic: bool) -> BTreeSet<&str> {
+    let groups = topics.iter().filter_map(|topic| match names::parts_of_pop_retry_topic(topic) {
+        Some((group, _)) if !is_classic => Some(group),
+        _ => names::group_of_retry_topic(topic),
+    });
+    groups.collect()
+}
+
+async fn all_groups(admin: &Admin, is_classic: bool) -> anyhow::Result<Report> {
     let mut table = Table::new(&[
         ("group", "Group"),
         ("count", "Members"),
@@ -141,9 +152,8 @@ async fn all_groups(admin: &Admin) -> anyhow::Result<Report> {
         ("tps", "Consumed/s"),
         ("diffTotal", "Waiting"),
     ]);
-    let mut topics = admin.topics().await?;
-    topics.sort();
-    for group in topics.iter().filter_map(|topic| names::group_of_retry_topic(topic)) {
+    let topics = admin.topics().await?;
+    for group in groups_of(&topics, is_classic) {
         let stats = match admin.consume_stats(group, None).await {
             Ok(stats) => stats,
             Err(ClientError::Refused { .. }) => ConsumeStats::default(), // no offsets yet
@@ -184,4 +194,16 @@ async fn all_groups(admin: &Admin) -> anyhow::Result<Report> {
         ]);
     }
     Ok(Report::Table(table))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pop_retry_topic_belongs_to_its_group() {
+        let topics = ["T", "%RETRY%b+T", "%RETRY%a+T", "%RETRY%a", "%DLQ%c"].map(str::to_owned);
+        assert_eq!(Vec::from_iter(groups_of(&topics, false)), ["a", "b"]);
+        assert_eq!(Vec::from_iter(groups_of(&topics, true)), ["a", "a+T", "b+T"]);
+    }
 }
