@@ -65,10 +65,13 @@ fn stats_of_topic(node: &Node, group: &str, topic: &str) -> ConsumeStats {
             Position::of(node, group, topic, queue_id);
         let last_timestamp = store_time_at(node, topic, queue_id, consumer_offset - 1).unwrap_or(0);
         let pulled = node.clients().pull_offsets.get((group, topic, queue_id));
-        let pull_offset = pulled.unwrap_or(0).max(consumer_offset);
+        let unacked = Unacked::of(node, group, topic, queue_id);
+        // An ordered pop leaves the consumer offset in front of the messages that are in flight.
+        let popped = consumer_offset.saturating_add(unacked.count - unacked.below_offset).min(broker_offset);
+        let pull_offset = pulled.unwrap_or(0).max(consumer_offset).max(popped);
         // The consumer offset has already moved past popped messages, but they count as lag until they are
         // acknowledged.
-        let consumer_offset = consumer_offset - Unacked::of(node, group, topic, queue_id).below_offset;
+        let consumer_offset = consumer_offset - unacked.below_offset;
         let offsets = OffsetWrapper { broker_offset, consumer_offset, last_timestamp, pull_offset };
         stats.offset_table.insert(node.group.message_queue(topic, queue_id), offsets);
     }

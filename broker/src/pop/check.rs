@@ -26,6 +26,10 @@ pub struct PopParams {
     pub filter: Filter,
     /// Whether the pop is ordered: a queue delivers nothing more until its earlier messages are acknowledged.
     pub is_order: bool,
+    /// Whether an ordered pop is for a gRPC FIFO group. It then leases redeliveries one at a time, so that a message
+    /// that keeps failing does not use up the attempts of those behind it. It also drains the retry topic, which
+    /// holds the messages that failed before the group became FIFO.
+    pub is_fifo_group: bool,
     /// The attempt id of an ordered pop. A retry with the same id gets the same messages.
     pub attempt: Option<String>,
 }
@@ -88,7 +92,7 @@ pub async fn check(node: &Node, params: &PopParams) -> Result<(), PopError> {
 }
 
 /// Limit on an attempt id, which stays in a replicated table until the next attempt. Clients send 36 bytes.
-const ATTEMPT_BYTES_MAX: usize = 255;
+pub const ATTEMPT_BYTES_MAX: usize = 255;
 
 fn check_topic(node: &Node, params: &PopParams) -> Result<(), PopError> {
     let PopParams { topic, queue_id, count, attempt, .. } = params;

@@ -19,7 +19,8 @@ use crate::retry::send_back::dead_letter_proposal;
 use crate::state::{Ack, AckResult, LeaseHandle, PopOutcome, PoppedQueue};
 use crate::topics::create;
 
-/// Stores the dead letter if `held` is a current lease. Returns the result of the acknowledgement.
+/// Stores the dead letter if `held` is a current lease. Returns the result of the acknowledgement. For `attempts`,
+/// see [`dead_letter_proposal`].
 ///
 /// # Errors
 /// Fails if the message cannot be read, or the letter cannot be stored.
@@ -28,6 +29,7 @@ pub async fn dead_letter(
     ticket: Ticket,
     queue: PoppedQueue,
     held: LeaseHandle,
+    attempts: Option<i32>,
 ) -> Result<AckResult, RequestError> {
     let ticket = pin_to_serving_term(node, ticket)?;
     let term = ticket.term.ok_or(RequestError::NotLeader)?;
@@ -51,7 +53,7 @@ pub async fn dead_letter(
     let record = read(node, queue.clone(), held.offset).await?;
     let ack = Ack { queue, handles: vec![held], now_ms: node.now_ms() as i64 };
     let (proposal, is_new_topic) =
-        dead_letter_proposal(node, &ack.queue.group, &record, propose::encode(node, &ack)?).await?;
+        dead_letter_proposal(node, &ack.queue.group, &record, attempts, propose::encode(node, &ack)?).await?;
     claim.mark_proposed();
     let outcome = propose::first(node, ticket, proposal).await;
     if !matches!(outcome, Err(PopError::Unknown(_))) {

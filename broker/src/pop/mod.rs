@@ -175,7 +175,7 @@ fn queues_to_scan(
     params: &PopParams,
     is_by_priority: bool,
 ) -> (Vec<PoppedQueue>, Option<PoppedQueue>) {
-    let PopParams { group, topic, queue_id, is_order, .. } = params;
+    let PopParams { group, topic, queue_id, is_order, is_fifo_group, .. } = params;
     let queue_of =
         |topic: &str, queue_id| PoppedQueue { group: group.clone(), topic: topic.to_owned(), queue_id };
     let tables = node.group.tables();
@@ -191,7 +191,7 @@ fn queues_to_scan(
         queues.rotate_left(first);
     }
     let retry = queue_of(&retry_topic_of(&queue_of(topic, 0)), 0);
-    let has_retry = !is_order && tables.topic(&retry.topic).is_some();
+    let has_retry = (!is_order || *is_fifo_group) && tables.topic(&retry.topic).is_some();
     (queues, has_retry.then_some(retry))
 }
 
@@ -264,7 +264,7 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
     let (queues, retry) = queues_to_scan(node, params, is_by_priority);
     let is_retry_first = !is_by_priority && retry.is_some() && {
         let mut rng = node.rng.lock();
-        rng.random_range(0..100) < RETRY_FIRST_PERCENT
+        params.is_fifo_group || rng.random_range(0..100) < RETRY_FIRST_PERCENT
     };
     let retry = Vec::from_iter(retry);
     // Never mix retries and new messages in one response. Old clients confuse queue 0 of the retry topic with
@@ -347,7 +347,8 @@ async fn collect_candidates(
     if params.is_order {
         release_stale_leases(node, term, &claim.queue).await?;
     }
-    let scan = scan::scan_queue(node, params, &claim.queue, params.count - candidates.count).await?;
+    let count = if is_retrying(node, params, &claim.queue) { 1 } else { params.count - candidates.count };
+    let scan = scan::scan_queue(node, params, &claim.queue, count).await?;
     candidates.rest += scan.rest;
     if scan.moves_offset() || !scan.messages.is_empty() {
         candidates.count += scan.messages.len() as i32;
@@ -356,6 +357,13 @@ async fn collect_candidates(
         candidates.claims.push(claim);
     }
     Ok(())
+}
+
+/// Whether a FIFO group is working through a batch that failed.
+fn is_retrying(node: &Node, params: &PopParams, queue: &PoppedQueue) -> bool {
+    let attempt = params.attempt.as_deref();
+    params.is_fifo_group
+        && node.group.tables().popped(queue).is_some_and(|popped| popped.has_redeliveries(attempt))
 }
 
 fn record_stats(node: &Node, params: &PopParams, popped: &PopResult) {

@@ -36,6 +36,10 @@ const FORWARDED_POLL_MAX: Duration = Duration::from_secs(1);
 const BATCH_ACK_MESSAGES_MAX: usize = 65_536;
 /// The `initMode` that starts a new group at the oldest message.
 const INIT_MODE_MIN: i32 = 0;
+/// The field of a pop that sets [`PopParams::is_fifo_group`]. RocketMQ's clients do not send it.
+pub const FIFO_GROUP_FIELD: &str = "fifoGroup";
+/// The optional field of `DEAD_LETTER_POPPED` that says how many times the message was attempted.
+pub const ATTEMPTS_FIELD: &str = "attempts";
 
 fn deadline(node: &Node, origin: &Origin, poll_ms: i64) -> Duration {
     let max_wait = if matches!(origin, Origin::Peer(_)) { FORWARDED_POLL_MAX } else { POLL_MAX };
@@ -60,6 +64,7 @@ pub async fn pop(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
         from_first: header.init_mode == INIT_MODE_MIN,
         filter,
         is_order: header.order,
+        is_fifo_group: header.order && request.ext.bool(FIFO_GROUP_FIELD) == Some(true),
         attempt: header.attempt_id.clone().filter(|_| header.order),
     };
     let deadline = deadline(&node, &request.origin, header.poll_ms);
@@ -148,7 +153,8 @@ pub async fn ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
 pub async fn dead_letter(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let held = ack::parse_receipt(&AckRequest::read(&request)?);
     let (queue, held) = held.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
-    let state = dead_letter::dead_letter(&node, request.ticket(), queue, held).await?;
+    let attempts = request.ext.i32(ATTEMPTS_FIELD)?.filter(|attempts| *attempts > 0);
+    let state = dead_letter::dead_letter(&node, request.ticket(), queue, held, attempts).await?;
     Ok(ack_response(&request, &[state]).into())
 }
 
@@ -296,8 +302,18 @@ fn change_response(
 
 /// Parameters for requests that inspect a topic without leasing anything.
 fn unfiltered_params(group: String, topic: String, queue_id: i32, count: i32) -> PopParams {
-    let (from_first, filter, is_order) = (false, Filter::All, false);
-    PopParams { group, topic, queue_id, count, invisible_ms: 0, from_first, filter, is_order, attempt: None }
+    PopParams {
+        group,
+        topic,
+        queue_id,
+        count,
+        invisible_ms: 0,
+        from_first: false,
+        filter: Filter::All,
+        is_order: false,
+        is_fifo_group: false,
+        attempt: None,
+    }
 }
 
 /// Handles `NOTIFICATION` (200054), which waits until there is something to pop.

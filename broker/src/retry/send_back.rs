@@ -69,7 +69,7 @@ pub async fn store_retry(
         Rejection::new(code::SYSTEM_ERROR, format!("look message by offset failed, {offset}"))
     })?;
     access::permit_message(node, request, &[Action::Sub], &record)?;
-    let retry = RetryMessage::build(node, &record, header, &group)?;
+    let retry = RetryMessage::build(node, &record, header, &group, None)?;
     let topic = if retry.is_dead_letter {
         defaults::dead_letter_topic(&group.name)
     } else {
@@ -95,12 +95,15 @@ pub async fn store_retry(
 /// Builds the dead letter for the stored message `record`, in one proposal with `effect`, which is its first.
 /// Also returns whether the proposal creates the dead-letter topic.
 ///
+/// The letter records `attempts`, which defaults to one more than the message's `reconsume_times`.
+///
 /// # Errors
 /// Fails if the letter may not be stored.
 pub async fn dead_letter_proposal(
     node: &Node,
     group: &str,
     record: &Bytes,
+    attempts: Option<i32>,
     effect: Vec<u8>,
 ) -> Result<(Proposal, bool), SendError> {
     check_broker_writable(node)?;
@@ -108,7 +111,7 @@ pub async fn dead_letter_proposal(
         return Err(propose::disk_full().into());
     }
     let header = SendBackRequest { delay_level: -1, ..SendBackRequest::default() };
-    let letter = RetryMessage::build(node, record, &header, &GroupConfig::new(group))?;
+    let letter = RetryMessage::build(node, record, &header, &GroupConfig::new(group), attempts)?;
     let topics = Vec::from_iter(check_target(node, defaults::dead_letter_topic(group))?);
     let is_new = !topics.is_empty();
     let proposal = Proposal::units(letter.unit, 1).with_effect(effect);
@@ -169,6 +172,7 @@ impl RetryMessage {
         record: &Bytes,
         header: &SendBackRequest,
         group: &GroupConfig,
+        attempts: Option<i32>,
     ) -> Result<Self, Rejection> {
         let invalid = |error: message::UnitError| Rejection::new(code::SYSTEM_ERROR, error.to_string());
         let view = message::parse(record).map_err(invalid)?;
@@ -208,12 +212,19 @@ impl RetryMessage {
             topic: &topic,
             queue_id,
             store_host: node.config.network.store_host,
-            reconsume_times: view.reconsume_times.saturating_add(1),
+            reconsume_times: attempts.unwrap_or(view.reconsume_times.saturating_add(1)),
             prepared_transaction_offset: 0,
             ..UnitFields::copy_of(&view, &stored_properties)
         };
         let mut unit = BytesMut::new();
-        message::encode_unit(&fields, &mut unit).map_err(invalid)?;
+        let encoded = match message::encode_unit(&fields, &mut unit) {
+            // A letter without its origin is better than a message that blocks its queue for good.
+            Err(message::UnitError::TooLong { .. }) if is_dead_letter => {
+                message::encode_unit(&UnitFields { properties: &view.properties, ..fields }, &mut unit)
+            }
+            other => other,
+        };
+        encoded.map_err(invalid)?;
         Ok(Self { unit, is_dead_letter, origin_topic })
     }
 }

@@ -226,6 +226,14 @@ impl PopQueueState {
         !is_same_attempt && order.deliveries.keys().any(|offset| self.leases.contains_key(offset))
     }
 
+    /// Returns whether an ordered pop with this attempt id would find messages that an earlier attempt left
+    /// unacknowledged.
+    pub fn has_redeliveries(&self, attempt: Option<&str>) -> bool {
+        let Some(order) = &self.order else { return false };
+        let own_attempts = u32::from(attempt.is_some() && order.attempt.as_deref() == attempt);
+        order.deliveries.values().any(|delivery| delivery.attempts > own_attempts)
+    }
+
     /// Returns whether the consumer offset was moved since the last ordered pop, which invalidates that pop's
     /// leases.
     pub fn was_moved(&self, consumer_offset: Option<i64>) -> bool {

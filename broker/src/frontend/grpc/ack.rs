@@ -13,6 +13,8 @@ use super::{names, status};
 
 /// The most messages that one call acknowledges. They are all in flight together, and so share their commits.
 const ENTRIES_MAX: usize = 1_024;
+/// How soon a group gets one of its own dead letters again after it has given up on it.
+const LETTER_RETRY_MS: i64 = 10_000;
 
 /// Acknowledges messages, with one result for each.
 ///
@@ -67,7 +69,15 @@ pub async fn dead_letter(
     request: ForwardMessageToDeadLetterQueueRequest,
 ) -> Result<(), Status> {
     let consumer = consumer(caller, request.group.as_ref(), request.topic.as_ref())?;
-    match consumer.dead_letter(&consumer.parse(&request.receipt_handle)?).await {
+    let receipt = consumer.parse(&request.receipt_handle)?;
+    let result = if consumer.reads_own_dead_letters() {
+        // A copy in the same topic would fail again, and be copied again.
+        consumer.change_invisible(receipt, LETTER_RETRY_MS, false).await.map(drop)
+    } else {
+        // A FIFO push consumer retries on its own, so only it knows the number of attempts.
+        consumer.dead_letter(&receipt, request.delivery_attempt).await
+    };
+    match result {
         Err(status) if status.code() == Code::InvalidReceiptHandle => Ok(()),
         result => result,
     }

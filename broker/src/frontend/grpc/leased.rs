@@ -7,7 +7,7 @@ use std::vec;
 
 use bytes::Bytes;
 use grpc::messages::Message;
-use protocol::{Language, names};
+use protocol::Language;
 use tracing::warn;
 
 use super::delivered::{self, ConvertError};
@@ -66,14 +66,14 @@ impl Leased {
 
     /// Dead-letters a message that this client could never be given. If that fails, or if it is already in the
     /// group's dead-letter topic, it is redelivered when its lease expires.
-    fn set_aside(&self, receipt: &Receipt, reason: &Undeliverable) {
+    fn set_aside(&self, leased: &LeasedMessage, reason: &Undeliverable) {
         let Consumer { group, topic, .. } = &self.consumer;
-        let (queue_id, offset) = (receipt.handle.queue_id, receipt.offset);
-        if names::group_of_dlq_topic(topic) == Some(group) {
+        let (queue_id, offset) = (leased.receipt.handle.queue_id, leased.receipt.offset);
+        if self.consumer.reads_own_dead_letters() {
             warn!(group, topic, queue_id, offset, %reason, "cannot deliver a dead letter; leaving it for a retry");
         } else {
             warn!(group, topic, queue_id, offset, %reason, "cannot deliver a message; dead-lettering it");
-            drop(self.consumer.dead_letter(receipt));
+            drop(self.consumer.dead_letter(&leased.receipt, leased.attempt));
         }
     }
 }
@@ -88,7 +88,7 @@ impl Iterator for Leased {
                     self.yielded.push(leased.receipt);
                     return Some(message);
                 }
-                Err(reason) => self.set_aside(&leased.receipt, &reason),
+                Err(reason) => self.set_aside(&leased, &reason),
             }
         }
         let delivered = std::mem::take(&mut self.yielded);

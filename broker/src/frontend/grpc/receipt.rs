@@ -12,6 +12,7 @@ use protocol::{Command, RequestCode, ResponseCode as code};
 use super::caller::Caller;
 use super::status;
 use crate::pop::ack::queue_of;
+use crate::pop::requests::ATTEMPTS_FIELD;
 use crate::state::{LeaseHandle, PoppedQueue};
 
 /// The longest invisible time, as in RocketMQ's proxy.
@@ -64,6 +65,11 @@ impl Consumer {
         Ok(receipt)
     }
 
+    /// Whether the topic is the group's own dead-letter topic.
+    pub fn reads_own_dead_letters(&self) -> bool {
+        protocol::names::group_of_dlq_topic(&self.topic) == Some(&self.group)
+    }
+
     /// The queue that stores the message.
     pub fn queue_of(&self, receipt: &Receipt) -> PoppedQueue {
         queue_of(&self.group, &self.topic, receipt.handle.queue_id, &receipt.handle)
@@ -75,15 +81,19 @@ impl Consumer {
     /// # Errors
     /// Returns `INVALID_RECEIPT_HANDLE` if no retry can succeed.
     pub fn ack(&self, receipt: &Receipt) -> impl Future<Output = Result<(), Status>> + use<> {
-        self.settle(RequestCode::ACK_MESSAGE, receipt)
+        self.settle(Command::request(RequestCode::ACK_MESSAGE), receipt)
     }
 
-    /// Moves a message to the group's dead-letter topic.
+    /// Moves a message to the group's dead-letter topic. The letter records `attempts`, if that is positive.
     ///
     /// # Errors
     /// See [`ack`](Self::ack).
-    pub fn dead_letter(&self, receipt: &Receipt) -> impl Future<Output = Result<(), Status>> + use<> {
-        self.settle(RequestCode::DEAD_LETTER_POPPED, receipt)
+    pub fn dead_letter(
+        &self,
+        receipt: &Receipt,
+        attempts: i32,
+    ) -> impl Future<Output = Result<(), Status>> + use<> {
+        self.settle(Command::request(RequestCode::DEAD_LETTER_POPPED).with(ATTEMPTS_FIELD, attempts), receipt)
     }
 
     /// Has a message redelivered in `invisible_ms`, and returns its new receipt. With `suspend`, the delivery that
@@ -108,8 +118,12 @@ impl Consumer {
         }
     }
 
-    fn settle(&self, code: i32, receipt: &Receipt) -> impl Future<Output = Result<(), Status>> + use<> {
-        let response = self.request(Command::request(code).with_header(&self.header(receipt)));
+    fn settle(
+        &self,
+        request: Command,
+        receipt: &Receipt,
+    ) -> impl Future<Output = Result<(), Status>> + use<> {
+        let response = self.request(request.with_header(&self.header(receipt)));
         async { response.await.map(drop) }
     }
 

@@ -1,7 +1,7 @@
 //! `ReceiveMessage`: a long poll, made of pops that wait for a second at most.
 //!
-//! A forwarded pop cannot wait any longer, and short pops let a poll notice that its client has left or that its
-//! node is draining. They run in a task of their own, so that whatever a canceled call leases is given back.
+//! A forwarded pop cannot wait any longer, and short pops let a poll notice that its client has left. They run in a
+//! task of their own, so that whatever they lease after the call has ended is given back.
 
 use std::iter;
 use std::time::Duration;
@@ -25,6 +25,8 @@ use super::leased::{Leased, LeasedMessage};
 use super::receipt::{Consumer, Receipt, check_invisible_time};
 use super::renewal::{self, Renewals};
 use super::{names, settings, status};
+use crate::pop::check::ATTEMPT_BYTES_MAX;
+use crate::pop::requests::FIFO_GROUP_FIELD;
 use crate::request::is_unknown_outcome;
 
 /// The shortest invisible time that a simple consumer may ask for, as in RocketMQ's proxy.
@@ -45,6 +47,8 @@ const OVERRUN_MAX: Duration = Duration::from_secs(3);
 const ELECTION_MAX: Duration = Duration::from_secs(5);
 /// A new group starts at the end of a queue, unless nothing has been purged from it.
 const INIT_MODE_MAX: i32 = 1;
+/// The limit on a filter expression, which every pop of a poll repeats.
+const FILTER_BYTES_MAX: usize = 64 << 10;
 
 /// Leases messages, and waits for the poll time if there are none.
 ///
@@ -55,6 +59,7 @@ pub async fn receive(
     renewals: Renewals,
     request: ReceiveMessageRequest,
 ) -> Result<Delivery, Status> {
+    check_lengths(&request)?;
     let (poll_time, time_limit) = poll_times(&request, caller.metadata.timeout);
     let poll = Poll::new(&caller, renewals, request, poll_time)?;
     let (sender, receiver) = oneshot::channel();
@@ -62,9 +67,28 @@ pub async fn receive(
         let result = poll.run(|| sender.is_closed()).await;
         let _ = sender.send(result);
     });
-    let result = tokio::time::timeout(time_limit, receiver).await;
-    let leased = result.ok().and_then(Result::ok).ok_or_else(no_message)??;
+    let result = tokio::select! {
+        biased;
+        result = tokio::time::timeout(time_limit, receiver) => result.ok().and_then(Result::ok),
+        // A node that is stopping does not wait as long as a pop may take.
+        () = caller.leaving() => None,
+    };
+    let leased = result.ok_or_else(no_message)??;
     Ok(Delivery { messages: Box::new(leased), timestamp: Timestamp::from_ms(caller.node.now_ms() as i64) })
+}
+
+/// Checks the fields that a poll keeps, and sends to the leader with every pop.
+fn check_lengths(request: &ReceiveMessageRequest) -> Result<(), Status> {
+    let check = |name: &str, bytes: usize, limit: usize, code: Code| {
+        if bytes <= limit {
+            return Ok(());
+        }
+        Err(Status::new(code, format!("{name} of {bytes} bytes exceeds the limit of {limit} bytes")))
+    };
+    let attempt_bytes = request.attempt_id.as_ref().map_or(0, String::len);
+    check("attempt id", attempt_bytes, ATTEMPT_BYTES_MAX, Code::BadRequest)?;
+    let filter_bytes = request.filter_expression.as_ref().map_or(0, |filter| filter.expression.len());
+    check("filter expression", filter_bytes, FILTER_BYTES_MAX, Code::IllegalFilterExpression)
 }
 
 /// Returns how long to poll, and when to respond at the latest. `timeout` is the client's deadline.
@@ -189,8 +213,9 @@ impl Poll {
         let request = if let Some(rules) = rules {
             let wait = self.deadline.saturating_sub(caller.node.monotonic()).min(POP_WAIT_MAX);
             let poll_ms = wait.as_micros().div_ceil(1_000) as i64;
-            let pop = PopRequest { poll_ms, order: rules.is_fifo, ..self.pop.clone() };
-            Command::request(RequestCode::POP_MESSAGE).with_header(&pop)
+            let max_msg_nums = self.batch_size(rules);
+            let pop = PopRequest { poll_ms, max_msg_nums, order: rules.is_fifo, ..self.pop.clone() };
+            Command::request(RequestCode::POP_MESSAGE).with_header(&pop).with(FIFO_GROUP_FIELD, rules.is_fifo)
         } else {
             // This has the checks of a pop and creates the group, but leases nothing out of order.
             let PopRequest { consumer_group, topic, queue_id, .. } = self.pop.clone();
@@ -213,6 +238,16 @@ impl Poll {
             _ if is_unknown_outcome(&reply.head) => Round::Unavailable(failure()),
             _ => return Err(failure()),
         })
+    }
+
+    /// How many messages to lease. Two kinds of FIFO consumer get one at a time:
+    ///
+    /// - A push consumer keeps working through a batch after it has lost the leases, for example because its node
+    ///   died. It would process old messages after their redeliveries, and after newer ones.
+    /// - In a group without retries, a batch that fails would become dead letters without having been tried.
+    fn batch_size(&self, rules: GroupRules) -> i32 {
+        let is_push = self.renewals.is_some();
+        if rules.is_fifo && (is_push || rules.attempts_max == 1) { 1 } else { self.pop.max_msg_nums }
     }
 
     /// Whether a topic that does not exist will be created by its first message.
@@ -254,7 +289,8 @@ impl Poll {
                 if self.has_colliding_tag(&view) {
                     acks.push(self.consumer.ack(&leased.receipt));
                 } else if leased.attempt > rules.attempts_max {
-                    dead_letters.push(self.consumer.dead_letter(&leased.receipt));
+                    // This lease is not an attempt, because the client never sees it.
+                    dead_letters.push(self.consumer.dead_letter(&leased.receipt, leased.attempt - 1));
                 } else {
                     messages.push(leased);
                 }
@@ -291,8 +327,9 @@ impl Poll {
         // An ordered message is redelivered in place, so its attempts are counted in the table.
         let in_place =
             header.order_counts.as_deref().map(|counts| Parts::order_count(counts, origin, queue_id, offset));
-        let earlier =
-            in_place.map_or(view.reconsume_times.max(0), |count| i32::try_from(count).unwrap_or(i32::MAX));
+        let as_copies =
+            if in_place.is_some() && origin == Origin::Topic { 0 } else { view.reconsume_times.max(0) };
+        let earlier = as_copies.saturating_add_unsigned(in_place.unwrap_or(0));
         LeasedMessage { unit, receipt: Receipt::new(handle, offset), attempt: earlier.saturating_add(1) }
     }
 

@@ -14,7 +14,8 @@ use grpc::messages::{
 use harness::raw_client::Queue;
 use harness::{ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually};
 use protocol::command::admin::SubscriptionGroupConfig;
-use protocol::names;
+use protocol::command::pop::PollingInfoRequest;
+use protocol::{Command, RequestCode, names};
 
 use super::support::{GrpcClient, assert_code, message, receive_request, resource, system};
 use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
@@ -77,6 +78,18 @@ impl Stage {
     async fn dead_letter_count(&self, name: &str) -> u64 {
         let queue = Queue { topic: names::dlq_topic(name).into(), queue_id: 0 };
         self.group.client.max_offset(&self.group.leader_addr().await, &queue, REQUEST_TIMEOUT).await.unwrap()
+    }
+
+    /// Waits until one pop is waiting at the leader.
+    async fn wait_for_pop(&self, name: &str) {
+        let header =
+            PollingInfoRequest { consumer_group: name.to_owned(), topic: name.to_owned(), queue_id: -1 };
+        let leader = self.group.leader_addr().await;
+        eventually("the pop to wait at the leader", WAIT_TIMEOUT, async || {
+            let info = Command::request(RequestCode::POLLING_INFO).with_header(&header);
+            (self.admin.ask_at(&leader, info).await.ok()?.ext.get("pollingNum")? == "1").then_some(())
+        })
+        .await;
     }
 }
 
@@ -144,6 +157,7 @@ async fn dead_letter(client: &GrpcClient, group: &str, message: &Message) -> Cod
         group: resource(group),
         topic: message.topic.clone(),
         receipt_handle: system(message).receipt_handle().to_owned(),
+        delivery_attempt: system(message).delivery_attempt(),
         ..ForwardMessageToDeadLetterQueueRequest::default()
     };
     let response: ForwardMessageToDeadLetterQueueResponse =

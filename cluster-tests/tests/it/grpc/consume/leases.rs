@@ -1,4 +1,4 @@
-//! What becomes of a lease: acknowledgements, retries, dead letters, renewal, and clients that leave.
+//! The life of a lease: acknowledgments, retries, dead letters, renewal, and clients that leave.
 
 use client::{BrowseOrder, ResendOptions, TimeRange};
 use futures_util::future::join_all;
@@ -8,15 +8,16 @@ use grpc::messages::{
 };
 use harness::{ClusterOptions, WAIT_TIMEOUT, eventually};
 use protocol::command::dead_letter::LetterStatus;
-use protocol::command::pop::PollingInfoRequest;
 use protocol::command::why::{GroupAnswer, Note, Verdict, WhyRequest};
-use protocol::{Command, RequestCode, names};
+use protocol::names;
 
 use super::{
     LEASE_MS, Stage, assert_ack, assert_empty, change, collect, dead_letter, deliveries, polling, push,
     simple, with_handle,
 };
-use crate::grpc::support::{assert_code, consumer_settings, message, receive_request, resource, system};
+use crate::grpc::support::{
+    GrpcClient, assert_code, consumer_settings, message, receive_request, resource, system,
+};
 
 #[tokio::test]
 async fn leases_end_as_their_consumers_decide() {
@@ -25,6 +26,9 @@ async fn leases_end_as_their_consumers_decide() {
         each_acknowledgement_has_a_result(&stage),
         only_a_current_lease_makes_a_dead_letter(&stage),
         retries_end_in_the_dead_letter_topic(&stage),
+        a_failed_fifo_batch_is_retried_one_by_one(&stage),
+        a_fifo_group_without_retries_tries_every_message(&stage),
+        retries_survive_a_change_to_fifo(&stage),
         tools_know_simple_consumers(&stage, "tools", false),
         tools_know_simple_consumers(&stage, "tools_fifo", true),
         renewal_keeps_the_first_handle(&stage, "renewed", false),
@@ -92,6 +96,64 @@ async fn retries_end_in_the_dead_letter_topic(stage: &Stage) {
     assert_eq!((&*origin.topic, &origin.message_id, &letters[0].body[..]), ("retries", &id, &b"poison"[..]));
     assert_ack(&client, "retries", &letters, Code::Ok).await;
     assert_eq!(stage.dead_letter_count("retries").await, 1);
+    assert!(matches!(why(stage, "retries", &id).await.verdict, Verdict::DeadLetter { retries: 1, .. }));
+}
+
+/// Receives the `expected` delivery and nothing else, and fails it.
+async fn fail(client: &GrpcClient, name: &str, expected: (&str, i32)) {
+    let messages = collect(client, &simple(name), 1).await;
+    assert_eq!(deliveries(&messages), [expected]);
+    assert_code(Some(&change(client, name, &messages[0], 0).await.0), Code::Ok);
+}
+
+/// Asserts the order of a group's dead letters, and how many times each was attempted.
+async fn assert_letters(client: &GrpcClient, name: &str, expected: &[(&str, i32)]) {
+    let request = receive_request(&names::dlq_topic(name), &format!("{name}_reader"));
+    let letters = collect(client, &request, expected.len()).await;
+    let attempts = deliveries(&letters).into_iter().map(|(body, attempt)| (body, attempt - 1));
+    assert_eq!(attempts.collect::<Vec<_>>(), expected);
+}
+
+async fn a_failed_fifo_batch_is_retried_one_by_one(stage: &Stage) {
+    let client = stage.prepare("batch", &["poison", "b", "c"]).await;
+    stage.create_group("batch", true, 2).await;
+    for message in collect(&client, &simple("batch"), 3).await {
+        change(&client, "batch", &message, 0).await;
+    }
+    fail(&client, "batch", ("poison", 2)).await;
+    fail(&client, "batch", ("poison", 3)).await;
+    let mut rest = collect(&client, &polling(simple("batch"), 20_000), 2).await;
+    assert_eq!(deliveries(&rest), [("b", 1), ("c", 1)]);
+
+    // A push consumer reports the retries that it made on its own.
+    rest[0].system_properties.as_mut().unwrap().delivery_attempt = Some(2);
+    assert_eq!(dead_letter(&client, "batch", &rest[0]).await, Code::Ok);
+    assert_letters(&client, "batch", &[("poison", 3), ("b", 2)]).await;
+}
+
+async fn a_fifo_group_without_retries_tries_every_message(stage: &Stage) {
+    let client = stage.prepare("once", &["a", "b", "c"]).await;
+    stage.create_group("once", true, 0).await;
+    fail(&client, "once", ("a", 1)).await;
+    fail(&client, "once", ("b", 1)).await;
+    assert_eq!(deliveries(&collect(&client, &simple("once"), 1).await), [("c", 1)]);
+    assert_letters(&client, "once", &[("a", 1), ("b", 1)]).await;
+
+    let own = collect(&client, &receive_request(&names::dlq_topic("once"), "once"), 2).await;
+    assert_eq!(dead_letter(&client, "once", &own[0]).await, Code::Ok);
+    assert_eq!(stage.dead_letter_count("once").await, 2);
+}
+
+async fn retries_survive_a_change_to_fifo(stage: &Stage) {
+    let client = stage.prepare("switched", &["failed"]).await;
+    fail(&client, "switched", ("failed", 1)).await;
+    stage.create_group("switched", true, 16).await;
+    fail(&client, "switched", ("failed", 2)).await;
+    let messages = collect(&client, &simple("switched"), 1).await;
+    assert_eq!(deliveries(&messages), [("failed", 3)]);
+    assert_ack(&client, "switched", &messages, Code::Ok).await;
+    let id = &system(&messages[0]).message_id;
+    assert!(matches!(why(stage, "switched", id).await.verdict, Verdict::Acknowledged { .. }));
 }
 
 async fn why(stage: &Stage, name: &str, id: &str) -> GroupAnswer {
@@ -116,6 +178,7 @@ async fn tools_know_simple_consumers(stage: &Stage, name: &str, is_fifo: bool) {
     let (admin, leader) = (&stage.admin, stage.group.leader_addr().await);
     let stats = admin.consume_stats_at(&leader, name, Some(name)).await.unwrap().offset_table;
     assert_eq!(stats.values().map(|queue| queue.broker_offset - queue.consumer_offset).sum::<i64>(), 1);
+    assert_eq!(stats.values().map(|queue| queue.pull_offset - queue.consumer_offset).sum::<i64>(), 1);
 
     assert_eq!(dead_letter(&client, name, &messages[1]).await, Code::Ok);
     let answer = why(stage, name, failed).await;
@@ -136,10 +199,14 @@ async fn tools_know_simple_consumers(stage: &Stage, name: &str, is_fifo: bool) {
 async fn renewal_keeps_the_first_handle(stage: &Stage, name: &str, is_fifo: bool) {
     let client = stage.prepare(name, &["slow", "abandoned"]).await;
     stage.create_group(name, is_fifo, 16).await;
-    let messages = collect(&client, &push(name), 2).await;
+    // A FIFO push consumer gets one message at a time.
+    let messages = collect(&client, &push(name), if is_fifo { 1 } else { 2 }).await;
     let other = stage.connect(stage.leader, "other").await;
     assert_empty(&other, simple(name), 2 * LEASE_MS).await;
     assert_ack(&other, name, &messages[..1], Code::Ok).await;
+    if is_fifo {
+        collect(&client, &push(name), 1).await;
+    }
     drop(client);
     assert_eq!(deliveries(&collect(&other, &simple(name), 1).await), [("abandoned", 2)]);
 }
@@ -153,17 +220,7 @@ async fn a_canceled_receive_uses_no_attempt(stage: &Stage) {
     let call = tokio::spawn(async move {
         raw.server_stream::<ReceiveMessageResponse>("ReceiveMessage", &request).await.unwrap().message().await
     });
-    let header = PollingInfoRequest {
-        consumer_group: "canceled".to_owned(),
-        topic: "canceled".to_owned(),
-        queue_id: -1,
-    };
-    let leader = stage.group.leader_addr().await;
-    eventually("the pop to wait at the leader", WAIT_TIMEOUT, async || {
-        let info = Command::request(RequestCode::POLLING_INFO).with_header(&header);
-        (stage.admin.ask_at(&leader, info).await.ok()?.ext.get("pollingNum")? == "1").then_some(())
-    })
-    .await;
+    stage.wait_for_pop("canceled").await;
     call.abort();
     assert!(call.await.unwrap_err().is_cancelled());
     // A round trip, so that the node has seen the reset. The forwarded pop is still waiting.

@@ -1,4 +1,4 @@
-//! What a receive returns: polls, filters, order and the form of messages.
+//! The results of a receive: polls, filters, order and the form of messages.
 
 use grpc::messages::{
     Code, Duration, Encoding, FilterExpression, FilterType, MessageType, ReceiveMessageRequest, Timestamp,
@@ -28,8 +28,19 @@ async fn a_follower_serves_receives() {
         properties_arrive_intact(&stage),
         compressed_bodies_arrive_intact(&stage),
         undeliverable_messages_become_dead_letters(&stage),
+        the_longest_properties_fit_into_a_dead_letter(&stage),
     );
+    a_poll_ends_when_its_node_stops(&stage).await;
     stage.group.cluster.finish().await.unwrap();
+}
+
+async fn a_poll_ends_when_its_node_stops(stage: &Stage) {
+    let client = stage.prepare("stopped", &[]).await;
+    tokio::join!(assert_empty(&client, simple("stopped"), 20_000), async {
+        // The pop has just begun, and so would outlast the node.
+        stage.wait_for_pop("stopped").await;
+        stage.group.cluster.stop(stage.follower).await.unwrap();
+    });
 }
 
 async fn polls_last_as_long_as_the_client_waits(stage: &Stage) {
@@ -77,6 +88,8 @@ async fn invalid_requests_are_refused(stage: &Stage) {
         (invisible(i64::MAX), Code::IllegalInvisibleTime),
         (filtered("invalid", "invalid", FilterType::Sql, "a >"), Code::IllegalFilterExpression),
         (filtered("invalid", "invalid", FilterType::Tag, "||"), Code::IllegalFilterExpression),
+        (filtered("invalid", "invalid", FilterType::Tag, &"t".repeat(65_537)), Code::IllegalFilterExpression),
+        (ReceiveMessageRequest { attempt_id: Some("a".repeat(256)), ..simple("invalid") }, Code::BadRequest),
         (receive_request("invalid", "a b"), Code::IllegalConsumerGroup),
         (receive_request(names::TIMER_TOPIC, "invalid"), Code::IllegalTopic),
         (ReceiveMessageRequest::default(), Code::IllegalTopic),
@@ -193,4 +206,23 @@ async fn undeliverable_messages_become_dead_letters(stage: &Stage) {
         assert_ack(&client, "broken", &messages, Code::Ok).await;
     }
     assert_eq!(stage.dead_letter_count("broken").await, 2);
+}
+
+async fn the_longest_properties_fit_into_a_dead_letter(stage: &Stage) {
+    let client = stage.prepare("full", &[]).await;
+    stage.create_group("full", true, 0).await;
+    let (raw, queue) = (&stage.group.client, Queue { topic: "full".into(), queue_id: 0 });
+    let leader = stage.group.leader_addr().await;
+    // The broker adds properties of its own, so find the longest that it accepts.
+    for bytes in (32_000..32_767).rev().step_by(16) {
+        let text = properties::to_text([("filler", &*"x".repeat(bytes))]);
+        let request = raw.send_request(&queue, b"full".to_vec(), &text);
+        if raw.call_ok(&leader, request, REQUEST_TIMEOUT).await.is_ok() {
+            break;
+        }
+    }
+    assert_code(client.send([message("full", "behind")]).await.status.as_ref(), Code::Ok);
+    change(&client, "full", &collect(&client, &simple("full"), 1).await[0], 0).await;
+    assert_eq!(deliveries(&collect(&client, &simple("full"), 1).await), [("behind", 1)]);
+    assert_eq!(stage.dead_letter_count("full").await, 1);
 }
