@@ -4,6 +4,9 @@
 //! The producer may be connected to any node. Below feature level 9 the leader knows only its own producers,
 //! which can take a minute to reappear after a failover. A check-back that reaches no producer does not count
 //! as an attempt.
+//!
+//! gRPC producers have no groups: all producers of a topic share its name, with or without a checker. Those that have
+//! sent a half message also join the topic's [`senders_group`], and are preferred.
 
 use std::io;
 use std::sync::Arc;
@@ -12,6 +15,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use platform::watch;
+use protocol::message::{self, properties};
 use protocol::{names, perm};
 use raft::{Proposal, ProposeError};
 use store::codec;
@@ -27,6 +31,7 @@ use crate::node::Node;
 use crate::node::clients::wire::Push;
 use crate::node::clients::{ClientInfo, Endpoint};
 use crate::state::{HalfEnded, HalfSource, HalfState, HalvesChecked, TopicConfig, TransactionEnd};
+use crate::topics::attributes::MESSAGE_TYPE;
 use crate::topics::create;
 
 /// How often to check for half messages that are due.
@@ -177,10 +182,13 @@ impl Checker {
         for ((half, next), (_, record)) in due.into_iter().zip(records) {
             match (next, record) {
                 (CheckAction::Check { source, checks }, Ok(record)) => {
-                    let was_sent = self.send_check(node, &source, &record, checks + 1).await;
+                    let (group, clients) = producers(node, &source);
+                    let is_attempt = group != source.group || !may_lack_checkers(node, &source, &record);
+                    let check_back = Push::CheckBack { group, topic: source.topic.clone() };
+                    let was_sent = self.send_check(node, &clients, &check_back, &record, checks + 1).await;
                     let wait = if was_sent { check_intervals(node).repeat } else { RETRY_DELAY };
                     self.schedule.reschedule(half, now, wait);
-                    if was_sent {
+                    if was_sent && is_attempt {
                         checked.push(half);
                     }
                 }
@@ -220,25 +228,29 @@ impl Checker {
         self.schedule.reschedule(half, node.monotonic(), RETRY_DELAY);
     }
 
-    /// Sends a check-back to the group's next producer. Returns whether one was reached.
-    async fn send_check(&mut self, node: &Node, source: &HalfSource, record: &Bytes, checks: u32) -> bool {
-        let group = &source.group;
+    /// Sends a check-back to the next of `clients`. Returns whether one was reached.
+    async fn send_check(
+        &mut self,
+        node: &Node,
+        clients: &[ClientInfo],
+        check_back: &Push,
+        record: &Bytes,
+        checks: u32,
+    ) -> bool {
         let request = match check_request(record, node.group.name(), checks) {
             Ok(request) => request,
             Err(error) => {
-                error!(group, %error, "failed to build a check-back for a half message");
+                error!(%error, "failed to build a check-back for a half message");
                 return false;
             }
         };
-        let clients = producers(node, source);
-        let check_back = Push::CheckBack { group: group.clone(), topic: source.topic.clone() };
         self.round_robin = self.round_robin.wrapping_add(1);
         for index in 0..clients.len() {
             let client = &clients[(self.round_robin + index) % clients.len()];
-            match push::send(node, client, &check_back, request.clone()).await {
+            match push::send(node, client, check_back, request.clone()).await {
                 Ok(_) => return true,
                 Err(error) => {
-                    debug!(group, client = client.client_id, %error, "failed to send a check-back");
+                    debug!(client = client.client_id, %error, "failed to send a check-back");
                 }
             }
         }
@@ -357,21 +369,40 @@ fn next_action(node: &Node, half: i64) -> Option<CheckAction> {
         return give_up(GiveUpReason::Expired(age_ms / 3_600_000));
     }
     drop(tables);
-    Some(if producers(node, &source).is_empty() {
+    Some(if producers(node, &source).1.is_empty() {
         CheckAction::Wait
     } else {
         CheckAction::Check { source, checks }
     })
 }
 
-/// Returns the producers that may receive a check-back for this half message. Producers on other nodes are
-/// authorized by their own node.
-fn producers(node: &Node, source: &HalfSource) -> Vec<ClientInfo> {
-    let mut clients: Vec<_> = node.clients().producers.clients(&source.group).cloned().collect();
-    clients.retain(|client| {
-        matches!(client.endpoint, Endpoint::Remote(..)) || may_check_back(node, client, &source.topic)
-    });
-    clients
+/// The producer group of the gRPC clients that have sent a half message to `topic`.
+pub fn senders_group(topic: &str) -> String {
+    format!("%TX%{topic}")
+}
+
+/// Returns the producers that should receive a check-back for this half message, and their group. Producers on
+/// other nodes are authorized by their own node.
+fn producers(node: &Node, source: &HalfSource) -> (String, Vec<ClientInfo>) {
+    let members_of = |group: String| {
+        let mut clients: Vec<_> = node.clients().producers.clients(&group).cloned().collect();
+        clients.retain(|client| {
+            matches!(client.endpoint, Endpoint::Remote(..)) || may_check_back(node, client, &source.topic)
+        });
+        (group, clients)
+    };
+    let senders = (source.group == source.topic).then(|| members_of(senders_group(&source.topic)));
+    senders.filter(|(_, clients)| !clients.is_empty()).unwrap_or_else(|| members_of(source.group.clone()))
+}
+
+/// Whether a half message came over gRPC to a topic that also takes other kinds of message. Its producers may all be
+/// without a checker, and their silence must not make the broker give the message up.
+fn may_lack_checkers(node: &Node, source: &HalfSource, record: &Bytes) -> bool {
+    let is_typed =
+        |topic: &TopicConfig| topic.attributes.get(MESSAGE_TYPE).is_some_and(|kind| kind == "TRANSACTION");
+    source.group == source.topic
+        && message::parse(record).is_ok_and(|view| view.property(properties::BORN_HOST).is_some())
+        && !node.group.tables().topic(&source.topic).is_some_and(is_typed)
 }
 
 /// Reads the first records of `halves`, up to [`READ_BYTES`] but at least one.

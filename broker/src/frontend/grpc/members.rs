@@ -3,7 +3,7 @@
 //! Some SDKs share a connection among all clients in a process. The registry knows one client per connection, so
 //! each gets an in-process connection of its own, and leaves the registry when that closes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 
 use grpc::Link;
@@ -20,8 +20,11 @@ use tokio::sync::Notify;
 use super::caller::Caller;
 use super::pipeline::Pipeline;
 use super::{names, settings, status};
+use crate::transaction::senders_group;
 
 const MEMBERS_MAX: usize = 1_024;
+/// A client has one stream per route, and briefly two when it replaces one.
+const MEMBERS_PER_CLIENT_MAX: usize = 32;
 /// Limit on the topics that a client is registered for without having listed them in its settings.
 const UNLISTED_TOPICS_MAX: usize = 256;
 
@@ -29,8 +32,10 @@ const UNLISTED_TOPICS_MAX: usize = 256;
 pub struct Members {
     pipeline: Arc<Pipeline>,
     link: Link,
-    /// `None` once the connection has closed.
-    joined: Mutex<Option<Vec<Weak<Member>>>>,
+    /// By client id. `None` once the connection has closed.
+    joined: Mutex<Option<HashMap<String, Vec<Weak<Member>>>>>,
+    /// Each member holds a clone, which counts them.
+    token: Arc<()>,
 }
 
 /// One registered client. It is owned by its `Telemetry` stream, if it has one.
@@ -38,13 +43,14 @@ pub struct Member {
     /// The client, on the connection under which it is registered.
     pub caller: Caller,
     has_stream: bool,
+    _token: Arc<()>,
     unlisted: Mutex<Unlisted>,
     /// Notified when the client's calls have revealed a topic or a filter.
     pub changed: Notify,
 }
 
-/// What a client's calls reveal. Producers list only the topics that they were started with, and the Rust SDK lists
-/// no subscriptions.
+/// What a client's calls reveal. Producers list only the topics that they were started with. Consumers report a
+/// change of their subscriptions minutes later, and the Rust SDK lists none.
 #[derive(Clone, Default)]
 struct Unlisted {
     transaction_topics: BTreeSet<String>,
@@ -63,7 +69,7 @@ impl Unlisted {
 
 impl Members {
     pub fn new(pipeline: Arc<Pipeline>, link: Link) -> Self {
-        Self { pipeline, link, joined: Mutex::new(Some(Vec::new())) }
+        Self { pipeline, link, joined: Mutex::new(Some(HashMap::new())), token: Arc::default() }
     }
 
     /// Adds a client. Another stream of the same client stays registered until it ends.
@@ -73,27 +79,37 @@ impl Members {
     pub fn join(&self, caller: &Caller, has_stream: bool) -> Result<Arc<Member>, Status> {
         let earlier = self.find(&caller.metadata.client_id);
         let unlisted = earlier.first().map(|member| member.unlisted.lock().clone()).unwrap_or_default();
-        let caller = caller.on(&self.pipeline.open_member(&self.link));
-        let member =
-            Arc::new(Member { caller, has_stream, unlisted: Mutex::new(unlisted), changed: Notify::new() });
-        let mut joined = self.joined.lock();
-        let members = joined.as_mut().ok_or_else(|| status::of_local_error(LocalError::Closed))?;
-        members.retain(|member| member.strong_count() > 0);
-        if members.len() >= MEMBERS_MAX {
-            let text = format!("a connection cannot have more than {MEMBERS_MAX} clients");
+        let count = Arc::strong_count(&self.token) - 1;
+        if count >= MEMBERS_MAX || earlier.len() >= MEMBERS_PER_CLIENT_MAX {
+            let text = format!(
+                "a connection cannot have more than {MEMBERS_MAX} clients, or {MEMBERS_PER_CLIENT_MAX} streams of one"
+            );
             return Err(Status::new(Code::TooManyRequests, text));
         }
+        let member = Arc::new(Member {
+            caller: caller.on(&self.pipeline.open_member(&self.link)),
+            has_stream,
+            _token: Arc::clone(&self.token),
+            unlisted: Mutex::new(unlisted),
+            changed: Notify::new(),
+        });
+        let mut joined = self.joined.lock();
+        let by_id = joined.as_mut().ok_or_else(|| status::of_local_error(LocalError::Closed))?;
+        let is_alive = |member: &Weak<Member>| member.strong_count() > 0;
+        if by_id.len() > 2 * count {
+            by_id.retain(|_, members| members.iter().any(is_alive));
+        }
+        let members = by_id.entry(caller.metadata.client_id.clone()).or_default();
+        members.retain(is_alive);
         members.push(Arc::downgrade(&member));
         Ok(member)
     }
 
     /// The members with this client id. There is usually one.
     fn find(&self, client_id: &str) -> Vec<Arc<Member>> {
-        let mut members: Vec<_> = self.joined.lock().iter().flatten().filter_map(Weak::upgrade).collect();
-        members.retain(|member| {
-            member.caller.metadata.client_id == client_id && member.connection().connection().is_open()
-        });
-        members
+        let members = self.joined.lock().as_ref().and_then(|by_id| by_id.get(client_id).cloned());
+        let members = members.iter().flatten().filter_map(Weak::upgrade);
+        members.filter(|member| member.connection().connection().is_open()).collect()
     }
 
     /// Makes a producer eligible for the check-backs of `topic`, to which it has sent a half message.
@@ -227,7 +243,7 @@ impl Members {
     /// Ends all registrations. Displaced consumers remain members for a grace period.
     pub fn close(&self, is_displaced: bool) {
         let members = self.joined.lock().take().unwrap_or_default();
-        for member in members.iter().filter_map(Weak::upgrade) {
+        for member in members.values().flatten().filter_map(Weak::upgrade) {
             let connection = member.connection().connection();
             if is_displaced { connection.displace() } else { connection.close() }
         }
@@ -250,14 +266,22 @@ impl Member {
     /// Builds the request that registers the client, from `beat` and from what the client has left out of it.
     pub fn heartbeat(&self, mut beat: HeartbeatData) -> Command {
         let unlisted = self.unlisted.lock().clone();
-        beat.producer_data_set
-            .extend(unlisted.transaction_topics.into_iter().map(|group_name| ProducerData { group_name }));
-        if let Some(consumer) =
-            beat.consumer_data_set.first_mut().filter(|consumer| consumer.subscription_data_set.is_empty())
-        {
-            consumer.subscription_data_set.extend(unlisted.subscriptions.into_values());
+        let groups = unlisted.transaction_topics.into_iter().flat_map(|topic| [senders_group(&topic), topic]);
+        beat.producer_data_set.extend(groups.map(|group_name| ProducerData { group_name }));
+        if let Some(consumer) = beat.consumer_data_set.first_mut() {
+            let listed = &mut consumer.subscription_data_set;
+            let listed_version = listed.first().map_or(0, |subscription| subscription.sub_version);
+            for received in
+                unlisted.subscriptions.into_values().filter(|received| received.sub_version >= listed_version)
+            {
+                match listed.iter_mut().find(|listed| listed.topic == received.topic) {
+                    Some(listed) if listed.sub_string == received.sub_string => {}
+                    Some(listed) => *listed = received,
+                    None => listed.push(received),
+                }
+            }
             // An empty list would remove the subscriptions of the whole group.
-            beat.without_sub = consumer.subscription_data_set.is_empty();
+            beat.without_sub = listed.is_empty();
         }
         heartbeat_command(&beat)
     }

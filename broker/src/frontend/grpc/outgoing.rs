@@ -2,11 +2,12 @@
 //! limits and the codes of RocketMQ's proxy. No I/O.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use bytes::Bytes;
 use grpc::messages::{Code, Encoding, Message, MessageType, Status, SystemProperties, Timestamp};
 use protocol::compression::{self, CompressionError};
-use protocol::message::{PROPERTIES_BYTES_MAX, properties};
+use protocol::message::properties;
 
 use super::reserved::is_reserved;
 use crate::access::authorize::printable;
@@ -14,13 +15,16 @@ use crate::access::authorize::printable;
 const USER_PROPERTIES_MAX: usize = 128;
 /// Limit on the user properties, the tag and the keys together.
 const USER_BYTES_MAX: usize = 16 << 10;
+/// Limit on all properties. It leaves room for those that retries and dead letters add.
+const PROPERTIES_BYTES_MAX: usize = 30 << 10;
 const MESSAGE_GROUP_BYTES_MAX: usize = 63;
 const RECOVERY_S_MAX: i64 = 3_600;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
-/// What the conversion needs to know about the node.
+/// What the conversion needs to know besides the message.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub struct Context {
+    pub client: SocketAddr,
     pub body_bytes_max: usize,
     pub delay_ms_max: i64,
     pub now_ms: i64,
@@ -51,19 +55,22 @@ pub fn is_compressed(message: &Message) -> bool {
 
 /// # Errors
 /// Returns the first check that fails.
-pub fn convert(message: Message, limits: Limits) -> Result<Outgoing, Status> {
-    let body = body(&message, limits.body_bytes_max)?;
-    let system = message.system_properties.unwrap_or_default();
+pub fn convert(message: Message, context: Context) -> Result<Outgoing, Status> {
+    let body = body(&message, context.body_bytes_max)?;
+    let mut system = message.system_properties.unwrap_or_default();
+    if system.born_host.is_empty() {
+        system.born_host = context.client.to_string();
+    }
     let mut text = user_properties(&message.user_properties, &system)?;
     add_identity(&mut text, &system)?;
-    add_delivery_options(&mut text, &system, limits)?;
+    add_delivery_options(&mut text, &system, context)?;
     if text.len() > PROPERTIES_BYTES_MAX {
         let text =
             format!("properties of {} bytes exceed the limit of {PROPERTIES_BYTES_MAX} bytes", text.len());
         return Err(Status::new(Code::MessagePropertiesTooLarge, text));
     }
     let kind = kind_of(&text);
-    let born_ms = system.born_timestamp.map_or(limits.now_ms, Timestamp::as_ms);
+    let born_ms = system.born_timestamp.map_or(context.now_ms, Timestamp::as_ms);
     Ok(Outgoing { id: system.message_id, kind, properties: text, body, born_ms })
 }
 
@@ -162,7 +169,11 @@ fn add_identity(text: &mut String, system: &SystemProperties) -> Result<(), Stat
 }
 
 /// Adds the properties that make a message transactional, delayed, FIFO or prioritized.
-fn add_delivery_options(text: &mut String, system: &SystemProperties, limits: Limits) -> Result<(), Status> {
+fn add_delivery_options(
+    text: &mut String,
+    system: &SystemProperties,
+    context: Context,
+) -> Result<(), Status> {
     if system.lite_topic.as_ref().is_some_and(|name| !name.is_empty()) {
         return Err(Status::new(Code::Unsupported, "lite topics are not supported"));
     }
@@ -177,7 +188,7 @@ fn add_delivery_options(text: &mut String, system: &SystemProperties, limits: Li
         }
     }
     if let Some(due) = system.delivery_timestamp {
-        let (delay_ms, limit) = (due.as_ms().saturating_sub(limits.now_ms), limits.delay_ms_max);
+        let (delay_ms, limit) = (due.as_ms().saturating_sub(context.now_ms), context.delay_ms_max);
         if delay_ms > limit {
             let text = format!("delay of {delay_ms} ms exceeds the limit of {limit} ms (timerMaxDelaySec)");
             return Err(Status::new(Code::IllegalDeliveryTime, text));

@@ -14,7 +14,7 @@ use protocol::{Command, Language, RequestCode, perm};
 
 use super::caller::Caller;
 use super::members::Members;
-use super::outgoing::{self, Limits, Outgoing};
+use super::outgoing::{self, Context, Outgoing};
 use super::transaction::TransactionId;
 use super::{names, status, topic_type};
 use crate::node::Node;
@@ -39,7 +39,7 @@ pub async fn send(
     if !caller.node.group.is_caught_up() || request.messages.iter().any(outgoing::is_compressed) {
         authorize().await?;
     }
-    let messages = convert_all(&caller.node, request.messages).map_err(|status| known_to(caller, status))?;
+    let messages = convert_all(caller, request.messages).map_err(|status| known_to(caller, status))?;
     let Some(first) = messages.first() else { return Err(no_messages()) };
     let queue_id = match select_queue(&caller.node, &topic, first) {
         Ok(queue_id) => queue_id,
@@ -76,19 +76,25 @@ fn common_topic(messages: &[Message]) -> Result<String, Status> {
 }
 
 /// The bodies of a batch share `maxMessageSize`.
-fn convert_all(node: &Node, messages: Vec<Message>) -> Result<Vec<Outgoing>, Status> {
-    let limits = {
+fn convert_all(caller: &Caller, messages: Vec<Message>) -> Result<Vec<Outgoing>, Status> {
+    let (node, client) = (&caller.node, caller.connection.connection().peer());
+    let context = {
         let config = &node.live().messages;
         let delay_ms_max = config.timer_delay_s_max.saturating_mul(1_000).try_into().unwrap_or(i64::MAX);
-        Limits { body_bytes_max: config.body_bytes_max as usize, delay_ms_max, now_ms: node.now_ms() as i64 }
+        Context {
+            client,
+            body_bytes_max: config.body_bytes_max as usize,
+            delay_ms_max,
+            now_ms: node.now_ms() as i64,
+        }
     };
     let (mut converted, mut bytes) = (Vec::<Outgoing>::with_capacity(messages.len()), 0);
     for message in messages {
-        let message = outgoing::convert(message, limits)?;
+        let message = outgoing::convert(message, context)?;
         bytes += message.body.len();
-        if bytes > limits.body_bytes_max {
+        if bytes > context.body_bytes_max {
             let text =
-                format!("the bodies of a batch cannot exceed {} bytes in total", limits.body_bytes_max);
+                format!("the bodies of a batch cannot exceed {} bytes in total", context.body_bytes_max);
             return Err(Status::new(Code::MessageBodyTooLarge, text));
         }
         if converted.first().is_some_and(|first| !can_share_batch(first, &message)) {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use grpc::messages::{
     Code, Command as Pushed, Duration, Encoding, EndTransactionRequest, EndTransactionResponse, Message,
-    MessageType, RecallMessageRequest, RecallMessageResponse, SendResultEntry, Status, SystemProperties,
-    Timestamp, TransactionResolution,
+    MessageType, RecallMessageRequest, RecallMessageResponse, RecoverOrphanedTransactionCommand,
+    SendResultEntry, Status, SystemProperties, Timestamp, TransactionResolution,
 };
 use harness::{ClusterOptions, WAIT_TIMEOUT, eventually};
 use platform::{Clock, OsClock};
@@ -13,7 +13,9 @@ use protocol::command::pull::PullRequest;
 use protocol::message::{self, properties};
 use protocol::{Command, RequestCode, compression};
 
-use super::support::{GrpcClient, assert_code, message, message_with, producer_settings, resource, system};
+use super::support::{
+    GrpcClient, Telemetry, assert_code, message, message_with, producer_settings, resource, system,
+};
 use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 /// `zipped body`, compressed with gzip.
@@ -255,13 +257,22 @@ async fn check_topic_restrictions(group: &TestGroup, client: &GrpcClient) {
     send_one(client, fifo("typed", "fifo", "group")).await;
 }
 
+async fn next_check_back(stream: &mut Telemetry) -> RecoverOrphanedTransactionCommand {
+    loop {
+        if let Some(Pushed::RecoverOrphanedTransaction(check)) = stream.next().await.unwrap().unwrap().command
+        {
+            return check;
+        }
+    }
+}
+
 #[tokio::test]
 async fn transactions_end_at_any_node_after_the_leader_has_died() {
     use TransactionResolution::{Commit, Rollback, Unspecified};
     let options = ClusterOptions::new("grpc-transactions")
         .with("transactionTimeOut", 500)
-        .with("transactionCheckInterval", 500)
-        .with("transactionCheckMax", 1_000);
+        .with("transactionCheckInterval", 200)
+        .with("transactionCheckMax", 20);
     let group = TestGroup::start_with(options).await;
     let leader = group.wait_for_convergence().await;
     let [one, other] = group.followers(leader);
@@ -285,14 +296,25 @@ async fn transactions_end_at_any_node_after_the_leader_has_died() {
         assert_code(end(&second, "payments", id, Commit).await.as_ref(), Code::InvalidTransactionId);
     }
 
-    // This producer's settings do not list the topic.
+    // A producer without a checker ignores check-backs, which must not use up the transaction's attempts.
+    let orphan = send_one(&second, half("payments", "checked")).await;
+    let plain = GrpcClient::connect(&group.cluster, other, "plain").await;
+    let mut ignored = plain.telemetry(producer_settings("payments")).await;
+    for _ in 0..25 {
+        next_check_back(&mut ignored).await;
+    }
+
+    // This producer's settings do not list the topic. Having sent a half message, it gets all check-backs.
     let third = GrpcClient::connect(&group.cluster, other, "third").await;
     let mut stream = third.telemetry(producer_settings(TOPIC)).await;
     assert!(matches!(stream.next().await.unwrap().unwrap().command, Some(Pushed::Settings(_))));
-    let orphan = send_one(&third, half("payments", "checked")).await;
-    let Some(Pushed::RecoverOrphanedTransaction(check)) = stream.next().await.unwrap().unwrap().command
-    else {
-        panic!("expected a check-back");
+    let other_id = send_one(&third, half("payments", "rolled back")).await.transaction_id;
+    assert_code(end(&third, "payments", &other_id, Rollback).await.as_ref(), Code::Ok);
+    let check = loop {
+        let check = next_check_back(&mut stream).await;
+        if check.transaction_id != other_id {
+            break check;
+        }
     };
     let checked = check.message.unwrap();
     assert_eq!((&checked.topic, &checked.body[..]), (&resource("payments"), &b"checked"[..]));
