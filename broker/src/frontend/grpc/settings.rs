@@ -13,6 +13,8 @@ use super::{backoff, names};
 use crate::filter;
 use crate::state::GroupConfig;
 
+/// Limit on the topics that a producer lists.
+const TOPICS_MAX: usize = 2_048;
 /// The values of RocketMQ's proxy.
 const SEND_ATTEMPTS: i32 = 3;
 const RECEIVE_BATCH_SIZE: i32 = 32;
@@ -27,6 +29,11 @@ pub fn to_heartbeat(client_id: &str, settings: &Settings) -> Result<HeartbeatDat
     let mut beat = HeartbeatData { client_id: client_id.to_owned(), ..HeartbeatData::default() };
     match &settings.pub_sub {
         Some(PubSub::Publishing(publishing)) => {
+            if publishing.topics.len() > TOPICS_MAX {
+                let text =
+                    format!("{} topics exceed the limit of {TOPICS_MAX} topics", publishing.topics.len());
+                return Err(Status::new(Code::BadRequest, text));
+            }
             for topic in &publishing.topics {
                 beat.producer_data_set
                     .push(ProducerData { group_name: names::topic(Some(topic))?.to_owned() });

@@ -16,6 +16,7 @@ use super::caller::Caller;
 use super::commands::{self, ConsumerFacts};
 use super::members::Member;
 use super::settings;
+use crate::clients::heartbeat::on_disconnect;
 
 /// How often the registration is renewed, and changes to the group's settings are sent to the client. The server
 /// detects a dead client with pings.
@@ -36,6 +37,7 @@ pub fn serve(member: Arc<Member>, incoming: BoxStream<'static, TelemetryCommand>
         client: None,
         refresh_at: Instant::now() + REFRESH_INTERVAL,
         connected_ms,
+        is_accepted: false,
         is_over: false,
     };
     stream::unfold(session, |mut session| async { session.next().await.map(|item| (item, session)) }).boxed()
@@ -52,6 +54,8 @@ struct Session {
     client: Option<Box<Client>>,
     refresh_at: Instant,
     connected_ms: u64,
+    /// Whether the client has ever been registered.
+    is_accepted: bool,
     is_over: bool,
 }
 
@@ -127,9 +131,10 @@ impl Session {
     /// Registers the client, and returns its settings unless it already has them.
     async fn refresh(&mut self) -> Option<Item> {
         self.refresh_at = Instant::now() + REFRESH_INTERVAL;
-        let client = self.client.as_mut()?;
-        match Box::pin(register(&self.member, client)).await {
+        match Box::pin(register(&self.member, self.client.as_deref())).await {
             Ok(()) => {
+                let client = self.client.as_mut()?;
+                self.is_accepted = true;
                 let response = settings::complete(&self.member.caller, client.settings.clone());
                 let is_new = client.response.replace(response.clone()).as_ref() != Some(&response);
                 is_new.then(|| Ok(command(Command::Settings(response))))
@@ -137,6 +142,15 @@ impl Session {
             // Not every SDK reopens a stream that has failed.
             Err(status) if matches!(status.code(), Code::TooManyRequests | Code::InternalServerError) => {
                 self.refresh_at = Instant::now() + RETRY_INTERVAL;
+                None
+            }
+            // The user may regain its rights. Java and Node open a new stream, with their current credentials.
+            Err(status)
+                if status.code() == Code::Unauthorized
+                    && self.is_accepted
+                    && !reopens_stream(&self.member.caller) =>
+            {
+                on_disconnect(&self.member.caller.node, self.member.connection().connection());
                 None
             }
             Err(status) => Some(self.fail(status)),
@@ -164,7 +178,15 @@ impl Session {
 }
 
 /// A remoting producer's heartbeat needs no permission, since it names no topic. Here the groups are topics.
-async fn register(member: &Member, client: &Client) -> Result<(), Status> {
+/// A stream without settings is only authenticated.
+async fn register(member: &Member, client: Option<&Client>) -> Result<(), Status> {
+    let Some(client) = client else {
+        return member
+            .caller
+            .request(protocol::Command::request(RequestCode::UNREGISTER_CLIENT))
+            .await
+            .map(drop);
+    };
     if client.response.is_none() {
         for producer in &client.heartbeat.producer_data_set {
             member.caller.authorize(RequestCode::CHECK_PRODUCE_ACCESS, &producer.group_name, None).await?;
@@ -175,6 +197,10 @@ async fn register(member: &Member, client: &Client) -> Result<(), Status> {
 
 fn command(command: Command) -> TelemetryCommand {
     TelemetryCommand { status: Some(Status::ok()), command: Some(command) }
+}
+
+fn reopens_stream(caller: &Caller) -> bool {
+    matches!(caller.metadata.language, Language::Java | Language::NodeJs)
 }
 
 fn understands_reconnect(caller: &Caller) -> bool {

@@ -89,6 +89,15 @@ async fn check_registration(group: &TestGroup, one: &GrpcClient, follower: usize
         register(&two, consumer_settings(ClientType::PushConsumer, TOPIC, "billing")).await;
     let members = wait_for_members(group, other, "billing", &["one", "two"]).await;
     assert_eq!(members["subscriptionTable"][TOPIC]["subString"], "*");
+    // A receive shows a new filter before the next settings do.
+    let mut request = receive_request(TOPIC, "billing");
+    request.long_polling_timeout = Some(grpc::messages::Duration::from_ms(100));
+    "refund".clone_into(&mut request.filter_expression.as_mut().unwrap().expression);
+    two.receive(&request).await;
+    eventually("the new filter", WAIT_TIMEOUT, async || {
+        (wait_for_members(group, other, "billing", &["one", "two"]).await["subscriptionTable"][TOPIC]["subString"] == "refund").then_some(())
+    })
+    .await;
     let metrics =
         web::client::get(&TokioNet, &group.cluster.http_addr(follower), "/metrics", REQUEST_TIMEOUT)
             .await
@@ -215,6 +224,13 @@ async fn check_permissions(group: &TestGroup, anonymous: &GrpcClient, leader: us
         assert_code(stream.next().await.unwrap().unwrap().status.as_ref(), Code::Unauthorized);
         assert_eq!(stream.next().await.unwrap(), None);
     }
+    // Go would not reopen a stream that ended because of a denial.
+    let (mut stream, _) = register(&app.clone().with_language("GO"), producer_settings(TOPIC)).await;
+    for topic in ["other", TOPIC] {
+        let command = Some(Pushed::Settings(producer_settings(topic)));
+        stream.sender.send(&TelemetryCommand { status: None, command }).await.unwrap();
+    }
+    assert_code(stream.next().await.unwrap().unwrap().status.as_ref(), Code::Ok);
     let mut stream = app.telemetry(consumer_settings(ClientType::SimpleConsumer, TOPIC, "billing")).await;
     assert_code(stream.next().await.unwrap().unwrap().status.as_ref(), Code::Unauthorized);
     assert_code(heartbeat(&app, "billing").await.as_ref(), Code::Unauthorized);
