@@ -75,8 +75,12 @@ pub async fn require_permission(
         let user = enabled_user(&node, &proof.access_key)?;
         if proof.is_of(method, &path, &user.password.0) { Ok(user) } else { Err(AccessDenied::BadSignature) }
     });
-    let caller =
-        Caller { user: proof.as_ref().map_or("", |proof| &proof.access_key), from, connection: None, client_id: None };
+    let caller = Caller {
+        user: proof.as_ref().map_or("", |proof| &proof.access_key),
+        from,
+        connection: None,
+        client_id: None,
+    };
     match authorize_change(&node, mode_of(&node, from), &caller, user, &path) {
         Ok(()) => next.run(request).await,
         Err(error @ ChangeError::Behind(_)) => {

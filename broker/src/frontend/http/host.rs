@@ -103,8 +103,12 @@ impl Host for NodeHost {
 
     fn authorize_change(&self, user: Option<&str>, path: &str, from: SocketAddr) -> Result<(), Denied> {
         let mode = if user.is_some() { AccessMode::Enforce } else { access::mode_of(&self.node, from) };
-        let caller =
-            Caller { user: user.unwrap_or_default(), from: report::via_console(from), connection: None, client_id: None };
+        let caller = Caller {
+            user: user.unwrap_or_default(),
+            from: report::via_console(from),
+            connection: None,
+            client_id: None,
+        };
         access::authorize_change(&self.node, mode, &caller, enabled_user(&self.node, caller.user), path)
             .map_err(|error| Denied(error.to_string()))
     }

@@ -43,8 +43,8 @@ impl Client {
                 .filter(is_reachable)
         };
         let language = metadata.language;
-        let omits_scheme =
-            language == Language::NodeJs && metadata.sdk_version().is_some_and(|version| version <= [1, 0, 8]);
+        let omits_scheme = language == Language::NodeJs
+            && metadata.sdk_version().is_some_and(|version| version <= [1, 0, 8]);
         Ok(Self { language, omits_scheme, configured: addresses.iter().filter_map(parse).collect() })
     }
 
