@@ -483,13 +483,14 @@ mod tests {
             r#""quorumAckAgeMs":5,"voters":["n0","n1"],"#,
             r#""members":[{"id":"n1","up":false,"leads":false,"lastContactMs":6,"error":"e","downSinceMs":7}],"#,
             r#""alarms":["a"],"disk":{"totalBytes":9,"availableBytes":8,"usedPercent":12},"#,
-            r#""peers":[{"id":"n1","addr":"h:1","remoting":"h:2","http":"h:3","matchedIndex":4,"lagEntries":5,"#,
-            r#""lastContactMs":6,"error":"e"}],"topics":1,"groups":2,"halfMessages":4,"oldestHalfMessageMs":5,"#,
+            r#""peers":[{"id":"n1","addr":"h:1","remoting":"h:2","http":"h:3","grpc":"h:4","matchedIndex":4,"#,
+            r#""lagEntries":5,"lastContactMs":6,"error":"e"}],"topics":1,"groups":2,"halfMessages":4,"oldestHalfMessageMs":5,"#,
             r#""pendingTimers":6,"leases":7,"retentionHours":72,"diskFull":true,"#,
             r#""ownDiskFull":false,"brokerPermission":6,"#,
             r#""unwritten":{"bytes":3,"error":"e"},"#,
             r#""damaged":[{"from":1,"to":2,"firstIndex":3,"nextIndex":4,"reason":"r","everywhere":true}],"#,
-            r#""repaired":5,"heldPulls":6,"coldReads":7,"connections":8,"startedMs":9,"remoting":"h:2"}"#,
+            r#""repaired":5,"heldPulls":6,"coldReads":7,"connections":8,"startedMs":9,"remoting":"h:2","#,
+            r#""grpc":"h:4"}"#,
         );
         let status: Status = serde_json::from_str(text).unwrap();
         assert_eq!(serde_json::to_string(&status).unwrap(), text);
