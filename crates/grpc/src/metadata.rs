@@ -67,7 +67,7 @@ fn parse_timeout(text: &str) -> Option<Duration> {
 }
 
 /// An `MQv2-HMAC-SHA1` signature. It covers only the text of `x-mq-date-time`, which most SDKs write in local
-/// time, so it cannot expire: whoever captures one can use it for any call. Use TLS to prevent that.
+/// time, so it cannot expire: a captured one is valid for any call. Use TLS to prevent that.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Signature {
     user: String,

@@ -1,7 +1,7 @@
 //! Handshakes with clients whose server name (SNI) is not a host name.
 //!
 //! RocketMQ's Go SDK sends its whole list of endpoints as the name. The server has no use for the name, but
-//! rustls 0.23 cannot be told to ignore an invalid one. So the extension is given a private type before rustls
+//! rustls 0.23 has no option to ignore an invalid one. So the extension is given a private type before rustls
 //! parses the `ClientHello`, and gets its own type back on the way into the transcript hash. Both sides then hash
 //! the bytes that were on the wire, and the handshake is authenticated as usual.
 

@@ -61,7 +61,7 @@ impl Caller {
         Self { connection: Arc::clone(connection), ..self.clone() }
     }
 
-    /// Whether this node has told the client to reconnect. Calls that wait should end.
+    /// Whether this node has sent GOAWAY to the client. Calls that wait should end.
     pub fn is_leaving(&self) -> bool {
         *self.leaving.borrow()
     }

@@ -49,7 +49,7 @@ use acceptor::Acceptor;
 use pipeline::Pipeline;
 
 /// Serves gRPC on `listener`, within the limits that `config` shares with the client port. Once `stopping` is true,
-/// clients are told to reconnect.
+/// it sends GOAWAY to its clients.
 pub fn start(
     node: &Arc<Node>,
     table: HandlerTable,

@@ -191,7 +191,7 @@ impl Calls {
         let outgoing = Arc::clone(&self.messaging).telemetry(metadata, incoming);
         let outgoing = outgoing
             .map(|command| command.map(item).map_err(|error| tonic::Status::invalid_argument(error.0)));
-        // The service sees only that the commands have ended. The client is told why.
+        // The service sees only that the commands have ended. The client gets the reason.
         let refusal = stream::poll_fn(move |_| reported.try_recv().ok().map(Err).into());
         Ok(self.paced(outgoing.chain(refusal).boxed(), slot))
     }

@@ -59,7 +59,7 @@ impl Frame {
     }
 }
 
-/// A connection that sends only what it is told to.
+/// A connection that sends only the bytes that the test writes.
 pub struct Wire(pub Connection);
 
 impl Wire {
