@@ -42,7 +42,7 @@ impl ScriptedRun {
         let clients = Clients {
             recorder: Recorder::create(&cluster.dir().join("history.jsonl"))?,
             client,
-            nodes: nodes(cluster.broker_addrs(), |index, _| node_name(index)),
+            nodes: members(cluster),
             proxy: None,
             only_leader_reads: false,
             retention: false,
@@ -114,7 +114,8 @@ impl ScriptedRun {
         // sentinels.
         let has_sends = !history(&self.clients)?.sends.is_empty();
         if has_sends {
-            drain(&self.clients, &send_sentinels(&self.clients, WAIT_TIMEOUT).await, 3 * WAIT_TIMEOUT).await;
+            let clients = Clients { nodes: members(cluster), ..self.clients.clone() };
+            drain(&clients, &send_sentinels(&clients, WAIT_TIMEOUT).await, 3 * WAIT_TIMEOUT).await;
         }
 
         let mut digests = digests_of(cluster).await?;
@@ -144,6 +145,11 @@ impl ScriptedRun {
         ensure!(verdicts.is_empty(), "{verdicts:#?}\nhistory and logs: {}", cluster.dir().display());
         Ok(())
     }
+}
+
+fn members(cluster: &Cluster) -> Arc<Nodes> {
+    let members = cluster.members();
+    nodes(cluster.broker_addrs(), |index, _| node_name(members[index]))
 }
 
 fn nodes(addrs: Vec<String>, name: impl Fn(usize, &str) -> String) -> Arc<Nodes> {

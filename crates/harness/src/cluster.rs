@@ -18,11 +18,13 @@ mod client_proxy;
 mod config;
 mod faults;
 mod http;
+mod members;
 mod network;
 
 pub use client_proxy::{ClientProxy, ClientProxyOptions};
 pub use config::{CLUSTER_NAME, ClusterOptions, GROUP_NAME, PeerNetwork};
 pub use http::{events, transfer_leadership};
+pub use members::MovedDisk;
 
 use crate::files;
 use crate::hang::Hang;
@@ -34,8 +36,8 @@ use crate::slow_reads::SlowReads;
 use crate::view::{ClusterView, NodeView, ProcessState, StatusError, node_name};
 use crate::wait::{self, WaitError};
 use config::{
-    NAMESRV_HTTP_PORT, NAMESRV_PORT, NODES_MAX, Port, host, link_port, namesrv_properties, node_port,
-    node_properties, own_host, store_dir,
+    NAMESRV_HTTP_PORT, NAMESRV_PORT, NODE_IDS, NODES_MAX, NodeConfig, Port, SparePorts, host, link_port,
+    namesrv_properties, node_port, node_properties, own_host, store_dir,
 };
 
 /// The default timeout of a wait, far above what a healthy group needs.
@@ -58,6 +60,10 @@ struct Member {
 struct MemberState {
     status: ProcessState,
     starts: u32,
+    /// The first of a node's ports, or `None` if no node has this index.
+    first_port: Option<u16>,
+    /// See [`Cluster::members`].
+    is_member: bool,
     level_max: Option<u16>,
     /// Overrides the cluster's binary.
     binary: Option<PathBuf>,
@@ -70,6 +76,8 @@ impl Member {
         let state = MemberState {
             status: ProcessState::Down,
             starts: 0,
+            first_port: None,
+            is_member: false,
             level_max: None,
             binary: None,
             pid: None,
@@ -120,15 +128,17 @@ impl Member {
 pub struct Cluster {
     dir: PathBuf,
     binary: PathBuf,
+    options: ClusterOptions,
     ports: PortBlock,
+    spare_ports: SyncMutex<SparePorts>,
     namesrv: Member,
+    /// One for each possible id, whether or not it is in use.
     nodes: Vec<Member>,
     links: Option<Links>,
     hosts: Option<Hosts>,
     rig: Rig,
     slow: SyncMutex<BTreeMap<usize, SlowReads>>,
     hangs: SyncMutex<BTreeMap<usize, Hang>>,
-    has_log_pipes: bool,
     finished: bool,
 }
 
@@ -140,7 +150,7 @@ impl Cluster {
     pub async fn start(options: ClusterOptions) -> Result<Self> {
         let cluster = Self::prepare(options).await?;
         cluster.start_namesrv().await?;
-        for id in 0..cluster.nodes.len() {
+        for id in cluster.members() {
             cluster.start_node(id).await?;
         }
         cluster.try_wait_for("a first leader that all follow", WAIT_TIMEOUT, ClusterView::converged).await?;
@@ -180,23 +190,24 @@ impl Cluster {
         };
         let namesrv = Member::new("namesrv".to_owned(), "namesrv", dir.join("namesrv.conf"));
         files::write(&namesrv.config, &namesrv_properties(&dir, &ports, hosts.as_ref()))?;
-        let mut nodes = Vec::new();
-        for id in 0..options.nodes {
-            let name = node_name(id);
-            let config = dir.join(format!("broker-{name}.conf"));
-            files::write(&config, &node_properties(&options, &dir, &ports, hosts.as_ref(), id))?;
-            nodes.push(Member::new(name, "broker", config));
-            nodes[id].state().level_max =
-                options.old_nodes.iter().find(|(old, _)| *old == id).map(|(_, level)| *level);
+        let node = |id| Member::new(node_name(id), "broker", dir.join(format!("broker-n{id}.conf")));
+        let nodes: Vec<_> = (0..NODE_IDS).map(node).collect();
+        for (id, node) in nodes.iter().enumerate().take(options.nodes) {
+            let config = NodeConfig::founder(&options, &dir, &ports, hosts.as_ref(), id);
+            files::write(&node.config, &node_properties(&options, &ports, hosts.as_ref(), &config))?;
+            let mut state = node.state();
+            (state.first_port, state.is_member) = (Some(config.first_port), true);
+            state.level_max = options.old_nodes.iter().find(|(old, _)| *old == id).map(|(_, level)| *level);
         }
         let stores: Vec<_> = (0..options.nodes).map(|id| store_dir(&dir, id)).collect();
         let rig = Rig::new(&dir, &stores, options.disk, options.has_clock_shim).await;
-        let has_log_pipes = options.has_log_pipes;
         let (slow, hangs) = (SyncMutex::default(), SyncMutex::default());
         Ok(Self {
             dir,
             binary,
+            options,
             ports,
+            spare_ports: SyncMutex::default(),
             namesrv,
             nodes,
             links,
@@ -204,14 +215,13 @@ impl Cluster {
             rig,
             slow,
             hangs,
-            has_log_pipes,
             finished: false,
         })
     }
 
-    /// The number of nodes.
+    /// The number of nodes that the cluster was started with.
     pub fn size(&self) -> usize {
-        self.nodes.len()
+        self.options.nodes
     }
 
     /// The directory with the configuration files, logs and stores.
@@ -234,29 +244,34 @@ impl Cluster {
         format!("{}:{}", own_host(self.hosts.as_ref()), self.ports.port(NAMESRV_HTTP_PORT))
     }
 
+    fn node_addr(&self, id: usize, port: Port) -> String {
+        let first_port = self.nodes[id].state().first_port.expect("the node exists");
+        format!("{}:{}", host(self.hosts.as_ref(), id), first_port + port as u16)
+    }
+
     /// `host:port` where the node serves clients.
     pub fn broker_addr(&self, id: usize) -> String {
-        format!("{}:{}", host(self.hosts.as_ref(), id), self.ports.port(node_port(id, Port::Remoting)))
+        self.node_addr(id, Port::Remoting)
     }
 
     /// `host:port` where the node serves the group's second name.
     pub fn second_addr(&self, id: usize) -> String {
-        format!("{}:{}", host(self.hosts.as_ref(), id), self.ports.port(node_port(id, Port::Remoting) + 1))
+        self.node_addr(id, Port::Second)
     }
 
-    /// The client addresses of all nodes.
+    /// The client addresses of all members.
     pub fn broker_addrs(&self) -> Vec<String> {
-        (0..self.nodes.len()).map(|id| self.broker_addr(id)).collect()
+        self.members().into_iter().map(|id| self.broker_addr(id)).collect()
     }
 
     /// `host:port` of the node's HTTP views.
     pub fn http_addr(&self, id: usize) -> String {
-        format!("{}:{}", host(self.hosts.as_ref(), id), self.ports.port(node_port(id, Port::Http)))
+        self.node_addr(id, Port::Http)
     }
 
     /// `host:port` where the node serves gRPC.
     pub fn grpc_addr(&self, id: usize) -> String {
-        format!("{}:{}", host(self.hosts.as_ref(), id), self.ports.port(node_port(id, Port::Grpc)))
+        self.node_addr(id, Port::Grpc)
     }
 
     /// The links between the nodes.
@@ -290,7 +305,7 @@ impl Cluster {
     pub async fn start_node(&self, id: usize) -> Result<()> {
         let env = self.rig.env(id);
         let namespace = self.hosts.as_ref().map(|hosts| hosts.namespace(id));
-        let environment = Environment { env, namespace, has_log_pipe: self.has_log_pipes };
+        let environment = Environment { env, namespace, has_log_pipe: self.options.has_log_pipes };
         self.nodes[id].spawn(&self.dir, &self.binary, environment).await
     }
 
@@ -398,7 +413,7 @@ impl Cluster {
         if let Some(hosts) = &self.hosts {
             hosts.heal().await?;
         }
-        for id in 0..self.nodes.len() {
+        for id in self.members() {
             match self.nodes[id].poll_state() {
                 ProcessState::Paused => self.resume(id).await?,
                 ProcessState::Down | ProcessState::Crashed => self.start_node(id).await?,
@@ -413,14 +428,14 @@ impl Cluster {
 
     /// The nodes that exited on their own and have not been restarted, with their exit status.
     pub fn crashed_nodes(&self) -> Vec<(usize, String)> {
-        let crashed =
-            self.nodes.iter().enumerate().filter(|(_, member)| member.poll_state() == ProcessState::Crashed);
+        let members = self.members().into_iter().map(|id| (id, &self.nodes[id]));
+        let crashed = members.filter(|(_, member)| member.poll_state() == ProcessState::Crashed);
         crashed.map(|(id, member)| (id, member.state().exit_status.clone().unwrap_or_default())).collect()
     }
 
-    /// The current status of every node.
+    /// The current status of every member.
     pub async fn view(&self) -> ClusterView {
-        let nodes = self.nodes.iter().enumerate();
+        let nodes = self.members().into_iter().map(|id| (id, &self.nodes[id]));
         let mut view = ClusterView::fetch(
             &platform::TokioNet,
             nodes.map(|(id, member)| (id, member.poll_state(), self.http_addr(id))),

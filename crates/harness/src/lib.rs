@@ -25,8 +25,8 @@ mod view;
 mod wait;
 
 pub use cluster::{
-    CLUSTER_NAME, ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, GROUP_NAME, PeerNetwork,
-    WAIT_TIMEOUT, events, transfer_leadership,
+    CLUSTER_NAME, ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, GROUP_NAME, MovedDisk,
+    PeerNetwork, WAIT_TIMEOUT, events, transfer_leadership,
 };
 pub use doctor::Capability;
 pub use links::Links;

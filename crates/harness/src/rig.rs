@@ -108,8 +108,7 @@ impl Rig {
 
     async fn compile_shim(&self, nodes: usize) -> Result<PathBuf> {
         for node in 0..nodes {
-            set_clock(&self.clock_file(node), WALL_SHIFT_AT, 0)?;
-            set_clock(&self.clock_file(node), SUSPENDED_TIME_AT, 0)?;
+            self.reset_clocks(node)?;
         }
         let source = self.dir.join("clock.c");
         files::write(&source, CLOCK_SOURCE)?;
@@ -117,6 +116,16 @@ impl Rig {
         let flags = ["-shared", "-fPIC", "-O1", "-o"].map(OsStr::new);
         run_tool("cc", &[&flags[..], &[shim.as_ref(), source.as_ref()]].concat()).await?;
         Ok(shim)
+    }
+
+    /// Prepares the clocks of a node that is added later. Its store is a plain directory.
+    pub(crate) fn add_node(&self, node: usize) -> Result<()> {
+        if self.shim.is_ok() { self.reset_clocks(node) } else { Ok(()) }
+    }
+
+    fn reset_clocks(&self, node: usize) -> Result<()> {
+        set_clock(&self.clock_file(node), WALL_SHIFT_AT, 0)?;
+        set_clock(&self.clock_file(node), SUSPENDED_TIME_AT, 0)
     }
 
     fn clock_file(&self, node: usize) -> PathBuf {

@@ -61,7 +61,7 @@ pub struct NodeView {
 /// The status of all nodes at about the same time.
 #[derive(Clone, Debug)]
 pub struct ClusterView {
-    /// The nodes, by index.
+    /// The members, in order of their index.
     pub nodes: Vec<NodeView>,
 }
 
@@ -110,7 +110,7 @@ impl ClusterView {
 
     /// A node's status, if it responded.
     pub fn status(&self, id: usize) -> Option<&Status> {
-        self.nodes.get(id)?.status.as_ref().ok()
+        self.nodes.iter().find(|node| node.id == id)?.status.as_ref().ok()
     }
 
     /// The status of each node that responded.

@@ -60,7 +60,7 @@ pub(crate) async fn digests_of(cluster: &Cluster) -> Result<Vec<Value>> {
         let from = view.statuses().map(|(_, status)| status.purged_index + 1).max();
         if let (Some(from), Some(upto)) = (from, applied(&view)) {
             let mut digests = Vec::new();
-            for node in 0..cluster.size() {
+            for node in cluster.members() {
                 digests.push(cluster.digest(node, from, upto).await?);
             }
             // Queue and table digests describe the current state, not the state at `upto`, so retry if the

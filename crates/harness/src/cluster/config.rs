@@ -1,6 +1,7 @@
 //! The configuration of a test cluster: its options, its port layout and its property files.
 
 use std::fmt::Write as _;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use platform::{BLOCK_PORTS, PortBlock};
@@ -79,8 +80,11 @@ pub enum PeerNetwork {
 /// The offsets of a node's ports.
 #[derive(Clone, Copy)]
 pub(super) enum Port {
-    /// The VIP channel uses `Remoting - 2`.
+    /// The VIP channel, which is always two below `Remoting`.
+    Vip = 0,
     Remoting = 2,
+    /// The group's second name, which is always one above `Remoting`.
+    Second = 3,
     Http = 4,
     Raft = 5,
     Grpc = 6,
@@ -91,6 +95,9 @@ pub(super) const NAMESRV_PORT: u16 = 1;
 pub(super) const NAMESRV_HTTP_PORT: u16 = 2;
 const FIRST_NODE_PORT: u16 = 8;
 const FIRST_LINK_PORT: u16 = 80;
+/// The number of node ids, including those of nodes that are added later.
+pub(super) const NODE_IDS: usize = 64;
+/// The number of nodes that a cluster can start with.
 pub(super) const NODES_MAX: usize = 6;
 const _: () = assert!(FIRST_NODE_PORT + NODES_MAX as u16 * PORTS_PER_NODE <= FIRST_LINK_PORT);
 const _: () = assert!(FIRST_LINK_PORT as usize + NODES_MAX * NODES_MAX < BLOCK_PORTS as usize);
@@ -133,22 +140,68 @@ pub(super) fn namesrv_properties(dir: &Path, ports: &PortBlock, hosts: Option<&H
     ])
 }
 
-/// A node's configuration file. Its peer list has its own real address, and the relays' addresses for the
-/// other nodes.
+/// Ports for the machines that are added after the start.
+#[derive(Default)]
+pub(super) struct SparePorts {
+    blocks: Vec<PortBlock>,
+    machines: u16,
+}
+
+impl SparePorts {
+    /// Reserves the ports of one machine, and returns the first.
+    pub(super) fn claim(&mut self) -> io::Result<u16> {
+        const MACHINES_PER_BLOCK: u16 = (BLOCK_PORTS - FIRST_NODE_PORT) / PORTS_PER_NODE;
+        let (block, slot) = (self.machines / MACHINES_PER_BLOCK, self.machines % MACHINES_PER_BLOCK);
+        if slot == 0 {
+            self.blocks.push(PortBlock::claim()?);
+        }
+        self.machines += 1;
+        Ok(self.blocks[usize::from(block)].port(node_port(slot.into(), Port::Vip)))
+    }
+}
+
+/// What differs between the files of a cluster's nodes.
+pub(super) struct NodeConfig {
+    pub id: usize,
+    pub first_port: u16,
+    /// The address at which this node reaches each member.
+    pub peers: Vec<(usize, String)>,
+    pub store: PathBuf,
+    /// Whether it has `joinGroup=true`.
+    pub joins: bool,
+}
+
+impl NodeConfig {
+    /// One of the nodes that found the group. Its peer list has its own real address, and the relays'
+    /// addresses for the other nodes.
+    pub(super) fn founder(
+        options: &ClusterOptions,
+        dir: &Path,
+        ports: &PortBlock,
+        hosts: Option<&Hosts>,
+        id: usize,
+    ) -> Self {
+        let nodes = options.nodes;
+        let raft_port = |to: usize| {
+            let direct = to == id || options.network != PeerNetwork::Proxies;
+            ports.port(if direct { node_port(to, Port::Raft) } else { link_port(nodes, id, to) })
+        };
+        let peers = (0..nodes).map(|to| (to, format!("{}:{}", host(hosts, to), raft_port(to)))).collect();
+        let first_port = ports.port(node_port(id, Port::Vip));
+        Self { id, first_port, peers, store: store_dir(dir, id), joins: false }
+    }
+}
+
+/// A node's configuration file.
 pub(super) fn node_properties(
     options: &ClusterOptions,
-    dir: &Path,
     ports: &PortBlock,
     hosts: Option<&Hosts>,
-    id: usize,
+    node: &NodeConfig,
 ) -> String {
-    let nodes = options.nodes;
-    let raft_port = |to: usize| {
-        let direct = to == id || options.network != PeerNetwork::Proxies;
-        ports.port(if direct { node_port(to, Port::Raft) } else { link_port(nodes, id, to) })
-    };
-    let peers: Vec<String> =
-        (0..nodes).map(|to| format!("n{to}-{}:{}", host(hosts, to), raft_port(to))).collect();
+    let id = node.id;
+    let port = |port: Port| (node.first_port + port as u16).to_string();
+    let peers: Vec<String> = node.peers.iter().map(|(to, addr)| format!("n{to}-{addr}")).collect();
     let defaults = [
         ("brokerClusterName", CLUSTER_NAME.to_owned()),
         ("brokerName", GROUP_NAME.to_owned()),
@@ -156,11 +209,11 @@ pub(super) fn node_properties(
         // On a nearly full disk, the nodes would otherwise delete messages that a test still needs.
         ("cleanFileForciblyEnable", "false".to_owned()),
         ("bindAddress", host(hosts, id)),
-        ("listenPort", ports.port(node_port(id, Port::Remoting)).to_string()),
-        ("httpPort", ports.port(node_port(id, Port::Http)).to_string()),
-        ("grpcServerPort", ports.port(node_port(id, Port::Grpc)).to_string()),
+        ("listenPort", port(Port::Remoting)),
+        ("httpPort", port(Port::Http)),
+        ("grpcServerPort", port(Port::Grpc)),
         ("namesrvAddr", format!("{}:{}", own_host(hosts), ports.port(NAMESRV_PORT))),
-        ("storePathRootDir", store_dir(dir, id).display().to_string()),
+        ("storePathRootDir", node.store.display().to_string()),
         ("enableDLegerCommitLog", "true".to_owned()),
         ("dLegerGroup", GROUP_NAME.to_owned()),
         ("dLegerPeers", peers.join(";")),
@@ -168,8 +221,9 @@ pub(super) fn node_properties(
         // Tests write little, and small segments are quick to create and delete.
         ("mappedFileSizeCommitLog", (64 << 20).to_string()),
     ];
-    let defaults = defaults.map(|(name, value)| (name.to_owned(), value));
-    properties_text(&defaults.into_iter().chain(options.properties.iter().cloned()).collect::<Vec<_>>())
+    let join = node.joins.then(|| ("joinGroup", "true".to_owned()));
+    let defaults = defaults.into_iter().chain(join).map(|(name, value)| (name.to_owned(), value));
+    properties_text(&defaults.chain(options.properties.iter().cloned()).collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -180,7 +234,8 @@ mod tests {
     fn each_node_reaches_itself_directly_and_the_others_by_its_own_proxies() {
         let ports = PortBlock::claim().unwrap();
         let options = ClusterOptions::new("x").with("flushDiskType", "ASYNC_FLUSH");
-        let properties = node_properties(&options, Path::new("d"), &ports, None, 1);
+        let node = NodeConfig::founder(&options, Path::new("d"), &ports, None, 1);
+        let properties = node_properties(&options, &ports, None, &node);
         let (n0, n1, n2) = (
             ports.port(link_port(3, 1, 0)),
             ports.port(node_port(1, Port::Raft)),
