@@ -155,7 +155,16 @@ pub async fn watch(
         is_trusted: node.config.network.trusted_proxies.contains(connection.peer().ip()),
         grpc_port: grpc_addr.and_then(|addr| Endpoint::parse(&addr)).map(|addr| addr.port.into()),
         is_ready: Some(node.group.is_caught_up() && !node.group.is_disk_full()),
+        voters: voter_addrs(node).filter(|_| serving_term != 0),
     }))
+}
+
+/// The client addresses of all voters, or `None` if one is unknown.
+fn voter_addrs(node: &Node) -> Option<String> {
+    let view = node.group.views.borrow();
+    let addr =
+        |id| view.members.get(id).map(|member| member.remoting.as_str()).filter(|addr| !addr.is_empty());
+    Some(view.voters.iter().map(addr).collect::<Option<Vec<_>>>()?.join(";"))
 }
 
 /// Turns `connection` into a session.

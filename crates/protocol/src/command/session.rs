@@ -45,6 +45,9 @@ header! {
         pub grpc_port: Option<i32> => "grpcPort",
         /// Whether the node is caught up with its group and has disk space; absent from older builds.
         pub is_ready: Option<bool> => "ready",
+        /// The client addresses of the group's voters, separated by semicolons. Only a leader that knows them
+        /// all reports them.
+        pub voters: Option<String> => "voters",
     }
 
     /// Opens a session.
