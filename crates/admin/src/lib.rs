@@ -14,6 +14,7 @@ mod file;
 #[cfg(test)]
 mod flags;
 mod printf;
+pub mod progress;
 mod report;
 mod terminal;
 mod time;

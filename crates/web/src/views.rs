@@ -7,6 +7,7 @@
 
 mod access;
 mod events;
+mod members;
 mod rates;
 
 use std::fmt;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::client::{self, HttpError, HttpResponse};
 pub use access::{Access, Denial};
 pub use events::{Event, Events, Failover};
+pub use members::{Change, ChangePlan, ChangeRefusal, ChangeStage, GroupMember, Members, PlanStatus};
 pub use rates::{Rates, Sample};
 
 /// A failure to fetch a view.
@@ -202,6 +204,7 @@ impl fmt::Display for Role {
 /// `GET /status`: the state of one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts of a JSON document")]
 pub struct Status {
     /// The broker cluster.
     pub cluster: String,
@@ -253,6 +256,16 @@ pub struct Status {
     pub quorum_ack_age_ms: Option<u64>,
     /// The ids of the voters.
     pub voters: Vec<String>,
+    /// The ids of the members that do not vote yet.
+    pub learners: Vec<String>,
+    /// The ids of former members.
+    pub removed_members: Vec<String>,
+    /// The change of members under way.
+    pub change: Option<Change>,
+    /// Whether this node has `joinGroup` set and is not a member yet.
+    pub joining: bool,
+    /// Why the group refuses this node for good. Such a node serves no clients.
+    pub removed: Option<String>,
     /// The state of each voter, as far as this node knows.
     pub members: Vec<Member>,
     /// The group's second name, if this node holds it.
@@ -449,6 +462,12 @@ impl Status {
     pub fn is_ready_leader(&self) -> bool {
         self.role == Role::Leader && self.ready
     }
+
+    /// Whether the member named `id` is handing over its work in order to leave the group.
+    pub fn is_leaving(&self, id: &str) -> bool {
+        let change = self.change.as_ref().filter(|change| change.stage == ChangeStage::Leaving);
+        change.is_some_and(|change| change.remove.as_deref() == Some(id))
+    }
 }
 
 #[cfg(test)]
@@ -480,7 +499,8 @@ mod tests {
             r#""membership":[{"id":"n0","raft":"h:1","remoting":"h:2","http":"h:3"}],"lastLogIndex":9,"#,
             r#""commitIndex":8,"appliedIndex":7,"purgedIndex":1,"#,
             r#""commitlog":{"min":1,"flushed":2,"committed":3,"appended":4},"flush":"SYNC_FLUSH","#,
-            r#""quorumAckAgeMs":5,"voters":["n0","n1"],"#,
+            r#""quorumAckAgeMs":5,"voters":["n0","n1"],"learners":["n3"],"removedMembers":["n2"],"#,
+            r#""change":null,"joining":false,"removed":"r","#,
             r#""members":[{"id":"n1","up":false,"leads":false,"lastContactMs":6,"error":"e","downSinceMs":7}],"#,
             r#""alarms":["a"],"disk":{"totalBytes":9,"availableBytes":8,"usedPercent":12},"#,
             r#""peers":[{"id":"n1","addr":"h:1","remoting":"h:2","http":"h:3","grpc":"h:4","matchedIndex":4,"#,
