@@ -97,7 +97,7 @@ pub async fn get(
     path: &str,
     timeout: Duration,
 ) -> Result<HttpResponse, HttpError> {
-    request(net, Method::GET, addr, path, None, timeout).await
+    request(net, Method::GET, addr, path, None, RESPONSE_BYTES_MAX, timeout).await
 }
 
 /// Sends `POST path` to `addr` (`host:port`), without a body.
@@ -110,7 +110,7 @@ pub async fn post(
     path: &str,
     timeout: Duration,
 ) -> Result<HttpResponse, HttpError> {
-    request(net, Method::POST, addr, path, None, timeout).await
+    request(net, Method::POST, addr, path, None, RESPONSE_BYTES_MAX, timeout).await
 }
 
 /// Like [`post`], with an `Authorization` header.
@@ -124,7 +124,22 @@ pub async fn post_authorized(
     authorization: &str,
     timeout: Duration,
 ) -> Result<HttpResponse, HttpError> {
-    request(net, Method::POST, addr, path, Some(authorization), timeout).await
+    request(net, Method::POST, addr, path, Some(authorization), RESPONSE_BYTES_MAX, timeout).await
+}
+
+/// Like [`get`], for a body of up to `bytes_max` bytes, and with an optional `Authorization` header.
+///
+/// # Errors
+/// See [`get`].
+pub async fn download(
+    net: &dyn Net,
+    addr: &str,
+    path: &str,
+    authorization: Option<&str>,
+    bytes_max: usize,
+    timeout: Duration,
+) -> Result<HttpResponse, HttpError> {
+    request(net, Method::GET, addr, path, authorization, bytes_max, timeout).await
 }
 
 async fn request(
@@ -133,9 +148,10 @@ async fn request(
     addr: &str,
     path: &str,
     authorization: Option<&str>,
+    bytes_max: usize,
     timeout: Duration,
 ) -> Result<HttpResponse, HttpError> {
-    let exchange = exchange(net, method.clone(), addr, path, authorization);
+    let exchange = exchange(net, method.clone(), addr, path, authorization, bytes_max);
     let result = tokio::time::timeout(timeout, exchange).await;
     let result = result.unwrap_or(Err(TransportError::Timeout(timeout)));
     result.map_err(|reason| HttpError { method, addr: addr.to_owned(), path: path.to_owned(), reason })
@@ -147,6 +163,7 @@ async fn exchange(
     addr: &str,
     path: &str,
     authorization: Option<&str>,
+    bytes_max: usize,
 ) -> Result<HttpResponse, TransportError> {
     let mut request = Request::builder()
         .method(method)
@@ -163,9 +180,9 @@ async fn exchange(
     let result = async {
         let response = sender.send_request(request).await?;
         let status = response.status().as_u16();
-        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
+        let body = Limited::new(response.into_body(), bytes_max).collect().await;
         let body = body.map_err(|error| match error.downcast_ref::<LengthLimitError>() {
-            Some(_) => TransportError::TooLong { limit: RESPONSE_BYTES_MAX },
+            Some(_) => TransportError::TooLong { limit: bytes_max },
             None => TransportError::Body(error),
         })?;
         Ok(HttpResponse { status, body: body.to_bytes() })
