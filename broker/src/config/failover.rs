@@ -1,5 +1,7 @@
 //! Settings that shield clients from a node's shutdown or failure.
 
+use std::time::Duration;
+
 use settings::Reader;
 
 /// Failover settings. All of them are Trireme extensions.
@@ -7,6 +9,9 @@ use settings::Reader;
 pub struct Failover {
     /// `drainOnStop`: on shutdown, first wait up to 40 s until no client depends on this node. Default false.
     pub drain_on_stop: bool,
+    /// `drainSecondsMax`: ends a drain after this long, for clients that refresh their routes more often than
+    /// RocketMQ's default. Default 40 s, which is as long as a drain can take.
+    pub drain_time_max: Duration,
     /// `secondName`: a follower registers the group under a second name, so that producers can continue when
     /// the leader fails. Every node then also listens on `listenPort` + 1 and - 1. Deprecated. Default false.
     pub second_name: bool,
@@ -26,6 +31,7 @@ impl Failover {
         }
         Self {
             drain_on_stop: reader.bool("drainOnStop", false),
+            drain_time_max: Duration::from_secs(reader.integer("drainSecondsMax", 40, 0..=40, "s")),
             second_name,
             pull_from_followers: reader.bool("pullFromFollowers", second_name),
         }

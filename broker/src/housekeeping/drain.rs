@@ -84,7 +84,8 @@ pub fn time_remaining(node: &Node) -> Option<Duration> {
         }
         _ => Duration::ZERO,
     };
-    Some(by_route.max(by_redirect))
+    let elapsed = node.services.routes.time_draining(node.monotonic())?;
+    Some(by_route.max(by_redirect).min(node.config.failover.drain_time_max.saturating_sub(elapsed)))
 }
 
 /// Returns how long this node has been draining, if it moves its clients with a `drainAddress`. The load
