@@ -5,6 +5,7 @@
 //! and payload, and the layout of message units, but nothing about networking, votes or leaders.
 
 mod backlog;
+pub mod backup;
 mod checkpoint;
 pub mod codec;
 mod commitlog;

@@ -215,7 +215,8 @@ impl IncomingCheckpoint {
     }
 }
 
-fn read(file: Arc<dyn DiskFile>) -> io::Result<Checkpoint> {
+/// Verifies a checkpoint file, and opens its sections.
+pub(crate) fn read(file: Arc<dyn DiskFile>) -> io::Result<Checkpoint> {
     let (FileHeader { last, next_offset }, sections) = Sections::open(file)?;
     let seal = sections.read::<SealState>()?;
     let seal = seal.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the seal state is missing"))?;

@@ -1,0 +1,24 @@
+//! Backups: a directory with copies of a group's committed log entries and boundary checkpoints.
+//!
+//! The manifest lists the files, each with its length and checksum, and is replaced atomically once they are
+//! durable. Files only grow, and readers ignore whatever the manifest does not cover. A crash therefore loses
+//! only the work since the last manifest, and a [`Backup`] can be read while a [`BackupWriter`] adds to it.
+
+mod chain;
+mod error;
+mod files;
+mod manifest;
+mod read;
+mod repair;
+#[cfg(test)]
+mod tests;
+mod wire;
+mod write;
+
+pub use chain::Chain;
+pub use error::{BackupError, Fault};
+pub use manifest::{CheckpointCopy, GroupInfo, LogStartSeen, Manifest, SegmentCopy, stored_times};
+pub use read::{Backup, EntryReader};
+pub use repair::{Audit, Finding};
+pub use wire::{BATCH_BYTES, RESPONSE_BYTES_MAX, SourceStatus};
+pub use write::{BackupWriter, PartialCheckpoint};

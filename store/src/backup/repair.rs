@@ -1,0 +1,191 @@
+//! Verifying every file of a backup, and cutting the backup down to what is intact.
+
+use std::path::{Path, PathBuf};
+
+use platform::Disk;
+
+use super::error::{BackupError, Fault};
+use super::files::{self, GROUP, Listing, MANIFEST};
+use super::manifest::{GroupInfo, Manifest, SegmentCopy};
+use super::read::{EntryReader, load_checkpoint, load_listed};
+use crate::DirLock;
+
+/// A damaged file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// The file.
+    pub path: PathBuf,
+    /// What is wrong with it.
+    pub fault: Fault,
+}
+
+/// The result of reading a whole backup.
+#[derive(Debug, Default)]
+pub struct Audit {
+    /// Every damaged file.
+    pub findings: Vec<Finding>,
+    /// The manifest of what is intact. `None` if both `manifest` and `group` are damaged.
+    pub intact: Option<Manifest>,
+}
+
+impl Audit {
+    /// Reads every file of the backup in `dir`. Without a usable manifest, it relies on the checksums within
+    /// the files. `progress` is called with the bytes read so far and their total.
+    ///
+    /// # Errors
+    /// If there is no backup, it is too new, or the disk fails. Damage is a finding, not an error.
+    pub fn of(disk: &dyn Disk, dir: &Path, progress: &mut dyn FnMut(u64, u64)) -> Result<Self, BackupError> {
+        let mut auditor =
+            Auditor { disk, dir, findings: Vec::new(), progress, read_bytes: 0, total_bytes: 0 };
+        let manifest = auditor.note(files::read_manifest(disk, dir))?;
+        let group = auditor.note(read_group(disk, dir, manifest.as_ref()))?;
+        let intact = match (manifest, group) {
+            (Some(manifest), _) => Some(auditor.check_listed(&manifest)?),
+            (None, Some(group)) => Some(auditor.rebuild(group)?),
+            (None, None) => None,
+        };
+        Ok(Self { findings: auditor.findings, intact })
+    }
+
+    /// Like [`Audit::of`], but then replaces the manifest with that of the intact part, and deletes the rest.
+    ///
+    /// # Errors
+    /// Also if another process is writing to the backup.
+    pub fn repair(
+        disk: &dyn Disk,
+        dir: &Path,
+        progress: &mut dyn FnMut(u64, u64),
+    ) -> Result<Self, BackupError> {
+        // Locking would create the directory.
+        if let Err(error @ BackupError::NotFound { .. }) = files::read_manifest(disk, dir) {
+            return Err(error);
+        }
+        let _lock = DirLock::acquire(disk, dir)?;
+        let audit = Self::of(disk, dir, progress)?;
+        if let Some(intact) = audit.intact.as_ref().filter(|_| !audit.findings.is_empty()) {
+            files::write_record(disk, dir, GROUP, &intact.group)?;
+            files::write_record(disk, dir, MANIFEST, intact)?;
+            files::remove_leftovers(disk, dir, intact)?;
+        }
+        Ok(audit)
+    }
+}
+
+fn read_group(disk: &dyn Disk, dir: &Path, manifest: Option<&Manifest>) -> Result<GroupInfo, BackupError> {
+    let path = dir.join(GROUP);
+    let group: GroupInfo = files::read_record(disk, &path)?;
+    Manifest::empty(group.clone()).validate().map_err(|error| Fault::altered(&error).at(&path))?;
+    if manifest.is_some_and(|manifest| manifest.group.id != group.id) {
+        return Err(Fault::altered(&format_args!("it names another group, {group}")).at(&path));
+    }
+    Ok(group)
+}
+
+struct Auditor<'a> {
+    disk: &'a dyn Disk,
+    dir: &'a Path,
+    findings: Vec<Finding>,
+    progress: &'a mut dyn FnMut(u64, u64),
+    read_bytes: u64,
+    total_bytes: u64,
+}
+
+impl Auditor<'_> {
+    /// Turns damage into a finding, of which each file gets one at most.
+    fn note<T>(&mut self, result: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
+        match result {
+            Err(BackupError::Damaged { path, fault }) => {
+                if self.findings.last().is_none_or(|last| last.path != path) {
+                    self.findings.push(Finding { path, fault });
+                }
+                Ok(None)
+            }
+            other => other.map(Some),
+        }
+    }
+
+    fn advance(&mut self, bytes: u64) {
+        self.read_bytes = self.read_bytes.saturating_add(bytes);
+        (self.progress)(self.read_bytes, self.total_bytes);
+    }
+
+    fn check_listed(&mut self, manifest: &Manifest) -> Result<Manifest, BackupError> {
+        self.total_bytes = manifest.bytes();
+        let mut intact = Manifest { segments: Vec::new(), checkpoints: Vec::new(), ..manifest.clone() };
+        for segment in &manifest.segments {
+            intact.segments.extend(self.check_segment(manifest, segment)?);
+        }
+        for copy in &manifest.checkpoints {
+            if self.note(load_listed(self.disk, self.dir, copy))?.is_some() {
+                intact.checkpoints.push(copy.clone());
+            }
+            self.advance(copy.bytes);
+        }
+        Ok(intact)
+    }
+
+    /// Returns the intact start of a listed log file.
+    fn check_segment(
+        &mut self,
+        manifest: &Manifest,
+        segment: &SegmentCopy,
+    ) -> Result<Option<SegmentCopy>, BackupError> {
+        let (path, expected) = (segment.path_in(self.dir), segment.bytes);
+        let Some((file, found)) = self.note(files::open(self.disk, &path))? else { return Ok(None) };
+        // Only a file that the next one does not continue can have been extended since the manifest.
+        let next_index = segment.last.log_index + 1;
+        if found < expected {
+            self.note::<()>(Err(Fault::Torn { found, expected }.at(&path)))?;
+        } else if found > expected && manifest.first_missing(next_index).start > next_index {
+            let fault = Fault::altered(&format_args!("it has {found} bytes instead of {expected}"));
+            self.note::<()>(Err(fault.at(&path)))?;
+        }
+        let mut reader = EntryReader::new(file, path, found.min(expected), manifest.group.segment_bytes);
+        reader.expected = (found >= expected).then(|| segment.clone());
+        let seen =
+            self.read_to_end(reader)?.filter(|seen| seen.first == segment.first && seen.last <= segment.last);
+        Ok(seen.map(|seen| if seen.bytes == expected { segment.clone() } else { seen }))
+    }
+
+    fn read_to_end(&mut self, mut reader: EntryReader) -> Result<Option<SegmentCopy>, BackupError> {
+        for entry in &mut reader {
+            if let Some(entry) = self.note(entry)? {
+                self.advance(entry.bytes.len() as u64);
+            }
+        }
+        Ok(reader.seen)
+    }
+
+    /// Builds a manifest from the files themselves.
+    fn rebuild(&mut self, group: GroupInfo) -> Result<Manifest, BackupError> {
+        let listing = Listing::of(self.disk, self.dir)?;
+        for path in listing.segments.iter().chain(&listing.checkpoints) {
+            self.total_bytes += files::open(self.disk, path)?.1;
+        }
+        let mut intact = Manifest::empty(group);
+        for path in listing.segments {
+            let (file, bytes) = files::open(self.disk, &path)?;
+            let reader = EntryReader::new(file, path.clone(), bytes, intact.group.segment_bytes);
+            let Some(seen) = self.read_to_end(reader)? else { continue };
+            if seen.is_valid(intact.group.segment_bytes)
+                && intact.segments.last().is_none_or(|last| last.precedes(&seen))
+            {
+                intact.segments.push(seen);
+            } else {
+                self.note::<()>(Err(Fault::altered(&"it does not follow the file before it").at(&path)))?;
+            }
+        }
+        for path in listing.checkpoints {
+            let (file, bytes) = files::open(self.disk, &path)?;
+            let loaded = load_checkpoint(file, &path).and_then(|(_, copy)| {
+                let is_in_place = copy.is_valid() && copy.path_in(self.dir) == path;
+                is_in_place
+                    .then_some(copy)
+                    .ok_or_else(|| Fault::altered(&"it is another checkpoint").at(&path))
+            });
+            intact.checkpoints.extend(self.note(loaded)?);
+            self.advance(bytes);
+        }
+        Ok(intact)
+    }
+}

@@ -1,0 +1,59 @@
+//! What a node tells a backup over HTTP.
+
+use serde::{Deserialize, Serialize};
+
+use super::manifest::GroupInfo;
+
+/// The most that a node sends in one response, unless a single entry is larger.
+pub const BATCH_BYTES: u64 = 4 << 20;
+/// No response is larger than this.
+pub const RESPONSE_BYTES_MAX: usize = 32 << 20;
+
+/// The response to `GET /backup`: what a node can serve.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SourceStatus {
+    /// The node's name, such as `n1`.
+    pub node: String,
+    /// Whether it is the leader.
+    pub is_leader: bool,
+    /// The group's name.
+    pub group: String,
+    /// Its `brokerName`.
+    pub broker_name: String,
+    /// Its id, as 32 hex digits.
+    pub group_id: String,
+    /// The segment size.
+    pub segment_bytes: u64,
+    /// The group's feature level, which covers everything that is offered here.
+    pub feature_level: u16,
+    /// The first entry that the node has.
+    pub first_index: u64,
+    /// That entry's commitlog offset.
+    pub first_offset: u64,
+    /// The last entry that it has applied.
+    pub last_index: u64,
+    /// The end of its committed log, as a commitlog offset.
+    pub end_offset: u64,
+    /// The commitlog offset below which the group has deleted its messages.
+    pub log_start: u64,
+    /// Everything that the group had committed by this time, on the node's clock, is at or below `last_index`.
+    pub as_of_ms: u64,
+    /// The log index of each checkpoint that it offers, oldest first.
+    pub checkpoints: Vec<u64>,
+    /// The HTTP addresses of the other members.
+    pub peers: Vec<String>,
+}
+
+impl SourceStatus {
+    /// The node's group, or `None` if the id is malformed.
+    pub fn group_info(&self) -> Option<GroupInfo> {
+        Some(GroupInfo {
+            name: self.group.clone(),
+            broker_name: self.broker_name.clone(),
+            id: u128::from_str_radix(&self.group_id, 16).ok()?,
+            segment_bytes: self.segment_bytes,
+            feature_level: self.feature_level,
+        })
+    }
+}
