@@ -48,6 +48,8 @@ pub(crate) enum Command {
     /// Benchmark a Trireme or RocketMQ broker
     #[command(disable_help_flag = true)]
     Bench(ForwardedArgs),
+    /// Back up a running group, and restore it to any second
+    Backup(crate::backup::BackupArgs),
     /// Convert a version 1 store to the current format
     Migrate(MigrateArgs),
     /// Print a sample configuration, systemd unit, monitoring file or shell completion

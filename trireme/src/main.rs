@@ -1,6 +1,7 @@
 //! The `trireme` binary. It parses the command line and dispatches to the other crates. Only `up`, `ready`,
-//! `migrate`, `conf` and process concerns such as signals and logging live here.
+//! `backup`, `migrate`, `conf` and process concerns such as signals and logging live here.
 
+mod backup;
 mod cli;
 mod java_options;
 mod log;
@@ -70,6 +71,7 @@ fn run(command: &Command) -> anyhow::Result<ExitCode> {
         }
         Command::Chaos(forwarded) => Ok(jepsen::run(forwarded.args.clone())),
         Command::Bench(forwarded) => Ok(bench::run(forwarded.args.clone())),
+        Command::Backup(args) => backup::run(args),
         Command::Migrate(args) => migrate::run(args),
         Command::Conf { name } => samples::run(name.as_deref()),
         Command::Version => {
