@@ -3,7 +3,7 @@
 //! A poll acknowledges the previous page, and its response shows that the peer is alive. An idle group
 //! exchanges only empty pages.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use platform::watch;
 use raft::{NodeId, node_name};
 use rand::Rng;
 use store::codec::{self, CodecError};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
@@ -20,6 +20,7 @@ use crate::clients::notify::notify;
 use crate::node::Node;
 use crate::node::clients::wire::{REGISTRY_SINCE, SyncRequest, SyncResponse};
 use crate::node::peer_call::{PeerRequest, PeerResponse};
+use crate::node::serving_peers;
 use crate::node::ticks::Ticks;
 
 /// How long a poll is held while nothing changes. Twice this must fit comfortably within a mirror's lease.
@@ -27,7 +28,7 @@ const POLL_HOLD: Duration = Duration::from_millis(400);
 /// A peer that takes longer to respond is considered down.
 const POLL_TIMEOUT: Duration = Duration::from_millis(1_500);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// How often orphans are expired and new peers are picked up.
+/// How often orphans are expired and changes of members are picked up.
 const TICK: Duration = Duration::from_millis(200);
 
 #[derive(Debug, thiserror::Error)]
@@ -45,9 +46,9 @@ pub fn is_shared(node: &Node) -> bool {
     node.group.views.borrow().group_feature_level >= REGISTRY_SINCE
 }
 
-/// The other nodes of the group.
+/// The other nodes of the group that may have clients.
 pub fn peers(node: &Node) -> Vec<NodeId> {
-    node.group.views.borrow().peers.iter().map(|peer| peer.id).collect()
+    serving_peers::ids(&node.group.views.borrow())
 }
 
 /// Monotonic time in milliseconds, as the registry expects it.
@@ -55,15 +56,28 @@ pub fn now_ms(node: &Node) -> u64 {
     node.monotonic().as_millis() as u64
 }
 
-/// Mirrors all peers, including those added later, and expires orphans, until shutdown.
+/// Mirrors all peers as they come and go, and expires orphans, until shutdown.
 pub async fn run(node: Arc<Node>, stopping: watch::Receiver<bool>) {
     let epoch = node.platform.rng.rng("client-registry").random();
     node.clients().open_journal(epoch);
-    let (mut mirrored, mut tasks) = (BTreeSet::new(), JoinSet::new());
+    let (mut mirrored, mut tasks) = (BTreeMap::<NodeId, AbortHandle>::new(), JoinSet::new());
     let mut ticks = Ticks::new(TICK, stopping);
     while ticks.next().await {
-        for peer in peers(&node).into_iter().filter(|peer| mirrored.insert(*peer)) {
-            tasks.spawn(platform::in_current_group(mirror(Arc::clone(&node), peer)));
+        // Learners too, so that their mirrors are current by the time they have clients.
+        let peers: Vec<_> = node.group.views.borrow().peers.iter().map(|peer| peer.id).collect();
+        for (_, task) in mirrored.iter().filter(|(peer, _)| !peers.contains(peer)) {
+            task.abort();
+        }
+        mirrored.retain(|peer, _| peers.contains(peer));
+        while tasks.try_join_next().is_some() {}
+        for &peer in &peers {
+            mirrored
+                .entry(peer)
+                .or_insert_with(|| tasks.spawn(platform::in_current_group(mirror(Arc::clone(&node), peer))));
+        }
+        let displaced = node.clients().retain_peers(&peers, now_ms(&node));
+        for group in displaced {
+            notify(&node, &group);
         }
         let changed = node.clients().expire(now_ms(&node));
         for group in changed {
@@ -139,12 +153,12 @@ pub async fn wait_for_peers(node: &Node) {
     if !is_shared(node) {
         return;
     }
-    let peers = peers(node);
     let (version, mut acks) = {
         let clients = node.clients();
         (clients.version(), clients.acks())
     };
-    let replicated =
-        async { while !node.clients().is_replicated(&peers, version) && acks.changed().await.is_ok() {} };
+    let replicated = async {
+        while !node.clients().is_replicated(&peers(node), version) && acks.changed().await.is_ok() {}
+    };
     let _ = timeout(POLL_TIMEOUT, replicated).await;
 }

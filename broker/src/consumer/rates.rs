@@ -9,7 +9,7 @@ use protocol::{Command, RequestCode, ResponseCode};
 use raft::NodeId;
 use tokio::task::JoinSet;
 
-use crate::node::Node;
+use crate::node::{Node, serving_peers};
 use crate::request::Request;
 use crate::request::forward::query_node;
 use crate::stats::name as stat;
@@ -92,11 +92,11 @@ async fn query_peers(
     results
 }
 
-/// Returns the peers that are likely to respond.
+/// Returns the peers that may have clients and are likely to respond.
 pub fn reachable_peers(node: &Node) -> Vec<NodeId> {
     let view = node.group.views.borrow();
     let is_silent = |ms: Option<u64>| view.is_leader() && ms.is_none_or(|ms| ms > SILENCE_MS_MAX);
     let peers =
         view.peers.iter().filter(|peer| peer.unreachable.is_none() && !is_silent(peer.last_contact_ms));
-    peers.map(|peer| peer.id).collect()
+    peers.filter(|peer| serving_peers::may_serve(&view, peer)).map(|peer| peer.id).collect()
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use platform::Space;
 use platform::watch;
 use raft::{NodeId, node_name};
@@ -117,10 +118,9 @@ async fn watch_followers(node: &Node, shutdown: watch::Receiver<bool>) {
             continue;
         }
         let voters = if position.is_some() { group.raft.view().voters } else { Vec::new() };
-        let mut rejections = Vec::new();
-        for follower in voters.iter().filter(|id| **id != group.node_id()) {
-            rejections.extend(group.raft.may_lead(*follower, FOLLOWER_TIMEOUT).await.err());
-        }
+        let followers = voters.iter().filter(|id| **id != group.node_id());
+        let responses = join_all(followers.map(|id| group.raft.may_lead(*id, FOLLOWER_TIMEOUT))).await;
+        let rejections: Vec<_> = responses.into_iter().filter_map(Result::err).collect();
         let is_any_full =
             rejections.iter().any(|rejection| rejection.reason.contains(&full_reason(rejection.node)));
         // A follower that is silent or unfit for another reason is not known to have space.

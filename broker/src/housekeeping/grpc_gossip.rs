@@ -26,6 +26,7 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut views = node.group.raft.views();
     loop {
         let peers = views.borrow().peers.clone();
+        node.services.grpc_addresses.retain(|id| is_member(&node, id));
         let is_complete =
             join_all(peers.iter().map(|peer| exchange(&node, peer))).await.iter().all(|is_done| *is_done);
         let has_changed = |now: &[PeerView]| !now.iter().map(state).eq(peers.iter().map(state));
@@ -36,6 +37,10 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             () = tokio::time::sleep(if is_complete { INTERVAL } else { RETRY_INTERVAL }) => {}
         }
     }
+}
+
+fn is_member(node: &Node, id: NodeId) -> bool {
+    id == node.group.node_id() || node.group.views.borrow().peers.iter().any(|peer| peer.id == id)
 }
 
 fn state(peer: &PeerView) -> (NodeId, bool, u16) {
@@ -73,7 +78,9 @@ pub fn handle_peer_request(node: &Node, from: NodeId, theirs: AddressTable) -> P
     PeerResponse::GrpcAddresses(node.services.grpc_addresses.table())
 }
 
-fn merge(node: &Node, from: NodeId, theirs: AddressTable) {
+fn merge(node: &Node, from: NodeId, mut theirs: AddressTable) {
+    // The peer may not have heard of a removal yet.
+    theirs.retain(|id, _| is_member(node, *id));
     if node.services.grpc_addresses.merge(node.group.node_id(), from, theirs) {
         node.registrar.trigger();
     }

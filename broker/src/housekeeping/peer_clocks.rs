@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use raft::NodeId;
 use store::codec;
 use tracing::warn;
@@ -20,13 +21,12 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(250);
 /// error.
 const UNSUPPORTED_BACKOFF: Duration = Duration::from_secs(600);
 
-/// Queries every peer once and corrects the local clock if it has fallen behind.
+/// Queries every other voter once and corrects the local clock if it has fallen behind.
 pub async fn sync_with_peers(node: &Node) {
     let view = node.group.raft.view();
-    let mut skews_ms: BTreeMap<NodeId, i64> = BTreeMap::new();
-    for peer in &view.peers {
-        skews_ms.extend(query_peer(node, peer.id).await);
-    }
+    let voters = view.peers.iter().filter(|peer| view.voters.contains(&peer.id));
+    let responses = join_all(voters.map(|peer| query_peer(node, peer.id))).await;
+    let mut skews_ms: BTreeMap<NodeId, i64> = responses.into_iter().flatten().collect();
     let peers = &node.services.peer_status;
     skews_ms.insert(node.group.node_id(), skew_ms(node.now_ms(), peers.uncorrected(node.monotonic())));
     let Some(paused) = peers.compare_clocks(&skews_ms, view.voters.len()) else { return };

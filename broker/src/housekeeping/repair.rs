@@ -18,6 +18,7 @@ use store::{LogRange, RepairError, StoredEntry};
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
+use crate::housekeeping::watchdog::successor;
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use raft::node_name;
@@ -30,8 +31,6 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a range that stays damaged is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// A peer that has been silent for this long is not a candidate for leadership.
-const PEER_SILENT_MS: u64 = 500;
 
 /// Retry state of a range that is still damaged.
 #[derive(Default)]
@@ -256,11 +255,7 @@ async fn transfer_leadership(node: &Node) {
     if !view.is_leader() {
         return;
     }
-    let is_available = |peer: &&raft::PeerView| {
-        view.voters.contains(&peer.id) && peer.last_contact_ms.is_some_and(|ms| ms < PEER_SILENT_MS)
-    };
-    let target = view.peers.iter().filter(is_available).max_by_key(|peer| peer.matched_index);
-    let Some(target) = target.map(|peer| peer.id) else { return };
+    let Some(target) = successor(&view) else { return };
     match node.group.transfer_leadership(target, TRANSFER_TIMEOUT).await {
         Ok(()) => info!(to = node_name(target), "transferred leadership because this node's log is damaged"),
         Err(error) => {

@@ -1,7 +1,8 @@
 //! Retention: decides when old segments are deleted, either by age or because a disk is filling up.
 //!
 //! The group has one log start, which only the leader advances, through the log. Any node may ask it to, so
-//! the fullest disk bounds what the whole group retains. `log_start.rs` deletes everything below the start.
+//! the fullest disk of a voter bounds what the whole group retains. `log_start.rs` deletes everything below
+//! the start.
 //!
 //! A node deletes above the start in only one case: it has no room to append, and the leader reports that it
 //! cannot commit. The new start could then be stuck behind entries that a majority has no room for. A node
@@ -12,7 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft::{ChangeError, NodeId, node_name};
+use raft::{ChangeError, NodeId, PeerView, View, node_name};
 use serde_json::json;
 use store::{CommitlogOffset, LogReader, SegmentInfo, codec};
 use tracing::{info, warn};
@@ -150,13 +151,19 @@ async fn decide(
         }
         return Ok(respond(Some("a majority has not confirmed the leader".to_owned())));
     };
+    // A new machine whose disk is too small must not cost the group its messages.
+    let is_voter = node.group.views.borrow().voters.contains(&from);
     let (cause, allowed) = match request.cause {
-        DeletionCause::DiskPressure if node.live().storage.clean_forcibly => {
+        DeletionCause::DiskPressure if is_voter && node.live().storage.clean_forcibly => {
             let segments = node.group.log.segments();
             (request.cause, segments.iter().nth_back(SEGMENTS_MIN - 1).map(|segment| segment.base))
         }
         DeletionCause::Operator => (request.cause, expired_bound(node, request.cause).await?),
-        _ => (DeletionCause::Age, expired_bound(node, DeletionCause::Age).await?),
+        _ => {
+            let expired = expired_bound(node, DeletionCause::Age).await?;
+            let needed = needed_by_learners(node).filter(|_| !node.group.is_disk_full());
+            (DeletionCause::Age, expired.map(|expired| needed.map_or(expired, |needed| needed.min(expired))))
+        }
     };
     let wanted = allowed.unwrap_or_default().min(CommitlogOffset(request.before));
     if cause == DeletionCause::DiskPressure {
@@ -179,6 +186,22 @@ async fn decide(
     let text = format!("deleted the segments below commitlog offset {} on all nodes: {reason}", start.0);
     node.events.record("retention", text, json!({"logStart": start.0, "requestedBy": from}));
     Ok(respond(None))
+}
+
+/// The first offset that a learner has yet to copy. Deleting it would force that learner to start over.
+fn needed_by_learners(node: &Node) -> Option<CommitlogOffset> {
+    let index = copied_by_learners(&node.group.views.borrow())?;
+    Some(node.group.log.position(index).ok().flatten().map(|position| position.offset).unwrap_or_default())
+}
+
+/// The last log index that all learners have. One that is down or unfit is ignored.
+fn copied_by_learners(view: &View) -> Option<u64> {
+    let is_copying = |peer: &&PeerView| {
+        !view.voters.contains(&peer.id)
+            && view.members.contains_key(&peer.id)
+            && peer.health.as_ref().is_some_and(|health| health.unfit.is_none())
+    };
+    view.peers.iter().filter(is_copying).map(|peer| peer.matched_index.unwrap_or(0)).min()
 }
 
 /// The offset below which this node's segments may be deleted for `cause`, ignoring pins.
@@ -288,6 +311,21 @@ mod tests {
         assert_eq!(expiry(76, false, 75, true), Expiry::Old);
         assert_eq!(expiry(86, false, 75, true), Expiry::Forced);
         assert_eq!(expiry(86, false, 75, false), Expiry::Old);
+    }
+
+    #[test]
+    fn only_a_learner_that_can_copy_holds_segments_back() {
+        let copied = |id, unfit: Option<Option<&str>>| {
+            let health =
+                unfit.map(|unfit| raft::PeerHealth { is_caught_up: false, unfit: unfit.map(Into::into) });
+            let mut view = View::default();
+            view.peers = vec![PeerView { id, health, matched_index: Some(7), ..PeerView::default() }];
+            (view.voters, view.members) =
+                (vec![1, 2], [1, 2, 8].map(|id| (id, raft::Member::default())).into());
+            copied_by_learners(&view)
+        };
+        assert_eq!(copied(8, Some(None)), Some(7));
+        assert_eq!([copied(2, Some(None)), copied(8, None), copied(8, Some(Some("disk full")))], [None; 3]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! it.
 //!
 //! The group only needs space on a majority of its disks, so a leader with a full disk would reject sends
-//! that the other two nodes could store. If every disk is full, the leader stays and rejects sends with an
+//! that the other nodes could store. If every disk is full, the leader stays and rejects sends with an
 //! explanation.
 
 use std::sync::Arc;

@@ -42,6 +42,11 @@ impl GrpcAddresses {
         table.insert(node, addr).flatten() != table[&node]
     }
 
+    /// Forgets the nodes that are no longer members.
+    pub fn retain(&self, is_member: impl Fn(NodeId) -> bool) {
+        self.0.lock().retain(|node, _| is_member(*node));
+    }
+
     /// Merges the table of the peer `from`, and returns whether an address changed. The peer is the authority
     /// on itself. Its other entries only fill gaps, such as a member that was down when this node started.
     pub fn merge(&self, self_id: NodeId, from: NodeId, theirs: AddressTable) -> bool {

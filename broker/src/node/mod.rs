@@ -19,6 +19,7 @@ pub mod routes;
 pub mod rpc;
 pub mod second_name;
 pub mod services;
+pub mod serving_peers;
 pub mod submit;
 pub mod ticks;
 pub mod verified_cache;

@@ -20,8 +20,8 @@ use tracing::debug;
 
 use crate::access::authorize::authenticate;
 use crate::access::push::may_receive_replies;
-use crate::node::Node;
 use crate::node::clients::ConnectionId;
+use crate::node::{Node, serving_peers};
 use crate::request::forward;
 
 /// How long a client has to acknowledge a pushed reply. The reply's sender waits 3 s by default.
@@ -127,7 +127,7 @@ async fn push_on(connection: Arc<Connection>, push: Command) -> Result<Command, 
 
 /// Returns whether a client of another node accepted the reply.
 async fn push_via_peers(node: &Arc<Node>, client: SocketAddr, push: &Command) -> bool {
-    let peers: Vec<_> = node.group.views.borrow().peers.iter().map(|peer| peer.id).collect();
+    let peers = serving_peers::ids(&node.group.views.borrow());
     let mut calls = JoinSet::new();
     for peer_id in peers {
         let (node, push) = (Arc::clone(node), push.clone());

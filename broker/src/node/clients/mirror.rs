@@ -48,6 +48,15 @@ impl Mirrors {
         self.0.entry(peer).or_default()
     }
 
+    /// The peers that have a mirror.
+    pub fn peers(&self) -> Vec<NodeId> {
+        self.0.keys().copied().collect()
+    }
+
+    pub fn remove(&mut self, peer: NodeId) {
+        self.0.remove(&peer);
+    }
+
     /// The peers whose latest poll succeeded.
     pub fn reachable(&self) -> Vec<NodeId> {
         self.0.iter().filter(|(_, mirror)| mirror.cursor.is_some()).map(|(peer, _)| *peer).collect()

@@ -365,6 +365,16 @@ impl Clients {
         self.displace_clients_of(peer, now_ms)
     }
 
+    /// Drops the mirrors of all nodes but `peers`. Their clients are treated as after a failed poll.
+    pub fn retain_peers(&mut self, peers: &[NodeId], now_ms: u64) -> BTreeSet<String> {
+        let mut changed = BTreeSet::new();
+        for peer in self.mirrors.peers().into_iter().filter(|peer| !peers.contains(peer)) {
+            changed.append(&mut self.poll_failed(peer, now_ms));
+            self.mirrors.remove(peer);
+        }
+        changed
+    }
+
     fn displace_clients_of(&mut self, peer: NodeId, now_ms: u64) -> BTreeSet<String> {
         let mut changed = BTreeSet::new();
         for (id, (role, group)) in std::mem::take(&mut self.mirrors.get_or_insert(peer).registrations) {

@@ -47,6 +47,11 @@ impl ForwardedSends {
         let (reply, response) = oneshot::channel();
         {
             let mut tasks = self.0.lock();
+            if !tasks.contains_key(&from) {
+                // Ends the tasks of former members.
+                let view = node.group.views.borrow();
+                tasks.retain(|id, _| view.peers.iter().any(|peer| peer.id == *id));
+            }
             let task = tasks.entry(from).or_insert_with(|| {
                 // Bounded by the connection's limit on calls in flight.
                 let (frames, receiver) = mpsc::unbounded_channel();

@@ -111,7 +111,8 @@ fn topic_config(topic: &str, group: &GroupRoute, local: Option<&TopicConfig>) ->
     TopicConfig { write_queue_nums, attributes, ..TopicConfig::new(topic, read_queue_nums, perm) }
 }
 
-/// The addresses of this node's group. This node is the first available one, unless it is draining.
+/// The addresses of the voters of this node's group. This node is the first available one, unless it is
+/// draining.
 fn own_addresses(node: &Node) -> GrpcGroup {
     let (view, addresses) = (node.group.raft.view(), &node.services.grpc_addresses);
     // No node is caught up during an election.
@@ -120,13 +121,15 @@ fn own_addresses(node: &Node) -> GrpcGroup {
             .as_ref()
             .is_some_and(|health| health.unfit.is_none() && (health.is_caught_up || view.leader.is_none()))
     };
-    let own = (!node.services.routes.is_draining()).then(|| node.group.node_id());
+    let self_id = node.group.node_id();
+    let voters = if view.voters.is_empty() { &[self_id][..] } else { &view.voters };
+    let own = (voters.contains(&self_id) && !node.services.routes.is_draining()).then_some(self_id);
     let peers = view.peers.iter().filter(|peer| view.voters.contains(&peer.id)).filter(is_available);
     let available = own.into_iter().chain(peers.map(|peer| peer.id));
     GrpcGroup {
         available: available.filter_map(|id| addresses.of(id)).collect(),
         endpoints: node.config.network.grpc_endpoints.clone(),
-        members: addresses.of_all(&[&view.voters[..], &[node.group.node_id()]].concat()),
+        members: addresses.of_all(voters),
         ..GrpcGroup::default()
     }
 }

@@ -148,6 +148,21 @@ fn a_client_that_left_does_not_linger_on_a_silent_node() {
 }
 
 #[test]
+fn the_clients_of_a_removed_node_are_dropped_after_their_grace() {
+    let mut nodes = Nodes::new();
+    nodes.heartbeat(0, 1, "stays", &["T"]);
+    nodes.heartbeat(1, 1, "gone", &["T"]);
+    nodes.sync_all();
+    let removed_ms = nodes.now_ms;
+    assert_eq!(nodes.all[2].retain_peers(&[0], removed_ms), NO_GROUPS);
+    assert_eq!((nodes.members(2).len(), nodes.all[2].mirrors.peers()), (2, vec![0]));
+    assert_eq!(
+        (nodes.all[2].expire(removed_ms + GRACE_MS), nodes.members(2)),
+        (group(), vec!["stays".into()])
+    );
+}
+
+#[test]
 fn an_unidentified_connection_from_the_same_address_extends_the_grace() {
     let mut nodes = Nodes::new();
     nodes.heartbeat(0, 1, "back", &["T"]);
