@@ -1,9 +1,9 @@
 //! One broker group as the proxy sees it: its nodes and its leader.
 //!
 //! The proxy long-polls every node. A new leader announces itself with a higher term, so a silent predecessor
-//! causes no extra delay.
+//! causes no extra delay. It polls the nodes that the name servers list, and the voters that the leader lists.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -31,6 +31,8 @@ const LEGACY_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a node that is down and unlisted is still polled. It may come back while the name servers are
 /// down.
 const FORGET_AFTER: Duration = Duration::from_secs(600);
+/// Bounds the tasks that a leader's list of voters can start. It is well above the size of any group.
+const VOTERS_MAX: usize = 16;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The destination of a group's requests.
@@ -66,6 +68,8 @@ enum PollError {
     Field(#[from] protocol::FieldError),
     #[error("it belongs to the group {0:?}")]
     OtherGroup(String),
+    #[error("it has left the group")]
+    Left,
 }
 
 #[derive(Default)]
@@ -74,6 +78,21 @@ struct Nodes {
     states: BTreeMap<String, NodeState>,
     /// The latest listing from the name servers.
     listed: BrokerData,
+    /// The addresses of the voters, if the latest leader reported them.
+    voters: Option<BTreeSet<String>>,
+}
+
+impl Nodes {
+    fn is_listed(&self, addr: &str) -> bool {
+        self.listed.broker_addrs.values().any(|listed| listed == addr)
+    }
+
+    /// Whether the node at `addr` has left the group or moved to another address.
+    fn has_left(&self, addr: &str) -> bool {
+        self.voters.as_ref().is_some_and(|voters| !voters.contains(addr))
+            && !self.is_listed(addr)
+            && !matches!(self.states.get(addr), Some(NodeState::Leading { .. }))
+    }
 }
 
 /// Counters for `/metrics`.
@@ -125,13 +144,32 @@ impl Group {
     pub fn set_nodes(self: &Arc<Self>, listed: BrokerData, upstream: &Arc<Upstream>) {
         let mut nodes = self.lock();
         for addr in listed.broker_addrs.values() {
-            if !nodes.states.contains_key(addr) {
-                nodes.states.insert(addr.clone(), NodeState::Down("connecting".to_owned()));
-                platform::spawn(Arc::clone(self).poll_node(addr.clone(), Arc::clone(upstream)));
-            }
+            self.start_polling(&mut nodes, addr, upstream);
         }
         nodes.listed = listed;
         self.choose_leader(&nodes);
+    }
+
+    /// Records the voters that the node at `from` reported, if it is the leader, and starts polling the new
+    /// ones.
+    fn set_voters(self: &Arc<Self>, from: &str, voters: Option<&str>, upstream: &Arc<Upstream>) {
+        let mut nodes = self.lock();
+        if self.leader.borrow().as_ref().is_none_or(|leader| leader.addr != from) {
+            return;
+        }
+        let voters: Option<BTreeSet<_>> =
+            voters.map(|voters| voters.split_terminator(';').take(VOTERS_MAX).map(str::to_owned).collect());
+        for addr in voters.iter().flatten() {
+            self.start_polling(&mut nodes, addr, upstream);
+        }
+        nodes.voters = voters;
+    }
+
+    fn start_polling(self: &Arc<Self>, nodes: &mut Nodes, addr: &str, upstream: &Arc<Upstream>) {
+        if !nodes.states.contains_key(addr) {
+            nodes.states.insert(addr.to_owned(), NodeState::Down("connecting".to_owned()));
+            platform::spawn(Arc::clone(self).poll_node(addr.to_owned(), Arc::clone(upstream)));
+        }
     }
 
     /// Explains why none of the nodes is the leader, or returns `None` if no node is known.
@@ -195,8 +233,8 @@ impl Group {
         self.leader.send_replace(leader);
     }
 
-    /// Polls one node until it is down and the name servers have listed only other nodes for
-    /// [`FORGET_AFTER`].
+    /// Polls one node until it has left the group, or is down and the name servers have listed only other
+    /// nodes for [`FORGET_AFTER`].
     async fn poll_node(self: Arc<Self>, addr: String, upstream: Arc<Upstream>) {
         let mut unlisted_since = None;
         loop {
@@ -205,8 +243,12 @@ impl Group {
             self.set_report(&addr, None);
             sleep(RECONNECT_PAUSE).await;
             let mut nodes = self.lock();
-            if nodes.listed.broker_addrs.values().any(|listed| *listed == addr) {
+            if nodes.is_listed(&addr) {
                 unlisted_since = None;
+            } else if nodes.has_left(&addr) {
+                info!(group = self.name, addr, "a node has left the group");
+                nodes.states.remove(&addr);
+                return;
             } else if unlisted_since.get_or_insert_with(Instant::now).elapsed() >= FORGET_AFTER {
                 nodes.states.remove(&addr);
                 return;
@@ -215,14 +257,17 @@ impl Group {
     }
 
     async fn poll_connection(
-        &self,
+        self: &Arc<Self>,
         addr: &str,
-        upstream: &Upstream,
+        upstream: &Arc<Upstream>,
     ) -> Result<std::convert::Infallible, PollError> {
         let closed = Arc::new(CloseSignal::default());
         let connection = upstream.connect(addr, None, closed.clone()).await?;
         let mut known = WatchRequest::default();
         loop {
+            if self.lock().has_left(addr) {
+                return Err(PollError::Left);
+            }
             let request = Command::request_of_broker(WATCH_LEADER).with_header(&known);
             let mut call = std::pin::pin!(connection.0.call(request, WATCH_TIMEOUT));
             let response = if let Ok(response) = timeout(WATCH_OVERDUE, &mut call).await {
@@ -252,6 +297,7 @@ impl Group {
                 addr,
                 NodeState::Leading { term: status.serving_term, trusts_proxy: status.is_trusted },
             );
+            self.set_voters(addr, status.voters.as_deref(), upstream);
         }
     }
 }
