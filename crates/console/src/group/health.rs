@@ -1,7 +1,7 @@
 //! The group's health, judged from a snapshot: who leads, the state of each node, and how many more failures
 //! the group survives.
 
-use web::views::{Peer, Role, Status};
+use web::views::{Change, Peer, Role, Status};
 
 use super::snapshot::{Failure, Group, Node};
 
@@ -16,6 +16,14 @@ pub enum State {
     Leader,
     Follower,
     Draining,
+    /// It hands over its work before it is removed, and votes until then.
+    Leaving,
+    /// It is being added, and does not vote yet.
+    Learner,
+    /// It waits for an operator to add it.
+    NotAdded,
+    /// The group refuses it for good.
+    Removed,
     DiskFull,
     /// It has no leader: an election is running, or it cannot reach a majority.
     Leaderless,
@@ -52,6 +60,8 @@ pub struct Health<'a> {
     /// The serving leader and its term.
     pub leader: Option<(&'a str, u64)>,
     voters: Vec<&'a str>,
+    /// The status that is the most likely to show the current members.
+    newest: Option<&'a Status>,
 }
 
 impl<'a> Health<'a> {
@@ -72,12 +82,17 @@ impl<'a> Health<'a> {
         let newest = group
             .statuses()
             .filter(|status| !status.voters.is_empty())
-            .max_by_key(|status| status.commit_index);
+            .max_by_key(|status| (status.commit_index, status.is_ready_leader()));
         let voters = match newest {
             Some(status) => status.voters.iter().map(String::as_str).collect(),
             None => group.nodes.iter().map(|node| node.id.as_str()).collect(),
         };
-        Self { group, leader: leader.filter(|leader| !has_left(leader)), voters }
+        Self { group, leader: leader.filter(|leader| !has_left(leader)), voters, newest }
+    }
+
+    /// The change of members under way. Only the leader's copy says what it is waiting for.
+    pub fn change(&self) -> Option<&'a Change> {
+        self.leader_status().or(self.newest)?.change.as_ref()
     }
 
     /// The leader's own status, if it responds.
@@ -107,12 +122,23 @@ impl<'a> Health<'a> {
             };
         };
         match status {
+            Status { removed: Some(_), .. } => State::Removed,
             _ if status.fatal.is_some() || status.halted.is_some() => State::Halted,
+            _ if self.newest.is_some_and(|newest| newest.removed_members.contains(&node.id)) => {
+                State::Removed
+            }
+            _ if self.newest.is_some_and(|newest| newest.learners.contains(&node.id)) => {
+                if is_own_disk_full(status) { State::DiskFull } else { State::Learner }
+            }
+            _ if !self.voters.contains(&node.id.as_str()) || (status.joining && self.newest.is_none()) => {
+                State::NotAdded
+            }
             Status { fenced: true, .. } => State::Fenced,
             _ if self.leader.is_none() => State::Leaderless,
             _ if self.peer(node).is_some_and(|peer| peer.error.is_some()) => State::CutOff,
             Status { ready: false, .. } => State::CatchingUp,
             _ if is_own_disk_full(status) => State::DiskFull,
+            _ if self.newest.is_some_and(|newest| newest.is_leaving(&node.id)) => State::Leaving,
             Status { drained_in_ms: Some(_), .. } => State::Draining,
             _ if self.leads(node) => State::Leader,
             _ => State::Follower,
@@ -127,10 +153,10 @@ impl<'a> Health<'a> {
         self.voters.len() / 2 + 1
     }
 
-    /// The number of voters whose state matches.
+    /// The number of voters whose state matches. The hosting node may not have heard of all of them.
     pub fn count(&self, matches: impl Fn(State) -> bool) -> usize {
-        let voters = self.group.nodes.iter().filter(|node| self.voters.contains(&node.id.as_str()));
-        voters.filter(|node| matches(self.state(node))).count()
+        let state = |id| self.group.node(id).map_or(State::Unknown, |node| self.state(node));
+        self.voters.iter().filter(|id| matches(state(id))).count()
     }
 
     /// How many more nodes may fail, or `None` if that depends on a node whose state is unknown.
@@ -147,11 +173,17 @@ impl<'a> Health<'a> {
 mod tests {
     use std::sync::Arc;
 
+    use web::views::ChangeStage;
+
     use super::*;
 
-    /// Three healthy nodes, led by n0 in term 2.
     fn healthy() -> Group {
-        let ids = ["n0", "n1", "n2"].map(String::from);
+        healthy_of(3)
+    }
+
+    /// Healthy voters, led by n0 in term 2.
+    fn healthy_of(count: usize) -> Group {
+        let ids: Vec<_> = (0..count).map(|number| format!("n{number}")).collect();
         let node = |id: &String| {
             let peers =
                 ids.iter().map(|id| Peer { id: id.clone(), last_contact_ms: Some(10), ..Peer::default() });
@@ -161,7 +193,7 @@ mod tests {
                 term: 2,
                 leader: Some("n0".into()),
                 ready: true,
-                voters: ids.to_vec(),
+                voters: ids.clone(),
                 peers: peers.collect(),
                 ..Status::default()
             };
@@ -200,6 +232,49 @@ mod tests {
             status(group, 0).peers[2].last_contact_ms = Some(900);
         };
         assert_eq!(judge(killed), led(State::Down, 0));
+    }
+
+    #[test]
+    fn a_group_of_any_size_survives_the_loss_of_a_minority() {
+        for (count, survived) in [(2, 0), (3, 1), (4, 1), (5, 2), (6, 2), (7, 3)] {
+            let mut group = healthy_of(count);
+            for impaired in 0..=survived {
+                assert_eq!(
+                    Health::of(&group).failures_survived(),
+                    Some(survived - impaired),
+                    "{count} voters"
+                );
+                status(&mut group, impaired + 1).fenced = true;
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_voter_that_stays_counts() {
+        let judge_n3 = |change: fn(&mut Status)| {
+            let mut group = healthy_of(4);
+            change(status(&mut group, 0));
+            let health = Health::of(&group);
+            (health.state(&group.nodes[3]), health.count(State::is_dependable), health.voter_count())
+        };
+        assert_eq!(judge_n3(|leader| leader.learners = leader.voters.split_off(3)), (State::Learner, 3, 3));
+        assert_eq!(judge_n3(|leader| leader.voters.truncate(3)), (State::NotAdded, 3, 3));
+        assert_eq!(
+            judge_n3(|leader| leader.removed_members = leader.voters.split_off(3)),
+            (State::Removed, 3, 3)
+        );
+        let leaving = judge_n3(|leader| {
+            let remove = Some("n3".to_owned());
+            leader.change = Some(Change { remove, stage: ChangeStage::Leaving, ..Change::default() });
+        });
+        assert_eq!(leaving, (State::Leaving, 3, 4));
+    }
+
+    #[test]
+    fn voters_that_the_hosting_node_has_not_heard_of_are_unknown() {
+        let mut group = healthy_of(5);
+        group.nodes.truncate(3);
+        assert_eq!(Health::of(&group).failures_survived(), None);
     }
 
     #[test]

@@ -72,9 +72,11 @@ impl Monitor {
                 |tracked: &Tracked| tracked.is_polling && !(has_fallback && tracked.node.failure.is_some());
             if !inner.nodes.lock().values().any(is_awaited) || timeout_at(deadline, poll_ended).await.is_err()
             {
-                return Group {
-                    nodes: inner.nodes.lock().values().map(|tracked| tracked.node.clone()).collect(),
-                };
+                let mut nodes: Vec<_> =
+                    inner.nodes.lock().values().map(|tracked| tracked.node.clone()).collect();
+                // Puts n9 before n10. The sort is stable.
+                nodes.sort_by_key(|node| node.id.len());
+                return Group { nodes };
             }
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use web::views::{Event, Sample, Status};
 
-/// The nodes of the group, sorted by name. The hosting node is always among them.
+/// The nodes of the group, in the order of their numbers. The hosting node is always among them.
 #[derive(Clone, Default)]
 pub struct Group {
     pub nodes: Vec<Node>,
@@ -58,6 +58,12 @@ impl Node {
 impl Group {
     pub fn node(&self, id: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.id == id)
+    }
+
+    /// The nodes' HTTP addresses, for `trireme admin -a`. Names would not do, because other broker groups have
+    /// nodes with the same ones.
+    pub fn http_addrs(&self) -> String {
+        self.nodes.iter().filter_map(|node| node.http.as_deref()).collect::<Vec<_>>().join(",")
     }
 
     /// The status of the hosting node.

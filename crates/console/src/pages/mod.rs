@@ -5,6 +5,7 @@ pub mod clients;
 pub mod configuration;
 pub mod dead_letters;
 pub mod groups;
+mod member_change;
 pub mod messages;
 pub mod node;
 pub mod overview;

@@ -20,8 +20,7 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let (id, health) = (&node.id, Health::of(&group));
     let (title, state) = (tr!(lang, "Node {id}", "节点 {id}"), health.state(node));
     let events: Vec<_> = node.events.iter().rev().map(|event| (id.as_str(), event)).collect();
-    // Other broker groups have nodes with the same names, so the commands name this group's addresses.
-    let addrs = group.nodes.iter().filter_map(|node| node.http.as_deref()).collect::<Vec<_>>().join(",");
+    let addrs = group.http_addrs();
     let body = html! {
         div.heading {
             h1 { (title) }
@@ -40,7 +39,9 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
             (problems(cx, &health, node))
             @if let Some(status) = node.status() {
                 div.columns { (replication(cx, &health, node, status)) (storage(lang, status)) }
-                div.columns { @if status.voters.len() > 1 { (transfer_panel(cx, status, state, &addrs)) } (drain_panel(cx, status, &addrs)) }
+                @if !matches!(state, State::NotAdded | State::Learner | State::Leaving | State::Removed) {
+                    div.columns { @if status.voters.len() > 1 { (transfer_panel(cx, status, state, &addrs)) } (drain_panel(cx, status, &addrs)) }
+                }
             }
         }
         (charts::render(cx, std::slice::from_ref(node), &terms(&group)))

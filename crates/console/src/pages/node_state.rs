@@ -14,10 +14,15 @@ const DISK_WARNING_PERCENT: u64 = 80;
 pub fn tone(state: State) -> Tone {
     match state {
         State::Leader => Tone::Good,
-        State::Follower => Tone::Plain,
-        State::Draining | State::CatchingUp | State::Fenced | State::Leaderless | State::Unknown => {
-            Tone::Warning
-        }
+        State::Follower | State::Learner => Tone::Plain,
+        State::Draining
+        | State::Leaving
+        | State::NotAdded
+        | State::Removed
+        | State::CatchingUp
+        | State::Fenced
+        | State::Leaderless
+        | State::Unknown => Tone::Warning,
         State::DiskFull | State::CutOff | State::Halted | State::Down | State::Unresponsive => Tone::Bad,
     }
 }
@@ -27,6 +32,10 @@ pub fn state_badge(lang: Lang, state: State) -> Markup {
         State::Leader => lang.pick("leader", "主节点"),
         State::Follower => lang.pick("follower", "从节点"),
         State::Draining => lang.pick("draining", "排空中"),
+        State::Leaving => lang.pick("leaving", "退出中"),
+        State::Learner => lang.pick("learner", "学习者"),
+        State::NotAdded => lang.pick("not a member", "非成员"),
+        State::Removed => lang.pick("removed", "已移除"),
         State::DiskFull => lang.pick("disk full", "磁盘已满"),
         State::Leaderless => lang.pick("no leader", "无主节点"),
         State::CutOff => lang.pick("cut off", "已失联"),
@@ -46,6 +55,24 @@ pub fn problem(lang: Lang, node: &Node, state: State) -> Option<String> {
     Some(match state {
         State::Leader | State::Follower | State::Leaderless => return None,
         State::Draining => tr!(lang, "{id} is draining before a shutdown.", "{id} 正在排空，准备停机。"),
+        State::Leaving => tr!(lang, "{id} is leaving the group.", "{id} 正在退出该组。"),
+        State::Learner => {
+            tr!(
+                lang,
+                "{id} is joining the group, and does not vote yet.",
+                "{id} 正在加入该组，暂不参与投票。"
+            )
+        }
+        State::NotAdded => tr!(
+            lang,
+            "{id} is not a member. It waits for trireme admin addMember or replaceMember.",
+            "{id} 还不是成员，正在等待 trireme admin addMember 或 replaceMember。"
+        ),
+        State::Removed => tr!(
+            lang,
+            "{id} no longer belongs to the group, and can be stopped.",
+            "{id} 已不属于该组，可以停机。"
+        ),
         State::DiskFull => tr!(lang, "The disk of {id} is full.", "{id} 的磁盘已满。"),
         State::CutOff => {
             tr!(lang, "{id} is running, but cut off from the leader.", "{id} 仍在运行，但与主节点失联。")

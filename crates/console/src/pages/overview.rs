@@ -1,9 +1,9 @@
-//! The overview: the verdict, a card for each node, counts and charts.
+//! The overview: the verdict, any change of members, a card for each node, counts and charts.
 
 use maud::{Markup, html};
 use web::views::Status;
 
-use super::{charts, node_state, verdict};
+use super::{charts, member_change, node_state, verdict};
 use crate::context::Context;
 use crate::group::Node;
 use crate::group::health::{Health, is_own_disk_full};
@@ -21,7 +21,8 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let (title, verdict) = verdict::render(cx, &group, &health, &terms);
     let body = html! {
         (verdict)
-        div.cards { @for node in &group.nodes { (card(cx, &health, node)) } }
+        (member_change::render(cx, &group, &health))
+        div #nodes .cards { @for node in &group.nodes { (card(cx, &health, node)) } }
         (counts(cx, health.leader_status().or(group.statuses().find(|status| status.ready))))
         (charts::render(cx, &group.nodes, &terms))
     };
