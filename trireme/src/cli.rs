@@ -147,7 +147,7 @@ chooses another, and 0 turns gRPC off.
 The demo page kills, pauses and restarts nodes, and shows the effect on a producer. Each node has a console at \
 /ui/ on its HTTP port.
 
-The directory holds conf/ (rewritten at every start), logs/, the data in n0/ to n2/, and up.json, which lists \
+The directory holds conf/ (rewritten at every start), logs/, the data in n0/, n1/ and so on, and up.json, which lists \
 the running processes and their addresses. The data is kept between runs.")]
 #[command(help_template = with_examples("\
 Examples:
@@ -165,7 +165,7 @@ pub(crate) struct UpArgs {
     pub port_offset: u16,
     /// Number of nodes; 3 by default, and fixed once the directory has data. A single node has no fault
     /// tolerance
-    #[arg(long, value_name = "N", value_parser = ["1", "3"])]
+    #[arg(long, value_name = "N", value_parser = ["1", "3", "5"])]
     pub nodes: Option<String>,
     /// Address to listen on and advertise; with 0.0.0.0, the machine's outbound address is advertised.
     /// Default 127.0.0.1, or all addresses with --advertise

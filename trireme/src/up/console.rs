@@ -41,12 +41,12 @@ pub(crate) fn welcome(
     leader: Leader,
     elapsed: Duration,
 ) -> String {
-    let leader_name = &plan.nodes[leader.node].process.name;
     let mut lines = vec![
         String::new(),
         format!(
-            "{} is led by {leader_name} (term {}), ready after {:.2} s.",
+            "{} is led by n{} (term {}), ready after {:.2} s.",
             plan.group,
+            leader.node,
             leader.term,
             elapsed.as_secs_f64(),
         ),
@@ -154,7 +154,7 @@ fn next_steps_when_advertised(plan: &Plan, program: &str) -> Vec<String> {
 }
 
 fn next_steps(plan: &Plan, pids: &[Option<u32>], leader: Leader, cwd: &Path) -> Vec<String> {
-    let (addr, http) = (plan.namesrv_addr, plan.nodes[leader.node].http);
+    let (addr, http) = (plan.namesrv_addr, plan.nodes.get(leader.node).unwrap_or(&plan.nodes[0]).http);
     let program = program(plan, cwd);
     let mut lines = vec![
         String::new(),
@@ -168,7 +168,7 @@ fn next_steps(plan: &Plan, pids: &[Option<u32>], leader: Leader, cwd: &Path) -> 
         "  # show the leader, confirmed by a quorum".to_owned(),
         format!("  curl http://{http}/leader"),
     ];
-    if let Some(pid) = pids[leader.node] {
+    if let Some(Some(pid)) = pids.get(leader.node) {
         let clients = if plan.proxy.is_some() { " and clients carry on" } else { "" };
         lines.push(format!("  # kill the leader: another node takes over{clients}"));
         lines.push(format!("  kill -9 {pid}"));

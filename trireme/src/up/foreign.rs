@@ -15,7 +15,7 @@ use super::plan::PROXY_CONF;
 /// If it is or contains a RocketMQ store, or has foreign files under the names that `up` writes.
 pub(crate) fn check(disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
     let dir = &broker::resolve_dir(disk, dir);
-    let nodes = || (0..members::NODES).map(|k| format!("n{k}"));
+    let nodes = || (0..members::NODES_MAX).map(|k| format!("n{k}"));
     for store in nodes().map(|node| dir.join(node)) {
         broker::check_store(disk, &store, &store.join("commitlog"))?;
     }

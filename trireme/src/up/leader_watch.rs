@@ -23,7 +23,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(400);
 /// A leader that is ready to serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Leader {
-    /// Its index among the nodes.
+    /// The number in its name. That is its index among the nodes, unless it was added to the group by hand.
     pub node: usize,
     /// Its term.
     pub term: u64,
@@ -75,9 +75,9 @@ pub(crate) async fn follow(net: Arc<dyn Net>, plan: Plan, leader: watch::Sender<
 
 /// Whether the name server lists `leader` as the group's leader.
 async fn routes_to(net: &dyn Net, plan: &Plan, leader: Leader) -> bool {
-    let addr = plan.nodes[leader.node].registered.to_string();
+    let addr = plan.nodes.get(leader.node).map(|node| node.registered.to_string());
     let routed = RoutedLeader::fetch(net, &plan.namesrv_http.to_string(), &plan.group, REQUEST_TIMEOUT).await;
-    routed.is_ok_and(|routed| routed.leader == Some(addr))
+    routed.is_ok_and(|routed| routed.leader.is_some() && (addr.is_none() || routed.leader == addr))
 }
 
 /// Warns if routes show a different address than planned, which happens because a value set at runtime
@@ -104,7 +104,8 @@ async fn check_group_address(net: &dyn Net, plan: &Plan) -> bool {
 /// Whether the group has raised its feature level to that of this build. A new group starts at a level too
 /// low for proxy sessions.
 async fn has_newest_level(net: &dyn Net, plan: &Plan, leader: Leader) -> bool {
-    let status = views::Status::fetch(net, &plan.nodes[leader.node].http.to_string(), REQUEST_TIMEOUT).await;
+    let Some(node) = plan.nodes.get(leader.node) else { return true };
+    let status = views::Status::fetch(net, &node.http.to_string(), REQUEST_TIMEOUT).await;
     status.is_ok_and(|status| status.feature_level.group >= status.feature_level.build)
 }
 
@@ -116,15 +117,14 @@ async fn is_proxy_ready(net: &dyn Net, plan: &Plan) -> bool {
 }
 
 /// The node that claims leadership in the highest term that any node reports. A deposed leader that has not
-/// noticed yet has a lower term.
+/// noticed yet has a lower term. A leader that was added by hand is not polled, so its followers' word counts.
 fn find_leader(nodes: &[(String, SocketAddr)], views: &[(usize, views::Leader)]) -> Option<Leader> {
     let newest = views.iter().map(|(_, view)| view.term).max()?;
-    views
-        .iter()
-        .find(|(index, view)| {
-            view.term == newest && view.ready != Some(false) && view.leader.as_ref() == Some(&nodes[*index].0)
-        })
-        .map(|(node, view)| Leader { node: *node, term: view.term })
+    views.iter().filter(|(_, view)| view.term == newest).find_map(|(index, view)| {
+        let node: usize = view.leader.as_ref()?.strip_prefix('n')?.parse().ok()?;
+        let is_confirmed = node >= nodes.len() || (node == *index && view.ready != Some(false));
+        is_confirmed.then_some(Leader { node, term: newest })
+    })
 }
 
 #[cfg(test)]
@@ -140,6 +140,7 @@ mod tests {
         let n = |node, term| Some(Leader { node, term });
         for (responses, leader) in [
             (vec![], None),
+            (vec![(0, json!({"term": 3, "leader": "n7", "ready": false}))], n(7, 3)),
             (vec![(0, json!({"term": 3, "leader": "n2"}))], None),
             (vec![(2, json!({"term": 3, "leader": "n2"})), (0, json!({"term": 3, "leader": null}))], n(2, 3)),
             (vec![(2, json!({"term": 3, "leader": "n2", "ready": false}))], None),

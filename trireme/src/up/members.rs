@@ -14,8 +14,10 @@ use super::files;
 
 /// The file of member names, one per line.
 pub(crate) const FILE: &str = "up-members";
-/// The default and maximum number of nodes.
-pub(crate) const NODES: u16 = 3;
+/// The numbers of nodes that a group can start with.
+const SIZES: [u16; 3] = [1, NODES_DEFAULT, NODES_MAX];
+const NODES_DEFAULT: u16 = 3;
+pub(crate) const NODES_MAX: u16 = 5;
 /// The file is about ten bytes long.
 const FILE_BYTES_MAX: u64 = 4_096;
 
@@ -27,14 +29,14 @@ const FILE_BYTES_MAX: u64 = 4_096;
 /// data.
 pub(crate) fn count(disk: &dyn Disk, dir: &Path, requested: Option<&str>) -> anyhow::Result<u16> {
     let requested = requested.map(str::parse::<u16>).transpose()?;
-    let present: Vec<u16> = (0..NODES).filter(|index| disk.exists(&store_dir(dir, *index))).collect();
+    let present: Vec<u16> = (0..NODES_MAX).filter(|index| disk.exists(&store_dir(dir, *index))).collect();
     let members = match read_recorded(disk, dir)? {
         Some(members) => members,
-        None if present.is_empty() => return Ok(requested.unwrap_or(NODES)),
+        None if present.is_empty() => return Ok(requested.unwrap_or(NODES_DEFAULT)),
         None => match (count_from_conf(disk, dir), requested) {
             (Some(members), _) | (None, Some(members)) => members,
             (None, None) => bail!(
-                "{} has data for {}, but the size of the group is unknown; pass --nodes 1 or --nodes 3",
+                "{} has data for {}, but the size of the group is unknown; pass --nodes 1, 3 or 5",
                 dir.display(),
                 names(&present)
             ),
@@ -87,10 +89,10 @@ fn read_recorded(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Option<u16>> {
     }
     let text = read(disk, &path).with_context(|| format!("cannot read {}", path.display()))?;
     let count = text.lines().count() as u16;
-    let is_valid = text.lines().enumerate().all(|(index, line)| line == format!("n{index}"))
-        && [1, NODES].contains(&count);
+    let is_valid =
+        text.lines().enumerate().all(|(index, line)| line == format!("n{index}")) && SIZES.contains(&count);
     if !is_valid {
-        bail!("{} must list either n0, or n0, n1 and n2, one per line; found {text:?}", path.display());
+        bail!("{} must list either n0, n0 to n2, or n0 to n4, one per line; found {text:?}", path.display());
     }
     Ok(Some(count))
 }
@@ -98,10 +100,10 @@ fn read_recorded(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Option<u16>> {
 /// Infers the size from the property files of an older `up`, which wrote no member file.
 fn count_from_conf(disk: &dyn Disk, dir: &Path) -> Option<u16> {
     let conf =
-        (0..NODES).find_map(|index| read(disk, &dir.join(format!("conf/broker-n{index}.conf"))).ok())?;
+        (0..NODES_MAX).find_map(|index| read(disk, &dir.join(format!("conf/broker-n{index}.conf"))).ok())?;
     let peers = conf.lines().filter_map(|line| line.trim().strip_prefix("dLegerPeers")).next_back()?;
     let count = peers.trim_start_matches([' ', '=']).split(';').count() as u16;
-    [1, NODES].contains(&count).then_some(count)
+    SIZES.contains(&count).then_some(count)
 }
 
 /// Reads a small text file, up to `FILE_BYTES_MAX`.
@@ -174,8 +176,8 @@ mod tests {
     #[test]
     fn a_new_directory_gets_the_requested_size() {
         let dir = Dir::with_nodes(&[]);
-        let counts = [None, Some("1"), Some("3")].map(|requested| dir.count(requested).unwrap());
-        assert_eq!(counts, [3, 1, 3]);
+        let counts = [None, Some("1"), Some("5")].map(|requested| dir.count(requested).unwrap());
+        assert_eq!(counts, [3, 1, 5]);
     }
 
     #[test]

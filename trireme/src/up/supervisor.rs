@@ -164,7 +164,12 @@ impl Supervisor {
     }
 
     fn is_leader(&self, index: usize) -> bool {
-        self.leader.is_some_and(|leader| leader.node + 1 == index) && self.leaderless_since.is_none()
+        self.leader_index() == Some(index) && self.leaderless_since.is_none()
+    }
+
+    /// The position of the most recent leader among the children, if it is one of them.
+    fn leader_index(&self) -> Option<usize> {
+        self.nodes().nth(self.leader?.node)
     }
 
     fn pids(&self) -> Vec<Option<u32>> {
@@ -296,11 +301,7 @@ impl Supervisor {
                 let gap = since.map_or_else(String::new, |since| {
                     format!(", after {:.2} s without one", now.saturating_sub(since).as_secs_f64())
                 });
-                self.report(&format!(
-                    "{} is now the leader (term {}){gap}",
-                    self.name(leader.node + 1),
-                    leader.term
-                ));
+                self.report(&format!("n{} is now the leader (term {}){gap}", leader.node, leader.term));
             }
             Some(_) => {}
         }
@@ -357,7 +358,7 @@ impl Supervisor {
     /// Stops the proxy first, while the group can still answer its open requests. Then the followers, so that
     /// none starts an election, then the leader, and finally the name server.
     async fn stop_all(&mut self, stop: &mut StopSignals) {
-        let leader = self.leader.map(|leader| leader.node + 1);
+        let leader = self.leader_index();
         let followers: Vec<_> = self.nodes().filter(|index| Some(*index) != leader).collect();
         for group in
             [self.proxy().into_iter().collect(), followers, leader.into_iter().collect(), vec![NAMESRV]]

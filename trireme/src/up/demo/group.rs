@@ -27,6 +27,8 @@ pub(super) enum Condition {
     Halted,
     /// The process runs, but does not answer. It may be starting.
     Unresponsive,
+    /// The group refuses it for good.
+    Removed,
     Paused,
     Stopping,
     Down,
@@ -55,6 +57,8 @@ pub(super) enum Verdict {
     Electing,
     /// Only `available` nodes can vote, and `needed` must.
     NoQuorum { available: usize, needed: usize },
+    /// The voters are no longer the nodes that `up` runs.
+    OtherMembers,
 }
 
 /// Asks every running node for its status.
@@ -98,6 +102,7 @@ fn classify(processes: &[NodeProcess], statuses: Vec<Option<Status>>) -> Vec<Nod
 fn condition_of(status: &Status, newest_term: u64) -> Condition {
     let has_leader = status.term == newest_term && status.leader.is_some();
     match status.role {
+        _ if status.removed.is_some() => Condition::Removed,
         _ if status.fatal.is_some() || status.halted.is_some() => Condition::Halted,
         _ if status.fenced => Condition::Fenced,
         Role::Leader if has_leader && status.ready => Condition::Leader,
@@ -109,6 +114,12 @@ fn condition_of(status: &Status, newest_term: u64) -> Condition {
 }
 
 pub(super) fn verdict(nodes: &[NodeView]) -> Verdict {
+    let statuses = nodes.iter().filter_map(|node| node.status.as_ref());
+    let newest = statuses.filter(|status| !status.voters.is_empty()).max_by_key(|status| status.commit_index);
+    let names = (0..nodes.len()).map(|index| format!("n{index}"));
+    if newest.is_some_and(|status| !names.eq(status.voters.iter().cloned())) {
+        return Verdict::OtherMembers;
+    }
     let needed = nodes.len() / 2 + 1;
     let available = nodes.iter().filter(|node| node.condition.counts_for_quorum()).count();
     match (available.checked_sub(needed), nodes.iter().position(|node| node.condition == Condition::Leader)) {

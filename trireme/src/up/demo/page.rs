@@ -107,6 +107,15 @@ impl Page<'_> {
         let (lang, total) = (self.lang, self.nodes.len());
         match verdict {
             Verdict::Led { leader, spare } => self.describe_led(self.name(leader), spare),
+            Verdict::OtherMembers => (
+                Tone::Plain,
+                tr!(lang, "The group's members were changed", "该组的成员已变更"),
+                tr!(
+                    lang,
+                    "This page shows only the processes of trireme up. A member's console shows the whole group.",
+                    "此页面只显示 trireme up 启动的进程。成员节点的控制台会显示整个组。"
+                ),
+            ),
             Verdict::Electing => (
                 Tone::Warning,
                 tr!(lang, "Electing a leader", "正在选举主节点"),
@@ -161,17 +170,25 @@ impl Page<'_> {
                 ),
                 tr!(
                     lang,
-                    "Two nodes are enough to carry on. Bring the third back, and it catches up.",
-                    "两个节点足以继续服务。第三个节点恢复后会自动追上。"
+                    "A majority is enough to carry on. Bring a node back, and it catches up.",
+                    "多数节点足以继续服务。节点恢复后会自动追上。"
                 ),
             ),
             _ => (
                 Tone::Good,
-                tr!(
-                    lang,
-                    "{leader} leads; the group survives {spare} failure",
-                    "{leader} 是主节点；可容忍 {spare} 个节点故障"
-                ),
+                if spare == 1 {
+                    tr!(
+                        lang,
+                        "{leader} leads; the group survives 1 failure",
+                        "{leader} 是主节点；可容忍 1 个节点故障"
+                    )
+                } else {
+                    tr!(
+                        lang,
+                        "{leader} leads; the group survives {spare} failures",
+                        "{leader} 是主节点；可容忍 {spare} 个节点故障"
+                    )
+                },
                 tr!(
                     lang,
                     "These are real processes on your machine. Kill one, and watch the sends.",
@@ -296,6 +313,7 @@ fn condition_label(lang: Lang, condition: Condition) -> (Tone, &'static str) {
         Condition::Electing => (Tone::Warning, lang.pick("no leader", "无主节点")),
         Condition::CatchingUp => (Tone::Warning, lang.pick("catching up", "正在追赶")),
         Condition::Fenced => (Tone::Warning, lang.pick("not voting yet", "暂不投票")),
+        Condition::Removed => (Tone::Warning, lang.pick("removed", "已移除")),
         Condition::Halted => (Tone::Bad, lang.pick("halted", "已停机")),
         Condition::Unresponsive => (Tone::Warning, lang.pick("not responding", "无响应")),
         Condition::Paused => (Tone::Warning, lang.pick("paused", "已暂停")),
