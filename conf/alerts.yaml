@@ -42,6 +42,7 @@ groups:
           runbook_url: docs/troubleshooting.md#a-group-reports-no-metrics
 
       # Either the leader gets no response from the node, or Prometheus gets none while it does from other nodes.
+      # A node that the leader no longer lists has been removed.
       - alert: TriremeNodeDown
         expr: |
           group by (job, namespace, cluster, exported_cluster, node_id, peer_id) (
@@ -53,6 +54,12 @@ groups:
               last_over_time(rocketmq_raft_ready[1d])
               unless on (job, namespace, cluster, exported_cluster, node_id, peer_id) rocketmq_raft_ready
               and on (job, namespace, cluster, exported_cluster, node_id) rocketmq_raft_ready
+              unless (
+                last_over_time(rocketmq_raft_ready[1d])
+                and on (job, namespace, cluster, exported_cluster, node_id) rocketmq_raft_peer_connected
+                unless on (job, namespace, cluster, exported_cluster, node_id, peer_id)
+                  label_replace(rocketmq_raft_peer_connected, "peer_id", "$1", "peer", "(.*)")
+              )
             )
           )
         for: 5m

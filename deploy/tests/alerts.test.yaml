@@ -101,6 +101,20 @@ tests:
           - {value: 1, labels: '{alertname="TriremeNodeDown", severity="warning", node_id="five", peer_id="n4"}'}
           - {value: 1, labels: '{alertname="TriremeMajorityAtRisk", severity="critical", node_id="three"}'}
 
+  - name: a node that Prometheus no longer finds is down unless it was removed
+    interval: 1m
+    input_series:
+      - {series: 'rocketmq_raft_ready{node_id="g", peer_id="n0"}', values: 1x10}
+      - {series: 'rocketmq_raft_ready{node_id="g", peer_id="n1"}', values: 0 stale}
+      - {series: 'rocketmq_raft_ready{node_id="g", peer_id="n4"}', values: 0 stale}
+      - {series: 'rocketmq_raft_peer_connected{node_id="g", peer_id="n0", peer="n1"}', values: 1x10}
+      - {series: 'rocketmq_raft_peer_connected{node_id="g", peer_id="n0", peer="n4"}', values: 1 stale}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: *firing
+        exp_samples:
+          - {value: 1, labels: '{alertname="TriremeNodeDown", severity="warning", node_id="g", peer_id="n1"}'}
+
   - name: a connected follower is behind, fenced or halted
     interval: 1m
     input_series:
