@@ -90,6 +90,22 @@ class ChartTest(unittest.TestCase):
         wait_for("all relaxed nodes to be scheduled", lambda: machines(single, "preferred-trireme-broker") == [MACHINES[0]] * 3, TIMEOUT_S)
         self.assertEqual(machines(single, "required-trireme-broker"), [MACHINES[0], "pending", "pending"])
 
+    def test_five_replicas_need_five_machines_and_share_one_disruption_budget(self):
+        namespace = self.namespace("five")
+        self.assertNotIn("addMember", namespace.deploy({"broker": {"replicas": 5}}))
+        self.wait_for_pods(namespace, 7)
+
+        def machines():
+            volumes.provision(namespace)
+            return sorted(pod["spec"].get("nodeName", "pending") for name, pod in namespace.all("pods").items() if "broker" in name)
+
+        def budget():
+            budget = namespace.all("poddisruptionbudgets")["trireme-broker-a"]
+            return budget["status"]["expectedPods"], budget["status"]["desiredHealthy"]
+
+        wait_for("a node on each machine", lambda: machines() == [*MACHINES, "pending", "pending"], TIMEOUT_S)
+        wait_for("the disruption budget", lambda: budget() == (5, 4), TIMEOUT_S)
+
     def test_the_packaged_chart_is_valid_with_every_option_and_the_longest_names(self):
         namespace = self.namespace("n" * 63)
         namespace.kubectl("apply", "--filename", ROOT / "deploy/tests/kubernetes/monitoring_crds.yaml")
@@ -120,8 +136,11 @@ class ChartTest(unittest.TestCase):
         for values, cause in [
             ({"brokers": {}}, "brokers"),
             ({"broker": {"storage": {"sise": "1Gi"}}}, "sise"),
-            ({"groups": [{"name": "a", "replicas": 5}]}, "replicas"),
-            ({"broker": {"replicas": 5}}, "replicas"),
+            ({"groups": [{"name": "a", "replicas": 4}]}, "replicas"),
+            ({"groups": [{"name": "a", "replicas": 5, "nodeIds": ["n0", "n1", "n2"]}]}, "5 replicas, but 3 nodeIds"),
+            ({"groups": [{"name": "a", "nodeIds": ["n0", "n1", "n1"]}]}, "nodeIds"),
+            ({"groups": [{"name": "a", "nodeIds": ["n0", "n1", "n01"]}]}, "nodeIds"),
+            ({"broker": {"properties": {"joinGroup": True}}}, "the chart sets"),
             ({"broker": {"replicas": 1}}, "replicas"),
             ({"groups": []}, "groups"),
             ({"groups": [{"name": "a_1"}, {"name": "A-1"}]}, "same names"),
@@ -154,8 +173,8 @@ class ChartTest(unittest.TestCase):
 
     def test_helm_test_checks_every_node_even_if_its_group_is_not_registered(self):
         pod = run("helm", "template", "trireme", CHART, "--show-only", "templates/test.yaml",
-                  "--values", values_file({"groups": [{"name": "a"}, {"name": "b"}]}))
-        for name in (f"trireme-{group}-{index}.trireme-{group}-headless" for group in "ab" for index in range(3)):
+                  "--values", values_file({"groups": [{"name": "a"}, {"name": "b", "replicas": 5}]}))
+        for name in (f"trireme-{group}-{index}.trireme-{group}-headless" for group, count in (("a", 3), ("b", 5)) for index in range(count)):
             self.assertIn(f"- {name}.default.svc.cluster.local:10913", pod)
 
     def test_properties_reach_the_node_as_written(self):
@@ -171,13 +190,13 @@ class ChartTest(unittest.TestCase):
 
         directory = scratch("properties")
         (directory / "secret").write_text("three banks of oars")
-        (directory / "broker.conf").write_text(namespace.get("configmaps", "trireme-a")["data"]["broker.conf"])
-        listing = run(trireme(), "broker", "-c", directory / "broker.conf", "-p", "--set=dLegerSelfId=n1",
+        (directory / "broker.conf").write_text(namespace.get("configmaps", "trireme-a")["data"]["broker-1.conf"])
+        listing = run(trireme(), "broker", "-c", directory / "broker.conf", "-p",
                       *(f"--set={name}SecretFile={directory}/secret" for name in ("peer", "register")))
         effective = dict(line.split("=", 1) for line in listing.splitlines() if "=" in line)
         expected = {"busyBytesPerCore": "134217728", "traceOn": "false", "fileReservedTime": "0", "deleteWhen": "04",
                     "flushDiskType": "SYNC_FLUSH", "brokerPermission": "6", "regionId": text.replace("\\", "\\\\"),
-                    "consoleMode": "off", "consoleBodies": "true"}
+                    "consoleMode": "off", "consoleBodies": "true", "dLegerSelfId": "n1"}
         self.assertEqual({name: effective[name] for name in expected}, expected)
         self.assertLessEqual({"mq.example.com", "trireme-a.properties.svc"}, set(re.split("[;,]", effective["httpNames"])))
 

@@ -189,6 +189,44 @@ class PodTest(unittest.TestCase):
             self.wait_for(f"{name} to be ready", lambda name=name: self.kubelet.pods()[name].reported == ("Running", True))
         print(f"with crashes, {grpc.finish()}")
 
+    def test_a_group_of_five_shrinks_to_three_and_grows_again_without_restarting_a_pod(self):
+        self.start_cluster("resize")
+
+        def deploy(**group):
+            return self.namespace.deploy({**VALUES, "antiAffinity": "preferred", "groups": [{"name": "broker-a", **group}]})
+
+        def assert_members(*ids):
+            self.wait_for_rollout()
+            self.namespace.helm("test", "trireme")
+            self.assertEqual(json.loads(self.http(f"trireme-broker-a.resize.svc.{DOMAIN}", "/status"))["voters"], list(ids))
+
+        deploy(replicas=5)
+        assert_members("n0", "n1", "n2", "n3", "n4")
+        first_pods = [self.kubelet.pods()[name] for name in NODES]
+        last_pods = {"trireme-broker-a-3", "trireme-broker-a-4"}
+        grpc = self.start_grpc_load(f"trireme-broker-a.resize.svc.{DOMAIN}:8081")
+
+        for node in ("n4", "n3"):
+            self.admin("removeMember", "-b", "broker-a", node)
+        deploy(replicas=3)
+        self.wait_for("the removed pods to stop", lambda: not last_pods & self.kubelet.pods().keys())
+        self.namespace.kubectl("delete", "persistentvolumeclaim", *(f"data-{name}" for name in last_pods))
+        assert_members("n0", "n1", "n2")
+
+        notes = deploy(replicas=5, nodeIds=["n0", "n1", "n2", "n5", "n6"])
+        commands = [line.split() for line in re.findall(r"trireme admin (addMember .*)", notes)]
+        self.assertEqual(len(commands), 2, notes)
+
+        def can_add(command):
+            with contextlib.suppress(RuntimeError):
+                return self.admin(*command) is not None
+
+        for command in commands:
+            self.wait_for(f"{command} to succeed", lambda command=command: can_add(command))
+        assert_members("n0", "n1", "n2", "n5", "n6")
+        self.assertEqual([self.kubelet.pods()[name] for name in NODES], first_pods)
+        print(grpc.finish(), end=" ")
+
     def test_an_outside_grpc_client_reaches_two_groups_through_the_proxy_while_a_leader_crashes(self):
         self.start_cluster("outside")
         groups = [{"name": name, "properties": {"grpcEndpoints": f"mq.example.com:{port}"}}

@@ -27,16 +27,20 @@ log:
   filter: info
 
 # With "required", the pods of one group run on different machines, and so do the name servers. Use "preferred" on a
-# cluster with fewer than three machines, such as kind or minikube.
+# cluster with fewer machines than a group has nodes, such as kind or minikube.
 antiAffinity: required
 
-# The broker groups, each a StatefulSet of three nodes. An entry may have its own `properties` and `storage`, which
+# The broker groups, each a StatefulSet. An entry may have its own `replicas`, `properties` and `storage`, which
 # override those under `broker`. Add groups at the end, because the position determines the proxy's ports.
+#
+# An entry's `nodeIds` lists the node id of each pod, and defaults to n0, n1 and so on. A removed id can never be used
+# again, so a group that grows for the second time needs new ones, such as [n0, n1, n2, n5, n6].
 groups:
   - name: broker-a
 
 broker:
-  # A group always has three nodes. To add capacity, add a group.
+  # 3 or 5 nodes, which survive one or two failures. To add capacity, add a group instead. Changing this on a running
+  # release takes further steps; see "Change the number of nodes" in docs/kubernetes.md.
   replicas: 3
   storage:
     size: 20Gi

@@ -54,6 +54,16 @@ A release name may contain dots and start with a digit, but a Service's name may
 {{- end -}}
 {{- end -}}
 
+{{/* The node id of each of a group's pods, in the order of their indexes, as a YAML list. */}}
+{{- define "trireme.nodeIds" -}}
+{{- $replicas := .group.replicas | default .root.Values.broker.replicas | int -}}
+{{- $ids := .group.nodeIds | default (slice (list "n0" "n1" "n2" "n3" "n4") 0 $replicas) -}}
+{{- if ne (len $ids) $replicas -}}
+  {{- fail (printf "%s has %d replicas, but %d nodeIds" .group.name $replicas (len $ids)) -}}
+{{- end -}}
+{{- toYaml $ids -}}
+{{- end -}}
+
 {{- define "trireme.secretName" -}}
 {{ .Values.existingSecret | default (include "trireme.fullname" .) }}
 {{- end -}}

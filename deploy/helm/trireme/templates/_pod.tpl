@@ -143,14 +143,14 @@ timeoutSeconds: 5
 {{- end }}
 {{- end -}}
 
-{{/* A component's ConfigMap and its disruption budget. */}}
+{{/* A component's ConfigMap and its disruption budget. An optional `files` replaces the single property file. */}}
 {{- define "trireme.configAndBudget" -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "trireme.metadata" . | nindent 2 }}
 data:
-  {{- toYaml (dict (printf "%s.conf" .component) .config) | nindent 2 }}
+  {{- toYaml (.files | default (dict (printf "%s.conf" .component) .config)) | nindent 2 }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

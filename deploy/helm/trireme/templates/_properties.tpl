@@ -51,20 +51,34 @@ tls.client.trustCertPath: /etc/trireme/tls/ca.crt
 {{- end }}
 {{- end -}}
 
-{{/* The properties that a group's nodes share. The rest are arguments, in broker.yaml. */}}
+{{/*
+Each pod's property file by name, as YAML. Takes a component with its `config`. The properties that are added here are
+not part of the checksum, so that a change of members restarts no pod.
+*/}}
+{{- define "trireme.brokerFiles" -}}
+{{- $ids := include "trireme.nodeIds" . | fromYamlArray -}}
+{{- $peers := list -}}
+{{- range $index, $id := $ids -}}
+{{/* RocketMQ's customary 40911 is in the ephemeral port range. */}}
+{{- $peers = append $peers (printf "%s-%s-%d.%s:10915" $id (include "trireme.name" $) $index (include "trireme.podDomain" $)) -}}
+{{- end -}}
+{{- $files := dict -}}
+{{- range $index, $id := $ids -}}
+{{/* The first three pods found the group. The others are among its first members, or else wait to be added. */}}
+{{- $own := printf "dLegerPeers = %s\ndLegerSelfId = %s\n%s" (join ";" $peers) $id (ge $index 3 | ternary "joinGroup = true\n" "") -}}
+{{- $_ := set $files (printf "broker-%d.conf" $index) (print $.config $own) -}}
+{{- end -}}
+{{- toYaml $files -}}
+{{- end -}}
+
+{{/* The properties that a group's nodes share. The rest are above, or are arguments in broker.yaml. */}}
 {{- define "trireme.brokerProperties" -}}
 {{- $values := .root.Values -}}
-{{- $peers := list -}}
-{{- range $index := until 3 -}}
-{{/* RocketMQ's customary 40911 is in the ephemeral port range. */}}
-{{- $peers = append $peers (printf "n%d-%s-%d.%s:10915" $index (include "trireme.name" $) $index (include "trireme.podDomain" $)) -}}
-{{- end -}}
 {{- $own := dict
   "brokerClusterName" $values.clusterName
   "brokerName" .group.name
   "namesrvAddr" (include "trireme.nameServers" .root)
   "enableDLegerCommitLog" true
-  "dLegerPeers" (join ";" $peers)
   "groupAddress" (printf "%s:10911" (include "trireme.host" .))
   "httpNames" (include "trireme.serviceNames" .)
   "drainOnStop" true
@@ -78,7 +92,7 @@ tls.client.trustCertPath: /etc/trireme/tls/ca.crt
 {{- end -}}
 {{- $extra := deepCopy ($values.broker.properties | default dict) -}}
 {{- range $key, $value := .group.properties }}{{ $_ := set $extra $key $value }}{{ end -}}
-{{- $reserved := "brokerIP1|drainAddress|mappedFileSizeCommitLog|storePath.*|dLed?ger.*|enableDLedgerCommitLog|accessMode|auth(entic|oriz)ationEnabled" -}}
+{{- $reserved := "brokerIP1|drainAddress|joinGroup|mappedFileSizeCommitLog|storePath.*|dLed?ger.*|enableDLedgerCommitLog|accessMode|auth(entic|oriz)ationEnabled" -}}
 {{- include "trireme.propertyFile" (dict "own" $own "extra" $extra "reserved" $reserved) -}}
 {{- end -}}
 

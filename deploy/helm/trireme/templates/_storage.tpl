@@ -28,7 +28,7 @@ rendered without a cluster and arrives at another size, the API server rejects t
     {{- fail (printf "Kubernetes cannot change the volume size of the StatefulSet %s from %s to %s; see \"Grow the volumes\" in docs/kubernetes.md" $name $size $.storage.size) -}}
   {{- end -}}
 {{- end -}}
-{{- range $index := until 3 -}}
+{{- range $index := until 5 -}}
   {{- with lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-%d" $name $index) }}{{ $claims = append $claims . }}{{ end -}}
 {{- end -}}
 {{- $recorded := "" -}}

@@ -3,12 +3,14 @@
 {{- $storage := mergeOverwrite (deepCopy $settings.storage) ($group.storage | default dict) }}
 {{- $component := dict "root" $ "component" "broker" "group" $group "settings" $settings "storage" $storage }}
 {{- $_ := set $component "config" (include "trireme.brokerProperties" $component) }}
+{{- $_ := set $component "files" (include "trireme.brokerFiles" $component | fromYaml) }}
 {{- $name := include "trireme.name" $component }}
 {{- $segmentBytes := include "trireme.segmentBytes" $component }}
 ---
 {{ include "trireme.configAndBudget" $component }}
 ---
-# The groupAddress, and the endpoint of gRPC clients. Each node's drainAddress is another port of this Service.
+# The groupAddress, and the endpoint of gRPC clients. Each node's drainAddress is another port of this Service. There are
+# always five of those, because routes still lead to a removed node's port for a while.
 apiVersion: v1
 kind: Service
 metadata:
@@ -21,9 +23,9 @@ spec:
     - {name: vip, port: 10909, targetPort: vip, appProtocol: tcp}
     - {name: grpc, port: 8081, targetPort: grpc, appProtocol: tcp}
     - {name: http, port: 10913, targetPort: http}
-    {{- range $index := until 3 }}
-    - {name: drain-n{{ $index }}, port: {{ add 11901 (mul 10 $index) }}, targetPort: client, appProtocol: tcp}
-    - {name: drain-n{{ $index }}-vip, port: {{ add 11899 (mul 10 $index) }}, targetPort: vip, appProtocol: tcp}
+    {{- range $index := until 5 }}
+    - {name: drain-{{ $index }}, port: {{ add 11901 (mul 10 $index) }}, targetPort: client, appProtocol: tcp}
+    - {name: drain-{{ $index }}-vip, port: {{ add 11899 (mul 10 $index) }}, targetPort: vip, appProtocol: tcp}
     {{- end }}
 ---
 # The pods' own names. The nodes must find each other before any of them is ready.
@@ -48,9 +50,9 @@ kind: StatefulSet
 metadata:
   {{- include "trireme.metadata" $component | nindent 2 }}
 spec:
-  replicas: {{ $settings.replicas }}
+  replicas: {{ len $component.files }}
   serviceName: {{ $name }}-headless
-  # After an outage no node is ready until a second one runs.
+  # After an outage no node is ready until a majority runs.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -74,8 +76,7 @@ spec:
           args:
             - broker
             - -c
-            - /etc/trireme/config/broker.conf
-            - --set=dLegerSelfId=n$(POD_INDEX)
+            - /etc/trireme/config/broker-$(POD_INDEX).conf
             - --set=brokerIP1=$(POD_NAME).{{ include "trireme.podDomain" $component }}
             - --set=drainAddress={{ include "trireme.host" $component }}:119$(POD_INDEX)1
             - --set=mappedFileSizeCommitLog={{ $segmentBytes }}

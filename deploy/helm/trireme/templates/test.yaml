@@ -27,7 +27,7 @@ spec:
         - -a
         {{- range $group := .Values.groups }}
         {{- $nodes := dict "root" $ "component" "broker" "group" $group }}
-        {{- range $index := until 3 }}
+        {{- range $index, $_ := include "trireme.nodeIds" $nodes | fromYamlArray }}
         - {{ include "trireme.name" $nodes }}-{{ $index }}.{{ include "trireme.podDomain" $nodes }}:10913
         {{- end }}
         {{- end }}
