@@ -6,8 +6,8 @@ use anyhow::{Context as _, bail};
 use tokio::time::sleep;
 use web::views::{ErrorBody, Status};
 
-use super::leader::{NodeSelector, post, query_status};
-use super::status::available_voters;
+use super::leader::{NodeSelector, post};
+use super::status::{available_voters, collect_rows};
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::Report;
@@ -50,6 +50,9 @@ impl AdminCommand for Drain {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let Self { node, wait, off, .. } = &self;
         let (addr, status) = self.find(context).await?;
+        if status.removed.is_some() && !off {
+            return Ok(Report::Done(format!("{node} can be stopped: it is no longer a member")));
+        }
         let mut remaining_ms = self.request(context, &addr, &status).await?;
         if *off {
             return Ok(Report::Done(format!("{node} is no longer draining")));
@@ -100,7 +103,10 @@ impl Drain {
                 "{node} runs an older build that cannot drain. If it is the leader, run `trireme admin \
                  transferLeader` and wait 35 s for clients to refresh their routes. Then stop it"
             ),
-            409 => bail!("cannot drain {node}: {} with --force", ErrorBody::from_response(&response).error),
+            409 if !self.off => {
+                bail!("cannot drain {node}: {} with --force", ErrorBody::from_response(&response).error)
+            }
+            _ if self.off => bail!("cannot cancel the drain: {}", ErrorBody::from_response(&response).error),
             _ => bail!("cannot drain {node}: {}", ErrorBody::from_response(&response).error),
         }
     }
@@ -108,17 +114,25 @@ impl Drain {
     /// The HTTP address of the node, and its status.
     async fn find(&self, context: &Context) -> anyhow::Result<(String, Status)> {
         let (mut matches, mut known, mut unreachable) = (Vec::new(), Vec::new(), Vec::new());
-        for (addr, _, status) in query_status(context, self.nodes.find(context).await?).await {
-            match status {
-                Ok(status) => {
+        // Learners and removed nodes are not registered with the name server.
+        for row in collect_rows(context, &self.nodes).await? {
+            match row.status {
+                Some(status) => {
                     let is_in_group = self.group.as_ref().is_none_or(|group| *group == status.group);
                     if is_in_group && status.node == self.node {
-                        matches.push((addr, status.clone()));
+                        matches.push((row.http, status.clone()));
                     }
                     known.push(format!("{} of {}", status.node, status.group));
                 }
-                Err(error) => unreachable.push(format!("{addr}: {error:#}")),
+                None => {
+                    let name = if row.http.is_empty() { row.node } else { row.http };
+                    unreachable.push(format!("{name}: {}", row.problems.join(", ")));
+                }
             }
+        }
+        // The old process of a moved node may still be running.
+        if matches.iter().any(|(_, status)| status.removed.is_none()) {
+            matches.retain(|(_, status)| status.removed.is_none());
         }
         match &matches[..] {
             [only] => Ok(only.clone()),

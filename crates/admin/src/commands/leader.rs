@@ -146,6 +146,11 @@ impl NodeSelector {
         )
     }
 
+    /// Whether `addr` was given on the command line.
+    pub(super) fn lists(&self, addr: &str) -> bool {
+        self.http.iter().any(|given| given == addr)
+    }
+
     /// The selected cluster, if one was given.
     pub(super) fn cluster(&self) -> Option<&str> {
         self.cluster.as_deref()

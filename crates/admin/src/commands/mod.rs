@@ -21,6 +21,7 @@ mod ha_status;
 mod kv_config;
 mod leader;
 mod log_level;
+mod members;
 mod namesrv_config;
 mod period;
 mod produce;
@@ -83,6 +84,10 @@ commands! {
         status::Health,
         leader::TransferLeader,
         drain::Drain,
+        members::Members,
+        members::AddMember,
+        members::ReplaceMember,
+        members::RemoveMember,
         upgrade::Upgrade,
         bootstrap::Bootstrap,
         log_level::LogLevel,

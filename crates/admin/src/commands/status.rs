@@ -1,4 +1,4 @@
-//! `status` and `health`: the state of every voter in every group, including dead ones, and any problems.
+//! `status` and `health`: the state of every member of every group, including dead ones, and any problems.
 //!
 //! Nodes come from the name server or from `-a`. Those that the name server has dropped are discovered
 //! through their peers.
@@ -135,7 +135,8 @@ fn health(rows: &[NodeRow], problems: &[String]) -> Report {
     let text = if problems.is_empty() {
         let describe_leader = |row: &NodeRow| {
             let status = row.status.as_ref().filter(|status| status.role == Role::Leader)?;
-            Some(format!("{} leads {} in term {}", row.node, row.group, status.term))
+            let change = status.change.as_ref().map_or(String::new(), |change| format!(", and is {change}"));
+            Some(format!("{} leads {} in term {}{change}", row.node, row.group, status.term))
         };
         let leaders: Vec<_> = rows.iter().filter_map(describe_leader).collect();
         let nodes = if rows.len() == 1 { "node" } else { "nodes" };
@@ -146,7 +147,7 @@ fn health(rows: &[NodeRow], problems: &[String]) -> Report {
     Report::WithJson(Box::new(Report::Done(text)), value)
 }
 
-/// One voter, or a node that was named on the command line.
+/// One member, or a node that was named on the command line.
 #[derive(Debug, Default)]
 pub(super) struct NodeRow {
     /// The node's id, such as `n0`. Empty if unknown.
@@ -169,16 +170,24 @@ pub(super) async fn collect_rows(context: &Context, nodes: &NodeSelector) -> any
     let queried: BTreeSet<String> = responses.iter().map(|(addr, _, _)| addr.clone()).collect();
     let statuses: Vec<_> = responses.iter().filter_map(|(_, _, response)| response.as_ref().ok()).collect();
     // Peers may still list the old address of a node that has moved.
-    let responds_elsewhere =
-        |node: &str, group: &str| statuses.iter().any(|status| status.node == node && status.group == group);
+    let responds_elsewhere = |node: &str, group: &str| {
+        statuses.iter().any(|status| status.node == node && status.group == group && status.removed.is_none())
+    };
     let others: BTreeMap<String, String> = statuses
         .iter()
         .flat_map(|status| addresses(status).map(|(node, http)| (node, http, &status.group)))
         .filter(|(node, http, group)| !queried.contains(*http) && !responds_elsewhere(node, group))
+        .filter(|(node, _, group)| !is_removed(statuses.iter().copied(), node, group))
         .map(|(_, http, group)| (http.to_owned(), group.clone()))
         .collect();
     responses.extend(query_status(context, others.into_iter().collect()).await);
     Ok(rows(responses))
+}
+
+/// Whether any node knows that `node` was removed from `group`. A node that lags may still list it.
+fn is_removed<'a>(mut statuses: impl Iterator<Item = &'a views::Status>, node: &str, group: &str) -> bool {
+    statuses
+        .any(|status| status.group == group && status.removed_members.iter().any(|removed| removed == node))
 }
 
 /// The ids of the voters in `group` that can count toward a quorum.
@@ -189,6 +198,7 @@ pub(super) async fn available_voters(
 ) -> anyhow::Result<Vec<String>> {
     let is_available = |status: &views::Status| {
         status.group == group
+            && status.voters.contains(&status.node)
             && status.ready
             && !status.fenced
             && !status.disk_full
@@ -235,12 +245,14 @@ fn rows(responses: Vec<StatusResponse>) -> Vec<NodeRow> {
         rows.push(row);
     }
     drop_former_addresses(&mut rows);
-    // Add the voters that could not be queried because no node has ever learned their address.
-    for status in &statuses {
-        for voter in &status.voters {
-            if !rows.iter().any(|row| row.group == status.group && row.node == *voter) {
+    rows.retain(|row| row.status.is_some() || !is_removed(statuses.iter(), &row.node, &row.group));
+    // Add the members that could not be queried because no node has ever learned their address.
+    for status in statuses.iter().filter(|status| status.removed.is_none()) {
+        for member in status.voters.iter().chain(&status.learners) {
+            let is_listed = rows.iter().any(|row| row.group == status.group && row.node == *member);
+            if !is_listed && !is_removed(statuses.iter(), member, &status.group) {
                 let problems = vec!["no node knows its HTTP address".to_owned()];
-                let (node, group) = (voter.clone(), status.group.clone());
+                let (node, group) = (member.clone(), status.group.clone());
                 rows.push(NodeRow { node, group, problems, ..NodeRow::default() });
             }
         }
@@ -366,6 +378,17 @@ mod tests {
         let rows = rows(vec![response("h:0", "g", n0), gone, response("new:1", "g", n1)]);
         assert_eq!(problems(&rows), [""; 0]);
         assert_eq!(rows.len(), 2);
+    }
+
+    #[test]
+    fn a_removed_node_that_a_lagging_one_still_lists_is_not_a_problem() {
+        let n0 = json!({"node": "n0", "group": "g", "role": "leader", "ready": true, "voters": ["n0", "n1"],
+            "removedMembers": ["n2", "n3"]});
+        let n1 = json!({"node": "n1", "group": "g", "voters": ["n0", "n1", "n2", "n3"],
+            "peers": [{"id": "n2", "http": "h:2"}]});
+        let gone = ("h:2".to_owned(), "g".to_owned(), Err(anyhow::anyhow!("no answer")));
+        let rows = rows(vec![response("h:0", "g", n0), response("h:1", "g", n1), gone]);
+        assert_eq!((rows.len(), problems(&rows)), (2, Vec::new()));
     }
 
     #[test]

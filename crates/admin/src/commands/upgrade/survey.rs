@@ -24,11 +24,14 @@ pub(super) async fn groups(
     only: Option<&str>,
 ) -> anyhow::Result<Vec<GroupState>> {
     let mut rows_by_group = BTreeMap::<String, Vec<NodeRow>>::new();
-    for row in collect_rows(context, nodes).await? {
+    let is_outsider = |status: &Status| status.joining || status.removed.is_some();
+    let rows = collect_rows(context, nodes).await?;
+    for row in rows.into_iter().filter(|row| !row.status.as_ref().is_some_and(is_outsider)) {
         // An address that does not respond may belong to a group of its own.
         let name = if row.group.is_empty() { &row.http } else { &row.group };
         rows_by_group.entry(name.clone()).or_default().push(row);
     }
+    ensure!(!rows_by_group.is_empty(), "none of these nodes is a member of a group; run `status` to see why");
     if let Some(only) = only {
         let known = rows_by_group.keys().cloned().collect::<Vec<_>>().join(", ");
         rows_by_group.retain(|name, _| name == only);
