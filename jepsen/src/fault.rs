@@ -85,6 +85,14 @@ faults! {
     KillProxy = "kill-proxy", Process, ["down"];
     /// SIGTERM to the proxy, then a restart after `down`. Requires `cluster.clients = "proxy"`.
     StopProxy = "stop-proxy", Process, ["down"];
+    /// Starts a new node, and adds it to the group.
+    AddMember = "add-member", Process, ["interrupt", "down"];
+    /// Removes the node from the group, and then shuts it down.
+    RemoveMember = "remove-member", Process, ["target", "interrupt", "down"];
+    /// Starts a new node, and replaces the target with it.
+    ReplaceMember = "replace-member", Process, ["target", "interrupt", "down"];
+    /// Moves the node to another address, with its disk, a copy of it, or an empty one.
+    MoveMember = "move-member", Process, ["target", "interrupt", "down"];
 }
 
 impl FaultKind {
@@ -101,6 +109,11 @@ impl FaultKind {
     /// Whether the fault affects the proxy between the clients and the group.
     pub fn targets_proxy(self) -> bool {
         matches!(self, Self::KillProxy | Self::StopProxy)
+    }
+
+    /// Whether the fault changes the group's members or their addresses.
+    pub fn changes_members(self) -> bool {
+        matches!(self, Self::AddMember | Self::RemoveMember | Self::ReplaceMember | Self::MoveMember)
     }
 
     /// Whether the fault starts by killing the node.

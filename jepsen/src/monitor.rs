@@ -1,5 +1,6 @@
 //! The status monitor, which samples all nodes throughout a run and records every change and crash.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -66,9 +67,9 @@ async fn run(
     recorder: Recorder,
     views: watch::Sender<Option<ClusterView>>,
 ) {
-    let mut seen: Vec<Option<(u64, Role, Option<String>)>> = vec![None; group.size()];
+    let mut seen: HashMap<usize, (u64, Role, Option<String>)> = HashMap::new();
     let is_trireme = !matches!(&group, Group::Attached(group) if !group.is_trireme());
-    let mut has_crashed = vec![false; group.size()];
+    let mut has_crashed = HashMap::new();
     let mut proxy_exited = false;
     let mut ticks = interval(if is_trireme { SAMPLE_INTERVAL } else { ROCKETMQ_SAMPLE_INTERVAL });
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -77,18 +78,18 @@ async fn run(
         let view = group.view().await;
         for node in &view.nodes {
             let reason = crash_reason(node);
-            if reason.is_some() && !has_crashed[node.id] {
+            let had_crashed = has_crashed.insert(node.id, reason.is_some()) == Some(true);
+            if reason.is_some() && !had_crashed {
                 let fields =
                     Fields { node: Some(nodes.name(node.id)), error: reason.clone(), ..Fields::default() };
                 recorder.record(Process::Named(Actor::Harness), Kind::Info, Function::Exit, fields);
             }
-            has_crashed[node.id] = reason.is_some();
             if let Ok(status) = &node.status {
                 let sample = (status.term, status.role, status.leader.clone());
-                if seen[node.id].as_ref() != Some(&sample) {
+                if seen.get(&node.id) != Some(&sample) {
                     let fields = status_fields(status, &nodes, node.id);
                     recorder.record(Process::Named(Actor::Watch), Kind::Info, Function::Status, fields);
-                    seen[node.id] = Some(sample);
+                    seen.insert(node.id, sample);
                 }
             }
         }

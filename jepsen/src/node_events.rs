@@ -72,13 +72,12 @@ impl EventCollector {
     /// If the file cannot be created.
     pub fn start(dir: &Path, net: Arc<dyn Net>, nodes: Arc<Nodes>, recorder: Recorder) -> Result<Self> {
         let file = Appender::create(&dir.join(FILE)).context("failed to create the node event file")?;
-        let next = vec![(0, Duration::ZERO); nodes.size()];
         let poller = Arc::new(Mutex::new(Poller {
             net,
             nodes,
             recorder,
             file,
-            next,
+            next: Vec::new(),
             seen: HashSet::new(),
             node_events: Vec::new(),
         }));
@@ -113,7 +112,8 @@ impl Drop for EventCollector {
 
 impl Poller {
     async fn poll_all(&mut self) {
-        for node in 0..self.nodes.size() {
+        self.next.resize(self.nodes.size(), (0, Duration::ZERO));
+        for node in 0..self.next.len() {
             let Some(http) = self.nodes.addrs(node).http else { continue };
             let (next, last) = self.next[node];
             let Ok(events) = harness::events(&*self.net, &http, next, REQUEST_TIMEOUT).await else {

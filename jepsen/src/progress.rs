@@ -4,7 +4,7 @@ use std::io::{IsTerminal, Write, stdout};
 use std::sync::Arc;
 use std::time::Duration;
 
-use harness::{ClusterView, ProcessState};
+use harness::ClusterView;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -162,9 +162,8 @@ impl Progress {
             let (count, last) = self.recorder.acked();
             let before = std::mem::replace(&mut acked[tick % RATE_WINDOW_TICKS], count);
             let now = self.recorder.now();
-            let leader = views.borrow().as_ref().and_then(|view| {
-                view.leader().filter(|leader| view.nodes[*leader].state == ProcessState::Up)
-            });
+            let leader =
+                views.borrow().as_ref().and_then(|view| view.leader().filter(|leader| view.is_up(*leader)));
             let leader = leader.map_or_else(|| "none".to_owned(), |leader| nodes.name(leader).to_string());
             let (status, is_sending) = {
                 let state = self.state();

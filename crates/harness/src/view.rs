@@ -113,6 +113,11 @@ impl ClusterView {
         self.nodes.iter().find(|node| node.id == id)?.status.as_ref().ok()
     }
 
+    /// Whether a node is a member that is running and not paused.
+    pub fn is_up(&self, id: usize) -> bool {
+        self.nodes.iter().any(|node| node.id == id && node.state == ProcessState::Up)
+    }
+
     /// The status of each node that responded.
     pub fn statuses(&self) -> impl Iterator<Item = (usize, &Status)> {
         self.nodes.iter().filter_map(|node| Some((node.id, node.status.as_ref().ok()?)))

@@ -1,5 +1,5 @@
 //! C24, liveness: after the faults end, sends resume and every consumer reaches the end of its queue within a
-//! time limit.
+//! time limit. Every change of members finishes.
 //!
 //! The runner marks the end of the faults in the history, and then sends to every queue until one send is
 //! acknowledged. That message is the end that the queue's consumers must reach. The other checkers test
@@ -8,13 +8,19 @@
 use std::collections::BTreeMap;
 
 use super::verdict::{Verdict, events_of_read, events_of_send, node_of};
-use crate::history::{EventTime, History, Read};
+use crate::history::{EventTime, FaultState, History, Read};
 
 /// Checks that the group made progress in every queue after the faults ended.
 pub fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("C24", "liveness");
+    let changes = history.faults.iter().filter(|fault| fault.kind.changes_members());
+    for change in changes.filter(|change| change.state == FaultState::Indeterminate) {
+        let reason = change.reason.as_deref().unwrap_or("no reason was recorded");
+        verdict.reject(format!("{} did not finish: {reason}", change.kind.as_str()), [change.at.event]);
+    }
     let Some((healed, limit_ms)) = history.liveness else {
-        return verdict.skip("the history does not mark the end of the faults");
+        let reason = "the history does not mark the end of the faults";
+        return if verdict.anomalies == 0 { verdict.skip(reason) } else { verdict };
     };
     let deadline_ns = healed.ns.saturating_add(limit_ms.saturating_mul(1_000_000));
     let mut report = |message: String, events: Vec<u64>| {
@@ -81,6 +87,7 @@ mod tests {
     use super::*;
     use crate::checker::Validity;
     use crate::checker::script::{Script, assert_only, assert_valid};
+    use crate::fault::FaultKind;
 
     /// Two consumers have read the only message when the faults end. The limit is one second.
     fn healed() -> Script {
@@ -105,6 +112,14 @@ mod tests {
             verdict.witnesses[0].what,
             "1000 ms after the faults ended, no send to t/0 had been acknowledged (last error: refused)"
         );
+    }
+
+    #[test]
+    fn a_member_change_that_does_not_finish_is_invalid() {
+        let mut script = Script::new();
+        script.fault(FaultKind::RemoveMember, "n1", "installed").acked(1, "a", 0);
+        script.fault(FaultKind::RemoveMember, "n1", "indeterminate").drain_all(&["a"]);
+        assert_only(&script.history(), &["C24"]);
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub fn check(history: &History) -> Verdict {
     let complete = complete_drains(history, &drains, &mut verdict);
     let stored = attempts_by_offset(history);
     for (send, acked, position) in history.acked_sends() {
-        for node in &history.start.nodes {
+        for node in &history.members {
             let Some(drain) = drains.get(&(node.clone(), send.queue.clone())) else { continue };
             let is_complete = complete.contains(&(node.clone(), send.queue.clone()));
             let passed = drain.highest.is_some_and(|highest| highest > position.queue_offset);
@@ -75,7 +75,7 @@ fn check_polled_messages(
             let Some(send) = sent.get(&*record.value).filter(|_| !acked.contains(&*record.value)) else {
                 continue;
             };
-            let missing_on = history.start.nodes.iter().find(|node| {
+            let missing_on = history.members.iter().find(|node| {
                 let key = ((*node).clone(), read.queue.clone());
                 complete.contains(&key)
                     && record.queue_offset >= drains[&key].retained_from
@@ -151,7 +151,7 @@ fn complete_drains(
             verdict.mark_unknown(format!("no sentinel was acknowledged in {queue} after healing"));
             continue;
         }
-        for node in &history.start.nodes {
+        for node in &history.members {
             let key = (node.clone(), queue.clone());
             match drains.get(&key) {
                 None => verdict.mark_unknown(format!("{queue} was not drained at {node}")),
@@ -179,6 +179,17 @@ mod tests {
         script.acked(1, "a", 0).acked(1, "b", 1).unknown(1, "c").failed(2, "d");
         script.drain_all(&["a", "b"]);
         assert_valid(&script.history());
+    }
+
+    #[test]
+    fn the_members_at_the_end_must_have_everything() {
+        let history = |at_n3: &[&str]| {
+            let mut script = Script::new();
+            script.acked(1, "a", 0).acked(1, "b", 1).members(&["n0", "n2", "n3"]);
+            script.drain("n0", &["a", "b"]).drain("n2", &["a", "b"]).drain("n3", at_n3).history()
+        };
+        assert_valid(&history(&["a", "b"]));
+        assert_only(&history(&["a"]), &["C1"]);
     }
 
     #[test]

@@ -51,7 +51,7 @@ pub fn check(history: &History) -> Verdict {
 const SAMPLE_DELAY_NS: u64 = 2_000_000_000;
 
 fn lost_its_disk(history: &History, node: &str, from: EventTime, to: EventTime) -> bool {
-    let loses_data = |kind| matches!(kind, FaultKind::Wipe | FaultKind::DiskRollback);
+    let loses_data = |kind| matches!(kind, FaultKind::Wipe | FaultKind::DiskRollback | FaultKind::MoveMember);
     history.faults.iter().any(|fault| {
         loses_data(fault.kind)
             && fault.at.ns + SAMPLE_DELAY_NS > from.ns

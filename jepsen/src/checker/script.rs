@@ -347,6 +347,11 @@ impl Script {
         self.push(Process::Named(Actor::Harness), Kind::Info, Function::Liveness, number(Some(limit_ms)))
     }
 
+    pub(crate) fn members(&mut self, names: &[&str]) -> &mut Self {
+        let fields = Fields { value: Some(serde_json::json!(names)), ..Fields::default() };
+        self.push(Process::Named(Actor::Harness), Kind::Info, Function::Members, fields)
+    }
+
     /// An unsigned send, and its response code if there was a response.
     pub(crate) fn unsigned(&mut self, node: &str, code: Option<u64>) -> &mut Self {
         let request = Fields { node: Some(node.into()), value: Some("send".into()), ..Fields::default() };

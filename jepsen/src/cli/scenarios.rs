@@ -107,7 +107,8 @@ mod tests {
 
     #[test]
     fn overrides_are_written_into_the_scenario_text() {
-        for shipped in BUILTIN_SCENARIOS {
+        // Nodes that join have no network namespace.
+        for shipped in BUILTIN_SCENARIOS.iter().filter(|shipped| shipped.category != "members") {
             let (backend, flush) = (Some(Backend::Netns), Some(Flush::Async));
             let (scenario, text) = with_overrides(shipped.text, shipped.name, backend, flush, None).unwrap();
             assert!(scenario.needs().contains(&harness::Capability::Hosts), "{text}");

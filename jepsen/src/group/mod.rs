@@ -36,14 +36,6 @@ impl Group {
         }
     }
 
-    /// The number of nodes.
-    pub fn size(&self) -> usize {
-        match self {
-            Self::Started(cluster) => cluster.size(),
-            Self::Attached(group) => group.nodes().size(),
-        }
-    }
-
     /// The current status of every node.
     pub async fn view(&self) -> ClusterView {
         match self {

@@ -107,6 +107,8 @@ pub enum Function {
     Unsigned,
     /// All faults have ended. Sends and consumers must recover within its `n`, in milliseconds.
     Liveness,
+    /// The group's members have changed. `v` lists their names.
+    Members,
     /// A node's status.
     Status,
     /// A node exited unexpectedly.
@@ -150,6 +152,7 @@ impl Function {
             Self::Route => "route",
             Self::Unsigned => "unsigned",
             Self::Liveness => "liveness",
+            Self::Members => "members",
             Self::Status => "status",
             Self::Exit => "exit",
             Self::Phase => "phase",
@@ -220,7 +223,7 @@ impl From<Record> for RecordLine {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Start {
-    /// The names of the group's nodes.
+    /// The names of the group's nodes at the start.
     pub nodes: Vec<Arc<str>>,
     /// The queues written to, as `topic/queueId`.
     pub queues: Vec<Arc<str>>,

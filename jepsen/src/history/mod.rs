@@ -243,6 +243,8 @@ pub struct MessageOps {
 pub struct History {
     /// The description of the run.
     pub start: Start,
+    /// The names of the group's nodes at the end.
+    pub members: Vec<Arc<str>>,
     /// Every send, in order of invocation.
     pub sends: Vec<Send>,
     /// Every poll and drain, in order of invocation.
@@ -305,8 +307,10 @@ impl History {
     pub fn new(events: &[Event]) -> Result<Self, HistoryError> {
         let first = events.first().filter(|event| event.function == Function::Start);
         let start = first.and_then(|event| event.fields.value.clone()).ok_or(HistoryError::NoStart)?;
-        let start = serde_json::from_value(start).map_err(|source| HistoryError::Line { line: 1, source })?;
+        let start: Start =
+            serde_json::from_value(start).map_err(|source| HistoryError::Line { line: 1, source })?;
         let mut history = Self {
+            members: start.nodes.clone(),
             start,
             sends: Vec::new(),
             reads: Vec::new(),
@@ -497,6 +501,11 @@ impl History {
             Function::Phase => {
                 let name = fields.value.as_ref().and_then(|value| value.as_str()).unwrap_or_default();
                 self.phases.push((time_of(event), name.to_owned()));
+            }
+            Function::Members => {
+                let names = fields.value.clone().and_then(|value| serde_json::from_value(value).ok());
+                let names = names.filter(|names: &Vec<_>| !names.is_empty());
+                self.members.clone_from(required(event, names.as_ref(), "v")?);
             }
             Function::Liveness => {
                 self.liveness = Some((time_of(event), *required(event, fields.number.as_ref(), "n")?));

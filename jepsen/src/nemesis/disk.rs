@@ -113,7 +113,7 @@ impl Nemesis {
     }
 
     /// Waits until all nodes have the same data and may vote.
-    async fn wait_for_convergence(&self) -> Result<()> {
+    pub(super) async fn wait_for_convergence(&self) -> Result<()> {
         let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
         loop {
             let (from, upto) = self.wait_for_catch_up(deadline).await?;
@@ -155,7 +155,7 @@ impl Nemesis {
     async fn digests(&self, from: u64, upto: u64) -> Result<Vec<Value>> {
         let cluster = self.group.started()?;
         let mut digests = Vec::new();
-        for node in 0..cluster.size() {
+        for node in cluster.members() {
             digests.push(cluster.digest(node, from, upto).await?["digest"].take());
         }
         Ok(digests)
@@ -163,12 +163,9 @@ impl Nemesis {
 }
 
 fn check_digests(digests: &[Value], from: u64, upto: u64) -> Result<()> {
-    let differs = digests.iter().position(|digest| *digest != digests[0]);
     ensure!(
-        differs.is_none(),
-        "entries {from} to {upto} at {} and {} differ: {digests:?}",
-        node_name(0),
-        node_name(differs.unwrap_or_default())
+        digests.iter().all(|digest| *digest == digests[0]),
+        "entries {from} to {upto} differ between the members: {digests:?}"
     );
     Ok(())
 }

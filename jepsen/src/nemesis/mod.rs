@@ -1,6 +1,7 @@
 //! The nemesis, which injects the planned faults of a phase and records their outcomes.
 
 mod disk;
+mod members;
 mod network;
 mod proxy;
 
@@ -10,8 +11,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use harness::{ClientProxy, ClusterView, ProcessState};
 use platform::RngSource;
-use rand::Rng;
 use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
 use serde_json::json;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
@@ -47,7 +48,7 @@ pub struct Nemesis {
     pub views: watch::Receiver<Option<ClusterView>>,
     /// The source of random choices.
     pub rng: Arc<dyn RngSource>,
-    /// Held by a fault that destroys or changes data.
+    /// Held by a fault that destroys or changes data, or changes the members.
     pub disk_lock: Arc<Mutex<()>>,
     /// The progress output.
     pub progress: Progress,
@@ -74,7 +75,12 @@ impl Nemesis {
             running.spawn(async move {
                 sleep_until(start + fault.at).await;
                 let rng = nemesis.rng.rng(&name);
-                nemesis.fault(fault, rng).await;
+                if fault.kind.changes_members() {
+                    // Healing cannot undo half a change, so it continues even if the phase is interrupted.
+                    let _ = tokio::spawn(nemesis.change_members(fault, rng)).await;
+                } else {
+                    nemesis.fault(fault, rng).await;
+                }
             });
         }
         while running.join_next().await.is_some() {}
@@ -114,6 +120,12 @@ impl Nemesis {
             FaultKind::SlowLink => self.slow_links(&nodes, fault.duration, fault.by_ms).await,
             FaultKind::KillNamesrv => self.kill_namesrv(fault.duration).await,
             FaultKind::KillProxy | FaultKind::StopProxy => self.restart_proxy(kind, fault.duration).await,
+            FaultKind::AddMember
+            | FaultKind::RemoveMember
+            | FaultKind::ReplaceMember
+            | FaultKind::MoveMember => {
+                unreachable!("`change_members` runs these faults")
+            }
         };
         if let Err(error) = result {
             self.record(kind, &nodes, FaultState::Indeterminate, Some(format!("{error:#}")));
@@ -157,7 +169,7 @@ impl Nemesis {
         self.record(FaultKind::TransferStorm, nodes, FaultState::Installed, None);
         while Instant::now() < end {
             let leader = views.borrow_and_update().as_ref().and_then(running_leader);
-            let to = rng.random_range(0..self.group.size());
+            let to = self.nodes.members().choose(&mut rng).copied().unwrap_or_default();
             // A node that has just lost leadership rejects the request; keep going.
             if let Some(from) = leader.filter(|from| *from != to)
                 && self.group.transfer_leader(from, to).await.is_ok()
@@ -239,8 +251,9 @@ impl Nemesis {
                 .context("no status has been sampled")?,
             Err(_) => bail!("no leader for {LEADER_TIMEOUT:?}"),
         };
-        let up: Vec<bool> = view.nodes.iter().map(|node| node.state == ProcessState::Up).collect();
-        let mut nodes = target.resolve(&up, running_leader(&view), &mut rng)?;
+        let members: Vec<_> =
+            view.nodes.iter().map(|node| (node.id, node.state == ProcessState::Up)).collect();
+        let mut nodes = target.resolve(&members, running_leader(&view), &mut rng)?;
         if fault.kind == FaultKind::RollingRestart {
             nodes.sort_unstable();
         }
@@ -268,8 +281,9 @@ impl Nemesis {
         let detail = error.map_or_else(String::new, |error| format!(": {error}"));
         match state {
             FaultState::Installed => {
-                let role =
-                    self.leader.filter(|leader| nodes.contains(leader) && nodes.len() < self.nodes.size());
+                let role = self
+                    .leader
+                    .filter(|leader| nodes.contains(leader) && nodes.len() < self.nodes.members().len());
                 let role = if role.is_some() { ", the leader" } else { "" };
                 self.progress.fault(label);
                 self.progress.log(&format!("{label}{role}{detail}"));
@@ -289,5 +303,5 @@ impl Nemesis {
 
 /// The leader, unless the view is stale and that node has since been paused or killed.
 fn running_leader(view: &ClusterView) -> Option<usize> {
-    view.leader().filter(|leader| view.nodes[*leader].state == ProcessState::Up)
+    view.leader().filter(|leader| view.is_up(*leader))
 }

@@ -61,7 +61,9 @@ pub(crate) async fn digests_of(cluster: &Cluster) -> Result<Vec<Value>> {
         if let (Some(from), Some(upto)) = (from, applied(&view)) {
             let mut digests = Vec::new();
             for node in cluster.members() {
-                digests.push(cluster.digest(node, from, upto).await?);
+                let mut digest = cluster.digest(node, from, upto).await?;
+                digest["node"] = node_name(node).into();
+                digests.push(digest);
             }
             // Queue and table digests describe the current state, not the state at `upto`, so retry if the
             // log has advanced.
@@ -176,6 +178,7 @@ pub(crate) fn agreement(replicas: &Replicas) -> Verdict {
         }
         Replicas::Unavailable(reason) => return verdict.skip(reason),
     };
+    let name = |index: usize| digests[index]["node"].as_str().map_or_else(|| node_name(index), str::to_owned);
     for part in ["digest", "queues", "tables"] {
         for (node, digest) in digests.iter().enumerate().skip(1) {
             if digest[part] != digests[0][part] {
@@ -183,8 +186,8 @@ pub(crate) fn agreement(replicas: &Replicas) -> Verdict {
                     "{part} of entries {} to {} at {} and {} differ: {} and {}",
                     digest["from"],
                     digest["upto"],
-                    node_name(0),
-                    node_name(node),
+                    name(0),
+                    name(node),
                     digests[0][part],
                     digest[part]
                 );

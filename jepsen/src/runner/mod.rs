@@ -295,6 +295,8 @@ impl Run {
             () = finished => {}
             Ok(_) = stop.wait_for(|stop| *stop) => {}
         }
+        // A change of members outlives an interrupted phase, and holds this lock until it has finished.
+        drop(nemesis.disk_lock.lock().await);
     }
 
     async fn heal(&self, timeout: Duration) -> Result<()> {
@@ -345,7 +347,7 @@ impl Run {
     /// Reads all consumer offsets, then reads them again after each of two full restarts.
     async fn finish_offsets(&self, clients: &Clients) -> Result<()> {
         read_all_offsets(clients).await;
-        let (group, all) = (&self.testbed.group, (0..self.testbed.nodes.size()).collect::<Vec<_>>());
+        let (group, all) = (&self.testbed.group, self.testbed.nodes.members());
         // After a kill, the nodes recover the offsets from their logs.
         self.start_phase("kill and restart all", false);
         group.kill_together(&all).await?;
@@ -387,7 +389,7 @@ async fn into_sole_owner(mut cluster: Arc<Cluster>) -> Option<Cluster> {
 /// Records the first event of a history.
 pub(crate) fn record_start(clients: &Clients, scenario: &str, seed: u64) -> Result<()> {
     let recorder = &clients.recorder;
-    let nodes = clients.nodes.names().to_vec();
+    let nodes = clients.nodes.names();
     let start = Start {
         nodes: if clients.only_leader_reads { vec![workload::LEADER.into()] } else { nodes },
         queues: clients.queues.iter().map(|queue| queue.to_string().into()).collect(),

@@ -107,10 +107,7 @@ impl Testbed {
             ClientPath::Direct => None,
             ClientPath::Proxy => Some(Arc::new(cluster.start_proxy(ClientProxyOptions::default()).await?)),
         };
-        let nodes = (0..cluster.size()).map(|node| {
-            let (client, http) = (cluster.broker_addr(node).into(), Some(cluster.http_addr(node).into()));
-            (node_name(node).into(), NodeAddrs { client, http })
-        });
+        let nodes = (0..cluster.size()).map(|node| (node_name(node).into(), NodeAddrs::of(&cluster, node)));
         Ok(Self {
             client: RawClient::new(GROUP).signed_by(user),
             nodes: Arc::new(Nodes::new(nodes)),
@@ -125,7 +122,7 @@ impl Testbed {
 
     /// Returns a description of the group, and the command that repeats the run.
     pub fn describe(&self, scenario: &Scenario, seed: u64) -> (String, String) {
-        let size = self.nodes.size();
+        let size = self.nodes.members().len();
         // Any other scenario is repeated from the copy in the output directory.
         let is_builtin = BUILTIN_SCENARIOS.iter().any(|builtin| builtin.name == scenario.name);
         let name = if is_builtin { &scenario.name } else { "scenario.toml" };

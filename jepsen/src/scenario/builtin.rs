@@ -30,6 +30,7 @@ pub const BUILTIN_SCENARIOS: &[BuiltinScenario] = shipped![
         "swizzle", "slow-link";
     "disks": "wipe-one", "wipe-under-enforce", "disk-rollback", "corrupt-log", "enospc", "enospc-leader",
         "full-disks-delayed", "power-cut-all", "slow-read";
+    "members": "change-members";
     "clocks and logging": "clock-jump", "stuck-log";
     "through the proxy": "proxy-kill-leader", "proxy-pause-leader", "proxy-partition", "proxy-transfer-storm", "kill-proxy",
         "proxy-mixed-faults";

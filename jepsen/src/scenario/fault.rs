@@ -29,6 +29,8 @@ pub struct FaultSpec {
     pub by: Option<Jump>,
     /// The links that a partition cuts.
     pub shape: Option<Shape>,
+    /// Whether a change of members is interrupted by a kill at a random step.
+    pub interrupt: Option<bool>,
 }
 
 /// The links between the nodes that a partition cuts. Clients can always reach every node.
@@ -75,10 +77,11 @@ impl FaultSpec {
             ("for", self.lasts.is_some()),
             ("by", self.by.is_some()),
             ("shape", self.shape.is_some()),
+            ("interrupt", self.interrupt.is_some()),
         ];
         for (key, is_set) in keys {
             let applies = self.kind.keys().contains(&key);
-            let has_default = matches!(key, "down" | "shape");
+            let has_default = matches!(key, "down" | "shape" | "interrupt");
             if applies && !is_set && !has_default {
                 return Some(format!("`{key}` is missing"));
             }
@@ -91,6 +94,9 @@ impl FaultSpec {
         }
         if self.kind == FaultKind::SlowLink && self.by.is_some_and(|by| by.ms <= 0) {
             return Some("`by` must be positive".to_owned());
+        }
+        if self.kind.changes_members() && self.target.is_some_and(|target| !target.is_single()) {
+            return Some("`target` must be a single node".to_owned());
         }
         self.target.as_ref().and_then(|target| target.problem(nodes))
     }

@@ -469,6 +469,7 @@ impl Scenario {
             }
         }
         self.client_path_problems(&mut problems);
+        problems.extend(self.member_change_problem());
         for kind in WorkloadKind::ALL {
             let count = self.workload.iter().filter(|workload| workload.kind == kind).count();
             // Without the `log` workload, nothing shows whether the group was available at all.
@@ -503,6 +504,19 @@ impl Scenario {
             }
         }
         problems
+    }
+
+    /// Nodes that join have no relays, namespaces or disks of their own, and the command has no credentials.
+    fn member_change_problem(&self) -> Option<String> {
+        let change = self.faults().find(|fault| fault.kind.changes_members())?;
+        let conflicts = [
+            (self.faults().any(|fault| fault.kind.is_network_fault()), "network faults"),
+            (self.cluster.backend == Backend::Netns, "cluster.backend = \"netns\""),
+            (self.cluster.disk != DiskKind::Dir, "cluster.disk"),
+            (self.cluster.access == AccessMode::Enforce, "cluster.access = \"enforce\""),
+        ];
+        let (_, conflict) = conflicts.into_iter().find(|(applies, _)| *applies)?;
+        Some(format!("fault `{}` cannot be combined with {conflict}", change.kind.as_str()))
     }
 
     fn client_path_problems(&self, problems: &mut Vec<String>) {

@@ -31,6 +31,8 @@ pub struct PlannedFault {
     pub by_ms: i64,
     /// The links to cut.
     pub shape: Shape,
+    /// Whether a change of members is interrupted. A replay has the recorded kills instead.
+    pub interrupts: bool,
     /// For a replayed fault, the exact nodes, which override `target`.
     pub nodes: Vec<Arc<str>>,
 }
@@ -63,6 +65,7 @@ pub fn plan(phase: &Phase, name: &str, rng: &dyn RngSource) -> Vec<PlannedFault>
                 duration,
                 by_ms,
                 shape,
+                interrupts: fault.interrupt == Some(true),
                 nodes: Vec::new(),
             });
         }
@@ -130,6 +133,7 @@ pub fn recorded(events: &[Event]) -> Schedule {
             duration: Duration::from_millis(params.lasts_ms),
             by_ms: params.by_ms,
             shape: params.shape,
+            interrupts: false,
             nodes: params.nodes,
         });
     }
@@ -174,6 +178,7 @@ mod tests {
             duration: Duration::from_millis(900),
             by_ms: 0,
             shape: Shape::Bridge,
+            interrupts: false,
             nodes: vec!["n1".into()],
         };
         assert_eq!(schedule, Schedule::from([("chaos".to_owned(), vec![expected])]));

@@ -61,6 +61,11 @@ impl Target {
         })
     }
 
+    /// Whether the target is always one node.
+    pub(super) fn is_single(self) -> bool {
+        matches!(self, Self::Leader | Self::Follower | Self::Random | Self::Node(_))
+    }
+
     pub(super) fn problem(self, nodes: usize) -> Option<String> {
         match self {
             Self::Node(node) if node >= nodes => {
@@ -75,31 +80,33 @@ impl Target {
         !matches!(self, Self::Random | Self::Node(_) | Self::All)
     }
 
-    /// Resolves the target to node indexes. `up[k]` is true if node `k` is running and not paused.
+    /// Resolves the target to node indexes. `members` has each index, and whether that node is running and not
+    /// paused.
     ///
     /// # Errors
     /// If no node matches.
     pub fn resolve(
         self,
-        up: &[bool],
+        members: &[(usize, bool)],
         leader: Option<usize>,
         rng: &mut StdRng,
     ) -> Result<Vec<usize>, TargetError> {
         let leader = leader.ok_or(TargetError::NoLeader);
-        let mut running: Vec<usize> = (0..up.len()).filter(|&node| up[node]).collect();
+        let mut running: Vec<usize> =
+            members.iter().filter(|(_, is_up)| *is_up).map(|(node, _)| *node).collect();
         running.shuffle(rng);
-        let majority = up.len() / 2 + 1;
+        let majority = members.len() / 2 + 1;
         let others = |leader: usize| running.iter().copied().filter(move |&node| node != leader);
         let nodes: Vec<usize> = match self {
             Self::Leader => vec![leader?],
             Self::Follower => others(leader?).take(1).collect(),
             Self::Random => running.choose(rng).copied().into_iter().collect(),
-            Self::Node(node) => Some(node).filter(|&node| up[node]).into_iter().collect(),
+            Self::Node(node) => Some(node).filter(|node| running.contains(node)).into_iter().collect(),
             Self::Majority => {
                 let leader = leader?;
                 std::iter::once(leader).chain(others(leader)).take(majority).collect()
             }
-            Self::Minority => others(leader?).take(up.len() - majority).collect(),
+            Self::Minority => others(leader?).take(members.len() - majority).collect(),
             Self::All => running,
             Self::AllButLeader => others(leader?).collect(),
         };
@@ -119,7 +126,8 @@ mod tests {
     use platform::{RngSource, SeededRng};
 
     fn resolve(text: &str, up: &[bool], leader: Option<usize>) -> Result<Vec<usize>, TargetError> {
-        let nodes = Target::parse(text).unwrap().resolve(up, leader, &mut SeededRng(1).rng("target"));
+        let members: Vec<_> = up.iter().copied().enumerate().collect();
+        let nodes = Target::parse(text).unwrap().resolve(&members, leader, &mut SeededRng(1).rng("target"));
         nodes.map(|mut nodes| {
             nodes.sort_unstable();
             nodes

@@ -119,6 +119,16 @@ fn faults_and_workloads_must_fit_the_client_path() {
 }
 
 #[test]
+fn a_member_change_needs_one_target_and_direct_links() {
+    let message = parse_error(
+        "name = \"x\"\nworkload = [{ use = \"log\", rate = 1 }]\nphase = [{ name = \"a\", secs = 1, fault = [\
+         { do = \"remove-member\", target = \"all\", at = \"0s\" }, { do = \"swizzle\", at = \"0s\", for = \"1s\" }] }]\n",
+    );
+    assert!(message.contains("fault `remove-member` cannot be combined with network faults"), "{message}");
+    assert!(message.contains("`target` must be a single node"), "{message}");
+}
+
+#[test]
 fn all_problems_are_reported_at_once() {
     let message = parse_error(
         "name = \"x\"\ncluster = { nodes = 0 }\nworkload = [{ use = \"log\", rate = 0 }]\n\

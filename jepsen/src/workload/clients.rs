@@ -8,6 +8,8 @@ use std::time::Duration;
 use harness::outcome::Outcome;
 use harness::raw_client::{Queue, RawClient};
 use platform::RngSource;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
 use tokio::sync::watch;
 
 use super::outstanding::Outstanding;
@@ -126,6 +128,11 @@ impl Clients {
     /// The number of nodes.
     pub(super) fn size(&self) -> usize {
         self.nodes.size()
+    }
+
+    /// One of the current members.
+    pub(super) fn random_member(&self, rng: &mut StdRng) -> usize {
+        self.nodes.members().choose(rng).copied().unwrap_or_default()
     }
 
     /// The address at which clients currently reach `node`.

@@ -38,7 +38,7 @@ pub async fn send_sentinels(clients: &Clients, timeout: Duration) -> BTreeMap<Qu
                     offsets.insert(queue.clone(), sent.queue_offset);
                     break;
                 }
-                _ => to = (to + 1) % clients.size(),
+                _ => to = clients.nodes.next_member(to),
             }
             ticks.tick().await;
         }
@@ -63,7 +63,7 @@ pub async fn drain(clients: &Clients, sentinels: &BTreeMap<Queue, u64>, timeout:
     let readers = if clients.only_leader_reads {
         vec![Source::Leader]
     } else {
-        (0..clients.size()).map(Source::Node).collect()
+        clients.nodes.members().into_iter().map(Source::Node).collect()
     };
     for source in readers {
         let (clients, sentinels) = (clients.direct(), sentinels.clone());
@@ -85,7 +85,7 @@ async fn drain_queue(clients: &Clients, source: Source, queue: &Queue, sentinel:
     };
     let next_node = |node| match source {
         Source::Node(node) => node,
-        Source::Leader => (node + 1) % clients.size(),
+        Source::Leader => clients.nodes.next_member(node),
     };
     let process = clients.recorder.new_process();
     let worker = Process::Worker(process);

@@ -28,7 +28,7 @@ async fn run(clients: Clients, switches: Arc<Switches>, number: usize) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while !switches.is_stopped() {
         ticks.tick().await;
-        let node = rng.random_range(0..clients.size());
+        let node = clients.random_member(&mut rng);
         let timeout = clients.spec.timeout.mean;
         match rng.random_range(0..10) {
             0..6 => query_leader(&clients, process, node, Function::Leader, timeout).await,
@@ -83,7 +83,7 @@ async fn query_route(clients: &Clients, process: u64, timeout: Duration, done: b
 pub async fn finish(clients: &Clients) {
     let clients = &clients.direct();
     let process = clients.recorder.new_process();
-    for node in 0..clients.size() {
+    for node in clients.nodes.members() {
         query_leader(clients, process, node, Function::Leader, FINAL_QUERY_TIMEOUT).await;
     }
     query_route(clients, process, FINAL_QUERY_TIMEOUT, true).await;

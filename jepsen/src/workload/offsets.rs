@@ -91,7 +91,7 @@ async fn write(clients: Clients, switches: Arc<Switches>, register: Register, pe
             writer.highest += step;
             (Function::Commit, writer.highest)
         } else {
-            node = (node + 1) % clients.size();
+            node = clients.nodes.next_member(node);
             continue;
         };
         let outcome = store(&clients, &register, writer.process, node, function, value).await;
@@ -101,7 +101,7 @@ async fn write(clients: Clients, switches: Arc<Switches>, register: Register, pe
             consume_reset(&clients, &register, node).await;
         }
         if outcome != Outcome::Acked {
-            node = (node + 1) % clients.size();
+            node = clients.nodes.next_member(node);
         }
         if matches!(outcome, Outcome::Unknown(_)) {
             writer.process = clients.recorder.new_process();
@@ -170,7 +170,7 @@ async fn read(
     while !switches.is_stopped() {
         ticks.tick().await;
         let register = &registers[rng.random_range(0..registers.len())];
-        let node = rng.random_range(0..clients.size());
+        let node = clients.random_member(&mut rng);
         query(&clients, register, process, node, clients.spec.timeout.mean).await;
     }
 }
@@ -198,7 +198,7 @@ fn register_fields(clients: &Clients, register: &Register, node: usize) -> Field
 pub async fn read_all(clients: &Clients) {
     let process = clients.recorder.new_process();
     for register in registers(clients) {
-        for node in 0..clients.size() {
+        for node in clients.nodes.members() {
             query(clients, &register, process, node, FINAL_QUERY_TIMEOUT).await;
         }
         max(clients, &register, process, 0).await;

@@ -54,7 +54,7 @@ async fn run(clients: Clients, switches: Arc<Switches>, number: usize) {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            for node in 0..clients.size() {
+            for node in clients.nodes.members() {
                 let _ = member.heartbeat(&clients.addr(node), HEARTBEAT_INTERVAL / 4).await;
             }
         }
@@ -158,7 +158,7 @@ impl Consumer {
             self.process = self.clients.recorder.new_process();
         }
         if kind != Kind::Ok {
-            self.node = (self.node + 1) % self.clients.size();
+            self.node = self.clients.nodes.next_member(self.node);
         }
         kind
     }

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, future::BoxFuture};
+use harness::ClusterView;
 use harness::body;
 use harness::outcome::Outcome;
 use harness::raw_client::{Pipeline, Queue};
-use harness::{ClusterView, ProcessState};
 use parking_lot::Mutex;
 use platform::RngSource;
 use rand::Rng;
@@ -128,7 +128,8 @@ impl Sender {
             return true;
         }
         self.connection = None;
-        let nodes: Vec<usize> = (0..self.clients.size()).filter(|node| self.may_connect_to(*node)).collect();
+        let nodes: Vec<usize> =
+            self.clients.nodes.members().into_iter().filter(|node| self.may_connect_to(*node)).collect();
         let Some(&node) = nodes.choose(&mut self.rng) else { return false };
         let (client, addr) = (self.clients.client.clone(), self.clients.addr(node));
         let line = Pipeline::open(&client, &addr).await;
@@ -144,8 +145,7 @@ impl Sender {
 
     /// Whether a sender may connect to this node now.
     fn may_connect_to(&self, node: usize) -> bool {
-        let is_running =
-            self.views.borrow().as_ref().is_some_and(|view| view.nodes[node].state == ProcessState::Up);
+        let is_running = self.views.borrow().as_ref().is_some_and(|view| view.is_up(node));
         self.clients.proxy.is_some() || is_running && self.may_stay_at(node)
     }
 

@@ -33,7 +33,7 @@ pub(super) async fn run(
 ) {
     let mut rng = clients.rng.rng(&format!("consumer {group} {queue}"));
     let process = clients.recorder.new_process();
-    let mut node = rng.random_range(0..clients.size());
+    let mut node = clients.random_member(&mut rng);
     let mut position = 0;
     let mut idle_ticks = interval(IDLE_INTERVAL);
     let mut busy_ticks = interval(BUSY_INTERVAL);
@@ -66,10 +66,10 @@ pub(super) async fn run(
                     seek(position);
                     busy = true;
                 } else {
-                    node = rng.random_range(0..clients.size());
+                    node = clients.random_member(&mut rng);
                 }
             }
-            Err(()) => node = (node + 1) % clients.size(),
+            Err(()) => node = clients.nodes.next_member(node),
         }
         if rng.random_range(0..SEEK_ONE_IN) == 0 && position > 0 {
             position -= rng.random_range(1..=position.min(SEEK_BACK_MAX));

@@ -69,7 +69,7 @@ impl Consumer {
     /// Pops once and handles the messages.
     async fn consume(&mut self) {
         if self.rng.random_ratio(1, 4) {
-            self.node = self.rng.random_range(0..self.clients.size());
+            self.node = self.clients.random_member(&mut self.rng);
         }
         let Some(messages) = self.pop(false).await else {
             return sleep(POLL_INTERVAL).await;
@@ -160,7 +160,7 @@ impl Consumer {
             self.process = self.clients.recorder.new_process();
         }
         if kind != Kind::Ok {
-            self.node = (self.node + 1) % self.clients.size();
+            self.node = self.clients.nodes.next_member(self.node);
         }
         kind
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use harness::raw_client::Queue;
-use rand::Rng;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::clients::{Clients, Switches, error_fields};
@@ -25,7 +24,7 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) async fn follow(clients: Clients, switches: Arc<Switches>, queue: Queue, function: Function) {
     let mut rng = clients.rng.rng(&format!("{} {queue}", function.as_str()));
     let process = clients.recorder.new_process();
-    let (mut node, mut from) = (rng.random_range(0..clients.size()), 0);
+    let (mut node, mut from) = (clients.random_member(&mut rng), 0);
     let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while !switches.is_stopped() {
@@ -33,11 +32,11 @@ pub(super) async fn follow(clients: Clients, switches: Arc<Switches>, queue: Que
         match read_page(&clients, process, &queue, node, from, function).await {
             Some((next, _)) => {
                 if next == from {
-                    node = rng.random_range(0..clients.size());
+                    node = clients.random_member(&mut rng);
                 }
                 from = next;
             }
-            None => node = (node + 1) % clients.size(),
+            None => node = clients.nodes.next_member(node),
         }
     }
 }
@@ -81,7 +80,7 @@ pub(super) async fn finish(clients: &Clients, function: Function) {
     let clients = &clients.direct();
     let deadline = Instant::now() + FINISH_TIMEOUT;
     for queue in Clients::queues(&clients.prefix, &clients.spec) {
-        for node in 0..clients.size() {
+        for node in clients.nodes.members() {
             let process = clients.recorder.new_process();
             let (mut from, mut failures) = (0, 0);
             while failures < FAILURES_MAX && Instant::now() < deadline {

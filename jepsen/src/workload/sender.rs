@@ -31,7 +31,7 @@ pub(super) async fn run(clients: Clients, switches: Arc<Switches>, number: usize
             continue;
         }
         let queue = pick_queue(&clients.queues, &mut rng);
-        let to = if stray { rng.random_range(0..clients.size()) } else { node };
+        let to = if stray { clients.random_member(&mut rng) } else { node };
         let value = format!("{process}-{sent}");
         sent += 1;
         match send_once(&clients, process, queue, &value, to, false).await.0 {
@@ -39,9 +39,9 @@ pub(super) async fn run(clients: Clients, switches: Arc<Switches>, number: usize
                 node = to;
                 switches.count_ack();
             }
-            Outcome::Failed(_) => node = (to + 1) % clients.size(),
+            Outcome::Failed(_) => node = clients.nodes.next_member(to),
             Outcome::Unknown(_) => {
-                node = (to + 1) % clients.size();
+                node = clients.nodes.next_member(to);
                 (process, sent) = (clients.recorder.new_process(), 0);
             }
         }

@@ -36,15 +36,15 @@ pub(super) async fn send(clients: Clients, switches: Arc<Switches>, number: usiz
             _ => None,
         };
         if rng.random_range(0..4) == 0 {
-            node = rng.random_range(0..clients.size());
+            node = clients.random_member(&mut rng);
         }
         let value = format!("{process}-{sent}");
         sent += 1;
         match send_once(&clients, function, process, queue, &value, delay, node).await {
             Outcome::Acked => switches.count_ack(),
-            Outcome::Failed(_) => node = (node + 1) % clients.size(),
+            Outcome::Failed(_) => node = clients.nodes.next_member(node),
             Outcome::Unknown(_) => {
-                node = (node + 1) % clients.size();
+                node = clients.nodes.next_member(node);
                 (process, sent) = (clients.recorder.new_process(), 0);
             }
         }

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use harness::body;
 use harness::outcome::Outcome;
 use harness::raw_client::{HalfMessage, Queue, RawClient};
@@ -63,9 +64,7 @@ pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut Joi
     };
     let client = clients.client.transactional(&format!("{}txn", clients.prefix), Box::new(on_check_back));
     let producer = Producer { clients: clients.clone(), client, decisions };
-    for node in 0..clients.size() {
-        tasks.spawn(send_heartbeats(producer.clone(), switches.clone(), node));
-    }
+    tasks.spawn(send_heartbeats(producer.clone(), switches.clone()));
     for number in 0..clients.spec.concurrency {
         tasks.spawn(send(producer.clone(), switches.clone(), number));
     }
@@ -85,14 +84,15 @@ fn attempt_fields(attempt: &str) -> Fields {
     Fields { attempt: Some(attempt.into()), ..Fields::default() }
 }
 
-/// Keeps the producer registered at one broker, including after its restarts.
-async fn send_heartbeats(producer: Producer, switches: Arc<Switches>, node: usize) {
+/// Keeps the producer registered at every member, including after restarts.
+async fn send_heartbeats(producer: Producer, switches: Arc<Switches>) {
     let Producer { clients, client, .. } = &producer;
     let mut ticks = interval(HEARTBEAT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while !switches.is_stopped() {
         ticks.tick().await;
-        let _ = client.heartbeat(&clients.addr(node), client.group(), HEARTBEAT_INTERVAL).await;
+        let addrs: Vec<_> = clients.nodes.members().into_iter().map(|node| clients.addr(node)).collect();
+        join_all(addrs.iter().map(|addr| client.heartbeat(addr, client.group(), HEARTBEAT_INTERVAL))).await;
     }
 }
 
@@ -111,7 +111,7 @@ async fn send(producer: Producer, switches: Arc<Switches>, number: usize) {
         }
         let Some(queue) = queues.choose(&mut rng) else { return };
         if rng.random_range(0..4) == 0 {
-            node = rng.random_range(0..clients.size());
+            node = clients.random_member(&mut rng);
         }
         let value = format!("{process}-{sent}");
         sent += 1;
@@ -126,7 +126,7 @@ async fn send(producer: Producer, switches: Arc<Switches>, number: usize) {
             }
         }
         if outcome != Outcome::Acked {
-            node = (node + 1) % clients.size();
+            node = clients.nodes.next_member(node);
         }
         if matches!(outcome, Outcome::Unknown(_)) {
             (process, sent) = (clients.recorder.new_process(), 0);

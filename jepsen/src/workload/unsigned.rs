@@ -15,7 +15,7 @@ use crate::history::{Fields, Function, Kind};
 /// Starts `concurrency` workers per node, so that a node which holds requests does not slow down the probes
 /// of the others. One more probes the proxy, if there is one.
 pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut JoinSet<()>) {
-    for node in 0..clients.size() {
+    for node in clients.nodes.members() {
         for _ in 0..clients.spec.concurrency {
             tasks.spawn(run(clients.direct(), switches.clone(), node));
         }
