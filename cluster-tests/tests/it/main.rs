@@ -27,6 +27,7 @@ mod hang;
 mod haproxy;
 mod kill;
 mod manual;
+mod members;
 mod message_tools;
 mod mixed;
 mod namesrv;

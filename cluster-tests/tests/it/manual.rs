@@ -11,18 +11,18 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use client::{Consume, Credentials, PushConsumer, ReceivedMessage};
-use harness::files;
-use platform::PortBlock;
+use harness::views::Members;
+use harness::{WAIT_TIMEOUT, eventually, files};
+use platform::{PortBlock, TokioNet};
 use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::time::timeout;
 
 /// The pages that follow `deploy.md`, in the order in which they run.
-const PAGES: [&str; 12] = [
+const PAGES: [&str; 11] = [
     "security",
     "troubleshooting",
     "upgrade",
-    "replace",
     "monitoring",
     "http",
     "configuration",
@@ -116,13 +116,19 @@ fn blocks(page: &str) -> Vec<String> {
     text.split("\n```sh\n").skip(1).map(|rest| rest.split("\n```").next().unwrap().to_owned()).collect()
 }
 
-#[tokio::test]
-async fn every_command_of_the_manual_works() {
+/// Machines with the group of `deploy.md`.
+async fn deploy() -> Machines {
     let machines = Machines::new(tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap());
     for block in blocks("deploy") {
         machines.run(&block).await.unwrap_or_else(|error| panic!("deploy.md:\n{block}\n-> {error}"));
     }
     machines.run("ssh app1 systemctl stop trireme-proxy").await.unwrap();
+    machines
+}
+
+#[tokio::test]
+async fn every_command_of_the_manual_works() {
+    let machines = deploy().await;
     // The consumer group of the examples, with the user that security.md creates for it.
     let consumer = PushConsumer::builder("my_consumers", machines.localize("ns1:9876").as_str())
         .subscribe("TopicTest", "*")
@@ -147,6 +153,29 @@ async fn every_command_of_the_manual_works() {
     }
     consumer.shutdown().await;
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// Each drill continues from the previous one. The group takes a message after every block, and loses none.
+#[tokio::test]
+async fn every_drill_for_changing_members_works() {
+    let _permit = crate::fixture::permit().await;
+    let machines = deploy().await;
+    let blocks = blocks("members");
+    for (number, block) in blocks.iter().enumerate() {
+        machines.run(block).await.unwrap_or_else(|error| panic!("members.md:\n{block}\n-> {error}"));
+        let send = format!("trireme admin sendMessage -t TopicTest -p after-block-{number}. | grep SEND_OK");
+        eventually(&format!("a send after\n{block}"), WAIT_TIMEOUT, async || machines.run(&send).await.ok())
+            .await;
+    }
+    machines.run("trireme admin printMsg -t TopicTest > messages").await.unwrap();
+    let messages = files::read(&machines.dir.path().join("messages")).unwrap();
+    for number in 0..blocks.len() {
+        assert!(messages.contains(&format!("after-block-{number}.")), "{number} is missing from {messages}");
+    }
+    let addr = machines.localize("n0:10913");
+    let members = Members::fetch(&TokioNet, &addr, WAIT_TIMEOUT).await.unwrap();
+    assert_eq!(members.peer_list, machines.localize("n0-10.0.0.1:40911;n2-10.0.0.7:40911;n3-10.0.0.4:40911"));
+    assert_eq!(members.removed, ["n1", "n4", "n5"]);
 }
 
 /// The properties table lists every property with its default.

@@ -4,13 +4,21 @@
 # replaced the manual's addresses. `on` redirects the system directories in a command, and `systemctl` starts
 # whatever the installed unit file says.
 
-trireme() { "$TRIREME" "$@"; }
+trireme() {
+  # On a real machine, `ready` finds the node at 127.0.0.1.
+  if [ "$1" = ready ] && [ -n "${ADDRESS-}" ]; then
+    echo "bindAddress = $ADDRESS" > "$ROOT/run/ready.conf"
+    [[ " $* " = *" -c "* ]] || set -- "$@" -c "$ROOT/run/ready.conf"
+  fi
+  "$TRIREME" "$@"
+}
 curl() { command curl --fail --noproxy '*' "$@"; }
 fail() { echo "$*" >&2; return 1; }
 
 address_of() {
   case $1 in
-    n[0-2]) echo "$NETWORK.$((${1#n} + 1))";;
+    n[0-5]) echo "$NETWORK.$((${1#n} + 1))";;
+    spare) echo "$NETWORK.7";;
     ns[12]) echo "$NETWORK.1${1#ns}";;
     app1) echo "$NETWORK.21";;
     *) fail "unknown machine $1";;
@@ -78,6 +86,8 @@ start_unit() {
   if [ -n "$store" ]; then
     [ -d "$ROOT${store%/*}" ] || fail "the account cannot create $store on $NODE"
     command+=(--set "storePathRootDir=$ROOT$store")
+    # No client needs the half minute for which a node that has led would drain.
+    command+=(--set drainSecondsMax=1)
   fi
   (
     flock 9

@@ -1,0 +1,6 @@
+//! Changing the members of a group under load, with `trireme admin`.
+
+mod drill;
+mod interrupted;
+mod load;
+mod planned;
