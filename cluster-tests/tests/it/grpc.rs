@@ -5,5 +5,5 @@ mod consume;
 mod proxy;
 mod route;
 mod send;
-mod support;
+pub mod support;
 mod transport;

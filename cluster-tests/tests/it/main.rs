@@ -22,6 +22,7 @@ mod forged_peers;
 mod forward;
 mod full_disk;
 mod group_address;
+mod group_size;
 mod grpc;
 mod hang;
 mod haproxy;
