@@ -132,9 +132,11 @@ pub(crate) fn successor(view: &View) -> Option<NodeId> {
     available.max_by_key(|peer| peer.matched_index).map(|peer| peer.id)
 }
 
-/// Returns whether a peer could take over: it is a voter and has responded recently.
+/// Returns whether a peer could take over: it is a voter that is not leaving, and has responded recently.
 pub(crate) fn is_available(view: &View, peer: &PeerView) -> bool {
-    view.voters.contains(&peer.id) && peer.last_contact_ms.is_some_and(|ms| ms < PEER_SILENT_MS)
+    view.voters.contains(&peer.id)
+        && !view.is_leaving(peer.id)
+        && peer.last_contact_ms.is_some_and(|ms| ms < PEER_SILENT_MS)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use platform::Clock;
 use platform::mutants::is_active;
 use platform::watch;
 use protocol::route::MessageQueue;
-use raft::{ChangeError, NodeId, PeerHealth, View, node_name};
+use raft::{ChangeError, NodeId, PeerHealth, PeerView, View, node_name};
 use store::codec::NUMBERED_SINCE;
 use store::{Backlog, CommitlogOffset, KeyIndex, LogReader, Queues};
 use tracing::info;
@@ -127,12 +127,14 @@ impl Group {
         self.views.borrow().behind_reason()
     }
 
-    /// Whether `node` is a peer that clients should not be sent to.
+    /// Whether `node` is a peer or a former member that clients should not be sent to.
     pub fn is_unavailable(&self, node: NodeId) -> bool {
         let view = self.views.borrow();
-        view.peers
-            .iter()
-            .any(|peer| peer.id == node && !peer.health.as_ref().is_some_and(PeerHealth::is_available))
+        let is_available = |peer: &PeerView| {
+            view.voters.contains(&node) && peer.health.as_ref().is_some_and(PeerHealth::is_available)
+        };
+        view.roster.removed.contains(&node)
+            || view.peers.iter().any(|peer| peer.id == node && !is_available(peer))
     }
 
     /// The current term, if this node is the leader and may serve requests.
