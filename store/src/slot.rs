@@ -85,28 +85,7 @@ impl SlotFile {
             create(disk, &path).map_err(io_error)?;
         }
         let file = disk.open(&path, OpenMode::ReadWrite).map_err(io_error)?;
-        let mut bytes = vec![0; 2 * SLOT_BYTES];
-        match file.read_exact_at(&mut bytes, 0) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                return Err(SlotError::Damaged { path });
-            }
-            read => read.map_err(io_error)?,
-        }
-        let (first, second) = bytes.split_at(SLOT_BYTES);
-        let slots = [inspect_slot(first, 0), inspect_slot(second, 1)];
-        let intact = slots.iter().filter_map(|slot| match slot {
-            SlotState::Intact { sequence, value } => Some((*sequence, *value)),
-            SlotState::Blank | SlotState::Damaged => None,
-        });
-        let Some((sequence, value)) = intact.max_by_key(|(sequence, _)| *sequence) else {
-            return Err(SlotError::Damaged { path });
-        };
-        let value = value.to_vec();
-        let has_damaged_slot = slots.iter().any(|slot| match slot {
-            SlotState::Intact { .. } => false,
-            SlotState::Blank => sequence > 0,
-            SlotState::Damaged => true,
-        }) && !is_active("rotten-vote-trusted");
+        let (sequence, value, has_damaged_slot) = read_newest(&*file, &path)?;
         if has_damaged_slot {
             tracing::error!(path = %path.display(), sequence, "a slot is damaged; the remaining value may be stale");
         }
@@ -117,6 +96,16 @@ impl SlotFile {
         file.write_all_at(&[IoSlice::new(&slot)], sequence % 2 * SLOT_BYTES as u64).map_err(io_error)?;
         file.sync_data().and_then(|()| disk.sync_dir(parent)).map_err(io_error)?;
         Ok(Self { path, file, sequence, value, has_damaged_slot })
+    }
+
+    /// Reads the value in `path` without writing anything, so the file may belong to a running process.
+    ///
+    /// # Errors
+    /// If the file is missing or unreadable, or both slots are damaged.
+    pub fn peek(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, SlotError> {
+        let file = disk.open(path, OpenMode::Read);
+        let file = file.map_err(|source| SlotError::Io { path: path.to_owned(), source })?;
+        Ok(read_newest(&*file, path)?.1)
     }
 
     /// The last value written; empty if there is none.
@@ -171,6 +160,29 @@ impl SlotFile {
         self.write(value, false)?;
         self.write(value, sync)
     }
+}
+
+/// Returns the sequence number and the value of the newer intact slot, and whether the other one is damaged.
+fn read_newest(file: &dyn DiskFile, path: &Path) -> Result<(u64, Vec<u8>, bool), SlotError> {
+    let damaged = || SlotError::Damaged { path: path.to_owned() };
+    let mut bytes = vec![0; 2 * SLOT_BYTES];
+    match file.read_exact_at(&mut bytes, 0) {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(damaged()),
+        read => read.map_err(|source| SlotError::Io { path: path.to_owned(), source })?,
+    }
+    let (first, second) = bytes.split_at(SLOT_BYTES);
+    let slots = [inspect_slot(first, 0), inspect_slot(second, 1)];
+    let intact = slots.iter().filter_map(|slot| match slot {
+        SlotState::Intact { sequence, value } => Some((*sequence, *value)),
+        SlotState::Blank | SlotState::Damaged => None,
+    });
+    let (sequence, value) = intact.max_by_key(|(sequence, _)| *sequence).ok_or_else(damaged)?;
+    let has_damaged_slot = slots.iter().any(|slot| match slot {
+        SlotState::Intact { .. } => false,
+        SlotState::Blank => sequence > 0,
+        SlotState::Damaged => true,
+    }) && !is_active("rotten-vote-trusted");
+    Ok((sequence, value.to_vec(), has_damaged_slot))
 }
 
 /// Creates the file under a temporary name first, so that it never exists without valid slots.
