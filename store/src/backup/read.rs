@@ -195,7 +195,7 @@ impl EntryReader {
         let offset = entry.header.offset;
         match &mut self.seen {
             Some(seen) if offset == seen.end() && seen.is_followed_by(&entry, self.segment_bytes) => {
-                seen.push(&entry)
+                seen.push(&entry);
             }
             None if files::number_of(&self.path) == Some(offset.0)
                 && self.expected.as_ref().is_none_or(|expected| expected.first == entry.header.point())

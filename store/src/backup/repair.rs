@@ -1,5 +1,6 @@
 //! Verifying every file of a backup, and cutting the backup down to what is intact.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use platform::Disk;
@@ -121,7 +122,19 @@ impl Auditor<'_> {
             }
             self.advance(copy.bytes);
         }
+        self.forget_pruned(manifest);
         Ok(intact)
+    }
+
+    /// Drops the findings for files that a writer has pruned since `manifest` was read.
+    fn forget_pruned(&mut self, manifest: &Manifest) {
+        let Ok(Manifest { pruned_below, .. }) = files::read_manifest(self.disk, self.dir) else { return };
+        let segments = manifest.segments.iter().take_while(|copy| copy.first.log_index < pruned_below);
+        let checkpoints =
+            manifest.checkpoints.iter().take_while(|copy| copy.last.log_index + 1 < pruned_below);
+        let segments = segments.map(|copy| copy.path_in(self.dir));
+        let pruned: BTreeSet<_> = segments.chain(checkpoints.map(|copy| copy.path_in(self.dir))).collect();
+        self.findings.retain(|finding| !pruned.contains(&finding.path));
     }
 
     /// Returns the intact start of a listed log file.

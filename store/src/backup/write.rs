@@ -80,7 +80,9 @@ impl BackupWriter {
         } else {
             files::write_record(&*disk, dir, GROUP, group)?;
             files::write_record(&*disk, dir, MANIFEST, &empty)?;
-            if let Some(parent) = dir.parent().filter(|parent| disk.exists(parent)) {
+            let parent =
+                dir.parent().map(|parent| if parent == Path::new("") { Path::new(".") } else { parent });
+            if let Some(parent) = parent.filter(|parent| disk.exists(parent)) {
                 disk.sync_dir(parent).map_err(io_at(parent))?;
             }
         }

@@ -18,9 +18,9 @@ use crate::segment::{DirSyncError, REGION_BYTES, Segment};
 
 /// Pages further than this behind the tail are dropped from the cache. Consumers and followers mostly read
 /// closer to the tail.
-const CACHED_TAIL_BYTES: u64 = 64 << 20;
+pub(super) const CACHED_TAIL_BYTES: u64 = 64 << 20;
 /// A region stays cached if it was read within the last this many bytes of log growth.
-const IN_USE_BYTES: u64 = CACHED_TAIL_BYTES / 2;
+pub(super) const IN_USE_BYTES: u64 = CACHED_TAIL_BYTES / 2;
 /// Capacity of the task queue. When it is full, hints are dropped and preallocation is postponed.
 const TASKS_MAX: usize = 256;
 

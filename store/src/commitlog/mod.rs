@@ -18,6 +18,7 @@ mod durable_mark;
 mod effects;
 mod entry;
 mod error;
+mod export;
 mod flush;
 mod holes;
 pub(crate) mod layout;
