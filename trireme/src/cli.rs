@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand};
 
+use crate::backup::BackupArgs;
+use crate::help::with_examples;
+
 /// The release number and the commit that the binary was built from.
 pub(crate) const VERSION: &str = env!("TRIREME_VERSION");
 
@@ -49,7 +52,7 @@ pub(crate) enum Command {
     #[command(disable_help_flag = true)]
     Bench(ForwardedArgs),
     /// Back up a running group, and restore it to any second
-    Backup(crate::backup::BackupArgs),
+    Backup(BackupArgs),
     /// Convert a version 1 store to the current format
     Migrate(MigrateArgs),
     /// Print a sample configuration, systemd unit, monitoring file or shell completion
@@ -329,12 +332,6 @@ impl BrokerArgs {
         }));
         warnings
     }
-}
-
-/// A help template that ends with `examples`. clap wraps `after_help`, which breaks commands, but never a
-/// template's own text.
-fn with_examples(examples: &str) -> String {
-    ["{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}{after-help}\n\n", examples].concat()
 }
 
 /// Inserts the subcommand that the binary's file name implies, such as `broker` for `mqbroker`.

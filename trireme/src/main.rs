@@ -3,6 +3,7 @@
 
 mod backup;
 mod cli;
+mod help;
 mod java_options;
 mod log;
 mod machine;

@@ -5,10 +5,7 @@ use std::ffi::OsString;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
 use crate::commands;
-use crate::context::{Context, Output};
-
-/// The name server address when neither `-n` nor `NAMESRV_ADDR` is given.
-const NAMESRV_DEFAULT: &str = "127.0.0.1:9876";
+use crate::context::{Context, NAMESRV_DEFAULT, Output};
 
 /// Lists the global options after a command's own in its help.
 const GLOBAL_DISPLAY_ORDER: usize = 1_000;

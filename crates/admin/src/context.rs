@@ -13,6 +13,9 @@ use crate::report::Report;
 use crate::terminal;
 use crate::tools::Tools;
 
+/// The name server address when neither `-n` nor `NAMESRV_ADDR` is given.
+pub(crate) const NAMESRV_DEFAULT: &str = "127.0.0.1:9876";
+
 /// The client settings and output format of one invocation.
 pub(crate) struct Context {
     config: ClientConfig,

@@ -34,6 +34,8 @@ use crate::context::OutputClosed;
 use crate::terminal::print_error;
 use crate::usage::UsageError;
 
+pub use commands::group_client::{GroupArgs, GroupClient};
+pub use time::parse_duration;
 pub use tools::Tools;
 
 /// The name of RocketMQ's tool. When invoked under this name, we print its output format.

@@ -46,7 +46,10 @@ pub(crate) fn parse_or_ago(text: &str, now_ms: i64) -> Result<i64, UsageError> {
 }
 
 /// Parses a duration with units, such as `500ms`, `30s`, `1h30m` or `2d`.
-pub(crate) fn parse_duration(text: &str) -> anyhow::Result<Duration> {
+///
+/// # Errors
+/// If it has no unit, or is negative.
+pub fn parse_duration(text: &str) -> anyhow::Result<Duration> {
     let signed = text.parse().and_then(|span: Span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
     let duration = signed.ok().and_then(|signed| Duration::try_from(signed).ok());
     duration.context("expected a duration with a unit, such as 30s, 15m, 2h or 1d")

@@ -17,6 +17,7 @@ mod dead_letters;
 mod delete_topic;
 mod drain;
 mod export;
+pub(crate) mod group_client;
 mod ha_status;
 mod kv_config;
 mod leader;

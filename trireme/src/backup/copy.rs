@@ -1,0 +1,223 @@
+//! Copying from one node whatever a backup lacks. It runs on the main thread and blocks on the disk, while the
+//! runtime downloads the next batch.
+
+use std::time::Duration;
+
+use admin::progress::Progress;
+use bytes::Bytes;
+use platform::Platform;
+use store::backup::{BackupError, BackupWriter, Manifest, SourceStatus};
+use store::{CommitlogOffset, StoredEntry};
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use super::source::{Source, SourceError};
+
+/// During a long copy, a kill loses no more than this much work.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+/// How often the manifest of an idle group is rewritten, only to record that nothing has happened.
+const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Why copying has stopped.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CopyError {
+    /// Another node may do better.
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    #[error("{0}")]
+    Backup(BackupError),
+    #[error(
+        "the group's log no longer matches the backup at entry {log_index}, as after a forced bootstrap or a restored \
+         snapshot; keep this backup, and continue in a new directory"
+    )]
+    Diverged { log_index: u64 },
+    #[error("interrupted; run the command again to continue")]
+    Interrupted,
+}
+
+impl From<BackupError> for CopyError {
+    fn from(error: BackupError) -> Self {
+        match error {
+            BackupError::BadEntry(_) | BackupError::BadCheckpoint(_) => {
+                SourceError::NotReady(error.to_string()).into()
+            }
+            BackupError::Diverged { log_index } => Self::Diverged { log_index },
+            other => Self::Backup(other),
+        }
+    }
+}
+
+/// Runs futures for the main thread until SIGINT or SIGTERM.
+pub(super) struct Waiter {
+    runtime: Runtime,
+    interrupt: Signal,
+    terminate: Signal,
+}
+
+impl Waiter {
+    pub(super) fn new() -> std::io::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let (interrupt, terminate) = {
+            let _context = runtime.enter();
+            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?)
+        };
+        Ok(Self { runtime, interrupt, terminate })
+    }
+
+    pub(super) fn wait<T>(&mut self, future: impl Future<Output = T>) -> Result<T, CopyError> {
+        self.runtime.block_on(async {
+            tokio::select! {
+                biased;
+                _ = self.interrupt.recv() => Err(CopyError::Interrupted),
+                _ = self.terminate.recv() => Err(CopyError::Interrupted),
+                output = future => Ok(output),
+            }
+        })
+    }
+
+    pub(super) fn sleep(&mut self, duration: Duration) -> Result<(), CopyError> {
+        self.wait(async { tokio::time::sleep(duration).await })
+    }
+}
+
+/// Adds to one backup.
+pub(super) struct Copier {
+    pub(super) waiter: Waiter,
+    pub(super) writer: BackupWriter,
+    /// The bytes that this process has added.
+    pub(super) copied_bytes: u64,
+    /// `copied_bytes` at the last commit, and its time. `None` before the first one.
+    committed: Option<(u64, Duration)>,
+    platform: Platform,
+}
+
+impl Copier {
+    pub(super) fn new(waiter: Waiter, writer: BackupWriter, platform: Platform) -> Self {
+        Self { waiter, writer, copied_bytes: 0, committed: None, platform }
+    }
+
+    /// Checks that the node's log is the one that the backup ends with. The group id is no proof of that.
+    pub(super) fn check_history(&mut self, source: &Source, status: &SourceStatus) -> Result<(), CopyError> {
+        let Some(last) = self.writer.manifest().segments.last() else { return Ok(()) };
+        let log_index = last.last.log_index;
+        if log_index < status.first_index {
+            return Ok(());
+        }
+        if log_index <= status.last_index {
+            let entry = StoredEntry::parse(self.waiter.wait(source.clone().entries(log_index, log_index))??);
+            let entry =
+                entry.and_then(|entry| entry.verify().map(|()| entry)).map_err(BackupError::BadEntry)?;
+            if last.ends_with(&entry) {
+                return Ok(());
+            }
+        }
+        Err(CopyError::Diverged { log_index })
+    }
+
+    /// Copies everything that `status` offers and the backup lacks, in log order, and commits it.
+    pub(super) fn catch_up(
+        &mut self,
+        source: &Source,
+        status: &SourceStatus,
+        mut progress: Option<&mut Progress>,
+    ) -> Result<(), CopyError> {
+        self.writer.raise_level(status.feature_level)?;
+        let (total, before) = (missing_bytes(self.writer.manifest(), status), self.copied_bytes);
+        let mut checkpoints = missing_checkpoints(self.writer.manifest(), status).into_iter().peekable();
+        let mut prefetched = None;
+        loop {
+            if let Some(progress) = &mut progress {
+                progress.set(self.copied_bytes - before, total);
+            }
+            let missing = self.writer.manifest().first_missing(status.first_index);
+            while let Some(log_index) = checkpoints.next_if(|log_index| *log_index < missing.start) {
+                self.copy_checkpoint(source, log_index)?;
+            }
+            let (first, last) = (missing.start, status.last_index.min(missing.end - 1));
+            if first > last {
+                break;
+            }
+            let download = |first| self.waiter.runtime.spawn(source.clone().entries(first, last));
+            let current = prefetched.take().unwrap_or_else(|| download(first));
+            let batch = self.waiter.wait(current)?.expect("a download neither panics nor is cancelled")?;
+            let next = next_index(&batch, first, last)?;
+            prefetched =
+                (next <= last).then(|| self.waiter.runtime.spawn(source.clone().entries(next, last)));
+            self.writer.append(&batch)?;
+            self.copied_bytes += batch.len() as u64;
+            if self.is_commit_due(COMMIT_INTERVAL) {
+                self.commit()?;
+            }
+        }
+        self.writer.mark_caught_up(status.as_of_ms, CommitlogOffset(status.log_start));
+        let is_due = self.copied_bytes > before || self.is_commit_due(IDLE_COMMIT_INTERVAL);
+        if is_due { self.commit() } else { self.commit_new_data() }
+    }
+
+    fn copy_checkpoint(&mut self, source: &Source, log_index: u64) -> Result<(), CopyError> {
+        let mut partial = self.writer.receive_checkpoint()?;
+        loop {
+            let chunk = self.waiter.wait(source.checkpoint(log_index, partial.bytes()))??;
+            if chunk.is_empty() {
+                break;
+            }
+            partial.append(&chunk)?;
+        }
+        let bytes = partial.bytes();
+        self.writer.add_checkpoint(partial)?;
+        self.copied_bytes += bytes;
+        Ok(())
+    }
+
+    fn is_commit_due(&self, interval: Duration) -> bool {
+        self.committed.is_none_or(|(_, at)| self.platform.clock.monotonic().saturating_sub(at) >= interval)
+    }
+
+    /// Commits, unless nothing was copied since the last time.
+    pub(super) fn commit_new_data(&mut self) -> Result<(), CopyError> {
+        if self.copied_bytes > self.committed.map_or(0, |(bytes, _)| bytes) { self.commit() } else { Ok(()) }
+    }
+
+    pub(super) fn commit(&mut self) -> Result<(), CopyError> {
+        self.writer.commit()?;
+        self.committed = Some((self.copied_bytes, self.platform.clock.monotonic()));
+        Ok(())
+    }
+}
+
+/// The index after the last entry of `batch`, which must start at `first` and not go beyond `last`.
+fn next_index(batch: &Bytes, first: u64, last: u64) -> Result<u64, CopyError> {
+    let (mut rest, mut next) = (batch.clone(), first);
+    while !rest.is_empty() || next == first {
+        let log_index = StoredEntry::split_first(&mut rest).map_err(BackupError::BadEntry)?.header.log_index;
+        if log_index != next || next > last {
+            return Err(SourceError::NotReady(format!("received entry {log_index} out of order")).into());
+        }
+        next += 1;
+    }
+    Ok(next)
+}
+
+fn missing_checkpoints(manifest: &Manifest, status: &SourceStatus) -> Vec<u64> {
+    let is_missing = |log_index: &u64| {
+        log_index.saturating_add(1) >= manifest.pruned_below && manifest.checkpoint_at(*log_index).is_none()
+    };
+    status.checkpoints.iter().copied().filter(is_missing).collect()
+}
+
+/// About how much of the node's log the backup lacks.
+pub(super) fn missing_bytes(manifest: &Manifest, status: &SourceStatus) -> u64 {
+    let (mut next_index, mut offset, mut bytes) =
+        (status.first_index.max(manifest.pruned_below), status.first_offset, 0);
+    for segment in manifest.segments.iter().filter(|segment| segment.last.log_index >= status.first_index) {
+        if segment.first.log_index > next_index {
+            bytes += segment.offset.0.saturating_sub(offset);
+        }
+        (next_index, offset) = (segment.last.log_index + 1, segment.end().0);
+    }
+    bytes.saturating_add(if next_index <= status.last_index {
+        status.end_offset.saturating_sub(offset)
+    } else {
+        0
+    })
+}

@@ -1,0 +1,135 @@
+//! `trireme backup list` and `verify`, which need only the backup's directory.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use admin::progress::{Progress, bytes, duration};
+use anyhow::anyhow;
+use platform::Platform;
+use serde_json::json;
+use store::backup::{Audit, Backup, BackupError, Fault, Finding};
+
+use super::text;
+use crate::help::with_examples;
+
+/// `trireme backup list`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Reads only the manifest. A chain is a stretch of the log without a gap, and can be \
+    restored to any second in its range.")]
+#[command(help_template = with_examples("\
+Example:
+  trireme backup list /backup/broker-a"))]
+pub(super) struct ListArgs {
+    /// The backup's directory
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// `trireme backup verify`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Reads every file, and names each one that is missing, torn or altered. It can run while \
+    the backup is being written, except with --repair.\n\nExit status: 0 if the backup is intact or was \
+    repaired, or else 1."
+)]
+#[command(help_template = with_examples("\
+Examples:
+  trireme backup verify /backup/broker-a
+  trireme backup verify /backup/broker-a --repair --plan"))]
+pub(super) struct VerifyArgs {
+    /// The backup's directory
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+    /// Drop what is damaged and rewrite the manifest; the next run of `backup to` fills the gaps
+    #[arg(long)]
+    repair: bool,
+    /// Show what the repair would leave, and change nothing
+    #[arg(long, requires = "repair")]
+    plan: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Adds the next step to an error about a damaged backup.
+pub(super) fn with_advice(error: BackupError, dir: &Path) -> anyhow::Error {
+    match error {
+        BackupError::Damaged { .. } => anyhow!("{error}; run `trireme backup verify {}`", dir.display()),
+        other => anyhow!("{other}"),
+    }
+}
+
+pub(super) fn list(args: &ListArgs) -> anyhow::Result<ExitCode> {
+    let platform = Platform::os();
+    let backup = Backup::open(platform.disk, &args.dir).map_err(|error| with_advice(error, &args.dir))?;
+    let manifest = backup.manifest();
+    let end_ms = manifest.chains().last().and_then(store::backup::Chain::end_ms);
+    let age_ms = end_ms.map(|end_ms| platform.clock.wall_ms().saturating_sub(end_ms));
+    let age = age_ms.map(|ms| format!(", complete up to {} ago", duration(Duration::from_millis(ms))));
+    let mut lines =
+        vec![format!("{}: {}{}", manifest.group, bytes(manifest.bytes()), age.unwrap_or_default())];
+    lines.extend(text::chain_lines(manifest));
+    let mut json = text::manifest_json(manifest);
+    json["ageMs"] = json!(age_ms);
+    text::print(args.json, &json, &lines);
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
+    let (disk, repairs) = (Platform::os().disk, args.repair && !args.plan);
+    let mut progress = Progress::new("verifying");
+    let read = if repairs { Audit::repair } else { Audit::of };
+    let audit = read(&*disk, &args.dir, &mut |done, total| progress.set(done, total));
+    drop(progress);
+    let audit = audit.map_err(|error| with_advice(error, &args.dir))?;
+    let is_intact = audit.findings.is_empty();
+    let is_repaired = repairs && !is_intact && audit.intact.is_some();
+    let json = json!({
+        "intact": is_intact,
+        "repaired": is_repaired,
+        "damaged": audit.findings.iter().map(finding_json).collect::<Vec<_>>(),
+        "backup": audit.intact.as_ref().map(text::manifest_json),
+    });
+    text::print(args.json, &json, &audit_lines(&audit, &args.dir, is_repaired));
+    Ok(if is_intact || is_repaired { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn finding_json(finding: &Finding) -> serde_json::Value {
+    let fault = match finding.fault {
+        Fault::Missing => "missing",
+        Fault::Torn { .. } => "torn",
+        Fault::Altered { .. } => "altered",
+    };
+    json!({"path": finding.path.to_string_lossy(), "fault": fault, "message": finding.fault.to_string()})
+}
+
+fn audit_lines(audit: &Audit, dir: &Path, is_repaired: bool) -> Vec<String> {
+    let describe = |finding: &Finding| format!("{} {}", finding.path.display(), finding.fault);
+    let mut lines: Vec<_> = audit.findings.iter().map(describe).collect();
+    let Some(intact) = &audit.intact else {
+        lines.push(
+            "a repair needs either manifest or group; copy group from another backup of this group"
+                .to_owned(),
+        );
+        return lines;
+    };
+    let dir = dir.display();
+    let (heading, advice) = if lines.is_empty() {
+        (format!("every file is intact, {}", bytes(intact.bytes())), None)
+    } else if is_repaired {
+        let advice = format!("`trireme backup to {dir}` copies again whatever the group still has");
+        ("repaired; this is left:".to_owned(), Some(advice))
+    } else {
+        let advice =
+            format!("run `trireme backup verify {dir} --repair`, and then `trireme backup to {dir}`");
+        ("a repair would leave:".to_owned(), Some(advice))
+    };
+    lines.push(heading);
+    lines.extend(text::chain_lines(intact));
+    lines.extend(advice);
+    lines
+}

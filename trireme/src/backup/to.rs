@@ -1,0 +1,329 @@
+//! `trireme backup to`: keeps a backup supplied from whichever node is fit for it.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::GroupArgs;
+use admin::progress::{Progress, bytes};
+use anyhow::bail;
+use platform::Platform;
+use rand::Rng as _;
+use serde_json::json;
+use store::backup::{Backup, BackupError, BackupWriter, Manifest, SourceStatus};
+
+use super::copy::{Copier, CopyError, Waiter, missing_bytes};
+use super::inspect::with_advice;
+use super::source::{Finder, Offer, Source, SourceError};
+use super::text;
+use crate::help::with_examples;
+
+/// How often `--follow` asks for new entries, and how soon a failure is retried.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a backup that reads from the leader looks for a follower.
+const LEADER_RECHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// `--follow` shows progress again if it is behind by more than this.
+const BACKLOG_BYTES: u64 = 256 << 20;
+
+/// `trireme backup to`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Copies what DIR lacks of the group's committed log, from a follower if possible. It can be \
+    interrupted at any time and continues where it stopped. It needs a super user in tools.yml; if the group has no \
+    users, run it on a node with -a 127.0.0.1:PORT.\n\nExit status: 0 once DIR has everything that was acknowledged \
+    before the command started, or when --follow is stopped with SIGTERM or Ctrl-C; or else 1."
+)]
+#[command(help_template = with_examples("\
+Examples:
+  trireme backup to /backup/broker-a -n 10.0.0.11:9876
+  trireme backup to /backup/broker-a --follow --keep 14d
+  # with trireme up
+  trireme backup to backup"))]
+pub(super) struct ToArgs {
+    /// The backup's directory; created if missing, and made private
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+    /// Keep copying until stopped, about a second behind the group
+    #[arg(long)]
+    follow: bool,
+    /// Delete the files that no restore to this period needs, such as 14d or 36h
+    #[arg(long, value_name = "DURATION", value_parser = admin::parse_duration)]
+    keep: Option<Duration>,
+    /// Give up when no node has served the backup for this long; --follow does so only at its start
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    wait: u32,
+    /// Show what would be copied and deleted, and change nothing
+    #[arg(long)]
+    plan: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    nodes: GroupArgs,
+}
+
+impl ToArgs {
+    /// The earliest time that must stay restorable. It goes by the node's clock, like the times in the backup.
+    fn horizon_ms(&self, status: &SourceStatus) -> Option<u64> {
+        status.as_of_ms.checked_sub(u64::try_from(self.keep?.as_millis()).ok()?)
+    }
+
+    fn patience(&self) -> Duration {
+        Duration::from_secs(self.wait.into())
+    }
+}
+
+pub(super) fn run(args: &ToArgs) -> anyhow::Result<ExitCode> {
+    let (platform, advise) = (Platform::os(), |error| with_advice(error, &args.dir));
+    let existing = match Backup::open(Arc::clone(&platform.disk), &args.dir) {
+        Err(BackupError::NotFound { .. }) => None,
+        opened => Some(opened.map_err(advise)?),
+    };
+    let (mut waiter, mut finder) = (Waiter::new()?, Finder::new(&args.nodes)?);
+    let deadline = platform.clock.monotonic() + args.patience();
+    let offer = loop {
+        match waiter.wait(finder.choose(existing.as_ref().map(Backup::manifest)))? {
+            Err(error) if error.is_temporary() && platform.clock.monotonic() < deadline => {
+                waiter.sleep(POLL_INTERVAL)?
+            }
+            chosen => break chosen?,
+        }
+    };
+    if args.plan {
+        let manifest = Backup::check_destination(&*platform.disk, &args.dir, &offer.group).map_err(advise)?;
+        print_plan(
+            args,
+            &manifest.unwrap_or_else(|| Manifest::empty(offer.group.clone())),
+            &offer,
+            &platform,
+        );
+        return Ok(ExitCode::SUCCESS);
+    }
+    let writer = BackupWriter::open(Arc::clone(&platform.disk), &args.dir, &offer.group).map_err(advise)?;
+    let session = Session {
+        args,
+        finder,
+        copier: Copier::new(waiter, writer, platform.clone()),
+        reader: platform.rng.rng("backup").random(),
+        served_at: platform.clock.monotonic(),
+        platform,
+        progress: Progress::new("copying"),
+        last_notice: String::new(),
+        source: None,
+        pruned_bytes: 0,
+        has_caught_up: false,
+    };
+    session.run(offer)
+}
+
+/// The index of the first entry that the group has deleted although the backup still lacks it.
+fn first_lost(manifest: &Manifest, status: &SourceStatus) -> Option<u64> {
+    Some(manifest.segments.last()?.last.log_index + 1).filter(|next| *next < status.first_index)
+}
+
+fn describe(offer: &Offer) -> String {
+    let role = if offer.status.is_leader { "the leader" } else { "a follower" };
+    format!("{} ({role}) at {}", offer.status.node, offer.source.addr)
+}
+
+fn print_plan(args: &ToArgs, manifest: &Manifest, offer: &Offer, platform: &Platform) {
+    let (status, copy_bytes) = (&offer.status, missing_bytes(manifest, &offer.status));
+    let pruned = args.horizon_ms(status).and_then(|horizon_ms| manifest.pruned(horizon_ms));
+    let prune_bytes = pruned.map_or(0, |pruned| manifest.bytes() - pruned.bytes());
+    let absolute = std::path::absolute(&args.dir).unwrap_or_default();
+    let free =
+        absolute.ancestors().find_map(|dir| platform.disk.space(dir).ok()).map(|space| space.available_bytes);
+    let lost = first_lost(manifest, status);
+    let mut lines =
+        vec![format!("would copy about {} of {} from {}", bytes(copy_bytes), offer.group, describe(offer))];
+    lines.extend(lost.map(|index| format!("would start a new chain: the group no longer has entry {index}")));
+    lines.extend(args.keep.map(|_| format!("would delete {}", bytes(prune_bytes))));
+    lines.extend(free.map(|free| format!("{} has {} free", args.dir.display(), bytes(free))));
+    let json = json!({
+        "plan": true,
+        "group": offer.group.broker_name,
+        "source": status.node,
+        "fromLeader": status.is_leader,
+        "copyBytes": copy_bytes,
+        "pruneBytes": prune_bytes,
+        "startsNewChain": lost.is_some(),
+        "availableBytes": free,
+    });
+    text::print(args.json, &json, &lines);
+}
+
+/// One run of the command.
+struct Session<'a> {
+    args: &'a ToArgs,
+    platform: Platform,
+    finder: Finder<'a>,
+    copier: Copier,
+    /// Identifies this run to the nodes.
+    reader: u64,
+    /// When a node last delivered something.
+    served_at: Duration,
+    progress: Progress,
+    last_notice: String,
+    /// The name of the latest source, and whether it was the leader.
+    source: Option<(String, bool)>,
+    pruned_bytes: u64,
+    has_caught_up: bool,
+}
+
+impl Session<'_> {
+    fn run(mut self, offer: Offer) -> anyhow::Result<ExitCode> {
+        match self.copy_from_any(offer) {
+            Ok(()) => {}
+            Err(error) if matches!(error.downcast_ref(), Some(CopyError::Interrupted)) => {
+                self.copier.commit()?;
+                if !self.args.follow {
+                    return Err(error);
+                }
+            }
+            Err(error) => return Err(error),
+        }
+        self.print_summary();
+        let manifest = self.copier.writer.manifest();
+        let restorable = manifest.chains().last().map(store::backup::Chain::last);
+        if !self.args.follow && restorable != manifest.segments.last().map(|segment| segment.last) {
+            bail!(
+                "the newest entries cannot be restored yet: no node had a checkpoint for them to start from"
+            );
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn copy_from_any(&mut self, mut offer: Offer) -> anyhow::Result<()> {
+        loop {
+            let (addr, before) = (offer.source.addr.clone(), self.copier.copied_bytes);
+            let result = self.copy_from(offer);
+            if self.copier.copied_bytes > before {
+                self.served_at = self.platform.clock.monotonic();
+            }
+            match result {
+                Ok(()) if self.args.follow => {}
+                Err(CopyError::Source(error)) => {
+                    self.copier.commit_new_data()?;
+                    let failures = self.finder.failures.entry(addr).or_default();
+                    *failures = failures.saturating_add(1);
+                    let is_first = *failures == 1;
+                    self.report_failure(&error, is_first)?;
+                }
+                result => return Ok(result?),
+            }
+            offer = self.choose()?;
+        }
+    }
+
+    fn choose(&mut self) -> anyhow::Result<Offer> {
+        loop {
+            match self.copier.waiter.wait(self.finder.choose(Some(self.copier.writer.manifest())))? {
+                Ok(offer) => return Ok(offer),
+                Err(error) if error.is_final() => return Err(error.into()),
+                Err(error) => self.report_failure(&error, false)?,
+            }
+        }
+    }
+
+    /// Fails if it is time to give up. Otherwise it pauses before the next attempt, unless `retries_now`.
+    fn report_failure(&mut self, error: &dyn std::fmt::Display, retries_now: bool) -> anyhow::Result<()> {
+        let waited = self.platform.clock.monotonic().saturating_sub(self.served_at);
+        if !self.args.follow && !retries_now && waited >= self.args.patience() {
+            bail!("{error}; run the command again to continue");
+        }
+        self.notify(format!("{error}; retrying"));
+        if !retries_now {
+            self.copier.waiter.sleep(POLL_INTERVAL)?;
+        }
+        Ok(())
+    }
+
+    /// Copies until the backup has caught up or, with `--follow`, until another node may be a better source.
+    fn copy_from(&mut self, offer: Offer) -> Result<(), CopyError> {
+        self.announce(&offer);
+        let source = offer.source.reading_as(self.reader, &offer.group);
+        let (chosen_at, mut is_checked) = (self.platform.clock.monotonic(), false);
+        loop {
+            let (status, _) = self.copier.waiter.wait(source.status())??;
+            if let Some(index) = first_lost(self.copier.writer.manifest(), &status) {
+                if status.first_index > offer.status.first_index {
+                    return Err(
+                        SourceError::Gone(format!("{} no longer has entry {index}", source.addr)).into()
+                    );
+                }
+                self.notify(format!(
+                    "the group no longer has entry {index}; starting a new chain after a gap"
+                ));
+            }
+            if !std::mem::replace(&mut is_checked, true) {
+                self.copier.check_history(&source, &status)?;
+            }
+            self.copy_round(&source, &status)?;
+            let is_recheck_due = self.served_at.saturating_sub(chosen_at) >= LEADER_RECHECK_INTERVAL;
+            if !self.args.follow || (status.is_leader && (is_recheck_due || !offer.status.is_leader)) {
+                return Ok(());
+            }
+            self.copier.waiter.sleep(POLL_INTERVAL)?;
+        }
+    }
+
+    fn copy_round(&mut self, source: &Source, status: &SourceStatus) -> Result<(), CopyError> {
+        // Prune first, since the disk may need the room.
+        if let Some(horizon_ms) = self.args.horizon_ms(status) {
+            self.pruned_bytes += self.copier.writer.prune(horizon_ms)?;
+        }
+        let is_shown =
+            !self.has_caught_up || missing_bytes(self.copier.writer.manifest(), status) > BACKLOG_BYTES;
+        self.copier.catch_up(source, status, is_shown.then_some(&mut self.progress))?;
+        self.served_at = self.platform.clock.monotonic();
+        self.finder.failures.clear();
+        if is_shown {
+            self.progress = Progress::new("copying");
+        }
+        if !std::mem::replace(&mut self.has_caught_up, true) && self.args.follow {
+            self.print_summary();
+            self.notify("caught up; following the log".to_owned());
+        }
+        Ok(())
+    }
+
+    fn announce(&mut self, offer: &Offer) {
+        let source = Some((offer.status.node.clone(), offer.status.is_leader));
+        if source == self.source && self.finder.failures.is_empty() {
+            return;
+        }
+        self.source = source;
+        let reason = match &self.finder.passed_over[..] {
+            _ if !offer.status.is_leader || offer.status.peers.is_empty() => String::new(),
+            [] => ", because no follower can serve what the backup lacks".to_owned(),
+            reasons => format!(", because no follower can serve the backup: {}", reasons.join("; ")),
+        };
+        self.notify(format!("reading from {}{reason}", describe(offer)));
+    }
+
+    /// Prints a line to standard error, unless it repeats the previous one.
+    fn notify(&mut self, notice: String) {
+        if notice != self.last_notice {
+            self.progress.println(&notice);
+            self.last_notice = notice;
+        }
+    }
+
+    fn print_summary(&mut self) {
+        self.progress = Progress::new("copying"); // removes the bar
+        let (manifest, copied) = (self.copier.writer.manifest(), self.copier.copied_bytes);
+        let pruned =
+            self.args.keep.map(|_| format!(", deleted {}", bytes(self.pruned_bytes))).unwrap_or_default();
+        let (dir, size) = (self.args.dir.display(), bytes(manifest.bytes()));
+        let mut lines =
+            vec![format!("copied {}{pruned}; {dir} holds {size} of {}", bytes(copied), manifest.group)];
+        lines.extend(text::chain_lines(manifest));
+        let mut json = text::manifest_json(manifest);
+        json["copiedBytes"] = json!(copied);
+        json["prunedBytes"] = json!(self.pruned_bytes);
+        json["source"] = json!(self.source.as_ref().map(|(node, _)| node));
+        json["fromLeader"] = json!(self.source.as_ref().map(|(_, is_leader)| is_leader));
+        text::print(self.args.json, &json, &lines);
+    }
+}
