@@ -60,7 +60,8 @@ pub struct NodeConfig {
     pub group: String,
     /// This node's id. It must be in `members` unless the node joins as a learner.
     pub node_id: NodeId,
-    /// The `host:port` of each member's Raft listener.
+    /// The `host:port` of each member's Raft listener. Once the members have been changed, the group's
+    /// [`Roster`](crate::Roster) decides who they are.
     pub members: BTreeMap<NodeId, String>,
     /// The address to listen on for peers. Port 0 picks a free port; see `Node::local_addr`.
     pub listen: SocketAddr,
@@ -122,6 +123,11 @@ impl NodeConfig {
 }
 
 impl NodeConfig {
+    /// Whether this node belongs to a group with other members, from which it can recover what it loses.
+    pub(crate) fn has_peers(&self) -> bool {
+        self.members.len() > 1 || !self.bootstrap
+    }
+
     /// This node's addresses, with the Raft address taken from `members`, since that is the one its peers
     /// use.
     pub(crate) fn own_member(&self) -> Member {

@@ -131,6 +131,9 @@ pub enum ChangeError {
     /// The target of a transfer is not a voter.
     #[error("{} is not a voter of this group", node_name(*.0))]
     NotAVoter(NodeId),
+    /// A change of members is not allowed.
+    #[error(transparent)]
+    Refused(#[from] crate::membership::change::Refusal),
     /// The change was rejected for the given reason.
     #[error("refused: {0}")]
     Rejected(String),

@@ -54,8 +54,10 @@ pub use config::{ConfigError, NodeConfig, PeerSecret, Timing};
 pub use error::{
     CallError, CannotLead, ChangeError, ProposeError, ReadIndexError, ShutdownError, StartError,
 };
+pub use membership::change::{ChangePlan, MemberChange, PlanStatus, Refusal};
 pub use membership::identity::GroupId;
 pub use membership::member::Member;
+pub use membership::roster::{PeerAddress, PendingChange, Roster, Stage};
 pub use node::{Node, ReadIndex};
 pub use peer_handler::PeerHandler;
 pub use proposal::{Priority, Proposal, Receipt};

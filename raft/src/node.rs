@@ -1,38 +1,33 @@
 //! [`Node`], the public handle to a running Raft node.
 
-use std::collections::BTreeSet;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ChangeMembershipError, ClientWriteError, LinearizableReadError, RaftError};
-use openraft::raft::ReadPolicy;
-use openraft::raft::linearizable_read::LinearizerOption;
-use openraft::{ChangeMembers, Instant as _, RaftMetrics};
+use openraft::RaftMetrics;
 use platform::mutants::is_active;
 use platform::{Platform, watch};
 use store::{CommitlogOffset, LogPoint, LogReader};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::config::{self, NodeConfig};
 use crate::error::{
     CallError, CannotLead, ChangeError, ProposeError, ReadIndexError, ShutdownError, StartError,
 };
 use crate::housekeeping::poll_peers;
+use crate::membership::change::{ChangePlan, MemberChange};
 use crate::membership::fence::Fence;
-use crate::membership::member::Member;
 use crate::network::frame::FrameKind;
-use crate::network::{LaneError, Peer, PeerError};
+use crate::network::{LaneError, Peer, PeerError, confirm_leadership};
 use crate::peer_handler::PeerHandler;
 use crate::proposal::{Proposal, Receipt};
 use crate::run;
 use crate::shared::{Shared, Stop};
 use crate::state::apply::Apply;
-use crate::timestamp::RaftInstant;
 use crate::types::{LogId, TypeConfig};
 use crate::view::{PeerHealth, View};
 use crate::{NodeId, node_name};
@@ -60,10 +55,6 @@ const PURGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for asking a node whether it would accept leadership.
 const MAY_LEAD_TIMEOUT: Duration = Duration::from_secs(1);
 const MAY_LEAD_RETRY_INTERVAL: Duration = Duration::from_millis(10);
-/// Timeout for a membership change.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Delay between attempts while another membership change is in progress.
-const CHANGE_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Node {
     /// Starts a node on its own thread. Returns once the log is recovered and the node is listening, which
@@ -210,44 +201,12 @@ impl Node {
         if is_active("leader-unconfirmed") && view.is_leader() {
             return Ok(ReadIndex { term: view.term, leader: self.shared.node, log_index: 0 });
         }
-        let raft = &self.shared.raft;
-        let requested_at = RaftInstant::now();
-        let confirming = async {
-            loop {
-                let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(time_limit);
-                let confirmed = raft.ensure_linearizable(option).await?;
-                // openraft may count a request that got no response; see `quorum_acked_at`.
-                if self.has_quorum_ack_since(requested_at, confirmed.committed_leader_id().term) {
-                    return Ok(confirmed);
-                }
-            }
-        };
-        let confirmed = match timeout(time_limit, confirming).await {
-            Err(_) => return Err(ReadIndexError::NoQuorum(time_limit)),
-            Ok(Ok(confirmed)) => confirmed,
-            Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
-                return Err(ReadIndexError::NotLeader {
-                    leader: forward.leader_id.filter(|id| *id != self.shared.node),
-                });
-            }
-            Ok(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) => {
-                return Err(ReadIndexError::NoQuorum(time_limit));
-            }
-            Ok(Err(RaftError::Fatal(_))) => return Err(ReadIndexError::Stopped),
-        };
+        let confirmed = confirm_leadership(&self.shared.raft, &self.shared.network, time_limit).await?;
         // openraft counts the entries that a halted node skipped as applied.
         if let Some(halted) = &*self.shared.halted.borrow() {
             return Err(ReadIndexError::Halted(halted.reason.clone()));
         }
-        let term = confirmed.committed_leader_id().term;
-        Ok(ReadIndex { term, leader: self.shared.node, log_index: confirmed.index() })
-    }
-
-    fn has_quorum_ack_since(&self, instant: RaftInstant, term: u64) -> bool {
-        let metrics = self.shared.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let configs = metrics.membership_config.membership().get_joint_config();
-        self.shared.network.quorum_acked_at(term, configs).is_some_and(|since| since.instant >= instant)
+        Ok(ReadIndex { term: confirmed.term, leader: self.shared.node, log_index: confirmed.log_index })
     }
 
     /// Calls the application on another node.
@@ -428,41 +387,39 @@ impl Node {
         Err(ChangeError::Rejected(format!("this node{of_group} is not waiting for any member")))
     }
 
-    /// Adds a learner, which replicates the log but does not vote, and returns once that is committed. The
-    /// other nodes must know its address from their configuration or from `set_peer_addr`.
+    /// Checks a change of members against the live group, and returns its effect. Nothing is changed.
     ///
     /// # Errors
-    /// See [`ChangeError`].
-    pub async fn add_learner(&self, node: NodeId, addr: impl Into<String>) -> Result<(), ChangeError> {
-        let member = Member { raft: addr.into(), ..Member::default() };
-        self.set_peer_addr(node, member.raft.clone());
-        self.change_with_retry(|| self.shared.raft.add_learner(node, member.clone(), false)).await
+    /// `NotLeader` unless this node leads, `Rejected` if no majority confirms that, and `Refused` if the change
+    /// is not allowed.
+    pub async fn plan_change(&self, change: &MemberChange) -> Result<ChangePlan, ChangeError> {
+        self.shared.changes.plan(change).await
     }
 
-    /// Replaces the group's voters. Each new voter must already be a member or a learner, and the removed
-    /// voters leave the group.
+    /// Begins a change of members, and returns once that is committed. Whichever node leads then carries it
+    /// out, until it is gone from [`View::roster`]. Repeating a request is not an error.
     ///
     /// # Errors
-    /// See [`ChangeError`].
-    pub async fn change_members(&self, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
-        let change = || ChangeMembers::ReplaceAllVoters(voters.clone());
-        self.change_with_retry(|| self.shared.raft.change_membership(change(), false)).await
+    /// As for [`Node::plan_change`]; also `Refused` if the plan has a `newcomer_error`, or needs a confirmation
+    /// that `is_confirmed` does not give. After `TimedOut`, the change may have begun.
+    pub async fn begin_change(
+        &self,
+        change: &MemberChange,
+        is_confirmed: bool,
+    ) -> Result<ChangePlan, ChangeError> {
+        self.shared.changes.begin(change, is_confirmed).await
     }
 
-    /// Retries while another membership change is in progress, such as the leader's own address updates.
-    async fn change_with_retry<F>(&self, change: impl Fn() -> F) -> Result<(), ChangeError>
-    where
-        F: Future<Output = ChangeResult>,
-    {
-        let deadline = Instant::now() + CHANGE_TIMEOUT;
-        loop {
-            match timeout_at(deadline, change()).await {
-                Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
-                    ChangeMembershipError::InProgress(_),
-                )))) => sleep(CHANGE_RETRY_INTERVAL).await,
-                outcome => return map_change_result(outcome),
-            }
-        }
+    /// Reports whether this node has handed over its clients since [`View::is_leaving`] became true. The leader
+    /// waits up to two minutes for that.
+    pub fn set_ready_to_leave(&self, is_ready: bool) {
+        self.shared.network.set_ready_to_leave(is_ready);
+    }
+
+    /// Limits how much faster than the log grows this node copies it to a new member. The limit does not apply
+    /// while the log is idle. 0 means none, and the default is 64 MiB/s.
+    pub fn set_copy_rate(&self, bytes_per_second: u64) {
+        self.shared.network.copy_rate.store(bytes_per_second, Ordering::Relaxed);
     }
 
     /// Deletes the whole segments below `offset` on this node, and returns the log's new start offset.
@@ -586,22 +543,5 @@ fn call_error(node: NodeId, error: LaneError) -> CallError {
     match error {
         LaneError::NotSent(reason) => CallError::NotSent { node, reason },
         LaneError::NoResponse(reason) => CallError::NoResponse { node, reason },
-    }
-}
-
-type ChangeResult = Result<
-    openraft::raft::ClientWriteResponse<TypeConfig>,
-    RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
->;
-
-fn map_change_result(outcome: Result<ChangeResult, tokio::time::error::Elapsed>) -> Result<(), ChangeError> {
-    match outcome {
-        Err(_) => Err(ChangeError::TimedOut(CHANGE_TIMEOUT)),
-        Ok(Ok(_)) => Ok(()),
-        Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
-            Err(ChangeError::NotLeader { leader: forward.leader_id })
-        }
-        Ok(Err(RaftError::APIError(error))) => Err(ChangeError::Rejected(error.to_string())),
-        Ok(Err(RaftError::Fatal(_))) => Err(ChangeError::Stopped),
     }
 }

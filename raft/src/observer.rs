@@ -12,6 +12,7 @@ use store::{LogReader, codec};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tracing::info;
 
+use crate::caught_up::Freshness;
 use crate::election::dead_leader::DeadLeaderDetector;
 use crate::log::blockers::Blockers;
 use crate::membership::fence::Fence;
@@ -207,7 +208,7 @@ impl Observer {
                 || halted.is_some()
                 || fatal.is_some()
                 // The other nodes may already have declared this one dead and ignored its lease.
-                || !self.network.is_connected_to_majority(&voters) =>
+                || !configs.iter().all(|voters| self.network.is_connected_to_majority(voters)) =>
             {
                 Serving::No
             }
@@ -232,6 +233,10 @@ impl Observer {
         let lease_start = quorum_acked.filter(|_| matches!(serving, Serving::Since { .. }) && !awaits_level);
         let freshness = self.network.catch_up().advance(applied_index, lease_start);
         View {
+            removed: self.exclusion(freshness.as_ref()),
+            roster: self.network.roster(),
+            change_waits_for: warnings.change_waits_for.filter(|_| is_leader),
+            is_waiting_to_be_added: self.network.is_waiting_to_be_added(),
             freshness,
             awaits_level,
             applied_index,
@@ -259,6 +264,12 @@ impl Observer {
             members: metrics.membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect(),
             fatal,
         }
+    }
+
+    /// Why the group refuses this node. A peer's word counts only if no leader has contradicted it lately.
+    fn exclusion(&self, freshness: Option<&Freshness>) -> Option<String> {
+        let is_served = freshness.is_some_and(Freshness::is_recent);
+        self.network.own_exclusion().or_else(|| self.network.reported_exclusion().filter(|_| !is_served))
     }
 
     fn peers(&self, metrics: &RaftMetrics<TypeConfig>) -> Vec<PeerView> {

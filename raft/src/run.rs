@@ -24,9 +24,11 @@ use crate::election::slow_vote_election::SlowVoteElection;
 use crate::error::{ShutdownError, StartError};
 use crate::housekeeping::fence_task::FenceTask;
 use crate::housekeeping::finish_recovery::{DamageMarker, finish_rebuilding_offsets, finish_restoring};
+use crate::housekeeping::member_changes::{ChangeDriver, MemberChanges};
 use crate::housekeeping::membership_sync::MembershipSync;
 use crate::housekeeping::peer_progress::record_peer_progress;
 use crate::housekeeping::refill::refill;
+use crate::housekeeping::roster_sync::{follow_roster, spread_roster};
 use crate::housekeeping::{halt, poll_peers};
 use crate::log::files::Files;
 use crate::log::log_store::LogStore;
@@ -181,9 +183,8 @@ async fn start(
     if startup.is_fenced() {
         network.set_fence(Fence::Closed);
     }
-    for (id, addr) in &config.members {
-        network.set_addr(*id, addr.clone());
-    }
+    network.update_peers();
+    spawn(follow_roster(Arc::clone(&network)));
 
     let snapshot_boundary = SnapshotBoundary::default();
     let (halted_tx, halted) = watch::channel(None);
@@ -223,7 +224,7 @@ async fn start(
     node.spawn_observer(views_tx, detector);
     spawn(poll_peers::run(Arc::clone(&node.network), node.views.clone()));
     node.spawn_damage_handlers();
-    node.start_membership(&startup).await?;
+    let changes = node.start_membership(&startup).await?;
 
     let NodeContext { config, files, network, raft, views, halted, .. } = node;
     let (stop_tx, stop) = mpsc::unbounded_channel();
@@ -231,6 +232,7 @@ async fn start(
         node: config.node_id,
         raft: raft.clone(),
         network,
+        changes,
         proposer,
         views,
         reader: files.reader().clone(),
@@ -257,7 +259,7 @@ impl StartupState {
     fn of(config: &NodeConfig, files: &Files, is_log_empty: bool, may_have_lost_entries: bool) -> Self {
         let has_voted = files.vote().is_some();
         // A vote without a log means that the log was deleted, along with every entry it had acknowledged.
-        let lost_log = is_log_empty && has_voted && config.members.len() > 1;
+        let lost_log = is_log_empty && has_voted && config.has_peers();
         Self {
             directory_state: files.directory_state(),
             may_have_lost_entries: may_have_lost_entries || lost_log,
@@ -393,7 +395,7 @@ impl NodeContext {
 
     /// Bootstraps a single-node group, and spawns the tasks that manage the fence, the peer records and the
     /// membership.
-    async fn start_membership(&self, startup: &StartupState) -> Result<(), StartError> {
+    async fn start_membership(&self, startup: &StartupState) -> Result<MemberChanges, StartError> {
         let (group, node) = (&self.config.group, self.config.node_id);
         let members: BTreeSet<_> = self.config.members.keys().copied().collect();
         let may_bootstrap = startup.is_new && self.config.bootstrap;
@@ -423,7 +425,12 @@ impl NodeContext {
             new_group_id: Box::new(new_group_id),
         };
         spawn(fence_task.run());
+        let (network, has_peers) = (|| Arc::clone(&self.network), self.config.has_peers());
+        let changes = MemberChanges::new(network(), self.raft.clone(), self.views.clone(), has_peers);
+        spawn(ChangeDriver::new(changes.clone(), self.warnings.clone()).run());
+        spawn(spread_roster(network()));
         let membership_sync = MembershipSync {
+            changes: changes.clone(),
             node,
             own_member: self.config.own_member(),
             configured: self.config.members.clone(),
@@ -435,7 +442,7 @@ impl NodeContext {
             warnings: self.warnings.clone(),
         };
         spawn(membership_sync.run());
-        Ok(())
+        Ok(changes)
     }
 }
 

@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::NodeId;
 use crate::error::ShutdownError;
+use crate::housekeeping::member_changes::MemberChanges;
 use crate::log::files::Files;
 use crate::network::Network;
 use crate::proposer::Proposer;
@@ -28,6 +29,7 @@ pub(crate) struct Shared {
     pub(crate) node: NodeId,
     pub(crate) raft: RaftHandle,
     pub(crate) network: Arc<Network>,
+    pub(crate) changes: MemberChanges,
     pub(crate) proposer: Proposer,
     pub(crate) views: watch::Receiver<View>,
     pub(crate) reader: LogReader,

@@ -11,6 +11,7 @@ use platform::mutants::is_active;
 use crate::caught_up::Freshness;
 use crate::membership::identity::GroupId;
 use crate::membership::member::Member;
+use crate::membership::roster::{Roster, Stage};
 use crate::timestamp::{Clocks, Timestamp};
 use crate::{NodeId, node_name};
 
@@ -72,6 +73,7 @@ pub struct PeerView {
 
 /// A node's state at one point in time. Indexes are inclusive, and 0 if there is no such entry yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct View {
     /// The latest term that this node knows.
     pub term: u64,
@@ -127,6 +129,14 @@ pub struct View {
     pub is_level_held: bool,
     /// The members according to the log.
     pub members: BTreeMap<NodeId, Member>,
+    /// The newest roster that this node knows.
+    pub roster: Arc<Roster>,
+    /// On the leader, what the change of members is waiting for, such as `n3 to copy the log`.
+    pub change_waits_for: Option<String>,
+    /// Why the group refuses this process: its member was removed, or moved to another address.
+    pub removed: Option<String>,
+    /// Whether it is empty and is waiting to be added to the group.
+    pub is_waiting_to_be_added: bool,
     /// Why the node has stopped, such as a failed write or a violated invariant. The process should exit. It
     /// is also set after a requested shutdown.
     pub fatal: Option<String>,
@@ -232,7 +242,13 @@ impl View {
     /// Why the state cannot be trusted, however recent it is.
     fn stall_reason(&self) -> Option<&str> {
         let fenced = self.fenced.then_some("fenced until it has copied the leader's log");
-        self.fatal.as_deref().or(self.halted.as_deref()).or(self.blocked_reason.as_deref()).or(fenced)
+        let reasons = [&self.fatal, &self.removed, &self.halted, &self.blocked_reason];
+        reasons.into_iter().find_map(Option::as_deref).or(fenced)
+    }
+
+    /// Whether `node` is about to be removed, and should hand over its clients now.
+    pub fn is_leaving(&self, node: NodeId) -> bool {
+        self.roster.change.is_some_and(|change| change.remove == Some(node) && change.stage == Stage::Leaving)
     }
 
     /// Whether this node is a ready leader, so that its own state is the group's.

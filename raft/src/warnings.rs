@@ -15,6 +15,8 @@ pub(crate) struct WarningSet {
     pub(crate) checkpoint: Option<String>,
     /// How this node's configuration differs from the membership in the log.
     pub(crate) configuration: Option<String>,
+    /// What the change of members is waiting for, if this node leads.
+    pub(crate) change_waits_for: Option<String>,
 }
 
 impl Warnings {
@@ -27,6 +29,14 @@ impl Warnings {
         let mut warnings = self.0.lock();
         let has_changed = warnings.configuration != differs;
         warnings.configuration = differs;
+        has_changed
+    }
+
+    /// Returns whether the reason changed.
+    pub(crate) fn set_change_waits_for(&self, reason: Option<String>) -> bool {
+        let mut warnings = self.0.lock();
+        let has_changed = warnings.change_waits_for != reason;
+        warnings.change_waits_for = reason;
         has_changed
     }
 

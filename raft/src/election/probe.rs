@@ -1,5 +1,6 @@
 //! Leader probes and disconnect tracking, which supply the evidence for [`crate::election::dead_leader`].
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -71,7 +72,7 @@ impl Network {
     }
 
     /// Whether this node and its connected peers form a majority of `voters`.
-    pub(crate) fn is_connected_to_majority(&self, voters: &[NodeId]) -> bool {
+    pub(crate) fn is_connected_to_majority(&self, voters: &BTreeSet<NodeId>) -> bool {
         let is_disconnected =
             |id| self.peer(id).is_some_and(|peer| peer.is_disconnected.load(Ordering::Relaxed));
         let connected = voters.iter().filter(|id| **id == self.node || !is_disconnected(**id)).count();

@@ -73,7 +73,7 @@ impl FenceTask {
     async fn run_until_lifted(&mut self) {
         let mut reports = BTreeMap::new();
         let mut rounds = 0_u32;
-        let mut last_decision = None;
+        let mut last_standing = None;
         loop {
             let metrics = self.raft.metrics().borrow_watched().clone();
             let has_joined = matches!(self.network.fence(), Fence::Above { .. });
@@ -88,29 +88,55 @@ impl FenceTask {
                 }
             }
             if !has_joined {
-                let voters: BTreeSet<NodeId> = metrics.membership_config.voter_ids().collect();
-                let known = if voters.is_empty() { self.members.clone() } else { voters };
                 let time_limit = if rounds == 0 { FIRST_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
-                self.collect_reports(&required_voters(&known, &reports), &mut reports, time_limit).await;
-                let voters = required_voters(&known, &reports);
-                let decision = self.decide(&voters, &reports);
+                self.collect_reports(&self.required(&reports), &mut reports, time_limit).await;
+                let voters = self.required(&reports);
+                let decision = match self.decide(&voters, &reports) {
+                    missing @ FenceDecision::Missing(_) => {
+                        self.seek_admission(&reports).await.unwrap_or(missing)
+                    }
+                    decision => decision,
+                };
                 if !matches!(decision, FenceDecision::Missing(_)) {
                     self.network.clear_alarm(Alarm::Missing);
                 }
-                let has_changed = last_decision.as_ref() != Some(&decision);
-                if has_changed || rounds.is_multiple_of(ROUNDS_PER_REMINDER) {
+                let standing = (decision.clone(), self.is_outsider());
+                if last_standing.as_ref() != Some(&standing) || rounds.is_multiple_of(ROUNDS_PER_REMINDER) {
                     self.report_progress(&decision, rounds);
                 }
                 if let Err(error) = self.act_on(&decision, &voters, &reports).await {
                     error!(node = node_name(self.own_id()), %error, "failed to write this directory's identity");
                 }
-                last_decision = Some(decision);
+                last_standing = Some(standing);
             } else if rounds.is_multiple_of(ROUNDS_PER_REMINDER) {
-                self.check_for_empty_group(&required_voters(&self.members, &reports)).await;
+                self.check_for_empty_group(&self.required(&reports)).await;
             }
             rounds = rounds.wrapping_add(1);
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// The members that must report.
+    fn required(&self, reports: &BTreeMap<NodeId, PeerReport>) -> BTreeSet<NodeId> {
+        let known = Some(self.network.possible_members()).filter(|known| !known.is_empty());
+        required_voters(known.as_ref().unwrap_or(&self.members), reports, &self.network.roster().removed)
+    }
+
+    /// Whether the group does not know this node yet, or no longer accepts it.
+    fn is_outsider(&self) -> bool {
+        let network = &self.network;
+        network.is_waiting_to_be_added()
+            || network.own_exclusion().or_else(|| network.reported_exclusion()).is_some()
+    }
+
+    /// If this node is being added, asks the members that have reported to admit it. Only the leader can.
+    async fn seek_admission(&self, reports: &BTreeMap<NodeId, PeerReport>) -> Option<FenceDecision> {
+        let roster = self.network.roster();
+        let group_id = roster.group_id.filter(|_| roster.is_adding(self.own_id()))?;
+        let members = reports.iter().filter(|(_, report)| report.group_id == Some(group_id));
+        let responses =
+            join_all(members.map(|(id, _)| self.network.request_admission(*id, REQUEST_TIMEOUT))).await;
+        responses.into_iter().find_map(Result::ok).map(|fence| FenceDecision::Join(group_id, fence))
     }
 
     /// Raises an alarm if no member has any entries, because Raft cannot elect a leader then.
@@ -154,7 +180,7 @@ impl FenceTask {
         decide(&FenceInputs {
             own_id: self.own_id(),
             group_id: self.files.group_id(),
-            may_bootstrap: self.may_bootstrap,
+            may_bootstrap: self.may_bootstrap && self.network.roster().is_empty(),
             is_forced: self.network.is_forced(),
             voters,
             reports,
@@ -188,13 +214,15 @@ impl FenceTask {
         }
         let may_campaign = fence.admits(u64::MAX, self.files.reader().last());
         self.raft.runtime_config().elect(may_campaign);
-        info!(node = node_name(self.own_id()), %group_id, is_founder, ?fence, may_campaign, "received reports from all other voters");
+        info!(node = node_name(self.own_id()), %group_id, is_founder, ?fence, may_campaign, "joined the group");
         Ok(())
     }
 
     fn report_progress(&self, decision: &FenceDecision, rounds: u32) {
         let node = node_name(self.own_id());
         match decision {
+            // The view says what this node is waiting for.
+            _ if self.is_outsider() => self.network.clear_alarm(Alarm::Missing),
             // Reported from the first round on, so that someone who starts a single node sees why nothing
             // happens.
             FenceDecision::Missing(missing) => {

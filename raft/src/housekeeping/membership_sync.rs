@@ -13,6 +13,8 @@ use store::codec;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
+use crate::housekeeping::member_changes::MemberChanges;
+use crate::membership::identity::DirectoryState;
 use crate::membership::level::{FeatureLevel, GroupChange, MEMBERS_HAVE_ADDRESSES};
 use crate::membership::member::Member;
 use crate::network::Network;
@@ -20,7 +22,7 @@ use crate::state::state_machine::RaftHandle;
 use crate::types::{CommittedLeaderId, Membership, Proposed};
 use crate::view::View;
 use crate::warnings::Warnings;
-use crate::{NodeId, node_name};
+use crate::{NodeId, node_name, node_names};
 
 /// Interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -37,6 +39,7 @@ pub(crate) struct MembershipSync {
     pub(crate) hold_level: bool,
     pub(crate) network: Arc<Network>,
     pub(crate) raft: RaftHandle,
+    pub(crate) changes: MemberChanges,
     pub(crate) level: FeatureLevel,
     pub(crate) views: watch::Receiver<View>,
     pub(crate) warnings: Warnings,
@@ -56,15 +59,21 @@ impl MembershipSync {
                 () = sleep(POLL_INTERVAL) => {}
             }
             let membership = self.raft.metrics().borrow_watched().membership_config.membership().clone();
-            self.check_configuration(&membership);
-            self.learn_addresses(&membership);
+            // A directory that is being filled replays memberships of the past, and a roster overrides the
+            // configuration on purpose.
+            if self.network.directory_state() != DirectoryState::New && self.network.roster().is_empty() {
+                self.check_configuration(&membership);
+                self.learn_addresses(&membership);
+            } else {
+                self.warnings.set_configuration(None);
+            }
             let (ready, term) = {
                 let view = self.views.borrow();
                 (view.is_ready(), view.term)
             };
             if ready {
                 self.raise_level(&membership, term).await;
-                self.publish_addresses(&membership).await;
+                self.publish_addresses().await;
             }
         }
     }
@@ -77,8 +86,8 @@ impl MembershipSync {
         let warning = differs.then(|| {
             format!(
                 "dLegerPeers lists {}, but the group's log lists {}; the log takes precedence",
-                names(&configured),
-                names(&members)
+                node_names(&configured),
+                node_names(&members)
             )
         });
         if self.warnings.set_configuration(warning.clone())
@@ -125,37 +134,31 @@ impl MembershipSync {
     }
 
     /// Writes the addresses that members reported in their handshakes to the log, if they have changed.
-    async fn publish_addresses(&self, membership: &Membership) {
-        if self.level.group() < MEMBERS_HAVE_ADDRESSES {
+    async fn publish_addresses(&self) {
+        // An address written from a stale membership would bring back a member that was just removed.
+        let Some((_turn, membership)) = self.changes.try_turn() else { return };
+        // Any change of the membership also ends joint consensus, which is for the change of members to do.
+        if self.level.group() < MEMBERS_HAVE_ADDRESSES || membership.get_joint_config().len() > 1 {
             return;
         }
         let changed: BTreeMap<NodeId, Member> = membership
             .nodes()
             .filter_map(|(id, known)| {
-                let warnings = if *id == self.node {
+                let reported = if *id == self.node {
                     Some(self.own_member.clone())
                 } else {
                     self.network.peer(*id)?.member()
                 };
-                warnings.filter(|warnings| warnings != known).map(|warnings| (*id, warnings))
+                reported.filter(|reported| reported != known).map(|reported| (*id, reported))
             })
             .collect();
         if changed.is_empty() {
             return;
         }
-        info!(
-            node = node_name(self.node),
-            members = names(&changed.keys().copied().collect::<Vec<_>>()),
-            "updating member addresses"
-        );
+        info!(node = node_name(self.node), members = node_names(changed.keys()), "updating member addresses");
         let change = self.raft.change_membership(ChangeMembers::SetNodes(changed), true);
         if let Ok(Err(error)) = timeout(CHANGE_TIMEOUT, change).await {
             debug!(%error, "failed to update member addresses; retrying");
         }
     }
-}
-
-fn names(ids: &[NodeId]) -> String {
-    let names: Vec<_> = ids.iter().map(|id| format!("n{}", id.saturating_sub(1))).collect();
-    names.join(", ")
 }

@@ -1,7 +1,6 @@
 //! Peer polling. Every node requests the health of every other node, which tests each link and fetches the
 //! leader's commit index for [`crate::caught_up`].
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,6 @@ use platform::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::NodeId;
 use crate::network::{Network, Peer, PeerError};
 use crate::view::{PeerHealth, View};
 
@@ -28,12 +26,23 @@ const OLD_BUILD_LAG_MAX: u64 = 1_000;
 
 /// Polls all peers, including those added later, until the node stops.
 pub(crate) async fn run(network: Arc<Network>, mut views: watch::Receiver<View>) {
-    let (mut polled, mut tasks) = (BTreeSet::<NodeId>::new(), JoinSet::new());
+    let (mut polled, mut tasks) = (Vec::<Arc<Peer>>::new(), JoinSet::new());
     loop {
-        for peer in network.peers().into_iter().filter(|peer| polled.insert(peer.id)) {
-            tasks.spawn(platform::in_current_group(keep_polling(Arc::clone(&network), peer, views.clone())));
+        polled.retain(|peer| !peer.is_retired());
+        while tasks.try_join_next().is_some() {} // reap the tasks of former peers
+        for peer in network.peers() {
+            if !polled.iter().any(|known| Arc::ptr_eq(known, &peer)) {
+                polled.push(Arc::clone(&peer));
+                tasks.spawn(platform::in_current_group(keep_polling(
+                    Arc::clone(&network),
+                    peer,
+                    views.clone(),
+                )));
+            }
         }
-        if views.wait_for(|view| view.peers.len() > polled.len()).await.is_err() {
+        let is_current =
+            || polled.len() == network.peer_count() && !polled.iter().any(|peer| peer.is_retired());
+        if views.wait_for(|_| !is_current()).await.is_err() {
             return;
         }
     }
@@ -41,7 +50,7 @@ pub(crate) async fn run(network: Arc<Network>, mut views: watch::Receiver<View>)
 
 async fn keep_polling(network: Arc<Network>, peer: Arc<Peer>, mut views: watch::Receiver<View>) {
     let state = |view: &View| (view.leader, view.is_caught_up());
-    loop {
+    while !peer.is_retired() {
         let before @ (leader, is_caught_up) = state(&views.borrow());
         let interval = match poll(&network, &peer, &views).await {
             Some(health) if !health.is_caught_up || !is_caught_up => INTERVAL_BEHIND,

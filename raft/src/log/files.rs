@@ -1,4 +1,4 @@
-//! A node's files: the log, the checkpoints and four slot files.
+//! A node's files: the log, the checkpoints and five slot files.
 //!
 //! ```text
 //! <dir>/commitlog/      the log
@@ -7,6 +7,7 @@
 //! <dir>/raft/vote       term, candidate, committed flag
 //! <dir>/raft/snapshot   which checkpoint serves as the snapshot
 //! <dir>/raft/peers      each peer's incarnation and progress
+//! <dir>/raft/roster     the newest roster known
 //! ```
 
 use std::collections::BTreeMap;
@@ -16,22 +17,24 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use platform::mutants::is_active;
-use platform::{Platform, Tasks};
+use platform::{Platform, Tasks, watch};
 use rand::Rng;
 use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, Record};
 use store::slot::{ATOMIC_BYTES_MAX, VALUE_BYTES_MAX};
 use store::{
-    Checkpoint, Checkpoints, CommitLog, FlushMode, LogOptions, LogPoint, LogReader, Recovery, SlotFile,
-    WorkerMode,
+    Checkpoint, Checkpoints, CommitLog, FlushMode, LogOptions, LogPoint, LogReader, Recovery, WorkerMode,
 };
 
 use crate::NodeId;
 use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::log::blockers::Blockers;
+use crate::log::roster_file::RosterFile;
+use crate::log::slot::Slot;
 use crate::membership::identity::{DirectoryState, GroupId, Incarnation, PeerClaim, PeerRecord};
 use crate::membership::level::{self, FeatureLevel};
+use crate::membership::roster::Roster;
 use crate::types::Vote;
 
 /// The open files, shared by the log store and the state machine. Both run on the Raft thread, and no lock is
@@ -45,6 +48,7 @@ pub(crate) struct Files {
     snapshot: Mutex<Slot<SnapshotRecord>>,
     identity: Mutex<Slot<Identity>>,
     peer_records: Mutex<Slot<PeerRecords>>,
+    roster: RosterFile,
     /// Inode and creation time of the identity file, which distinguish it from a copy.
     file_id: Option<(u64, u128)>,
     /// A checkpoint received from the leader, until the log has been reset to it.
@@ -117,10 +121,9 @@ impl Identity {
     /// The identity of a directory that is used for the first time.
     fn new(config: &NodeConfig, platform: &Platform, file_id: Option<(u64, u128)>) -> Self {
         let directory = platform.rng.rng("directory").random();
-        // A single node, or one that waits to be added, cannot have earlier votes or acknowledgments.
-        let is_new = config.bootstrap && config.members.len() > 1;
+        // A single node cannot have earlier votes or acknowledgments that matter to anyone.
         let (directory_state, generation) =
-            if is_new { (DirectoryState::New, 0) } else { (DirectoryState::Intact, 1) };
+            if config.has_peers() { (DirectoryState::New, 0) } else { (DirectoryState::Intact, 1) };
         let incarnation = Incarnation { generation, starts: 0, directory };
         Self {
             group: config.group.clone(),
@@ -144,7 +147,7 @@ impl Identity {
     ) -> Self {
         self.incarnation.start(skip_one, nonce);
         let is_copy = self.file_id.is_some() && file_id.is_some() && self.file_id != file_id;
-        if (is_copy || has_lost_vote) && config.members.len() > 1 {
+        if (is_copy || has_lost_vote) && config.has_peers() {
             self.mark_rolled_back();
         }
         self
@@ -168,37 +171,6 @@ impl Record for PeerRecords {
     const KIND: u16 = 0x020a;
     const NAME: &'static str = "peers";
     const BYTES_MAX: usize = VALUE_BYTES_MAX;
-}
-
-/// A slot file with a typed value.
-struct Slot<T> {
-    file: SlotFile,
-    value: Option<T>,
-}
-
-impl<T: Record> Slot<T> {
-    fn open(platform: &Platform, path: &Path) -> Result<Self, StartError> {
-        let file_error = |source| StartError::File { what: path.display().to_string(), source };
-        let file =
-            SlotFile::open(&*platform.disk, path).map_err(|error| file_error(io::Error::other(error)))?;
-        let value = match file.value() {
-            [] => None,
-            bytes => Some(codec::decode(bytes).map_err(|error| file_error(error.into()))?),
-        };
-        Ok(Self { file, value })
-    }
-
-    /// Writes and flushes the value.
-    fn write(&mut self, value: T) -> io::Result<()> {
-        self.put(value, true)
-    }
-
-    /// Writes the value. Without `sync`, it survives a process crash but not a power loss.
-    fn put(&mut self, value: T, sync: bool) -> io::Result<()> {
-        self.file.write(&codec::encode(&value)?, sync)?;
-        self.value = Some(value);
-        Ok(())
-    }
 }
 
 impl Slot<Identity> {
@@ -262,7 +234,7 @@ impl Files {
             segment_bytes: config.segment_bytes,
             flush: config.flush,
             worker_mode: WorkerMode::Threads,
-            has_peers: config.members.len() > 1,
+            has_peers: config.has_peers(),
         };
         let (mut log, mut recovery) = CommitLog::open(platform, options, &mut checkpoints)?;
         // Refuse to start instead of discarding the log, because the other nodes may be no better off.
@@ -278,6 +250,7 @@ impl Files {
         // If the latest vote is lost, the node may have voted in a later term than the one it now knows.
         let nonce = (identity.file.has_damaged_slot(), platform.rng.rng("life").random());
         let owner = owner.on_start(config, file_id, has_lost_vote, nonce);
+        let group_id = owner.group_id;
         identity.write_identity(owner).map_err(file_error(&raft_dir))?;
         let peer_records = Slot::open(platform, &raft_dir.join("peers"))?;
         let files = Self {
@@ -289,6 +262,7 @@ impl Files {
             snapshot: Mutex::new(snapshot),
             identity: Mutex::new(identity),
             peer_records: Mutex::new(peer_records),
+            roster: RosterFile::new(Slot::open(platform, &raft_dir.join("roster"))?, group_id),
             file_id,
             installed: Mutex::new(None),
             level: FeatureLevel::default(),
@@ -418,6 +392,23 @@ impl Files {
             if identity.incarnation.generation == 0 {
                 identity.incarnation.generation = generation;
             }
+        })?;
+        self.roster.on_joined(group_id)
+    }
+
+    /// Subscribes to the newest roster that this node knows.
+    pub(crate) fn rosters(&self) -> watch::Receiver<Arc<Roster>> {
+        self.roster.subscribe()
+    }
+
+    /// Uses a committed roster if it is newer than the known one, and forgets the peers that it has removed.
+    pub(crate) fn adopt_roster(&self, roster: &Roster) -> io::Result<()> {
+        let group_id = self.group_id();
+        self.roster.adopt(roster, group_id)?;
+        self.update_peer_records(false, |peer_records| {
+            let count = peer_records.len();
+            peer_records.retain(|id, _| roster.group_id != group_id || !roster.removed.contains(id));
+            peer_records.len() < count
         })
     }
 

@@ -3,4 +3,6 @@
 pub(crate) mod blockers;
 pub(crate) mod files;
 pub(crate) mod log_store;
+mod roster_file;
+mod slot;
 mod verified_read;

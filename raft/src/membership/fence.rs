@@ -20,6 +20,13 @@
 //! form a majority with a deposed leader. `tests/it/model.rs` model-checks these rules and shows a violation
 //! for each one that is removed.
 //!
+//! The nodes that must report are all members, including learners, since a learner may hold an uncommitted
+//! promotion and campaign with it. Members whose removal is committed are left out.
+//!
+//! A node that is being added cannot wait for everyone, because it may be the replacement for a dead member.
+//! It asks the leader for *admission* instead. If a leader that a quorum has just confirmed knows it only as a
+//! learner, no vote or acknowledgment that it may have forgotten can count.
+//!
 //! Exactly one member, the founder, bootstraps a group. It does so once all members have reported that they
 //! are empty, or once a majority has and the operator forces it. The others learn the group id from any node
 //! that has it. An id alone does not make a group, because the founder may have crashed before writing the
@@ -59,7 +66,7 @@ pub(crate) struct PeerReport {
     pub(crate) group_id: Option<GroupId>,
     /// Whether the operator has allowed the peer to proceed without the missing members.
     pub(crate) is_forced: bool,
-    /// The voters according to the peer's log. Empty until it has joined a group.
+    /// The members that the peer knows of, including learners.
     pub(crate) voters: BTreeSet<NodeId>,
     /// The peer's record of the node that requested the report.
     pub(crate) record_of_caller: PeerRecord,
@@ -165,19 +172,21 @@ pub(crate) fn decide(inputs: &FenceInputs<'_>) -> FenceDecision {
 fn may_skip_missing(inputs: &FenceInputs<'_>) -> bool {
     let FenceInputs { voters, reports, .. } = *inputs;
     let is_bootstrap_forced = inputs.is_forced || reports.values().any(|report| report.is_forced);
-    let is_majority = (reports.len() + 1) * 2 > voters.len();
+    let is_majority = (voters.iter().filter(|id| reports.contains_key(id)).count() + 1) * 2 > voters.len();
     let are_all_new = inputs.group_id.is_none() && reports.values().all(PeerReport::is_new);
     is_majority && if are_all_new { is_bootstrap_forced } else { inputs.is_forced }
 }
 
-/// The voters that must report: those this node knows, plus those in the log of any peer that has joined a
-/// group. Removing a node from the configuration does not shrink the group, because the log is authoritative.
+/// The members that must report: those this node knows, plus those that any peer with a group knows, except
+/// for the `removed` ones. Removing a node from the configuration does not shrink the group.
 pub(crate) fn required_voters(
     known: &BTreeSet<NodeId>,
     reports: &BTreeMap<NodeId, PeerReport>,
+    removed: &BTreeSet<NodeId>,
 ) -> BTreeSet<NodeId> {
     let with_group = reports.values().filter(|report| report.group_id.is_some());
-    known.iter().chain(with_group.flat_map(|report| &report.voters)).copied().collect()
+    let members = known.iter().chain(with_group.flat_map(|report| &report.voters));
+    members.filter(|id| !removed.contains(id)).copied().collect()
 }
 
 /// The generation for a directory that has none: one above the highest that its peers have recorded for this
@@ -337,8 +346,10 @@ mod tests {
     fn a_shortened_configuration_makes_the_group_no_smaller() {
         let known = BTreeSet::from([1, 2]);
         let report = PeerReport { voters: BTreeSet::from([1, 2, 3]), ..member(point(1, 5), 4) };
-        assert_eq!(required_voters(&known, &BTreeMap::from([(2, report)])), BTreeSet::from([1, 2, 3]));
-        assert_eq!(required_voters(&known, &BTreeMap::from([(2, new())])), known);
+        let (reports, none) = (BTreeMap::from([(2, report)]), BTreeSet::new());
+        assert_eq!(required_voters(&known, &reports, &none), BTreeSet::from([1, 2, 3]));
+        assert_eq!(required_voters(&known, &BTreeMap::from([(2, new())]), &none), known);
+        assert_eq!(required_voters(&known, &reports, &BTreeSet::from([3])), known, "unless n2 was removed");
     }
 
     #[test]

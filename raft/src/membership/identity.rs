@@ -10,7 +10,7 @@
 //! node whose disk was rolled back is thus detected, reported, fenced and refilled like a new node, since its
 //! votes are as stale as its log.
 //!
-//! A rollback goes undetected while every node with a newer record is down. See `docs/replace.md`.
+//! A rollback goes undetected while every node with a newer record is down. See `docs/members.md`.
 
 use platform::mutants::is_active;
 use serde::{Deserialize, Serialize};

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use store::codec::{self, Record};
 use tokio::sync::Notify;
 
+use crate::membership::roster::Roster;
+
 /// The level from which the membership in the log includes names and addresses.
 pub(crate) const MEMBERS_HAVE_ADDRESSES: u16 = 2;
 
@@ -70,6 +72,8 @@ impl FeatureLevel {
 pub(crate) enum GroupChange {
     /// Every member supports this level.
     RaiseLevel(u16),
+    /// The next roster. It is ignored unless it supersedes the applied one.
+    SetRoster(Roster),
 }
 
 impl Record for GroupChange {

@@ -123,7 +123,7 @@ impl Client {
 
     /// Looks up the target, whose address may have been learned after this client was created.
     fn peer(&mut self) -> Result<Arc<Peer>, PeerError> {
-        if self.peer.is_none() {
+        if self.peer.as_ref().is_none_or(|peer| peer.is_retired()) {
             self.peer = self.network.peer(self.target);
         }
         self.peer.clone().ok_or(PeerError::Unknown(self.target))

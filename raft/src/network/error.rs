@@ -65,9 +65,9 @@ pub(crate) enum PeerError {
         /// The cause.
         source: std::io::Error,
     },
-    /// The group id could not be saved.
-    #[error("cannot join the group: {0}")]
-    Join(#[source] std::io::Error),
+    /// The process that responded is excluded from the group, for the given reason.
+    #[error("{0}")]
+    Excluded(String),
     /// The call got no response.
     #[error(transparent)]
     Lane(#[from] LaneError),

@@ -19,7 +19,7 @@ use super::state::{Alarm, Network};
 use super::tls::AuthMode;
 use crate::log::files::Files;
 use crate::membership::fence::Fence;
-use crate::membership::identity::{DirectoryState, Incarnation, PeerClaim, PeerRecord, Rollback};
+use crate::membership::identity::{Incarnation, PeerClaim, PeerRecord, Rollback};
 use crate::state::state_machine::RaftHandle;
 use crate::types::log_point;
 use crate::{NodeId, node_name};
@@ -106,14 +106,7 @@ impl Network {
         self.clear_alarm(Alarm::Peer(peer.id));
         files
             .record_claim(peer.id, &theirs.claim())
-            .map_err(|source| PeerError::SaveRecord { peer: peer.id, source })?;
-        match (files.group_id(), theirs.group_id) {
-            // A node that waits to be added takes the group id from the node that adds it.
-            (None, Some(group_id)) if files.directory_state() == DirectoryState::Intact => {
-                files.join_group(group_id, 1).map_err(PeerError::Join)
-            }
-            _ => Ok(()),
-        }
+            .map_err(|source| PeerError::SaveRecord { peer: peer.id, source })
     }
 
     /// Fences this node after a peer's record has shown that its disk was rolled back.
@@ -145,6 +138,9 @@ impl Network {
         if peer.feature_level.swap(hello.feature_level, Ordering::Relaxed) != hello.feature_level {
             self.peer_level_changed.notify_one();
         }
+        if std::mem::replace(&mut *peer.incarnation.lock(), hello.incarnation) != hello.incarnation {
+            peer.roster_version.store(0, Ordering::Relaxed);
+        }
         peer.has_group.store(hello.group_id.is_some(), Ordering::Relaxed);
         let was_fenced = peer.fenced.swap(hello.fenced, Ordering::Relaxed);
         if let Some(raft) = self.raft.get()
@@ -160,19 +156,36 @@ impl Network {
     /// Connects to a peer and performs the handshake.
     pub(super) async fn connect(&self, peer: &Peer, lane: Lane) -> Result<Link, PeerError> {
         let addr = peer.addr();
-        let attempt = async {
-            let connection = self.platform.net.connect(&addr).await?;
-            self.handshake(peer, lane, addr.clone(), connection).await
-        };
-        let link = timeout(CONNECT_TIMEOUT, attempt)
-            .await
-            .unwrap_or(Err(PeerError::ConnectTimeout(CONNECT_TIMEOUT)))
-            .map_err(|source| PeerError::At { addr, source: Box::new(source) });
+        if addr.is_empty() {
+            return Err(PeerError::Unknown(peer.id));
+        }
+        let mut link = self.connect_at(peer, lane, addr.clone()).await;
+        let fallback = peer.fallback_addr.lock().clone().filter(|_| link.is_err());
+        if let Some(fallback) = fallback
+            && let Ok(working) = self.connect_at(peer, lane, fallback.clone()).await
+        {
+            if peer.addr() == addr {
+                peer.addr.send_replace(fallback);
+                *peer.fallback_addr.lock() = Some(addr);
+            }
+            link = Ok(working);
+        }
         let mut unreachable = peer.unreachable.lock();
         let since = unreachable.as_ref().map_or_else(|| self.platform.clock.monotonic(), |(since, _)| *since);
         *unreachable = link.as_ref().err().map(|error| (since, error.to_string()));
         drop(unreachable);
         link
+    }
+
+    async fn connect_at(&self, peer: &Peer, lane: Lane, addr: String) -> Result<Link, PeerError> {
+        let attempt = async {
+            let connection = self.platform.net.connect(&addr).await?;
+            self.handshake(peer, lane, addr.clone(), connection).await
+        };
+        timeout(CONNECT_TIMEOUT, attempt)
+            .await
+            .unwrap_or(Err(PeerError::ConnectTimeout(CONNECT_TIMEOUT)))
+            .map_err(|source| PeerError::At { addr, source: Box::new(source) })
     }
 
     /// Performs the handshake on a new connection to the peer at `addr`.
@@ -195,44 +208,67 @@ impl Network {
         addr: String,
         connection: Connection,
     ) -> Result<Link, PeerError> {
+        let ours = self.hello(peer.id, lane);
+        let exchanged = self.exchange_hellos(Some(peer), &ours, addr.clone(), connection).await;
+        let (link, theirs) = exchanged.inspect_err(|error| self.report_rejection(peer, &addr, error))?;
+        *peer.rejection.lock() = None;
+        if let Some(exclusion) = self.roster().exclusion(theirs.from, &theirs.member.raft) {
+            return Err(PeerError::Excluded(exclusion));
+        }
+        self.check_for_rollback(peer, &theirs, &ours, &ours.record_of_peer)?;
+        self.record_handshake(peer, &theirs).await;
+        *peer.verified_addr.lock() = Some(addr);
+        Ok(link)
+    }
+
+    /// Raises an alarm if a handshake failed for a reason that needs an operator.
+    fn report_rejection(&self, peer: &Peer, addr: &str, error: &PeerError) {
+        let name = node_name(peer.id);
+        let text = match error {
+            PeerError::Auth(reason) => format!("{name} at {addr}: {reason}"),
+            PeerError::Rejected(reason) => {
+                *peer.rejection.lock() = Some(reason.clone());
+                if self.is_expected_rejection(reason) {
+                    return;
+                }
+                format!("{name} at {addr} rejected this node: {reason}")
+            }
+            _ => return,
+        };
+        if !peer.is_retired() {
+            self.raise_alarm(Alarm::Peer(peer.id), text);
+        }
+    }
+
+    /// Authenticates, sends `ours`, and returns the compatible handshake of the node that it addresses.
+    /// Nothing is recorded.
+    pub(super) async fn exchange_hellos(
+        &self,
+        peer: Option<&Peer>,
+        ours: &Hello,
+        addr: String,
+        connection: Connection,
+    ) -> Result<(Link, Hello), PeerError> {
         let (connection, auth) = self.secure_outbound(peer, connection).await?;
         let Connection { reader, mut writer, .. } = connection;
         let mut reader = FrameReader::new(reader);
         if let (Some(secret), AuthMode::Secret(channel)) = (&self.secret, &auth) {
-            let ids = (self.node, peer.id);
-            let authenticated = auth::authenticate_as_caller(
-                &self.platform,
-                (secret, channel.as_ref()),
-                ids,
-                &mut reader,
-                &mut *writer,
-            )
-            .await;
-            if let Err(reason) = authenticated {
-                self.raise_alarm(Alarm::Peer(peer.id), format!("{} at {addr}: {reason}", node_name(peer.id)));
-                return Err(reason.into());
-            }
+            let (proof, ids) = ((secret, channel.as_ref()), (self.node, ours.to));
+            auth::authenticate_as_caller(&self.platform, proof, ids, &mut reader, &mut *writer).await?;
         }
-        let ours = self.hello(peer.id, lane);
-        let hello = Bytes::from(codec::encode(&ours)?);
+        let hello = Bytes::from(codec::encode(ours)?);
         OutboundFrames::new(FrameKind::Hello, 0, [hello]).write_to(&mut *writer).await?;
         let welcome = reader.next(&[FrameKind::Welcome, FrameKind::Rejection]).await;
         let frame = welcome.map_err(PeerError::NoWelcome)?;
         if frame.kind == FrameKind::Rejection {
-            let reason = String::from_utf8_lossy(&frame.body).into_owned();
-            let text = format!("{} at {addr} rejected this node: {reason}", node_name(peer.id));
-            self.raise_alarm(Alarm::Peer(peer.id), text);
-            return Err(PeerError::Rejected(reason));
+            return Err(PeerError::Rejected(String::from_utf8_lossy(&frame.body).into_owned()));
         }
         let theirs: Hello = codec::decode(&frame.body)?;
-        theirs.check(&Hello { from: self.node, ..ours.clone() })?;
-        if theirs.from != peer.id {
+        theirs.check(ours)?;
+        if theirs.from != ours.to {
             return Err(PeerError::WrongNode(theirs.from));
         }
-        self.check_for_rollback(peer, &theirs, &ours, &ours.record_of_peer)?;
-        self.record_handshake(peer, &theirs).await;
-        *peer.verified_addr.lock() = Some(addr.clone());
-        Ok(Link { reader, writer, addr, incarnation: theirs.incarnation })
+        Ok((Link { reader, writer, addr, incarnation: theirs.incarnation }, theirs))
     }
 }
 

@@ -42,6 +42,10 @@ impl Network {
         let peer = Arc::new(Peer {
             id,
             addr: watch::Sender::new(addr),
+            fallback_addr: Mutex::new(None),
+            rejection: Mutex::new(None),
+            roster_version: AtomicU64::new(0),
+            incarnation: Mutex::default(),
             metadata: Mutex::new(None),
             member: Mutex::new(None),
             feature_level: AtomicU16::new(0),

@@ -38,6 +38,8 @@ pub(crate) enum Lane {
     App,
     /// The application's calls that must arrive in order. Builds that predate this lane close the connection.
     Ordered,
+    /// One roster; see [`super::roster_lane`]. Only from feature level 9 on.
+    Roster,
 }
 
 /// The handshake message, which both sides send.
@@ -213,6 +215,10 @@ pub(crate) enum Request {
     IsLeader(u64),
     /// Sent only to builds of feature level 9 and above.
     Health,
+    /// Asks the leader to confirm that the caller is only a learner; see [`crate::membership::fence`].
+    Admission,
+    /// Asks a member that is leaving whether it has handed over its clients.
+    MayLeave,
 }
 
 /// The response to a control request, an append or a snapshot chunk.
@@ -232,7 +238,7 @@ pub(crate) enum Response {
         is_new_directory: bool,
         group_id: Option<GroupId>,
         is_forced: bool,
-        /// The voters according to the responder's log. Empty until it has joined a group.
+        /// The members that the responder knows of, including learners.
         voters: BTreeSet<NodeId>,
         /// The responder's record of the caller.
         record_of_caller: PeerRecord,
@@ -261,6 +267,13 @@ pub(crate) enum Response {
         /// Set by a leader whose lease is valid.
         commit_index: Option<u64>,
     },
+    /// The caller is only a learner according to the leader of `term`, whose log ends at `last`.
+    Admitted {
+        last: Option<LogPoint>,
+        term: u64,
+    },
+    MayLeave(bool),
+    RosterAdopted,
 }
 
 impl Record for Request {
@@ -283,7 +296,12 @@ impl Request {
             | Self::Vote { vote, .. }
             | Self::PreVote { vote, .. }
             | Self::Transfer { from: vote, .. } => Some(vote.term()),
-            Self::Report | Self::MayLead | Self::IsLeader(_) | Self::Health => None,
+            Self::Report
+            | Self::MayLead
+            | Self::IsLeader(_)
+            | Self::Health
+            | Self::Admission
+            | Self::MayLeave => None,
         }
     }
 

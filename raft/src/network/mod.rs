@@ -4,6 +4,7 @@
 //! each when it first has something to send.
 //!
 //! - [`state`] and [`peer`] hold the state that the connections share.
+//! - [`members`] decides who the peers are, and [`roster_lane`] passes that on to them.
 //! - [`messages`] and [`frame`] define the wire format, and [`handshake`] opens a connection.
 //! - [`lane`], [`replication`] and [`snapshot`] send requests.
 //! - [`server`] accepts connections, and [`respond`] handles control requests.
@@ -11,15 +12,19 @@
 mod auth;
 mod call;
 mod client;
+mod confirm;
+mod copy_pacer;
 mod error;
 pub(crate) mod frame;
 mod handshake;
 mod lane;
+mod members;
 pub(crate) mod messages;
 mod peer;
 mod replication;
 mod requests;
 mod respond;
+mod roster_lane;
 mod rpc_error;
 mod server;
 mod snapshot;
@@ -29,6 +34,7 @@ mod vote_tracker;
 
 pub(crate) use call::LaneError;
 pub(crate) use client::Factory;
+pub(crate) use confirm::confirm_leadership;
 pub(crate) use error::PeerError;
 pub(crate) use handshake::Link;
 pub(crate) use peer::{FollowerAck, Peer};

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 
 use super::call::{self, LaneCall, LaneError, PendingCall};
 use super::frame::FrameKind;
+use crate::membership::identity::Incarnation;
 use crate::membership::member::Member;
 use crate::timestamp::Timestamp;
 use crate::view::PeerHealth;
@@ -23,7 +24,16 @@ pub(crate) type FollowerAck = (u64, Timestamp);
 /// Another node of the group.
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
+    /// Its address, or an empty string once it is no longer a peer.
     pub(super) addr: watch::Sender<String>,
+    /// The address to try if `addr` fails. The two are swapped if this one works.
+    pub(super) fallback_addr: Mutex<Option<String>>,
+    /// Its reason for rejecting this node's last handshake.
+    pub(super) rejection: Mutex<Option<String>>,
+    /// The latest roster that its current process has received from this node.
+    pub(crate) roster_version: AtomicU64,
+    /// The incarnation from its last handshake.
+    pub(super) incarnation: Mutex<Incarnation>,
     pub(super) metadata: Mutex<Option<Bytes>>,
     /// The addresses from its last handshake.
     pub(super) member: Mutex<Option<Member>>,
@@ -81,6 +91,20 @@ impl ConnectionOrder {
 impl Peer {
     pub(crate) fn addr(&self) -> String {
         self.addr.borrow().clone()
+    }
+
+    /// Closes the connections of a node that is no longer a peer.
+    pub(super) fn retire(&self) {
+        self.addr.send_replace(String::new());
+    }
+
+    pub(crate) fn is_retired(&self) -> bool {
+        self.addr.borrow().is_empty()
+    }
+
+    /// Waits until the node is no longer a peer.
+    pub(super) async fn retired(&self) {
+        let _ = self.addr.subscribe().wait_for(String::is_empty).await; // the sender is part of `self`
     }
 
     /// Waits until the peer's address is no longer `addr`, and returns a message that says so.

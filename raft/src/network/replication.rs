@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Buf;
@@ -18,8 +19,9 @@ use platform::mutants::is_active;
 use store::codec;
 use tokio::io::AsyncWrite;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::{Instant, interval, timeout};
+use tokio::time::{Instant, interval, sleep, timeout};
 
+use super::copy_pacer::CopyPacer;
 use super::error::PeerError;
 use super::frame::{FrameKind, FrameReader, OutboundFrames};
 use super::handshake::Link;
@@ -180,6 +182,7 @@ impl Pipeline<'_> {
         input: impl Stream<Item = AppendRequest> + Send + Unpin,
     ) -> Result<(), PeerError> {
         let (mut input, mut next, mut is_busy) = (input.fuse(), Some(first), false);
+        let mut pacer = CopyPacer::default();
         while let Some(request) = next {
             let mut frames = self.frame(&request, last_id).await;
             if is_busy
@@ -188,13 +191,27 @@ impl Pipeline<'_> {
             {
                 frames.append(self.frame(&next_request, last_id).await);
             }
-            is_busy = frames.remaining() >= BUSY_BYTES;
+            let bytes = frames.remaining();
+            is_busy = bytes >= BUSY_BYTES;
             frames.write_to(writer).await?;
+            if self.network.rosters.borrow().is_adding(self.peer.id) {
+                self.pace(&mut pacer, bytes).await;
+            }
             next = input.next().await;
         }
         self.pending().input_ended = true;
         self.request_sent.notify_one();
         Ok(())
+    }
+
+    /// Pauses after `bytes` were sent to a new member, if its copy is ahead of the rate limit.
+    async fn pace(&self, pacer: &mut CopyPacer, bytes: usize) {
+        let log_end = self.network.files.upgrade().map_or(0, |files| files.reader().ends().appended.0);
+        let limit = self.network.copy_rate.load(Ordering::Relaxed);
+        let pause = pacer.pause_after(bytes as u64, log_end, limit, Instant::now());
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
     }
 
     /// Encodes a request and registers it as pending.

@@ -10,7 +10,7 @@ use super::error::PeerError;
 use super::frame::FrameKind;
 use super::messages::{Request, Response, WireLogId, WireVote};
 use super::state::Network;
-use crate::membership::fence::PeerReport;
+use crate::membership::fence::{Fence, PeerReport};
 use crate::types::{LogId, Vote};
 use crate::view::PeerHealth;
 use crate::{NodeId, node_name};
@@ -61,6 +61,30 @@ impl Network {
             Response::Health { is_caught_up, unfit, commit_index } => {
                 Ok((PeerHealth { is_caught_up, unfit }, commit_index))
             }
+            other => Err(other.into_unexpected().into()),
+        }
+    }
+
+    /// Asks a peer to admit this node as a learner, and returns the fence that follows from that.
+    pub(crate) async fn request_admission(
+        &self,
+        id: NodeId,
+        time_limit: Duration,
+    ) -> Result<Fence, PeerError> {
+        match self.send_request(id, &Request::Admission, time_limit).await? {
+            Response::Admitted { last, term } => Ok(Fence::Above { last, term }),
+            other => Err(other.into_unexpected().into()),
+        }
+    }
+
+    /// Asks a member that is leaving whether it can be removed now.
+    pub(crate) async fn request_may_leave(
+        &self,
+        id: NodeId,
+        time_limit: Duration,
+    ) -> Result<bool, PeerError> {
+        match self.send_request(id, &Request::MayLeave, time_limit).await? {
+            Response::MayLeave(may_leave) => Ok(may_leave),
             other => Err(other.into_unexpected().into()),
         }
     }

@@ -1,6 +1,7 @@
 //! Handlers for control requests, and the checks that an append must pass before it reaches openraft.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use openraft::RaftState;
@@ -12,6 +13,7 @@ use platform::watch;
 use store::{LogPoint, LogReader};
 use tokio::sync::oneshot;
 
+use super::confirm::confirm_leadership;
 use super::frame::FrameError;
 use super::messages::{Request, Response, WireLogId, WireVote, vote_request};
 use super::state::{AckRejection, Alarm, Network};
@@ -20,6 +22,9 @@ use crate::state::state_machine::RaftHandle;
 use crate::types::{AppendRequest, AppendResult, TypeConfig, log_point};
 use crate::view::View;
 use crate::{NodeId, node_name};
+
+/// Time limit for confirming leadership before a learner is admitted.
+const ADMISSION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The leadership state that the handlers need.
 pub(crate) trait LeaderMonitor: Send + Sync {
@@ -129,6 +134,11 @@ impl Responder {
             }
             Request::IsLeader(term) => Response::IsLeader(self.monitor.is_leader_of(term)),
             Request::Health => self.health(),
+            Request::Admission => self.admit(from).await,
+            // A node that is behind has no clients, and may never learn that it is leaving.
+            Request::MayLeave => Response::MayLeave(
+                network.is_ready_to_leave() || !self.monitor.views().borrow().is_caught_up(),
+            ),
             Request::MayLead => network.cannot_lead().map_or(Response::MayLead, reject),
             Request::Transfer { from, to, last } => {
                 if let Some(reason) = network.cannot_lead() {
@@ -178,11 +188,7 @@ impl Responder {
     }
 
     fn report(&self, from: NodeId) -> Response {
-        let (term, voters) = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            (metrics.current_term, metrics.membership_config.voter_ids().collect())
-        };
+        let term = self.raft.metrics().borrow_watched().current_term;
         let network = &self.network;
         Response::Report {
             last: self.reader.last(),
@@ -190,9 +196,25 @@ impl Responder {
             is_new_directory: network.directory_state() == DirectoryState::New,
             group_id: network.group_id(),
             is_forced: network.is_forced(),
-            voters,
+            voters: network.possible_members(),
             record_of_caller: network.peer_record(from),
         }
+    }
+
+    /// Confirms that the caller is being added and is not a voter yet. The quorum is consulted after the
+    /// request arrived, because a deposed leader would not know of a promotion by its successor.
+    async fn admit(&self, from: NodeId) -> Response {
+        let term = match confirm_leadership(&self.raft, &self.network, ADMISSION_TIMEOUT).await {
+            Ok(confirmed) => confirmed.term,
+            Err(error) => return reject(error),
+        };
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let is_voter = metrics.membership_config.voter_ids().any(|id| id == from);
+        if metrics.current_term != term || is_voter || !self.network.roster().is_adding(from) {
+            return reject("the caller is not a learner");
+        }
+        Response::Admitted { last: self.reader.last(), term }
     }
 
     async fn vote(&self, from: NodeId, vote: WireVote, last: Option<WireLogId>, transfer: bool) -> Response {

@@ -179,18 +179,39 @@ impl Server {
             }
             return reject(&mut *writer, &mismatch).await;
         }
-        let Some(peer) = network.peer(hello.from) else {
-            let reason = format!("{} is not known to {}", node_name(hello.from), node_name(ours.from));
-            network.warn_throttled(format!("rejected {}: {reason}", from.ip()));
-            return reject(&mut *writer, &reason).await;
+        if hello.lane == Lane::Roster {
+            return network.serve_roster_lane((&hello, &ours), reader, &mut *writer).await;
+        }
+        let peer = match network.identify(&hello) {
+            Ok(peer) => peer,
+            Err(reason) => {
+                network.warn_throttled(format!("rejected {}: {reason}", from.ip()));
+                return reject(&mut *writer, &reason).await;
+            }
         };
+        tokio::select! {
+            biased;
+            () = network.dismissed(&peer, &hello) => {}
+            () = self.serve_peer(&peer, (&hello, &ours), reader, writer) => {}
+        }
+    }
+
+    /// Completes the handshake with an identified peer, and serves its lane.
+    async fn serve_peer(
+        &self,
+        peer: &Arc<Peer>,
+        (hello, ours): (&Hello, &Hello),
+        reader: FrameReader,
+        mut writer: Box<dyn AsyncWrite + Send + Unpin>,
+    ) {
+        let network = &self.network;
         // Send the welcome even to a rolled-back node, because that is how it finds out.
         let rollback_check =
-            network.check_for_rollback(&peer, &hello, &ours, &ours.record_of_peer.without_progress());
+            network.check_for_rollback(peer, hello, ours, &ours.record_of_peer.without_progress());
         if rollback_check.is_ok() {
-            network.record_handshake(&peer, &hello).await;
+            network.record_handshake(peer, hello).await;
         }
-        let welcome = match codec::encode(&ours) {
+        let welcome = match codec::encode(ours) {
             Ok(welcome) => OutboundFrames::new(FrameKind::Welcome, 0, [Bytes::from(welcome)]),
             Err(error) => {
                 return network.warn_throttled(format!(
@@ -202,8 +223,8 @@ impl Server {
         let outcome = match welcome.write_to(&mut *writer).await {
             Err(error) => Err(error.into()),
             Ok(()) if rollback_check.is_err() => return,
-            Ok(()) if hello.lane == Lane::Replication => self.serve_replication(&peer, reader, writer).await,
-            Ok(()) => self.serve_calls(&peer, hello.lane, reader, writer).await,
+            Ok(()) if hello.lane == Lane::Replication => self.serve_replication(peer, reader, writer).await,
+            Ok(()) => self.serve_calls(peer, hello.lane, reader, writer).await,
         };
         network.record_disconnect(peer.id);
         match outcome {

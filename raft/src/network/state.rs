@@ -1,7 +1,7 @@
 //! The state shared by all of a node's connections: its identity, fence, alarms and peers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use store::codec::{self, TLS_SINCE};
 use tokio::sync::Notify;
 use tracing::{error, info, warn};
 
+use super::copy_pacer;
 use super::messages::Lane;
 use super::peer::Peer;
 use super::vote_tracker::VoteTracker;
@@ -24,6 +25,7 @@ use crate::membership::fence::Fence;
 use crate::membership::identity::{DirectoryState, GroupId, PeerRecord};
 use crate::membership::level::FeatureLevel;
 use crate::membership::member::Member;
+use crate::membership::roster::Roster;
 use crate::state::state_machine::RaftHandle;
 use crate::timestamp::Clocks;
 use crate::types::Vote;
@@ -46,8 +48,18 @@ pub(crate) struct Network {
     pub(super) secret_is_optional: bool,
     /// Encrypts the connections, if a secret is configured.
     pub(super) tls: Option<tls::Peers>,
-    pub(super) member: Member,
-    pub(super) level: FeatureLevel,
+    pub(crate) member: Member,
+    /// The members according to the configuration.
+    pub(super) configured: BTreeMap<NodeId, String>,
+    /// Whether this node is configured never to bootstrap a group.
+    pub(super) joins_group: bool,
+    /// The newest roster that this node knows.
+    pub(crate) rosters: watch::Receiver<Arc<Roster>>,
+    /// Whether the application has handed over its clients, so that this node can be removed.
+    is_ready_to_leave: AtomicBool,
+    /// The limit for copying the log to a new member, in bytes per second.
+    pub(crate) copy_rate: AtomicU64,
+    pub(crate) level: FeatureLevel,
     /// Closed while this node may have lost entries. Peers learn this in the handshake.
     pub(super) fence: Mutex<Fence>,
     catch_up: Mutex<CatchUpTracker>,
@@ -168,6 +180,11 @@ impl Network {
             secret_is_optional: config.peer_secret_is_optional,
             tls: tls.transpose()?,
             member: config.own_member(),
+            configured: config.members.clone(),
+            joins_group: !config.bootstrap,
+            rosters: files.rosters(),
+            is_ready_to_leave: AtomicBool::new(false),
+            copy_rate: AtomicU64::new(copy_pacer::BYTES_PER_SECOND),
             level: files.level().clone(),
             fence: Mutex::new(Fence::Open),
             leader_contact: Mutex::new(None),
@@ -378,6 +395,14 @@ impl Network {
         *self.unfit.lock() = reason;
     }
 
+    pub(crate) fn is_ready_to_leave(&self) -> bool {
+        self.is_ready_to_leave.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_ready_to_leave(&self, is_ready: bool) {
+        self.is_ready_to_leave.store(is_ready, Ordering::Relaxed);
+    }
+
     /// Attaches the openraft instance. Must be called only once.
     pub(crate) fn set_raft(&self, raft: RaftHandle) {
         assert!(self.raft.set(raft).is_ok(), "the openraft instance is set only once");
@@ -389,6 +414,10 @@ impl Network {
 
     pub(crate) fn peers(&self) -> Vec<Arc<Peer>> {
         self.peers.read().values().cloned().collect()
+    }
+
+    pub(crate) fn peer_count(&self) -> usize {
+        self.peers.read().len()
     }
 
     /// Milliseconds since the last valid frame from `peer`.

@@ -48,16 +48,17 @@ pub(super) enum AcceptError {
 impl Network {
     /// Picks the transport for the next handshake: the most likely one first, and the next one after each
     /// failure.
-    fn transport(&self, peer: &Peer) -> Transport {
+    fn transport(&self, peer: Option<&Peer>) -> Transport {
         let mut candidates = vec![Transport::Tls];
         if self.level.group() < TLS_SINCE {
-            let is_old = (1..TLS_SINCE).contains(&peer.feature_level());
+            let is_old = peer.is_some_and(|peer| (1..TLS_SINCE).contains(&peer.feature_level()));
             candidates.insert(usize::from(!is_old), Transport::Plain);
         }
         if self.secret_is_optional {
             candidates.push(Transport::Unauthenticated);
         }
-        candidates[peer.failed_handshakes.load(Ordering::Relaxed) as usize % candidates.len()]
+        let failures = peer.map_or(0, |peer| peer.failed_handshakes.load(Ordering::Relaxed));
+        candidates[failures as usize % candidates.len()]
     }
 
     /// Sets up the transport on an outbound connection, and returns how to authenticate on it.
@@ -66,7 +67,7 @@ impl Network {
     /// If the TLS handshake fails.
     pub(super) async fn secure_outbound(
         &self,
-        peer: &Peer,
+        peer: Option<&Peer>,
         connection: Connection,
     ) -> Result<(Connection, AuthMode), PeerError> {
         let Some(tls) = &self.tls else { return Ok((connection, AuthMode::Secret(None))) };

@@ -17,6 +17,7 @@ use tracing::{error, info};
 
 use crate::log::files::Files;
 use crate::membership::level;
+use crate::membership::roster::Roster;
 use crate::state::apply::{ReadSeal, WriteSections};
 use crate::state::snapshot_data::SnapshotData;
 use crate::types::{Snapshot, SnapshotMeta, StoredMembership, StoredMembershipRecord, log_id};
@@ -47,6 +48,7 @@ pub(crate) struct CapturedState {
     pub(crate) next_offset: CommitlogOffset,
     pub(crate) seal: ReadSeal,
     pub(crate) raft: RaftState,
+    pub(crate) roster: Roster,
     pub(crate) write: WriteSections,
 }
 
@@ -55,6 +57,9 @@ impl CapturedState {
     pub(crate) fn write(&self, dir: &CheckpointDir) -> Result<StagedCheckpoint, CheckpointError> {
         dir.write(self.last, self.next_offset, &(self.seal)(), |sections: &mut SectionWriter| {
             sections.put(&self.raft)?;
+            if !self.roster.is_empty() {
+                sections.put(&self.roster)?;
+            }
             (self.write)(sections)
         })
     }
@@ -66,6 +71,11 @@ pub(crate) fn raft_state_of(checkpoint: &Checkpoint) -> io::Result<(StoredMember
     let state = state.ok_or_else(|| io::Error::other("the checkpoint has no membership"))?;
     level::check(state.feature_level).map_err(io::Error::other)?;
     Ok((state.membership.try_into()?, state.feature_level))
+}
+
+/// Reads a checkpoint's roster, which is empty if the members had never been changed.
+pub(crate) fn roster_of(checkpoint: &Checkpoint) -> io::Result<Roster> {
+    Ok(checkpoint.sections.read()?.unwrap_or_default())
 }
 
 /// Checks that the restore read every section.

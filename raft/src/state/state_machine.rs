@@ -23,9 +23,10 @@ use tracing::{error, info, warn};
 
 use crate::log::files::Files;
 use crate::membership::level::{self, GroupChange};
+use crate::membership::roster::Roster;
 use crate::state::apply::{Apply, ApplyError, Halt, Reply};
 use crate::state::checkpoints::{
-    CapturedState, CheckpointWriter, RaftState, check_all_read, raft_state_of, to_snapshot,
+    CapturedState, CheckpointWriter, RaftState, check_all_read, raft_state_of, roster_of, to_snapshot,
 };
 use crate::state::snapshot_data::SnapshotData;
 use crate::types::{
@@ -60,6 +61,8 @@ pub(crate) struct StateMachine {
     /// The commitlog offset after the last applied entry.
     next_offset: CommitlogOffset,
     membership: StoredMembership,
+    /// The roster as of the last applied entry. The node may know a newer one from a peer.
+    roster: Roster,
     /// The cost of a replay from the last checkpoint: bytes, plus [`ENTRY_COST_BYTES`] per entry.
     since_checkpoint_bytes: u64,
     /// The boundary that retention has chosen as the next snapshot.
@@ -104,12 +107,15 @@ impl StateMachine {
         let mut applied = None;
         let mut next_offset = CommitlogOffset(0);
         let mut membership = StoredMembership::default();
+        let mut roster = Roster::default();
         let mut pending = None;
         match checkpoint {
             Some(checkpoint) => {
                 let (stored, level) = raft_state_of(&checkpoint).map_err(ApplyError::new)?;
                 files.raise_level(level).map_err(ApplyError::new)?;
                 membership = stored;
+                roster = roster_of(&checkpoint).map_err(ApplyError::new)?;
+                adopt_applied(&files, &roster).map_err(ApplyError::new)?;
                 (applied, next_offset) = (Some(checkpoint.last), checkpoint.next_offset);
                 if is_active("apply-twice") {
                     applied = applied.map(|last| LogPoint { log_index: last.log_index - 1, ..last });
@@ -128,6 +134,7 @@ impl StateMachine {
             applied,
             next_offset,
             membership,
+            roster,
             since_checkpoint_bytes: 0,
             snapshot_boundary,
             writer,
@@ -196,7 +203,7 @@ impl StateMachine {
             membership: StoredMembershipRecord::of(&self.membership, feature_level),
             feature_level,
         };
-        Some(CapturedState { last, next_offset, seal, raft, write })
+        Some(CapturedState { last, next_offset, seal, raft, roster: self.roster.clone(), write })
     }
 
     /// Writes a checkpoint now and reports the result to `done`. Succeeds without writing if there is no
@@ -306,6 +313,11 @@ impl StateMachine {
                 self.files.raise_level(level).map_err(|error| Halt::Disk(error.to_string()))?;
                 info!(log_index = entry.header.log_index, level, "raised the group's feature level");
             }
+            GroupChange::SetRoster(roster) if roster.supersedes(&self.roster) => {
+                adopt_applied(&self.files, &roster).map_err(|error| Halt::Disk(error.to_string()))?;
+                self.roster = roster;
+            }
+            GroupChange::SetRoster(_) => {}
         }
         Ok(())
     }
@@ -407,6 +419,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let checkpoint = named.map_err(io::Error::other)?;
         self.files.set_snapshot(checkpoint.last)?;
         let (membership, level) = raft_state_of(&checkpoint)?;
+        self.roster = roster_of(&checkpoint)?;
+        adopt_applied(&self.files, &self.roster)?;
         self.apply().install(&checkpoint).map_err(io::Error::other)?;
         self.pending = None;
         self.files.blockers().set_restore(None);
@@ -433,6 +447,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let loading = self.files.tasks().spawn_blocking(move || file.load().map_err(io::Error::other));
         loading.await?.map(to_snapshot).transpose()
     }
+}
+
+/// Uses a roster from the log, unless the log was restored from the backup of the group that wrote it.
+fn adopt_applied(files: &Files, roster: &Roster) -> io::Result<()> {
+    if roster.is_empty() || roster.group_id != files.group_id() { Ok(()) } else { files.adopt_roster(roster) }
 }
 
 /// Restores the application. Returns `true` if log damage prevented that, so it must be retried.

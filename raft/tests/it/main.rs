@@ -15,6 +15,8 @@ mod fence;
 mod group;
 mod halt;
 mod identity;
+mod members;
+mod members_model;
 mod model;
 mod network;
 mod one_node;

@@ -1,4 +1,4 @@
-//! Leadership transfers and membership changes.
+//! Leadership transfers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -124,41 +124,6 @@ async fn an_unfit_node_declines_leadership_with_its_reason() {
     group.node(leader).transfer_leader(full, Duration::from_secs(10)).await.unwrap();
     wait_for("the chosen node to lead", || {
         if group.view(full).is_ready() { Ok(()) } else { Err(group.view(full)) }
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_new_node_learns_and_then_votes_and_an_old_one_leaves() {
-    let group = Group::start_with(4, |config| {
-        if config.node_id == 4 {
-            config.bootstrap = false;
-        } else {
-            config.members.remove(&4);
-        }
-    });
-    for n in 0..50 {
-        group.command(&format!("command {n}")).await;
-    }
-    let leader = group.leader().await;
-    let addr = group.node(4).local_addr().to_string();
-    for id in 1..=3 {
-        group.node(id).set_peer_addr(4, &addr);
-    }
-    group.node(leader).add_learner(4, &addr).await.unwrap();
-    wait_for("the learner to catch up", || {
-        let (learner, leader) = (group.view(4), group.view(leader));
-        if learner.applied_index == leader.applied_index { Ok(()) } else { Err((learner, leader)) }
-    })
-    .await;
-    let gone = leader % 3 + 1;
-    let voters: BTreeSet<_> = (1..=4).filter(|id| *id != gone).collect();
-    group.node(leader).change_members(voters.clone()).await.unwrap();
-    group.command("with the new one").await;
-    assert_eq!(group.view(leader).voters, voters.into_iter().collect::<Vec<_>>());
-    wait_for("the new node to apply it", || match group.recorder(4).commands().len() {
-        51 => Ok(()),
-        other => Err(other),
     })
     .await;
 }

@@ -1,0 +1,87 @@
+//! The roster lane: a short connection that checks who is listening, and passes on the roster.
+//!
+//! It is the only lane that accepts a caller that the listener has never heard of, because a node learns of
+//! new members this way. Neither side records anything about the other.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use store::codec;
+use tokio::io::AsyncWrite;
+use tokio::time::timeout;
+
+use super::error::PeerError;
+use super::frame::{FrameError, FrameKind, FrameReader, OutboundFrames};
+use super::handshake::Link;
+use super::messages::{Hello, Lane, Response};
+use super::peer::Peer;
+use super::state::Network;
+use crate::NodeId;
+use crate::membership::roster::Roster;
+
+/// Timeout for a whole exchange.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Network {
+    /// Checks that a compatible node `id` listens at `addr`, and returns its handshake.
+    pub(crate) async fn inspect(&self, id: NodeId, addr: &str) -> Result<Hello, PeerError> {
+        let inspecting = async { Ok(self.open_roster_lane(id, addr).await?.1) };
+        timeout(EXCHANGE_TIMEOUT, inspecting)
+            .await
+            .unwrap_or(Err(PeerError::ConnectTimeout(EXCHANGE_TIMEOUT)))
+    }
+
+    /// Sends `roster` to a peer, and waits until it has been adopted.
+    pub(crate) async fn send_roster(&self, peer: &Peer, roster: &Roster) -> Result<(), PeerError> {
+        let sending = async {
+            let (Link { mut reader, mut writer, .. }, _) =
+                self.open_roster_lane(peer.id, &peer.addr()).await?;
+            let body = Bytes::from(codec::encode(roster)?);
+            OutboundFrames::new(FrameKind::Call, 1, [body]).write_to(&mut *writer).await?;
+            match codec::decode(&reader.next(&[FrameKind::Response]).await?.body)? {
+                Response::RosterAdopted => Ok(()),
+                other => Err(other.into_unexpected().into()),
+            }
+        };
+        timeout(EXCHANGE_TIMEOUT, sending).await.unwrap_or(Err(PeerError::ConnectTimeout(EXCHANGE_TIMEOUT)))
+    }
+
+    async fn open_roster_lane(&self, id: NodeId, addr: &str) -> Result<(Link, Hello), PeerError> {
+        let connection = self.platform.net.connect(addr).await?;
+        let ours = self.hello(id, Lane::Roster);
+        self.exchange_hellos(self.peer(id).as_deref(), &ours, addr.to_owned(), connection).await
+    }
+
+    /// The listener's side, after it has accepted the caller's `hello`.
+    pub(super) async fn serve_roster_lane(
+        &self,
+        (hello, ours): (&Hello, &Hello),
+        mut reader: FrameReader,
+        writer: &mut (dyn AsyncWrite + Send + Unpin),
+    ) {
+        let serving = async {
+            OutboundFrames::new(FrameKind::Welcome, 0, [Bytes::from(codec::encode(ours)?)])
+                .write_to(writer)
+                .await?;
+            let frame = reader.next(&[FrameKind::Call]).await?;
+            let response = self.receive_roster(hello, &codec::decode(&frame.body)?);
+            OutboundFrames::new(FrameKind::Response, frame.id, [response.to_bytes()])
+                .write_to(writer)
+                .await?;
+            Ok::<(), FrameError>(())
+        };
+        // A caller that only inspects this node closes the connection after the handshake.
+        let _ = timeout(EXCHANGE_TIMEOUT, serving).await;
+    }
+
+    fn receive_roster(&self, hello: &Hello, roster: &Roster) -> Response {
+        if hello.group_id.is_none() || hello.group_id != roster.group_id {
+            return Response::Rejected("the roster is not from the caller's group".into());
+        }
+        match self.files.upgrade().map(|files| files.adopt_roster(roster)) {
+            Some(Ok(())) => Response::RosterAdopted,
+            Some(Err(error)) => Response::Rejected(format!("failed to save the roster: {error}")),
+            None => Response::Rejected(PeerError::Stopped.to_string()),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Changing the members over real sockets. The simulation covers the same under faults.
+
+use std::time::Duration;
+
+use raft::{ChangeError, MemberChange, NodeId, PlanStatus, Refusal};
+
+use crate::group::{Group, wait_for};
+
+/// Three voters, and spare nodes up to `count` that wait to be added. No voter is configured with a spare.
+async fn group_with_spares(count: u64) -> Group {
+    let mut group = Group::start_with(count, |config| {
+        let own_id = config.node_id;
+        config.bootstrap = own_id <= 3;
+        config.members.retain(|id, _| *id <= 3 || *id == own_id);
+    });
+    for spare in 4..=count {
+        let is_waiting =
+            || group.view(spare).is_waiting_to_be_added.then_some(()).ok_or_else(|| group.view(spare));
+        wait_for("the spare node to wait", is_waiting).await;
+        assert_eq!(group.view(spare).alarms, [""; 0]);
+        group.crash(spare).await;
+    }
+    let leader = group.leader().await;
+    let is_at_level = || (group.view(leader).group_feature_level >= 9).then_some(()).ok_or(());
+    wait_for("the feature level", is_at_level).await;
+    group.command("first").await;
+    group
+}
+
+fn addr(group: &Group, id: NodeId) -> String {
+    group.config(id).listen.to_string()
+}
+
+async fn ready_leader(group: &Group) -> NodeId {
+    wait_for("a leader", || group.running().into_iter().find(|id| group.view(*id).is_ready()).ok_or(())).await
+}
+
+/// Repeats `change` until it is done.
+async fn carry_out(group: &Group, change: &MemberChange) {
+    let mut tick = tokio::time::interval(Duration::from_millis(50));
+    let mut outcome = None;
+    for _ in 0..600 {
+        for id in group.running() {
+            group.node(id).set_ready_to_leave(group.view(id).is_leaving(id));
+        }
+        let leader = ready_leader(group).await;
+        match group.node(leader).begin_change(change, false).await {
+            Ok(plan) if plan.status == PlanStatus::Done => return,
+            other => outcome = Some((other, group.view(leader).change_waits_for)),
+        }
+        tick.tick().await;
+    }
+    panic!("{change:?} did not finish: {outcome:?}");
+}
+
+async fn wait_until_refused(group: &Group, id: NodeId) -> String {
+    wait_for("the node to be refused", || group.view(id).removed.ok_or_else(|| group.view(id))).await
+}
+
+#[tokio::test]
+async fn a_dead_node_and_the_leader_are_replaced_and_their_disks_are_refused() {
+    let mut group = group_with_spares(5).await;
+    let leader = group.leader().await;
+    let dead = leader % 3 + 1;
+    group.crash(dead).await;
+    let replace = MemberChange::Replace { old: dead, new: 4, addr: addr(&group, 4) };
+    let early = group.node(leader).begin_change(&replace, false).await;
+    assert!(matches!(early, Err(ChangeError::Refused(Refusal::Unreachable { .. }))), "{early:?}");
+    let risky = group.node(leader).begin_change(&MemberChange::Remove { node: leader }, true).await;
+    assert!(matches!(risky, Err(ChangeError::Refused(Refusal::LosesMajority { .. }))), "{risky:?}");
+    assert!(group.view(leader).roster.is_empty());
+
+    group.start_node(4);
+    carry_out(&group, &replace).await;
+    group.start_node(5);
+    carry_out(&group, &MemberChange::Replace { old: leader, new: 5, addr: addr(&group, 5) }).await;
+    group.start_node(dead);
+    for gone in [leader, dead] {
+        assert!(wait_until_refused(&group, gone).await.contains("was removed from the group"));
+        group.crash(gone).await;
+    }
+
+    // The files of the remaining nodes list the removed ones, and not each other.
+    let remaining = group.running();
+    for id in &remaining {
+        group.crash(*id).await;
+    }
+    std::fs::remove_dir_all(group.dir(4)).unwrap();
+    for id in &remaining {
+        group.start_node(*id);
+    }
+    group.command("second").await;
+    assert_eq!(group.settle().await.commands.len(), 2);
+    assert_eq!(group.view(group.leader().await).voters, remaining);
+}
+
+#[tokio::test]
+async fn a_fenced_node_stops_waiting_for_a_member_that_is_removed() {
+    let mut group = group_with_spares(5).await;
+    for node in [4, 5] {
+        group.start_node(node);
+        carry_out(&group, &MemberChange::Add { node, addr: addr(&group, node) }).await;
+    }
+    group.crash(4).await;
+    group.crash(5).await;
+    std::fs::remove_dir_all(group.dir(5)).unwrap();
+    group.start_node(5);
+    let is_waiting = || {
+        let view = group.view(5);
+        view.alarms.iter().any(|alarm| alarm.starts_with("waiting for n3:")).then_some(()).ok_or(view)
+    };
+    wait_for("the wiped node to wait for the dead one", is_waiting).await;
+    carry_out(&group, &MemberChange::Remove { node: 4 }).await;
+    group.command("second").await;
+    assert_eq!(group.settle().await.commands.len(), 2);
+}
