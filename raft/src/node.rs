@@ -267,6 +267,26 @@ impl Node {
         self.shared.reader.clone()
     }
 
+    /// Lists this node's checkpoints, oldest first.
+    pub fn checkpoints(&self) -> Vec<store::CheckpointInfo> {
+        self.shared.files.upgrade().map(|files| files.checkpoints().list()).unwrap_or_default()
+    }
+
+    /// Loads and verifies the checkpoint at `last`. Returns `None` if there is none, or if it is damaged, in
+    /// which case it is deleted.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub async fn load_checkpoint(&self, last: LogPoint) -> std::io::Result<Option<store::Checkpoint>> {
+        let Some(files) = self.shared.files.upgrade() else { return Ok(None) };
+        let Some(file) = files.checkpoints().find(last) else { return Ok(None) };
+        let loaded = files.tasks().spawn_blocking(move || file.load().map_err(std::io::Error::other)).await?;
+        if loaded.is_none() {
+            files.has_checkpoint(last).await?; // deletes it
+        }
+        Ok(loaded)
+    }
+
     /// This node's id.
     pub fn id(&self) -> NodeId {
         self.shared.node
