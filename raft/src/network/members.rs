@@ -29,7 +29,7 @@ impl Network {
         let addresses = |id: NodeId| match self.configured.get(&id) {
             _ if is_excluded => None,
             configured if roster.is_empty() => configured.map(|addr| (addr.clone(), None)),
-            configured => roster.addresses(id, configured),
+            configured => roster.addresses(id, configured).filter(|(addr, _)| !addr.is_empty()),
         };
         for peer in self.peers().into_iter().filter(|peer| addresses(peer.id).is_none()) {
             self.peers.write().remove(&peer.id);

@@ -82,7 +82,7 @@ impl MemberChanges {
     /// # Errors
     /// After `TimedOut`, the roster may still be committed.
     pub(super) async fn commit(&self, mut roster: Roster, term: u64) -> Result<(), ChangeError> {
-        (roster.group_id, roster.version) = (self.network.group_id(), roster.version + 1);
+        (roster.group_id, roster.version) = (self.network.group_id(), roster.version.saturating_add(1));
         let version = roster.version;
         let entry =
             codec::encode(&roster).and_then(|_| codec::encode(&GroupChange::SetRoster(roster.clone())));
