@@ -15,14 +15,14 @@ use crate::ledger::Ledger;
 use crate::machine::{Boot, Machine, Stop, System, WALL_MS, ip};
 use crate::runner::Outcome;
 
-/// The number of machines. Their ids start at 1.
+/// The number of machines at the start of a run. Their ids start at 1.
 pub const NODE_COUNT: u64 = 3;
 /// The usual upper bound on network latency, in milliseconds.
 const LATENCY_MS_MAX: u64 = 4;
 /// The usual upper bound on a step of a disk or a worker, in milliseconds.
 const STEP_MS_MAX: u64 = 3;
 
-/// Three machines that run `S`, and the network between them.
+/// The machines that run `S`, and the network between them.
 pub struct Cluster<S: System> {
     /// The software under test.
     pub system: S,
@@ -36,8 +36,10 @@ pub struct Cluster<S: System> {
     pub trace: Trace,
     /// Acknowledged writes and violations.
     pub ledger: Ledger<S::Position>,
-    /// The machines by id.
+    /// The machines in service, by id.
     pub machines: BTreeMap<u64, Machine<S::Process>>,
+    /// The machines that are switched off and keep their disks. Faults and restarts leave them alone.
+    pub retired: BTreeMap<u64, Machine<S::Process>>,
     /// The files in which a byte has decayed.
     pub decayed: BTreeSet<PathBuf>,
     started_at: Instant,
@@ -55,6 +57,7 @@ impl<S: System> Cluster<S> {
             trace,
             ledger,
             machines: (1..=NODE_COUNT).map(|id| (id, Machine::new())).collect(),
+            retired: BTreeMap::new(),
             decayed: BTreeSet::new(),
             started_at: Instant::now(),
         }
@@ -70,6 +73,33 @@ impl<S: System> Cluster<S> {
         let at_ms = self.now_ms();
         tracing::info!(seed = self.seed, at_ms, "{event}");
         self.trace.record(event, &at_ms.to_be_bytes());
+    }
+
+    /// The ids of the machines in service.
+    pub fn ids(&self) -> Vec<u64> {
+        self.machines.keys().copied().collect()
+    }
+
+    /// Puts a spare machine with an empty disk into service, without starting it, and returns its id.
+    pub fn add_machine(&mut self) -> u64 {
+        let id = (self.machines.len() + self.retired.len()) as u64 + 1;
+        self.log(&format!("add machine {id}"));
+        self.machines.insert(id, Machine::new());
+        id
+    }
+
+    /// Cuts a machine's power and takes it out of service.
+    pub async fn retire(&mut self, id: u64) {
+        self.log(&format!("retire {id}"));
+        self.stop(id, Stop::PowerLoss).await;
+        self.retired.extend(self.machines.remove_entry(&id));
+    }
+
+    /// Puts a retired machine back into service, and starts it on the disk that it had.
+    pub async fn revive(&mut self, id: u64) {
+        self.machines.extend(self.retired.remove_entry(&id));
+        self.machine(id).free_space();
+        self.start(id).await;
     }
 
     /// The machine with this id.
@@ -116,7 +146,7 @@ impl<S: System> Cluster<S> {
 
     /// Starts every node that is not running.
     pub async fn start_all(&mut self) {
-        for id in 1..=NODE_COUNT {
+        for id in self.ids() {
             if !self.is_running(id) {
                 self.start(id).await;
             }
@@ -225,7 +255,7 @@ impl<S: System> Cluster<S> {
 
     /// Kills all nodes and summarizes the run.
     pub async fn finish(&mut self) -> Outcome {
-        for id in 1..=NODE_COUNT {
+        for id in self.ids() {
             self.stop(id, Stop::Kill).await;
         }
         let (trace, events) = self.trace.digest();
@@ -233,7 +263,7 @@ impl<S: System> Cluster<S> {
             trace,
             events,
             acknowledged: self.ledger.acknowledged_count(),
-            starts: self.machines.values().map(|machine| machine.starts).sum(),
+            starts: self.machines.values().chain(self.retired.values()).map(|machine| machine.starts).sum(),
             violations: self.ledger.violations(),
         }
     }

@@ -37,7 +37,7 @@ impl<S: System> Cluster<S> {
     /// Heals the network, frees all disks, and restarts every node that is stopped or has a broken disk.
     pub async fn end_faults(&mut self) {
         self.heal();
-        for id in 1..=NODE_COUNT {
+        for id in self.ids() {
             self.machine(id).free_space();
             if self.is_running(id) && self.machines[&id].is_broken() {
                 self.stop(id, Stop::PowerLoss).await;
@@ -46,6 +46,12 @@ impl<S: System> Cluster<S> {
                 self.start(id).await;
             }
         }
+    }
+
+    /// A random machine in service.
+    pub fn pick_any(&mut self) -> u64 {
+        let ids = self.ids();
+        ids[self.rng.random_range(0..ids.len() as u64) as usize]
     }
 
     /// A random running node.
@@ -95,7 +101,7 @@ impl<S: System> Cluster<S> {
 
     /// Cuts the power of every running machine.
     pub async fn cut_all_power(&mut self) {
-        for id in 1..=NODE_COUNT {
+        for id in self.ids() {
             if self.is_running(id) {
                 self.stop(id, Stop::PowerLoss).await;
             }
@@ -104,10 +110,10 @@ impl<S: System> Cluster<S> {
 
     /// Cuts the links of a random node in one direction, both or neither.
     pub fn partition_randomly(&mut self) {
-        let id = self.rng.random_range(1..=NODE_COUNT);
+        let id = self.pick_any();
         let (outbound, inbound) = (self.rng.random_ratio(2, 3), self.rng.random_ratio(2, 3));
         self.log(&format!("partition {id}: outbound {outbound}, inbound {inbound}"));
-        for other in (1..=NODE_COUNT).filter(|other| *other != id) {
+        for other in self.ids().into_iter().filter(|other| *other != id) {
             self.net.set_cut(ip(id), ip(other), outbound);
             self.net.set_cut(ip(other), ip(id), inbound);
         }
@@ -115,7 +121,7 @@ impl<S: System> Cluster<S> {
 
     /// Cuts a node off from the other nodes in both directions.
     pub fn isolate(&self, id: u64) {
-        for other in (1..=NODE_COUNT).filter(|other| *other != id) {
+        for other in self.ids().into_iter().filter(|other| *other != id) {
             self.net.set_cut(ip(other), ip(id), true);
             self.net.set_cut(ip(id), ip(other), true);
         }
@@ -129,7 +135,7 @@ impl<S: System> Cluster<S> {
 
     /// Resets the connections between two random nodes.
     pub fn reset_connections(&mut self) {
-        let (a, b) = (self.rng.random_range(1..=NODE_COUNT), self.rng.random_range(1..=NODE_COUNT));
+        let (a, b) = (self.pick_any(), self.pick_any());
         self.log(&format!("reset the connections between {a} and {b}"));
         self.net.reset(ip(a), ip(b));
     }
@@ -183,12 +189,12 @@ impl<S: System> Cluster<S> {
         };
         let mut to_empty = with_alarm("empty this node's store directory");
         if !with_alarm("empty all store directories").is_empty() {
-            to_empty = (1..=NODE_COUNT).collect();
+            to_empty = self.ids();
         }
         if to_empty.is_empty() {
             return;
         }
-        for id in 1..=NODE_COUNT {
+        for id in self.ids() {
             self.stop(id, Stop::Shutdown).await;
         }
         for id in to_empty {

@@ -1,4 +1,4 @@
-//! Deterministic simulation of a three-node group.
+//! Deterministic simulation of a group, which starts with three nodes.
 //!
 //! The nodes run on one thread, in simulated time, on simulated disks and links. Every random choice comes
 //! from one seed, so a failing run can be replayed exactly.

@@ -17,8 +17,6 @@ use super::ledger::Ledger;
 
 /// After this timeout, the outcome of a proposal is unknown.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum pause between a client's proposals, in milliseconds.
-const PAUSE_MS_MAX: u64 = 60;
 /// Maximum padding of the occasional large proposal.
 const FILL_BYTES_MAX: usize = 6_000;
 
@@ -38,6 +36,8 @@ pub struct Client {
     pub stop: watch::Receiver<bool>,
     /// Reads the leader's term, waits, and then proposes for that term.
     pub proposes_late: bool,
+    /// Maximum pause between proposals.
+    pub pause_ms_max: u64,
 }
 
 impl Client {
@@ -49,7 +49,7 @@ impl Client {
             count += 1;
             let id = format!("{}.{count} ", self.name);
             leader = self.propose(id, leader).await;
-            sleep(Duration::from_millis(self.rng.random_range(0..=PAUSE_MS_MAX))).await;
+            sleep(Duration::from_millis(self.rng.random_range(0..=self.pause_ms_max))).await;
         }
     }
 

@@ -1,11 +1,11 @@
 //! Raft's safety checks, on top of the simulator's ledger of writes: one leader per term, one entry per log
-//! index, and one log index per proposal.
+//! index, one log index per proposal, and one roster per version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use raft::{Apply, ApplyError, Halt, NodeId, ReadSeal, Receipt, Reply, View, WriteSections};
+use raft::{Apply, ApplyError, Halt, NodeId, ReadSeal, Receipt, Reply, Roster, View, WriteSections};
 use store::{Checkpoint, LogPoint, LogReader, StoredEntry};
 
 use crate::group::{Recorder, State};
@@ -26,6 +26,8 @@ struct History {
     log_indexes: BTreeMap<Vec<u8>, u64>,
     /// The leader of each term.
     leaders: BTreeMap<u64, NodeId>,
+    /// The first roster that was published with each version.
+    rosters: BTreeMap<u64, Arc<Roster>>,
 }
 
 impl Ledger {
@@ -38,6 +40,17 @@ impl Ledger {
         if view.is_leader() {
             self.observe_leader(node, view.term);
         }
+        let roster = &view.roster;
+        let first =
+            Arc::clone(self.history.lock().rosters.entry(roster.version).or_insert(Arc::clone(roster)));
+        if first != *roster {
+            self.violation(format!("node {node} has {roster:?}, but that version was {first:?}"));
+        }
+    }
+
+    /// The roster with the highest version that any node has published.
+    pub fn newest_roster(&self) -> Arc<Roster> {
+        self.history.lock().rosters.values().next_back().cloned().unwrap_or_default()
     }
 
     fn observe_leader(&self, node: NodeId, term: u64) {

@@ -8,6 +8,8 @@ mod decay;
 mod disk_loss;
 mod leadership;
 mod ledger;
+mod members;
+mod operator;
 mod process;
 mod world;
 
@@ -77,6 +79,26 @@ fn late_responses_do_not_revive_a_deposed_leader() {
 }
 
 #[test]
+fn members_that_change_under_random_faults_lose_nothing() {
+    check(Faults::RandomWithMemberChanges, 1..9);
+}
+
+#[test]
+fn members_change_although_the_leader_crashes_at_each_step() {
+    check(Faults::InterruptedChanges, 1..3);
+}
+
+#[test]
+fn a_member_that_slept_through_changes_catches_up() {
+    check(Faults::SleepingMember, 1..3);
+}
+
+#[test]
+fn a_stranded_learner_is_not_promoted_and_can_be_canceled() {
+    check(Faults::StrandedLearner, 1..3);
+}
+
+#[test]
 fn regression_seeds_pass() {
     let list = include_str!("../../../../cluster-tests/regressions/seeds.txt");
     simulator::check(simulator::regression_seeds(list, "raft").into_iter().map(|(name, seed)| {
@@ -91,6 +113,10 @@ fn regression_seeds_pass() {
             "deposed-leaders" => Faults::DeposedLeader,
             "decay" => Faults::RandomWithDecay,
             "one-power" => Faults::AsyncPowerLoss,
+            "members" => Faults::RandomWithMemberChanges,
+            "member-steps" => Faults::InterruptedChanges,
+            "sleepers" => Faults::SleepingMember,
+            "learners" => Faults::StrandedLearner,
             _ => panic!("unknown scenario {name}"),
         };
         (seed, Scenario::from(faults))
@@ -213,5 +239,15 @@ mod catches {
     #[test]
     fn an_old_response_that_counts_for_a_new_request() {
         mutant("answers-mixed-up", Faults::LateResponses, 0..20, "stale read");
+    }
+
+    #[test]
+    fn a_learner_that_is_promoted_too_early() {
+        mutant("promote-unchecked", Faults::StrandedLearner, 0..5, "promoted before it had caught up");
+    }
+
+    #[test]
+    fn a_removed_node_that_is_not_refused() {
+        mutant("removed-node-accepted", Faults::StrandedLearner, 0..5, "the refusal of node");
     }
 }

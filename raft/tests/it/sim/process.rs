@@ -1,6 +1,7 @@
 //! Runs a Raft node on a simulated machine.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use super::ledger::{Ledger, RecordingApply};
 use crate::group::{Echo, Recorder};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+const PORT: u16 = 10_911;
 
 pub type Cluster = simulator::Cluster<RaftNodes>;
 
@@ -25,6 +27,34 @@ pub struct RaftNodes {
     pub is_durable: bool,
     pub ledger: Ledger,
     pub nodes: Nodes,
+    /// The configuration files that differ from the default, by machine.
+    pub files: BTreeMap<NodeId, ConfigFile>,
+}
+
+/// The part of a node's configuration that depends on the members.
+#[derive(Clone)]
+pub struct ConfigFile {
+    pub members: BTreeMap<NodeId, SocketAddr>,
+    pub joins_group: bool,
+}
+
+impl Default for ConfigFile {
+    /// The file of the initial members.
+    fn default() -> Self {
+        let members = (1..=NODE_COUNT).map(|id| (id, SocketAddr::new(ip(id), PORT))).collect();
+        Self { members, joins_group: false }
+    }
+}
+
+impl RaftNodes {
+    pub fn file(&self, id: NodeId) -> ConfigFile {
+        self.files.get(&id).cloned().unwrap_or_default()
+    }
+
+    /// The address on which a node listens, or would if it were set up now.
+    pub fn addr(&self, id: NodeId) -> SocketAddr {
+        self.file(id).members.get(&id).copied().unwrap_or(SocketAddr::new(ip(id), PORT))
+    }
 }
 
 /// A running node.
@@ -45,9 +75,11 @@ pub fn views(cluster: &Cluster) -> BTreeMap<NodeId, View> {
 pub fn describe(cluster: &Cluster) -> String {
     let describe_node = |(id, view): (NodeId, View)| {
         let View { term, role, leader, applied_index, fenced, halted, fatal, alarms, .. } = view;
+        let (voters, version, waits_for) = (view.voters, view.roster.version, view.change_waits_for);
         format!(
             "node {id}: term {term}, {role:?}, leader {leader:?}, applied {applied_index}, fenced {fenced}, \
-             halted {halted:?}, fatal {fatal:?}, alarms {alarms:?}"
+             halted {halted:?}, fatal {fatal:?}, alarms {alarms:?}, voters {voters:?}, roster {version}, \
+             waiting for {waits_for:?}"
         )
     };
     views(cluster).into_iter().map(describe_node).collect::<Vec<_>>().join("; ")
@@ -66,9 +98,10 @@ impl System for RaftNodes {
     async fn start(&self, Boot { id, platform, clock, .. }: Boot) -> anyhow::Result<Process> {
         // Nothing in this crate may depend on the wall clock, so every restart sets it back.
         clock.set_wall_ms(WALL_MS + id);
-        let addr = |id| std::net::SocketAddr::new(ip(id), 10_911);
-        let members = (1..=NODE_COUNT).map(|id| (id, addr(id).to_string())).collect();
-        let mut config = NodeConfig::new("group", id, members, addr(id), "/node");
+        let file = self.file(id);
+        let members = file.members.iter().map(|(id, addr)| (*id, addr.to_string())).collect();
+        let mut config = NodeConfig::new("group", id, members, self.addr(id), "/node");
+        config.bootstrap = !file.joins_group;
         config.segment_bytes = SEGMENT_BYTES;
         config.entry_bytes_max = 16 << 10;
         config.flush = self.flush;
@@ -77,6 +110,7 @@ impl System for RaftNodes {
         let apply = RecordingApply { node: id, recorder: recorder.clone(), ledger: self.ledger.clone() };
         let starting = Node::start_on_current_runtime(config, platform, apply, Arc::new(Echo));
         let node = timeout(START_TIMEOUT, starting).await.expect("the start does not hang")?;
+        node.set_ready_to_leave(true); // it has no clients to hand over
         let (ledger, mut views) = (self.ledger.clone(), node.views());
         let watcher = tokio::spawn(async move {
             while views.changed().await.is_ok() {

@@ -1,5 +1,6 @@
 //! The scenarios: clients propose while faults are injected, and afterward the group must converge.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use platform::{RngSource, SeededRng};
 use raft::{NodeId, Proposal, View};
 use rand::Rng;
-use simulator::{NODE_COUNT, Outcome, SEGMENT_BYTES, Stop, System};
+use simulator::{Outcome, SEGMENT_BYTES, Stop, System};
 use store::{CommitlogOffset, FlushMode};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -17,12 +18,16 @@ use tokio::time::{Instant, sleep, timeout};
 use super::clients::{Client, Nodes};
 use super::ledger::Ledger;
 use super::process::{Cluster, RaftNodes, describe, views};
-use super::{decay, disk_loss, leadership};
+use super::{decay, disk_loss, leadership, members};
 use crate::group::State;
 
 const CLIENTS: u64 = 3;
+/// Maximum pause between a client's proposals, in milliseconds.
+const PAUSE_MS_MAX: u64 = 60;
+/// The same while members change at random. Each new member copies the whole log, so a long one is slow.
+const SLOW_PAUSE_MS_MAX: u64 = 300;
 
-/// The faults of a run. The first four schedules are random, and the others are scripted.
+/// The faults of a run. The first five schedules are random, and the others are scripted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Faults {
     /// Failures of machines, disks and links.
@@ -34,6 +39,8 @@ pub enum Faults {
     RandomWithDecay,
     /// Nodes use async flush. Processes and links fail, and one machine at a time loses power.
     AsyncPowerLoss,
+    /// Failures of machines, disks and links, and replaced disks, while the members change.
+    RandomWithMemberChanges,
     /// This machine loses power at this disk operation, and later all machines do.
     PowerCut(NodeId, u64),
     /// Leadership is transferred, and the old leader is cut off.
@@ -48,6 +55,12 @@ pub enum Faults {
     LeaderDecay,
     /// A node's only record of the current term decays.
     VoteDecay,
+    /// The leader crashes at each step of every kind of change of members.
+    InterruptedChanges,
+    /// A node is down while all the others are replaced.
+    SleepingMember,
+    /// A learner is cut off, and a member is wiped.
+    StrandedLearner,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -74,7 +87,7 @@ impl simulator::Scenario for Scenario {
     async fn simulate(self, seed: u64) -> Outcome {
         let cluster = &mut self.cluster(seed);
         cluster.start_all().await;
-        let (stop, clients) = start_clients(cluster, self.faults == Faults::Transfers);
+        let (stop, clients) = start_clients(cluster, self.faults);
         match self.faults {
             Faults::Random => cluster.inject_faults(random_fault).await,
             Faults::RandomWithDiskLoss => disk_loss::random_faults(cluster).await,
@@ -88,6 +101,11 @@ impl simulator::Scenario for Scenario {
                 disk_loss::damage_leader(cluster, self.faults).await;
             }
             Faults::VoteDecay => disk_loss::corrupt_vote(cluster).await,
+            // These end early after a violation, which is in the ledger.
+            Faults::RandomWithMemberChanges => _ = members::change_randomly(cluster).await,
+            Faults::InterruptedChanges => _ = members::crash_leader_at_each_step(cluster).await,
+            Faults::SleepingMember => _ = members::sleep_through_changes(cluster).await,
+            Faults::StrandedLearner => _ = members::strand_learner(cluster).await,
         }
         stop.send_replace(true);
         cluster.end_faults().await;
@@ -110,6 +128,7 @@ impl Scenario {
             is_durable: !self.lying_disks && !self.async_flush && self.mutant.is_none(),
             ledger: ledger.clone(),
             nodes: Nodes::default(),
+            files: BTreeMap::new(),
         };
         let mut cluster = Cluster::new(seed, system, ledger.writes);
         for machine in cluster.machines.values().filter(|_| self.lying_disks) {
@@ -122,7 +141,9 @@ impl Scenario {
     }
 }
 
-fn start_clients(cluster: &Cluster, proposes_late: bool) -> (watch::Sender<bool>, Vec<JoinHandle<()>>) {
+fn start_clients(cluster: &Cluster, faults: Faults) -> (watch::Sender<bool>, Vec<JoinHandle<()>>) {
+    let pause_ms_max =
+        if faults == Faults::RandomWithMemberChanges { SLOW_PAUSE_MS_MAX } else { PAUSE_MS_MAX };
     let (stop, stopped) = watch::channel(false);
     let clients = (0..CLIENTS).map(|number| {
         let name = format!("c{number}");
@@ -133,7 +154,8 @@ fn start_clients(cluster: &Cluster, proposes_late: bool) -> (watch::Sender<bool>
             ledger: cluster.system.ledger.clone(),
             trace: cluster.trace.clone(),
             stop: stopped.clone(),
-            proposes_late,
+            proposes_late: faults == Faults::Transfers,
+            pause_ms_max,
         };
         tokio::spawn(client.run())
     });
@@ -195,7 +217,7 @@ async fn async_mode_fault(cluster: &mut Cluster) {
 }
 
 /// Takes a checkpoint and purges all but the last two segments. Either step may fail.
-async fn purge(cluster: &Cluster, id: NodeId) {
+pub async fn purge(cluster: &Cluster, id: NodeId) {
     cluster.log(&format!("purge {id}"));
     let node = &cluster.process(id).node;
     let end = node.log().ends().committed.0.saturating_sub(SEGMENT_BYTES);
@@ -242,7 +264,7 @@ fn converged_state(cluster: &Cluster) -> Option<State> {
     let nodes: Vec<_> = cluster.processes().map(|(_, process)| &process.node).collect();
     let last = nodes.first()?.log().last()?;
     let is_applied = |view: View| view.applied_index == last.log_index && !view.fenced;
-    if nodes.len() as u64 != NODE_COUNT
+    if nodes.len() != cluster.machines.len()
         || !nodes.iter().all(|node| node.log().last() == Some(last) && is_applied(node.view()))
     {
         return None;
