@@ -21,6 +21,7 @@ mod observer;
 mod peer_handler;
 mod proposal;
 mod proposer;
+mod restored_log;
 mod run;
 mod runtime;
 mod shared;
@@ -54,6 +55,7 @@ pub use config::{ConfigError, NodeConfig, PeerSecret, Timing};
 pub use error::{
     CallError, CannotLead, ChangeError, ProposeError, ReadIndexError, ShutdownError, StartError,
 };
+pub use log::restore_mark::RestoreMark;
 pub use membership::change::{ChangePlan, MemberChange, PlanStatus, Refusal};
 pub use membership::identity::GroupId;
 pub use membership::member::Member;
@@ -61,5 +63,6 @@ pub use membership::roster::{PeerAddress, PendingChange, Roster, Stage};
 pub use node::{Node, ReadIndex};
 pub use peer_handler::PeerHandler;
 pub use proposal::{Priority, Proposal, Receipt};
+pub use restored_log::{RebuildError, RestoredLog};
 pub use state::apply::{Apply, ApplyError, Halt, ReadSeal, Reply, WriteSections};
 pub use view::{PeerHealth, PeerView, Role, View};

@@ -1,5 +1,6 @@
 //! The observer task, which turns openraft's metrics and this crate's own state into [`View`]s.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -16,7 +17,9 @@ use crate::caught_up::Freshness;
 use crate::election::dead_leader::DeadLeaderDetector;
 use crate::log::blockers::Blockers;
 use crate::membership::fence::Fence;
+use crate::membership::identity::DirectoryState;
 use crate::membership::level::FeatureLevel;
+use crate::membership::member::Member;
 use crate::network::{Alarm, Network};
 use crate::state::state_machine::{Halted, RaftHandle};
 use crate::timestamp::Timestamp;
@@ -261,7 +264,7 @@ impl Observer {
             feature_level: codec::feature_level(),
             group_feature_level: self.level.group(),
             is_level_held,
-            members: metrics.membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect(),
+            members: self.members(metrics),
             fatal,
         }
     }
@@ -270,6 +273,16 @@ impl Observer {
     fn exclusion(&self, freshness: Option<&Freshness>) -> Option<String> {
         let is_served = freshness.is_some_and(Freshness::is_recent);
         self.network.own_exclusion().or_else(|| self.network.reported_exclusion().filter(|_| !is_served))
+    }
+
+    /// A directory that is being filled replays addresses of the past, which may even be another group's. They
+    /// are left out, so that no tool follows them.
+    fn members(&self, metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<NodeId, Member> {
+        let is_current = self.network.directory_state() != DirectoryState::New;
+        let members = metrics.membership_config.nodes();
+        members
+            .map(|(id, member)| (*id, if is_current { member.clone() } else { Member::default() }))
+            .collect()
     }
 
     fn peers(&self, metrics: &RaftMetrics<TypeConfig>) -> Vec<PeerView> {

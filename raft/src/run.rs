@@ -31,6 +31,7 @@ use crate::housekeeping::refill::refill;
 use crate::housekeeping::roster_sync::{follow_roster, spread_roster};
 use crate::housekeeping::{halt, poll_peers};
 use crate::log::files::Files;
+use crate::log::founding::found_if_restored;
 use crate::log::log_store::LogStore;
 use crate::membership::fence::Fence;
 use crate::membership::identity::{DirectoryState, GroupId};
@@ -159,6 +160,7 @@ async fn start(
     stopped: watch::Receiver<bool>,
 ) -> Result<(Shared, RunningNode), StartError> {
     let listen = config.listen;
+    found_if_restored(&config, platform)?;
     let (files, recovery) = Files::open(&config, platform)?;
     // Listen only after recovery, so that a probe gets a refused connection immediately instead of timing
     // out.

@@ -247,7 +247,8 @@ impl FenceTask {
                 let ids: Vec<_> = groups.iter().map(ToString::to_string).collect();
                 let text = format!(
                     "the members in dLegerPeers belong to different groups ({}): an address or a disk is \
-                     from another cluster; this node stays fenced until that is fixed",
+                     from another cluster, or a backup was restored on more than one node; this node stays \
+                     fenced until that is fixed",
                     ids.join(", ")
                 );
                 self.network.raise_alarm(Alarm::Group, text);

@@ -182,6 +182,24 @@ impl Slot<Identity> {
     }
 }
 
+/// Writes the vote and the identity of a node that has led the new group `group_id` in `term`. [`Files::open`]
+/// overwrites the identity's other slot before the node serves anything.
+pub(super) fn write_founder(
+    config: &NodeConfig,
+    platform: &Platform,
+    group_id: GroupId,
+    term: u64,
+) -> io::Result<()> {
+    let (vote_path, path) = (config.dir.join("raft/vote"), config.dir.join("raft/identity"));
+    let open = |path: &Path| store::SlotFile::open(&*platform.disk, path).map_err(io::Error::other);
+    Slot { file: open(&vote_path)?, value: None }.write(VoteRecord(term, config.node_id, true))?;
+    let file_id = platform.disk.identity(&path).map(|file_id| (file_id.inode, file_id.created_ns));
+    let mut identity = Identity::new(config, platform, file_id);
+    (identity.group_id, identity.directory_state) = (Some(group_id), DirectoryState::Intact);
+    identity.incarnation.generation = 1;
+    Slot { file: open(&path)?, value: None }.write_identity(identity)
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock()
 }

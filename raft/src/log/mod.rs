@@ -2,7 +2,9 @@
 
 pub(crate) mod blockers;
 pub(crate) mod files;
+pub(crate) mod founding;
 pub(crate) mod log_store;
+pub(crate) mod restore_mark;
 mod roster_file;
 mod slot;
 mod verified_read;

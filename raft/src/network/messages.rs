@@ -89,7 +89,7 @@ pub(crate) enum Mismatch {
     Group { theirs: String, ours: String },
     #[error(
         "the peer's group has id {theirs}, this node's has id {ours}: two groups have the same name; an \
-         address or a disk is from another cluster"
+         address or a disk is from another cluster, or a backup was restored on more than one node"
     )]
     GroupId { theirs: GroupId, ours: GroupId },
     #[error("its build supports feature level {build}, but the group is at level {group}: {} needs a newer build", node_name(*.node))]

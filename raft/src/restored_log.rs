@@ -1,0 +1,179 @@
+//! Rebuilds a node's log and checkpoints from the committed entries of a backup, without running Raft.
+//!
+//! Entries are verified and applied as on a follower, so the result is a directory as a clean shutdown leaves it,
+//! apart from the vote and the identity. Its first start supplies those; see `log/founding.rs`.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use platform::Platform;
+use store::{
+    AppendError, Checkpoint, CheckpointError, CheckpointKind, Checkpoints, CommitLog, CommitlogOffset,
+    EntryKind, FlushMode, LogOptions, LogPoint, LogReader, OpenError, PendingEntry, StoredEntry, codec,
+};
+
+use crate::membership::level::{self, GroupChange};
+use crate::state::apply::{Apply, ApplyError, Halt};
+use crate::state::checkpoints::{RaftState, check_all_read, raft_state_of, roster_of};
+use crate::types::{StoredMembership, StoredMembershipRecord, decode_membership, log_id};
+
+/// Nothing is acknowledged, so background syncs only limit the amount of unwritten data.
+const FLUSH_INTERVAL_MS: u64 = 1_000;
+/// Bytes of a checkpoint that are copied at a time.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// Why a log could not be rebuilt.
+#[derive(Debug, thiserror::Error)]
+pub enum RebuildError {
+    /// The log cannot be created.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// An entry does not continue the log, or cannot be written.
+    #[error(transparent)]
+    Append(#[from] AppendError),
+    /// A checkpoint cannot be written.
+    #[error(transparent)]
+    Checkpoint(#[from] CheckpointError),
+    /// The application cannot read the checkpoint that the log starts from.
+    #[error(transparent)]
+    Install(#[from] ApplyError),
+    /// This build cannot apply an entry.
+    #[error("cannot apply entry {log_index}: {halt}")]
+    Apply {
+        /// The entry's index.
+        log_index: u64,
+        /// The cause.
+        halt: Halt,
+    },
+    /// The disk failed, or a checkpoint needs a newer build.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// A log that is being rebuilt. It is durable only after [`RestoredLog::close`].
+pub struct RestoredLog {
+    log: CommitLog,
+    checkpoints: Checkpoints,
+    apply: Box<dyn Apply>,
+    applied: Option<LogPoint>,
+    /// The commitlog offset after the last applied entry.
+    next_offset: CommitlogOffset,
+    membership: StoredMembership,
+    feature_level: u16,
+}
+
+impl RestoredLog {
+    /// Creates an empty log in the log directory `dir`. `apply` must be in its empty state.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn create(
+        platform: &Platform,
+        dir: &Path,
+        segment_bytes: u64,
+        apply: Box<dyn Apply>,
+    ) -> Result<Self, RebuildError> {
+        let mut checkpoints = Checkpoints::open(Arc::clone(&platform.disk), dir.join("checkpoints"))?;
+        let flush = FlushMode::Async { interval_ms: FLUSH_INTERVAL_MS };
+        let options = LogOptions { segment_bytes, flush, ..LogOptions::new(dir.join("commitlog")) };
+        let (log, _) = CommitLog::open(platform, options, &mut checkpoints)?;
+        let (next_offset, membership) = (CommitlogOffset(0), StoredMembership::default());
+        Ok(Self { log, checkpoints, apply, applied: None, next_offset, membership, feature_level: 1 })
+    }
+
+    /// Makes the empty log start right after `base`, as installing a snapshot does.
+    ///
+    /// # Errors
+    /// If the disk fails, or this build cannot read the checkpoint.
+    pub fn start_after(&mut self, base: &Checkpoint) -> Result<(), RebuildError> {
+        let mut incoming = self.checkpoints.dir().receive()?;
+        while incoming.bytes() < base.sections.file_bytes() {
+            incoming.append(&base.sections.read_file(incoming.bytes(), CHUNK_BYTES)?)?;
+        }
+        let checkpoint = self.checkpoints.publish(incoming.finish()?, CheckpointKind::Installed)?;
+        (self.membership, self.feature_level) = raft_state_of(&checkpoint)?;
+        roster_of(&checkpoint)?; // it is the old group's, and only has to count as read
+        self.apply.install(&checkpoint)?;
+        check_all_read(&checkpoint)?;
+        (self.applied, self.next_offset) = (Some(checkpoint.last), checkpoint.next_offset);
+        Ok(self.log.reset_to(&checkpoint)?)
+    }
+
+    /// Appends and applies the next entries.
+    ///
+    /// # Errors
+    /// If the disk fails, or an entry is corrupt, out of place or cannot be applied.
+    pub fn append(&mut self, entries: &[StoredEntry]) -> Result<(), RebuildError> {
+        let Some(last) = entries.last() else { return Ok(()) };
+        // The next append, or closing the log, reports a failed flush.
+        self.log.append(entries.iter().cloned().map(PendingEntry::Sealed).collect(), Box::new(drop))?;
+        self.log.set_committed(last.header.log_index)?;
+        let segment_bytes = self.log.reader().segment_bytes();
+        for entry in entries {
+            let header = entry.header;
+            // Retention can only purge up to a boundary that has a checkpoint.
+            if header.offset.0.is_multiple_of(segment_bytes) {
+                self.checkpoint(header.offset, CheckpointKind::Boundary)?;
+            }
+            self.apply_entry(entry)
+                .map_err(|halt| RebuildError::Apply { log_index: header.log_index, halt })?;
+            (self.applied, self.next_offset) = (Some(header.point()), header.end());
+        }
+        Ok(())
+    }
+
+    /// Reads the entries that were appended so far.
+    pub fn reader(&self) -> LogReader {
+        self.log.reader()
+    }
+
+    /// Takes a checkpoint, so that the first start has nothing to replay, and makes the log durable.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn close(mut self) -> Result<(), RebuildError> {
+        self.checkpoint(self.next_offset, CheckpointKind::Newest)?;
+        Ok(self.log.close()?)
+    }
+
+    fn apply_entry(&mut self, entry: &StoredEntry) -> Result<(), Halt> {
+        let halt = |error: &dyn std::error::Error| Halt::Entry(error.to_string());
+        match entry.header.kind {
+            EntryKind::Blank => {}
+            EntryKind::Units | EntryKind::Command => drop(self.apply.apply(entry)?),
+            EntryKind::Membership => {
+                let membership = decode_membership(&entry.payload()).map_err(|error| halt(&error))?;
+                self.membership = StoredMembership::new(Some(log_id(entry.header.point())), membership);
+            }
+            EntryKind::Group => {
+                // Any other change is about the old group's members.
+                let change = codec::decode(&entry.payload()).map_err(|error| halt(&error))?;
+                if let GroupChange::RaiseLevel(level) = change {
+                    level::check(level).map_err(|error| halt(&error))?;
+                    self.feature_level = self.feature_level.max(level);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checkpoints the applied state, unless it is empty or is the one that the log started from.
+    fn checkpoint(&mut self, next_offset: CommitlogOffset, kind: CheckpointKind) -> Result<(), RebuildError> {
+        let Some(last) = self.applied.filter(|last| self.checkpoints.find(*last).is_none()) else {
+            return Ok(());
+        };
+        let feature_level = self.feature_level;
+        let raft = RaftState {
+            membership: StoredMembershipRecord::of(&self.membership, feature_level),
+            feature_level,
+        };
+        let (seal, write) = self.apply.checkpoint();
+        let staged = self.checkpoints.dir().write(last, next_offset, &seal(), |sections| {
+            sections.put(&raft)?;
+            write(sections)
+        })?;
+        self.checkpoints.publish(staged, kind)?;
+        Ok(())
+    }
+}
