@@ -31,6 +31,7 @@ mod pop;
 mod pull;
 mod reply;
 mod request;
+pub mod restore;
 mod retry;
 mod run;
 mod send;

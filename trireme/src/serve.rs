@@ -238,7 +238,7 @@ fn serve(
 }
 
 /// A broker needs a file per queue and a socket per client, so the usual soft limit of 1,024 is too low.
-fn raise_file_limit() {
+pub(crate) fn raise_file_limit() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;

@@ -1,7 +1,10 @@
 //! `trireme backup`: copies a group's log to a directory, inspects that directory, and restores from it.
 
+mod changes;
 mod copy;
 mod inspect;
+mod moment;
+mod restore;
 mod source;
 mod text;
 mod to;
@@ -26,6 +29,10 @@ enum BackupCommand {
     List(inspect::ListArgs),
     /// Check every file of a backup, and optionally repair it
     Verify(inspect::VerifyArgs),
+    /// List the deletions, resets and other changes in a backup
+    Changes(changes::ChangesArgs),
+    /// Restore a backup into the empty store of a new group's first node
+    Restore(restore::RestoreArgs),
 }
 
 pub(crate) fn run(args: &BackupArgs) -> anyhow::Result<ExitCode> {
@@ -33,5 +40,7 @@ pub(crate) fn run(args: &BackupArgs) -> anyhow::Result<ExitCode> {
         BackupCommand::To(args) => to::run(args),
         BackupCommand::List(args) => inspect::list(args),
         BackupCommand::Verify(args) => inspect::verify(args),
+        BackupCommand::Changes(args) => changes::run(args),
+        BackupCommand::Restore(args) => restore::run(args),
     }
 }

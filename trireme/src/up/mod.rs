@@ -17,7 +17,7 @@ mod leader_watch;
 mod members;
 mod plan;
 mod ports;
-mod signals;
+pub(crate) mod signals;
 mod state;
 mod supervisor;
 

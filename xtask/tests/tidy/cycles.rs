@@ -41,7 +41,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
         "why",
     ],
     &["frontend"],
-    &["lib", "open", "handlers", "run"],
+    &["lib", "open", "handlers", "run", "restore"],
 ];
 
 /// Limit on chained re-exports, which ends the search when two files glob-import each other.

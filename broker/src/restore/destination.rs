@@ -1,0 +1,171 @@
+//! The directories that a restore writes to.
+//!
+//! A store may be a mount point, so it is built in place. A [`RestoreMark`] is written before any other file and
+//! removed after all of them, and no node starts until it says that the restore has finished.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use platform::{Disk, DiskLock};
+use raft::RestoreMark;
+use store::{LogPoint, SlotFile};
+
+use super::error::{RestoreError, io_at};
+use super::plan::Plan;
+use crate::config::Storage;
+
+/// The file that a running node has locked.
+const LOCK_FILE: &str = "lock";
+
+/// What a destination holds before a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Found {
+    /// No files.
+    Empty,
+    /// The remains of a restore that was killed.
+    Unfinished,
+    /// The very store that the restore would produce. No node has started on it.
+    Restored,
+}
+
+/// The store to restore into.
+pub struct Destination<'a> {
+    disk: &'a dyn Disk,
+    storage: &'a Storage,
+}
+
+/// A locked destination that is being written to.
+pub(super) struct Claim {
+    _lock: Box<dyn DiskLock>,
+    /// The directories that did not exist before, innermost first.
+    created: Vec<PathBuf>,
+}
+
+impl<'a> Destination<'a> {
+    /// The store of a node with this configuration.
+    pub fn new(disk: &'a dyn Disk, storage: &'a Storage) -> Self {
+        Self { disk, storage }
+    }
+
+    /// Checks that the log of the group `source`, up to `last`, may be restored here. Writes nothing.
+    ///
+    /// # Errors
+    /// If the destination holds anything else, or cannot be read.
+    pub fn inspect(&self, source: u128, last: LogPoint) -> Result<Found, RestoreError> {
+        let Storage { root, commitlog, .. } = self.storage;
+        match RestoreMark::read(self.disk, commitlog).map_err(io_at(&RestoreMark::path_in(commitlog)))? {
+            Some(RestoreMark::Started) => Ok(Found::Unfinished),
+            Some(RestoreMark::Finished { source: id, last: end, .. }) if (id, end) == (source, last) => {
+                Ok(Found::Restored)
+            }
+            _ => self.check_empty(root).and_then(|()| self.check_empty(commitlog)).map(|()| Found::Empty),
+        }
+    }
+
+    /// Checks that the restored store fits. Returns the share of its disk, in percent, that will then be in use.
+    ///
+    /// # Errors
+    /// If it does not fit.
+    pub fn check_space(&self, plan: &Plan) -> Result<u64, RestoreError> {
+        let Storage { root, commitlog, .. } = self.storage;
+        // Two directories with the same capacity are taken to share a file system too.
+        let is_shared = commitlog.starts_with(root)
+            || self.space(root)?.total_bytes == self.space(commitlog)?.total_bytes;
+        let log_bytes = if is_shared { plan.space_bytes() } else { plan.log_space_bytes };
+        let mut used_percent = 0;
+        for (dir, needed) in [(commitlog, log_bytes), (root, plan.derived_space_bytes)] {
+            let space = self.space(dir)?;
+            let (dir, available) = (dir.clone(), space.available_bytes);
+            let left = available.checked_sub(needed).ok_or(RestoreError::Space { dir, available, needed })?;
+            let used = u128::from(space.total_bytes.saturating_sub(left));
+            used_percent = used_percent.max((used * 100).div_ceil(space.total_bytes.max(1).into()) as u64);
+        }
+        Ok(used_percent)
+    }
+
+    /// Creates and locks the store.
+    pub(super) fn claim(&self) -> Result<Claim, RestoreError> {
+        let Storage { root, commitlog, .. } = self.storage;
+        let dirs = commitlog.ancestors().chain(root.ancestors()).filter(|dir| !dir.as_os_str().is_empty());
+        let created = dirs.filter(|dir| !self.disk.exists(dir)).map(Path::to_owned).collect();
+        let lock = self.disk.create_dir_all(root).and_then(|()| self.disk.lock(&root.join(LOCK_FILE)));
+        let lock = lock.map_err(io_at(root))?.ok_or_else(|| RestoreError::InUse { dir: root.clone() })?;
+        Ok(Claim { _lock: lock, created })
+    }
+
+    /// Marks the store as unfinished. The log holds passwords, so its directory becomes private.
+    pub(super) fn start(&self) -> Result<(), RestoreError> {
+        let dir = &self.storage.commitlog;
+        let created = self.disk.create_dir_all(dir).and_then(|()| self.disk.make_private(dir));
+        let marked = created.and_then(|()| RestoreMark::Started.write(self.disk, dir));
+        marked.and_then(|()| self.sync_parent(dir)).map_err(io_at(dir))
+    }
+
+    /// Makes the store's directories durable, and then lets a node start on it.
+    pub(super) fn finish(&self, claim: &Claim, mark: RestoreMark) -> Result<(), RestoreError> {
+        let Storage { root, commitlog, .. } = self.storage;
+        claim.created.iter().try_for_each(|dir| self.sync_parent(dir).map_err(io_at(dir)))?;
+        self.disk.sync_dir(root).map_err(io_at(root))?;
+        mark.write(self.disk, commitlog).map_err(io_at(commitlog))
+    }
+
+    /// Deletes everything that a restore writes, except the mark.
+    pub(super) fn clear(&self) -> Result<(), RestoreError> {
+        let Storage { root, commitlog, consume_queues, key_index, .. } = self.storage;
+        let log_dirs = ["commitlog", "checkpoints"].map(|name| commitlog.join(name));
+        let derived = [consume_queues.clone(), consume_queues.with_extension("removed"), key_index.clone()];
+        log_dirs.iter().chain(&derived).try_for_each(|dir| self.remove_dir(dir))?;
+        let mut parents = [root, commitlog].into_iter().filter(|dir| self.disk.exists(dir));
+        parents.try_for_each(|dir| self.disk.sync_dir(dir).map_err(io_at(dir)))
+    }
+
+    /// Leaves the destination as empty as it was.
+    pub(super) fn abandon(&self, claim: &Claim) -> Result<(), RestoreError> {
+        let Storage { root, commitlog, .. } = self.storage;
+        self.clear()?;
+        self.remove_dir(&commitlog.join("raft"))?;
+        self.disk.remove_file(&root.join(LOCK_FILE)).map_err(io_at(root))?;
+        let is_empty = |dir: &&PathBuf| self.disk.list(dir).is_ok_and(|paths| paths.is_empty());
+        claim.created.iter().filter(is_empty).try_for_each(|dir| self.remove_dir(dir))
+    }
+
+    /// Fails on the first file below `dir`. It tolerates what a restore leaves if it is killed before its mark.
+    fn check_empty(&self, dir: &Path) -> Result<(), RestoreError> {
+        let paths = match self.disk.list(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotADirectory => return self.check_file(dir),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && self.disk.exists(dir) => {
+                return self.check_file(dir);
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            listed => listed.map_err(io_at(dir))?,
+        };
+        paths.iter().filter(|path| !path.ends_with("lost+found")).try_for_each(|path| self.check_empty(path))
+    }
+
+    fn check_file(&self, path: &Path) -> Result<(), RestoreError> {
+        let mark = RestoreMark::path_in(&self.storage.commitlog);
+        let is_blank_mark =
+            path == mark && SlotFile::peek(self.disk, path).is_ok_and(|value| value.is_empty());
+        if is_blank_mark || path == mark.with_extension("new") || path == self.storage.root.join(LOCK_FILE) {
+            return Ok(());
+        }
+        Err(RestoreError::NotEmpty { found: path.to_owned() })
+    }
+
+    fn space(&self, dir: &Path) -> Result<platform::Space, RestoreError> {
+        let existing = dir.ancestors().find(|dir| self.disk.exists(dir)).unwrap_or(Path::new("."));
+        self.disk.space(existing).map_err(io_at(existing))
+    }
+
+    fn sync_parent(&self, dir: &Path) -> io::Result<()> {
+        let parent = dir.parent().filter(|parent| self.disk.exists(parent));
+        parent.map_or(Ok(()), |parent| self.disk.sync_dir(parent))
+    }
+
+    fn remove_dir(&self, dir: &Path) -> Result<(), RestoreError> {
+        match self.disk.remove_dir_all(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(io_at(dir)),
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! Restoring a store from a backup.
+//!
+//! Every prefix of the log is a consistent state. [`Plan::new`] finds the prefix for a [`Target`] and reads only
+//! the files around its end. [`run`] replays it into an empty store, whose first start founds a new group.
+
+mod changes;
+mod cut;
+mod destination;
+mod error;
+mod plan;
+mod replay;
+mod survey;
+
+pub use changes::{ChangeEntry, list_changes};
+pub use cut::Target;
+pub use destination::{Destination, Found};
+pub use error::RestoreError;
+pub use plan::{Plan, QueueEnd};
+pub use replay::{Outcome, run};

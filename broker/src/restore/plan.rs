@@ -1,0 +1,186 @@
+//! The plan of a restore: which files it needs, and what the restored group will and will not have.
+
+use std::collections::BTreeMap;
+
+use protocol::names;
+use serde::Serialize;
+use store::backup::{Backup, CheckpointCopy, SegmentCopy};
+use store::{Checkpoint, CommitlogOffset, LogPoint, UNIT_BYTES, codec};
+
+use super::changes::ChangeEntry;
+use super::cut::{self, Target};
+use super::error::RestoreError;
+use super::survey::{Survey, newest_checkpoint};
+
+/// The topics in which messages wait until they are delivered or committed.
+const PENDING_TOPICS: [&str; 3] = [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC];
+/// A node preallocates the next segment, and accepts sends only while another one fits.
+const SPARE_SEGMENTS: u64 = 2;
+/// What a message typically needs outside the log: a queue unit, and index entries for its id and one key.
+const DERIVED_BYTES_PER_MESSAGE: u64 = 3 * UNIT_BYTES as u64;
+
+/// Where one queue ends.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct QueueEnd {
+    /// The topic.
+    pub topic: String,
+    /// The queue.
+    pub queue_id: u32,
+    /// The queue offset that the next message gets in the restored group.
+    pub end: u64,
+    /// The same at the end of the backup, unless the files there are damaged.
+    pub end_in_backup: Option<u64>,
+}
+
+/// A restore that has not been carried out yet.
+#[derive(Debug)]
+pub struct Plan {
+    /// The last entry that is restored.
+    pub last: LogPoint,
+    /// The last time that the log records up to that entry.
+    pub time_ms: Option<u64>,
+    /// The backup's last entry.
+    pub last_in_backup: LogPoint,
+    /// The length of the restored log.
+    pub log_bytes: u64,
+    /// Bytes of log that the group retained at the cut, but had deleted by the time it was backed up.
+    pub missing_log_bytes: u64,
+    /// The ends of the queues that consumers read, by topic and queue id.
+    pub queues: Vec<QueueEnd>,
+    /// The number of messages that those queues received after the cut, unless the files there are damaged.
+    pub messages_behind_cut: Option<u64>,
+    /// The same for the delayed, timer and half messages that were stored after the cut.
+    pub pending_behind_cut: Option<u64>,
+    /// The last few changes up to the cut.
+    pub changes_before: Vec<ChangeEntry>,
+    /// The first few changes after it.
+    pub changes_after: Vec<ChangeEntry>,
+    /// The properties that were set at runtime, and so override the new group's files.
+    pub properties: BTreeMap<String, String>,
+    /// The faults of the damaged files that the restore can do without.
+    pub skipped: Vec<String>,
+    /// The state that the restored log starts from, unless it starts with the group's first entry.
+    pub(super) base: Option<(CheckpointCopy, Checkpoint)>,
+    /// The log files from there up to the one that holds `last`.
+    pub(super) segments: Vec<SegmentCopy>,
+    /// The space needed in the log directory.
+    pub(super) log_space_bytes: u64,
+    /// An estimate of the space needed for the consume queues and the key index.
+    pub(super) derived_space_bytes: u64,
+}
+
+impl Plan {
+    /// Finds the cut for `target`. Reads the files around the cut and at the end of the backup, and writes
+    /// nothing.
+    ///
+    /// # Errors
+    /// If the backup does not cover the target, or a file that is read and needed is damaged.
+    pub fn new(backup: &Backup, target: Target) -> Result<Self, RestoreError> {
+        let (needed, supported) = (backup.manifest().group.feature_level, codec::feature_level());
+        if needed > supported {
+            return Err(RestoreError::Level { needed, supported });
+        }
+        let (chain, cut) = cut::find(backup, target)?;
+        let mut skipped = Vec::new();
+        let survey = Survey::at(backup, chain, cut, &mut skipped)?;
+        let (last, end) =
+            survey.last.filter(|(last, _)| last.log_index == cut).ok_or(RestoreError::NotCovered)?;
+        // A chain's start time is that of a message, and its base may include later changes.
+        if cut < chain.first().log_index
+            && matches!(target, Target::Time(at_ms) if survey.time_ms > Some(at_ms))
+        {
+            return Err(RestoreError::NotCovered);
+        }
+        // Skip what retention had deleted by then.
+        let starts_a_file = |copy: &CheckpointCopy| {
+            chain
+                .segments
+                .binary_search_by_key(&(copy.last.log_index + 1), |file| file.first.log_index)
+                .is_ok()
+        };
+        let is_usable = |copy: &CheckpointCopy| {
+            copy.next_offset <= survey.log_start && copy.last.log_index <= cut && starts_a_file(copy)
+        };
+        let base = newest_checkpoint(backup, chain, is_usable, &mut skipped)?;
+        let (first_index, start) = base
+            .as_ref()
+            .map_or((0, CommitlogOffset(0)), |(copy, _)| (copy.last.log_index + 1, copy.next_offset));
+        let segments =
+            chain.segments.iter().filter(|copy| (first_index..=cut).contains(&copy.first.log_index));
+        let segments: Vec<_> = segments.cloned().collect();
+        let checkpoints =
+            chain.checkpoints.iter().filter(|copy| (first_index..=cut).contains(&copy.last.log_index));
+        let checkpoint_bytes = checkpoints.chain(base.as_ref().map(|(copy, _)| *copy)).map(|copy| copy.bytes);
+        let segment_bytes = (segments.len() as u64 + SPARE_SEGMENTS) * backup.manifest().group.segment_bytes;
+        let base_ends = base.iter().flat_map(|(_, checkpoint)| &checkpoint.seal.queue_ends);
+        let messages =
+            base_ends.fold(survey.message_count(), |count, (_, _, end)| count.saturating_sub(*end));
+        let (last_in_backup, at_end) = survey_end(backup, cut, &mut skipped)?;
+        let at_end = if last_in_backup == last { Some(&survey) } else { at_end.as_ref() };
+        let (pending, queues): (Vec<_>, _) = queue_ends(&survey, at_end)
+            .into_iter()
+            .partition(|queue| PENDING_TOPICS.contains(&&*queue.topic));
+        skipped.sort();
+        skipped.dedup();
+        Ok(Self {
+            last,
+            time_ms: survey.time_ms,
+            last_in_backup,
+            log_bytes: segments.iter().map(|copy| copy.end().min(end).0.saturating_sub(copy.offset.0)).sum(),
+            missing_log_bytes: start.0.saturating_sub(survey.log_start.0),
+            messages_behind_cut: at_end.map(|_| count_behind_cut(&queues)),
+            pending_behind_cut: at_end.map(|_| count_behind_cut(&pending)),
+            queues,
+            changes_before: survey.changes_before.into(),
+            changes_after: survey.changes_after,
+            properties: survey.properties,
+            skipped,
+            log_space_bytes: checkpoint_bytes.fold(segment_bytes, u64::saturating_add),
+            derived_space_bytes: messages.saturating_mul(DERIVED_BYTES_PER_MESSAGE),
+            base: base.map(|(copy, checkpoint)| (copy.clone(), checkpoint)),
+            segments,
+        })
+    }
+
+    /// An estimate of the disk space that the restored node needs.
+    pub fn space_bytes(&self) -> u64 {
+        self.log_space_bytes.saturating_add(self.derived_space_bytes)
+    }
+}
+
+/// Returns the backup's last entry and, if that is after `cut` and the files are intact, the state there.
+fn survey_end(
+    backup: &Backup,
+    cut: u64,
+    skipped: &mut Vec<String>,
+) -> Result<(LogPoint, Option<Survey>), RestoreError> {
+    let chain = backup.manifest().chains().pop().ok_or(RestoreError::NoChain)?;
+    let last = chain.last();
+    let survey = (last.log_index > cut).then(|| Survey::at(backup, chain, last.log_index, skipped));
+    Ok((last, survey.and_then(|survey| survey.map_err(|error| skipped.push(error.to_string())).ok())))
+}
+
+/// Lists every queue that has had a message by the cut or by the end of the backup.
+fn queue_ends(at_cut: &Survey, at_end: Option<&Survey>) -> Vec<QueueEnd> {
+    let mut queues = Vec::new();
+    for (topic, ends) in &at_end.unwrap_or(at_cut).queue_ends {
+        for (queue_id, end_in_backup) in ends {
+            let end = at_cut.queue_ends.get(topic).and_then(|ends| ends.get(queue_id)).copied().unwrap_or(0);
+            let end_in_backup = at_end.map(|_| *end_in_backup);
+            queues.push(QueueEnd { topic: topic.clone(), queue_id: *queue_id, end, end_in_backup });
+        }
+    }
+    queues
+}
+
+fn count_behind_cut(queues: &[QueueEnd]) -> u64 {
+    queues.iter().map(QueueEnd::behind_cut).fold(0, u64::saturating_add)
+}
+
+impl QueueEnd {
+    /// The number of messages that the queue is known to have received after the cut.
+    pub fn behind_cut(&self) -> u64 {
+        self.end_in_backup.map_or(0, |end_in_backup| end_in_backup.saturating_sub(self.end))
+    }
+}

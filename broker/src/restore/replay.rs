@@ -1,0 +1,219 @@
+//! Carries out a plan: replays the log into the store through the broker's own state machine.
+
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use platform::{Platform, watch};
+use protocol::message::{MessageView, Timing};
+use protocol::names;
+use raft::{RebuildError, RestoreMark, RestoredLog};
+use serde::Serialize;
+use store::backup::{Backup, SegmentCopy};
+use store::{Boundary, KeyIndex, LogReader, QueueOffset, QueueOptions, Queues, SearchError, StoredEntry};
+use tokio::sync::mpsc;
+
+use super::destination::{Destination, Found};
+use super::error::{RestoreError, io_at};
+use super::plan::Plan;
+use crate::config::{BrokerConfig, LiveConfig};
+use crate::state::Tables;
+use crate::state::apply::{AppliedRequests, BrokerApply, Listener, Signals};
+use crate::state::lock_clock::LockClock;
+
+/// Bytes of entries that are written at a time.
+const BATCH_BYTES: u64 = 2 << 20;
+/// Buffered bytes at which the consume queues and the key index are written out.
+const WRITE_OUT_BYTES: u64 = 8 << 20;
+/// Timer records that are read at a time.
+const TIMER_BATCH: usize = 4_096;
+
+/// The work that a restored group finds waiting.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Outcome {
+    /// The delayed and timer messages that are due by now, including retries.
+    pub overdue_messages: u64,
+    /// The transactions that were neither committed nor rolled back at the cut.
+    pub open_transactions: u64,
+}
+
+/// Restores `plan` into the store that `config` names, and returns `None` if it is already there. `on_progress`
+/// receives the bytes of log that are done, and can stop the restore.
+///
+/// # Errors
+/// See [`RestoreError`]. The files that were written are deleted, or else left in a state that no node starts on.
+pub fn run(
+    platform: &Platform,
+    config: &BrokerConfig,
+    backup: &Backup,
+    plan: &Plan,
+    on_progress: &mut dyn FnMut(u64) -> ControlFlow<()>,
+) -> Result<Option<Outcome>, RestoreError> {
+    let (destination, source) =
+        (Destination::new(&*platform.disk, &config.storage), backup.manifest().group.id);
+    // Not even a lock file goes into a directory that is in use for something else.
+    destination.inspect(source, plan.last)?;
+    let claim = destination.claim()?;
+    match destination.inspect(source, plan.last)? {
+        Found::Restored => return Ok(None),
+        Found::Unfinished => destination.clear()?,
+        Found::Empty => {}
+    }
+    let mut restore = || {
+        destination.check_space(plan)?;
+        destination.start()?;
+        let outcome = Replay::open(platform, config, backup, plan)?.run(on_progress)?;
+        let term = plan.last_in_backup.term.saturating_add(1);
+        Ok((outcome, RestoreMark::Finished { source, last: plan.last, term }))
+    };
+    // If the cleanup fails too, the mark keeps nodes off the store, and the next restore clears it.
+    let (outcome, mark) = restore().inspect_err(|_: &RestoreError| drop(destination.abandon(&claim)))?;
+    destination.finish(&claim, mark)?;
+    Ok(Some(outcome))
+}
+
+/// Nobody waits for the messages of a restore.
+struct NoListener;
+
+impl Listener for NoListener {
+    fn on_message(&self, _: &MessageView<'_>, _: QueueOffset) {}
+}
+
+/// A store that is being filled.
+struct Replay<'a> {
+    platform: &'a Platform,
+    config: &'a BrokerConfig,
+    backup: &'a Backup,
+    plan: &'a Plan,
+    log: RestoredLog,
+    queues: Arc<Queues>,
+    index: Arc<KeyIndex>,
+    tables: Arc<RwLock<Tables>>,
+    done_bytes: u64,
+}
+
+impl<'a> Replay<'a> {
+    fn open(
+        platform: &'a Platform,
+        config: &'a BrokerConfig,
+        backup: &'a Backup,
+        plan: &'a Plan,
+    ) -> Result<Self, RestoreError> {
+        let (disk, storage) = (&platform.disk, &config.storage);
+        let options = QueueOptions { units_per_file: storage.units_per_file, ..QueueOptions::default() };
+        let queues = Queues::open(Arc::clone(disk), &storage.consume_queues, options);
+        let queues = Arc::new(queues.map_err(io_at(&storage.consume_queues))?);
+        let index = Arc::new(
+            KeyIndex::open(Arc::clone(disk), &storage.key_index).map_err(io_at(&storage.key_index))?,
+        );
+        let tables = Arc::<RwLock<Tables>>::default();
+        let signals = Signals {
+            leased: mpsc::unbounded_channel().0,
+            topics_changed: watch::channel(0).0,
+            access_changed: watch::channel(0).0,
+            live: Arc::new(LiveConfig::new(config.clone())),
+            lock_clock: Arc::new(LockClock::new(Arc::clone(&platform.clock))),
+        };
+        let apply = BrokerApply::new(
+            Arc::clone(&queues),
+            Arc::clone(&index),
+            Arc::clone(&tables),
+            Box::new(NoListener),
+            AppliedRequests::new(0),
+            signals,
+        );
+        let segment_bytes = backup.manifest().group.segment_bytes;
+        let log = RestoredLog::create(platform, &storage.commitlog, segment_bytes, Box::new(apply));
+        let log = log.map_err(io_at(&storage.commitlog))?;
+        Ok(Self { platform, config, backup, plan, log, queues, index, tables, done_bytes: 0 })
+    }
+
+    fn run(mut self, on_progress: &mut dyn FnMut(u64) -> ControlFlow<()>) -> Result<Outcome, RestoreError> {
+        let (plan, storage) = (self.plan, &self.config.storage);
+        if let Some((copy, checkpoint)) = &plan.base {
+            self.log.start_after(checkpoint).map_err(replay_error(copy.path_in(self.backup.dir())))?;
+        }
+        for segment in &plan.segments {
+            self.copy(segment, on_progress)?;
+        }
+        let outcome = Outcome {
+            overdue_messages: self.count_overdue(&self.log.reader()).map_err(io_at(&storage.root))?,
+            open_transactions: self.tables.read().half_messages().count() as u64,
+        };
+        let end = self.log.reader().ends().appended;
+        self.log.close().map_err(io_at(&storage.commitlog))?;
+        self.queues.advance_covered(end);
+        self.index.advance_covered(end);
+        self.queues.flush().map_err(io_at(&storage.consume_queues))?;
+        self.index.flush().map_err(io_at(&storage.key_index))?;
+        Ok(outcome)
+    }
+
+    /// Copies the entries of one file up to the cut. It reads on to the end, where the file's checksum is verified.
+    fn copy(
+        &mut self,
+        segment: &SegmentCopy,
+        on_progress: &mut dyn FnMut(u64) -> ControlFlow<()>,
+    ) -> Result<(), RestoreError> {
+        let (mut batch, mut batch_bytes) = (Vec::new(), 0);
+        let mut entries = self.backup.entries(segment)?.peekable();
+        while let Some(entry) = entries.next().transpose()? {
+            if entry.header.log_index <= self.plan.last.log_index {
+                batch_bytes += entry.bytes.len() as u64;
+                batch.push(entry);
+            }
+            if batch_bytes >= BATCH_BYTES || entries.peek().is_none() {
+                self.append(segment, &batch)?;
+                batch.clear();
+                self.done_bytes += std::mem::take(&mut batch_bytes);
+                if on_progress(self.done_bytes).is_break() {
+                    return Err(RestoreError::Interrupted);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, segment: &SegmentCopy, entries: &[StoredEntry]) -> Result<(), RestoreError> {
+        let storage = &self.config.storage;
+        self.log.append(entries).map_err(replay_error(segment.path_in(self.backup.dir())))?;
+        if self.queues.backlog().bytes + self.index.backlog().bytes >= WRITE_OUT_BYTES {
+            self.queues.write_out().map_err(io_at(&storage.consume_queues))?;
+            self.index.write_out().map_err(io_at(&storage.key_index))?;
+        }
+        Ok(())
+    }
+
+    fn count_overdue(&self, log: &LogReader) -> Result<u64, SearchError> {
+        let (now_ms, tables) = (self.platform.clock.wall_ms(), self.tables.read());
+        let delays_ms = &self.config.messages.delay_levels_ms;
+        let mut count = 0;
+        for (queue_id, _) in self.queues.ends_of(names::SCHEDULE_TOPIC) {
+            let Some(queue) = self.queues.get(names::SCHEDULE_TOPIC, queue_id) else { continue };
+            let delay_ms = delays_ms.get(queue_id as usize).or(delays_ms.last()).copied().unwrap_or(0);
+            let first_not_due =
+                store::offset_by_time(&queue, log, now_ms.saturating_sub(delay_ms), Boundary::Lower)?;
+            let next = tables.delay_progress((queue_id as i32).saturating_add(1)).max(0) as u64;
+            count += first_not_due.0.saturating_sub(next.max(queue.min().0));
+        }
+        let Some(queue) = self.queues.get(names::TIMER_TOPIC, 0) else { return Ok(count) };
+        let (timers, end) = (tables.timers(), queue.max().0);
+        let mut next = timers.first_pending(end).max(queue.min().0);
+        loop {
+            let units = queue.read(QueueOffset(next), TIMER_BATCH)?;
+            if units.is_empty() {
+                return Ok(count);
+            }
+            let pending = units.iter().zip(next..).filter(|(_, offset)| !timers.is_completed(*offset));
+            count +=
+                pending.filter(|(unit, _)| Timing::from_code(unit.tag_hash).due_ms <= now_ms).count() as u64;
+            next += units.len() as u64;
+        }
+    }
+}
+
+fn replay_error(path: PathBuf) -> impl FnOnce(RebuildError) -> RestoreError {
+    |source| RestoreError::Replay { path, source }
+}

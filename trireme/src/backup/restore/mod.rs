@@ -1,0 +1,178 @@
+//! `trireme backup restore`: turns a backup into the store of a new group's first node.
+
+mod report;
+
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use admin::progress::Progress;
+use anyhow::{Context, anyhow, ensure};
+use broker::BrokerConfig;
+use broker::restore::{self, Destination, Found, Outcome, Plan, RestoreError, Target};
+use clap::{ArgGroup, Args};
+use platform::Platform;
+use settings::Place;
+use store::backup::{Backup, BackupError, Chain};
+
+use super::inspect::with_advice;
+use super::{moment, text};
+use crate::up::signals::StopSignals;
+use crate::{machine, property_file, serve, volume};
+use report::{Report, Status};
+
+/// `trireme backup restore`.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("destination").args(["into", "config"]).multiple(true).required(true))]
+pub(super) struct RestoreArgs {
+    /// The backup's directory.
+    dir: PathBuf,
+    /// Restore the state at this time instead of the latest one: "2026-09-03 14:02:10" in the local time zone, or
+    /// followed by +08:00 or UTC.
+    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    at: Option<u64>,
+    /// Restore the state just before this log entry; `trireme backup changes` lists them.
+    #[arg(long, value_name = "INDEX", conflicts_with = "at")]
+    before_entry: Option<u64>,
+    /// The new node's storePathRootDir. It must be empty or missing.
+    #[arg(long, value_name = "STORE")]
+    into: Option<PathBuf>,
+    /// The new node's configuration file. Needed if it sets storePathCommitLog or mappedFileSizeConsumeQueue.
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Print what would be restored, and write nothing.
+    #[arg(long)]
+    plan: bool,
+    /// Print the result as JSON, with every queue.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
+    let platform = Platform::os();
+    let backup =
+        Backup::open(Arc::clone(&platform.disk), &args.dir).map_err(|error| with_advice(error, &args.dir))?;
+    let config = read_config(&platform, args, &backup)?;
+    let target =
+        args.at.map(Target::Time).or(args.before_entry.map(Target::BeforeEntry)).unwrap_or(Target::End);
+    let plan = Plan::new(&backup, target).map_err(|error| explain(error, &backup, target))?;
+    let destination = Destination::new(&*platform.disk, &config.storage);
+    let found = destination.inspect(backup.manifest().group.id, plan.last)?;
+    // The remains of a killed restore hold space that the new one gets back.
+    let used_percent = if found == Found::Empty { Some(destination.check_space(&plan)?) } else { None };
+    let status = match found {
+        Found::Restored => Status::AlreadyRestored,
+        Found::Empty | Found::Unfinished if args.plan => Status::Planned,
+        Found::Empty | Found::Unfinished => copy(&platform, &config, &backup, &plan)
+            .map_err(|error| explain(error, &backup, target))?
+            .map_or(Status::AlreadyRestored, Status::Restored),
+    };
+    let group = &backup.manifest().group;
+    let report = Report { group, store: &config.storage.root, target, plan: &plan, status, used_percent };
+    text::print(args.json, &report.json(), &report.lines());
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The configuration of the node that will start on the store.
+fn read_config(platform: &Platform, args: &RestoreArgs, backup: &Backup) -> anyhow::Result<BrokerConfig> {
+    let mut properties = property_file::read(&*platform.disk, args.config.as_deref())?;
+    if let Some(into) = &args.into {
+        let into = std::path::absolute(into).context("invalid --into")?;
+        properties.set(
+            "storePathRootDir",
+            into.to_str().context("--into is not valid UTF-8")?,
+            Place::CommandLine,
+        );
+    }
+    let config = BrokerConfig::read(properties, &machine::detect())?;
+    let (storage, segment_bytes) = (&config.storage, backup.manifest().group.segment_bytes);
+    if let Some(path) = &args.config {
+        ensure!(
+            storage.segment_bytes == segment_bytes,
+            "the backup has segments of {segment_bytes} bytes, but {} configures {}; set \
+             mappedFileSizeCommitLog={segment_bytes} on every node",
+            path.display(),
+            storage.segment_bytes
+        );
+    }
+    let resolve = |path: &Path| std::path::absolute(broker::resolve_dir(&*platform.disk, path));
+    for (dir, setting) in [(&storage.root, "--into"), (&storage.commitlog, "storePathCommitLog")] {
+        ensure!(
+            !resolve(dir)?.starts_with(resolve(&args.dir)?),
+            "{} is inside the backup; choose another directory",
+            dir.display()
+        );
+        broker::check_not_rocketmq(&*platform.disk, dir).or_else(|error| match error {
+            broker::ForeignStore::RocketMq { .. } => Err(error),
+            _ => Ok(()), // the next check has a better message
+        })?;
+        volume::check_writable(&*platform.disk, dir, setting)?;
+    }
+    Ok(config)
+}
+
+/// Restores with a progress bar, until it is done or a signal arrives.
+fn copy(
+    platform: &Platform,
+    config: &BrokerConfig,
+    backup: &Backup,
+    plan: &Plan,
+) -> Result<Option<Outcome>, RestoreError> {
+    // The log keeps every segment open.
+    serve::raise_file_limit();
+    let is_stopped = Arc::new(AtomicBool::new(false));
+    // Without handlers, a signal ends the process, which leaves a store that is marked as unfinished.
+    let _signals = watch_signals(Arc::clone(&is_stopped));
+    let mut progress = Progress::new("restoring");
+    restore::run(platform, config, backup, plan, &mut |done| {
+        progress.set(done, plan.log_bytes);
+        if is_stopped.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })
+}
+
+/// Sets `is_stopped` at the first signal, for as long as the returned runtime lives.
+fn watch_signals(is_stopped: Arc<AtomicBool>) -> std::io::Result<tokio::runtime::Runtime> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_io().build()?;
+    let mut signals = runtime.block_on(async { StopSignals::new() })?;
+    runtime.spawn(async move {
+        signals.recv().await;
+        is_stopped.store(true, Ordering::Relaxed);
+    });
+    Ok(runtime)
+}
+
+/// Adds what the operator can do next.
+fn explain(error: RestoreError, backup: &Backup, target: Target) -> anyhow::Error {
+    let dir = backup.dir().display();
+    match error {
+        RestoreError::NotCovered => {
+            let point = match target {
+                Target::Time(at_ms) => moment::format(at_ms),
+                Target::BeforeEntry(log_index) => format!("the point before entry {log_index}"),
+                Target::End => "its own end".to_owned(),
+            };
+            let ranges: Vec<_> = backup.manifest().chains().iter().map(range).collect();
+            anyhow!("the backup does not cover {point}. It can be restored to:\n  {}", ranges.join("\n  "))
+        }
+        RestoreError::Backup(error @ BackupError::Damaged { .. }) => {
+            anyhow!("{error}; nothing was restored. `trireme backup verify {dir}` shows which part is intact")
+        }
+        RestoreError::Interrupted => {
+            anyhow!("interrupted; nothing was restored. Run the command again to start over")
+        }
+        error => error.into(),
+    }
+}
+
+fn range(chain: &Chain<'_>) -> String {
+    let entries = format!("entries {} to {}", chain.first().log_index, chain.last().log_index);
+    match (chain.start_ms(), chain.end_ms()) {
+        (Some(start_ms), Some(end_ms)) => {
+            format!("{} to {} ({entries})", moment::format(start_ms), moment::format(end_ms))
+        }
+        (None, Some(end_ms)) => format!("any time up to {} ({entries})", moment::format(end_ms)),
+        (_, None) => entries,
+    }
+}
