@@ -10,6 +10,7 @@ mod ledger;
 mod liveness;
 mod pops;
 mod process;
+mod restore;
 mod retention;
 mod snapshot_gap;
 mod transactions;

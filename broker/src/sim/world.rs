@@ -155,7 +155,7 @@ impl World {
         producers.iter().for_each(JoinHandle::abort);
     }
 
-    fn spawn_client(
+    pub fn spawn_client(
         &self,
         number: u64,
         scenario: Scenario,
@@ -178,7 +178,7 @@ impl World {
         tokio::spawn(client.run())
     }
 
-    fn spawn_producer(&self, number: u64, stopped: &watch::Receiver<bool>) -> JoinHandle<()> {
+    pub fn spawn_producer(&self, number: u64, stopped: &watch::Receiver<bool>) -> JoinHandle<()> {
         let (name, platform) = (format!("t{number}"), client_platform(&self.cluster, number));
         let handler = CheckHandler { decisions: self.decisions.clone(), platform: platform.clone() };
         let producer = TransactionProducer {
