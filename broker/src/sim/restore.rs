@@ -184,6 +184,7 @@ async fn check_digest(cluster: &mut Cluster, id: u64, sample: &Sample) {
     assert_eq!(cluster.ledger.violations(), [""; 0]);
     let node = Arc::clone(&cluster.process(id).node);
     wait_for("the restored node", || is_settled(&node).then_some(())).await;
+    assert!(node.group.raft.view().applied_index > sample.upto, "the new members are committed");
     assert_eq!(digest_of(&node, sample.from, sample.upto), sample.digest);
     assert_eq!(node.group.log.first_index(), Some(sample.from), "deleted segments are not restored");
 }
@@ -215,10 +216,6 @@ async fn check_power_cuts(backup: &Backup, sample: &Sample) {
         cluster.start(1).await;
         cluster.stop(1, Stop::PowerLoss).await;
         check_digest(&mut cluster, 1, sample).await;
-        assert_eq!(
-            cluster.process(1).node.group.log.last().map(|last| last.log_index),
-            Some(sample.upto + 1)
-        );
         assert_eq!(cluster.finish().await.violations, [""; 0], "step {steps}");
         if is_done {
             return;

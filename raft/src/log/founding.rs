@@ -1,10 +1,12 @@
 //! The first start of a restored directory, which founds a new group on the old group's log.
 //!
-//! The node acts as if it had won a term above all restored ones, appended a membership of its configured
-//! members, and restarted. The other members start empty, and so vote only for a node that has this entry.
+//! The node acts as if it had won a term above all restored ones, committed a membership of its configured
+//! members, and restarted. The other members start empty, and so vote only for a node that has this entry, which
+//! can therefore never be overwritten. If it did not count as committed, this node's reports would still name the
+//! old members, and the fence would make the others wait for them.
 //!
-//! Replacing the mark with an identity is the last step. After a crash before it, the next start drops the
-//! entry and begins again, with whatever members are configured then.
+//! Replacing the mark with an identity is the last step. After a crash before it, the next start appends another
+//! membership, of whatever members are configured then.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -60,7 +62,7 @@ pub(crate) fn found_if_restored(config: &NodeConfig, platform: &Platform) -> Res
     Ok(())
 }
 
-/// Durably appends the configured members right after `last`.
+/// Durably appends and commits the configured members. The log must contain `last`.
 fn append_members(
     config: &NodeConfig,
     platform: &Platform,
@@ -82,13 +84,14 @@ fn append_members(
     let voters: BTreeSet<_> = config.members.keys().copied().collect();
     let membership = Membership::new(vec![voters.clone()], initial_members(voters));
     let membership = membership.map_err(|error| StartError::Raft(error.to_string()))?;
-    let id = log_id(LogPoint { term, log_index: last.log_index + 1 });
+    let log_index = log.reader().last().unwrap_or(last).log_index + 1;
+    let id = log_id(LogPoint { term, log_index });
     // The entry has no addresses, so it can use the encoding of the first feature level.
     let entry = Entry::new(id, Payload::Membership(membership)).into_pending(1);
     let append = || {
-        log.truncate_after(Some(last.log_index))?;
         // Closing the log reports a failed flush.
         log.append(vec![entry], Box::new(drop)).map_err(io::Error::other)?;
+        log.set_committed(log_index)?;
         log.close()
     };
     append().map_err(dir_error(config))
