@@ -208,7 +208,7 @@ impl Report<'_> {
                 self.group.segment_bytes
             ),
             format!(
-                "  2. If the old group is still running, use other name servers or another brokerName than {}.",
+                "  2. If the old {} is still running, use other name servers, or its clients will find this one.",
                 self.group.broker_name
             ),
             "  3. Start one node on this store. Its first start fixes the members, so check dLegerPeers."
