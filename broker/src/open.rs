@@ -414,6 +414,7 @@ fn node_config(config: &BrokerConfig) -> NodeConfig {
     node.peer_secret.clone_from(&quorum.peer_secret);
     node.peer_secret_is_optional = quorum.peer_secret_is_optional;
     node.peer_certificates = config.peer_certificates();
+    node.bootstrap = !quorum.joins_group;
     node.hold_feature_level = quorum.hold_feature_level;
     // An entry must fit into one segment, including its header.
     node.entry_bytes_max = node.entry_bytes_max.min(storage.segment_bytes as usize - SEGMENT_OVERHEAD_BYTES);

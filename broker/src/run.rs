@@ -25,8 +25,8 @@ use crate::frontend::{self, http};
 use crate::handlers;
 use crate::housekeeping::watchdog::{Watchdog, is_available, successor};
 use crate::housekeeping::{
-    access_changes, disk, drain, grpc_gossip, log_start, pause_detector, periodic, queue_flush, rates,
-    registration, repair, scrub, second_name, step_down, system_topics,
+    access_changes, disk, drain, grpc_gossip, log_start, member_change, pause_detector, periodic,
+    queue_flush, rates, registration, repair, scrub, second_name, step_down, system_topics,
 };
 use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
@@ -109,6 +109,7 @@ async fn run_until_shutdown<Guard>(
     tasks.spawn(platform::in_current_group(clients::sync::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(disk::watch(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(step_down::run(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(member_change::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(repair::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(scrub::scrub(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(system_topics::create(Arc::clone(&node), stopping.clone())));

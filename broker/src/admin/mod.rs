@@ -1,6 +1,7 @@
-//! Admin requests about a node: its configuration, runtime statistics and data digests.
+//! Admin requests about a node: its configuration, runtime statistics, data digests and its group's members.
 
 pub mod config;
 pub mod digest;
+pub mod members;
 pub mod requests;
 pub mod runtime;

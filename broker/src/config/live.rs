@@ -14,7 +14,7 @@ use tracing::{error, info};
 use super::{AccessMode, BrokerConfig};
 
 /// The properties that may be set at runtime. Code must read them from the live configuration on every use.
-pub const CHANGEABLE: [&str; 23] = [
+pub const CHANGEABLE: [&str; 24] = [
     "accessMode",
     "autoCreateSubscriptionGroup",
     "autoCreateTopicEnable",
@@ -31,6 +31,7 @@ pub const CHANGEABLE: [&str; 23] = [
     "maxTransferBytesOnMessageInMemory",
     "maxTransferCountOnMessageInDisk",
     "maxTransferCountOnMessageInMemory",
+    "memberCopyBytesPerSecond",
     "rejectTransactionMessage",
     "shortPollingTimeMills",
     "syncFlushTimeout",

@@ -8,6 +8,7 @@ use settings::{Endpoint, HOST_AND_PORT, Reader};
 
 /// Upper limit for the heartbeat interval and the election timeouts.
 const TIMING_MS_MAX: u64 = 60_000;
+const COPY_BYTES_PER_SECOND: u64 = 64 << 20;
 
 /// The group's members, peer authentication and timing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +45,12 @@ pub struct Quorum {
     /// `holdFeatureLevel` (extension): while this node leads, the group does not raise its feature level, so
     /// a downgrade stays possible. Default false.
     pub hold_feature_level: bool,
+    /// `joinGroup` (extension): with an empty store, this node waits to be added to an existing group, and never
+    /// forms one. Default false.
+    pub joins_group: bool,
+    /// `memberCopyBytesPerSecond` (extension): while the group takes writes, the leader feeds a learner at most
+    /// this much faster than the log grows. 0 means no limit. Default 64 MiB.
+    pub copy_bytes_per_second: u64,
     /// `raftHeartbeatMs` (extension): the leader's heartbeat interval. Default 50.
     pub heartbeat_ms: u64,
     /// `raftElectionTimeoutMsMin` (extension): lower bound of the randomized election timeout; at least two
@@ -79,8 +86,11 @@ impl Quorum {
             reader.reject(&["peerTls"], "TLS between nodes requires a peerSecret");
         }
         let hold_feature_level = reader.safety_switch("holdFeatureLevel", false);
+        let joins_group = read_join(reader, is_group, &peers);
+        let copy_bytes_per_second =
+            reader.integer("memberCopyBytesPerSecond", COPY_BYTES_PER_SECOND, 0..=1 << 40, "bytes");
         if is_group {
-            check_group(reader, &peers, &self_id, preferred.as_deref());
+            check_group(reader, &peers, &self_id, preferred.as_deref(), joins_group);
         } else {
             if reader.is_set("dLegerPeers") && reader.is_set("enableDLegerCommitLog") {
                 reader.warn(
@@ -124,6 +134,8 @@ impl Quorum {
         quorum.peer_secret_is_optional = is_optional;
         quorum.checks_certificates = checks_certificates;
         quorum.hold_feature_level = hold_feature_level;
+        quorum.joins_group = joins_group;
+        quorum.copy_bytes_per_second = copy_bytes_per_second;
         quorum
     }
 
@@ -147,11 +159,10 @@ impl Quorum {
             peer_secret_is_optional: false,
             checks_certificates: false,
             is_open: false,
-            preferred_leader: peers
-                .iter()
-                .find(|peer| Some(peer.id.as_str()) == preferred)
-                .map(|peer| peer.node_id),
+            preferred_leader: preferred.and_then(node_id),
             hold_feature_level: false,
+            joins_group: false,
+            copy_bytes_per_second: COPY_BYTES_PER_SECOND,
             heartbeat_ms: timing[0],
             election_timeout_ms_min: timing[1],
             election_timeout_ms_max: timing[2],
@@ -233,7 +244,24 @@ fn read_timing(reader: &mut Reader) -> [u64; 3] {
     [heartbeat, min, max]
 }
 
-fn check_group(reader: &mut Reader, peers: &[Peer], self_id: &str, preferred: Option<&str>) {
+fn read_join(reader: &mut Reader, is_group: bool, peers: &[Peer]) -> bool {
+    let joins_group = reader.safety_switch("joinGroup", false);
+    if joins_group && !is_group {
+        reader
+            .reject(&["joinGroup"], "a standalone node cannot join a group; set enableDLegerCommitLog=true");
+    } else if joins_group && peers.len() == 1 {
+        reader.reject(&["joinGroup", "dLegerPeers"], "list the group's members as well as this node");
+    }
+    joins_group
+}
+
+fn check_group(
+    reader: &mut Reader,
+    peers: &[Peer],
+    self_id: &str,
+    preferred: Option<&str>,
+    joins_group: bool,
+) {
     for name in ["dLegerPeers", "dLegerSelfId"] {
         if !reader.is_set(name) {
             reader.reject(&["enableDLegerCommitLog"], format!("a group also requires {name}"));
@@ -247,10 +275,16 @@ fn check_group(reader: &mut Reader, peers: &[Peer], self_id: &str, preferred: Op
     if reader.is_set("dLegerSelfId") && !ids.contains(&self_id) {
         reader.reject_value("dLegerSelfId", allowed.as_str());
     }
-    if preferred.is_some_and(|preferred| !ids.contains(&preferred)) {
-        reader.reject_value("preferredLeaderId", allowed);
+    match preferred.filter(|preferred| !ids.contains(preferred)) {
+        // Members come and go, and a stale preference must not keep a node from starting.
+        Some(preferred) if node_id(preferred).is_some() => reader.warn(format!(
+            "preferredLeaderId names {preferred}, which is not in dLegerPeers; it has no effect unless that node is a \
+             voter"
+        )),
+        Some(_) => reader.reject_value("preferredLeaderId", allowed),
+        None => {}
     }
-    if peers.len().is_multiple_of(2) {
+    if !joins_group && peers.len().is_multiple_of(2) {
         let (nodes, fewer) = (peers.len(), peers.len() - 1);
         reader.warn(format!("a group of {nodes} nodes tolerates no more failures than one of {fewer}"));
     }

@@ -10,12 +10,14 @@ use platform::watch;
 use raft::{NodeId, View};
 use serde_json::{Value, json};
 use tracing::{error, info, warn};
+use web::views::Change;
 
 use super::failover::{self, FailoverTimer};
 use crate::housekeeping::drain;
 use crate::node::Node;
 use crate::node::events::peers::{self, Outage};
 use crate::node::leader::role_name;
+use crate::node::standing::{self, Standing};
 use raft::node_name;
 
 /// How often to check conditions that have no change notification.
@@ -131,6 +133,13 @@ fn changes(before: &View, after: &View) -> Vec<EventDraft> {
         let voters: Vec<_> = after.voters.iter().copied().map(node_name).collect();
         emit("members", format!("the members are {}", voters.join(", ")), json!({"voters": voters}));
     }
+    if before.roster.change != after.roster.change {
+        let (text, change) = match standing::pending_change(after) {
+            Some(change) => (change.to_string(), Some(Change { waits_for: None, ..change })),
+            None => ("the change of members has ended".to_owned(), None),
+        };
+        emit("member-change", text, json!({"change": change}));
+    }
     if let (None, Some(reason)) = (&before.halted, &after.halted) {
         emit("halted", format!("stopped applying entries: {reason}"), json!({}));
     }
@@ -152,12 +161,9 @@ fn no_leader(view: &View) -> String {
 /// Reports peers that have stopped or resumed responding.
 fn check_peers(node: &Arc<Node>, view: &View) {
     let troubles = &node.events.peers;
-    if !view.is_leader() {
-        // Only the leader tracks peers.
-        for peer in troubles.all().into_keys() {
-            troubles.remove(peer);
-        }
-        return;
+    // Only the leader tracks peers, and only voters.
+    for peer in troubles.all().into_keys().filter(|peer| !view.is_leader() || !view.voters.contains(peer)) {
+        troubles.remove(peer);
     }
     for peer in view.peers.iter().map(|peer| peer.id) {
         match (peers::is_responsive(view, peer), troubles.get(peer)) {
@@ -204,6 +210,8 @@ struct Conditions {
     disk_full: bool,
     quorum_lost: bool,
     members_mismatch: bool,
+    outsider_reason: Option<String>,
+    outdated_peers: Option<String>,
 }
 
 impl Conditions {
@@ -225,6 +233,23 @@ impl Conditions {
             warn!(group = node.group.name(), "{mismatch}");
             node.events.record("configuration", mismatch, json!({}));
         }
+        self.check_standing(node, view);
+    }
+
+    fn check_standing(&mut self, node: &Node, view: &View) {
+        let update = |known: &mut Option<String>, now: Option<String>| {
+            let is_new = *known != now;
+            known.clone_from(&now);
+            now.filter(|_| is_new)
+        };
+        let config = &node.config.quorum;
+        if let Some(reason) = update(&mut self.outsider_reason, standing::outsider_reason(config, view)) {
+            warn!(group = node.group.name(), "{reason}");
+            node.events.record("standing", reason, json!({"removed": view.removed.is_some()}));
+        }
+        if let Some(advice) = update(&mut self.outdated_peers, standing::outdated_peers(config, view)) {
+            info!(group = node.group.name(), "{advice}");
+        }
     }
 
     fn report_quorum(&self, node: &Node, view: &View) {
@@ -236,7 +261,9 @@ impl Conditions {
         let silent: Vec<_> = view
             .peers
             .iter()
-            .filter(|peer| peers::is_responsive(view, peer.id) != Some(true))
+            .filter(|peer| {
+                view.voters.contains(&peer.id) && peers::is_responsive(view, peer.id) != Some(true)
+            })
             .map(|peer| node_name(peer.id))
             .collect();
         let cause = if silent.is_empty() {
@@ -250,8 +277,13 @@ impl Conditions {
     }
 }
 
-/// Describes the mismatch if this node's `dLegerPeers` differs from the group's membership.
+/// Describes the mismatch if this node's `dLegerPeers` differs from the group's membership, unless the members
+/// were changed on purpose.
 fn members_mismatch(node: &Node, view: &View) -> Option<String> {
+    // A fenced node may be replaying a membership of the past.
+    if !view.roster.is_empty() || view.fenced {
+        return None;
+    }
     let names = |ids: &BTreeSet<NodeId>| ids.iter().copied().map(node_name).collect::<Vec<_>>().join(", ");
     let configured: BTreeSet<_> = node.config.quorum.members.keys().copied().collect();
     let members: BTreeSet<_> = view.voters.iter().copied().collect();
@@ -265,10 +297,12 @@ fn members_mismatch(node: &Node, view: &View) -> Option<String> {
 }
 
 /// Returns the alarms that follow from the Raft view.
-fn raft_alarms(view: &View) -> Vec<String> {
+fn raft_alarms(view: &View, standing: Standing) -> Vec<String> {
+    // A learner is expected to be fenced and behind.
+    let is_voter = standing != Standing::Learner;
     let mut alarms: Vec<String> = view.fatal.iter().cloned().collect();
     alarms.extend(view.alarms.iter().cloned());
-    if view.fenced {
+    if view.fenced && is_voter {
         alarms.push("fenced: may have lost entries, and cannot vote until it has caught up".to_owned());
     }
     if view.fatal.is_none() && view.leader.is_none() {
@@ -279,7 +313,8 @@ fn raft_alarms(view: &View) -> Vec<String> {
     if view.is_leader() && !view.is_ready() {
         alarms.push("elected leader, but not confirmed by a majority".to_owned());
     }
-    let is_new = |reason: &String| !view.is_leader() && !alarms.iter().any(|alarm| alarm.contains(reason));
+    let is_new =
+        |reason: &String| is_voter && !view.is_leader() && !alarms.iter().any(|alarm| alarm.contains(reason));
     let behind = view.behind_reason().filter(is_new);
     alarms.extend(behind.map(|reason| format!("not caught up, so not serving clients: {reason}")));
     // The leader reports its own links in more detail.
@@ -291,7 +326,11 @@ fn raft_alarms(view: &View) -> Vec<String> {
 /// Returns the current problems of the node and its group, one sentence each, for `/status`, `/readyz` and
 /// the metrics.
 pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
-    let mut alarms = raft_alarms(view);
+    let config = &node.config.quorum;
+    if let Some(reason) = standing::outsider_reason(config, view) {
+        return view.fatal.iter().cloned().chain([reason]).collect();
+    }
+    let mut alarms = raft_alarms(view, Standing::of(config, view));
     for (peer, trouble) in node.events.peers.all() {
         alarms.push(format!("{} is not responding: {}", node_name(peer), trouble.cause));
     }
@@ -346,6 +385,7 @@ pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
         }));
     }
     alarms.extend(members_mismatch(node, view));
+    alarms.extend(node.events.member_alarm.lock().clone());
     alarms.extend(drain::alarm(node));
     alarms
 }
@@ -363,7 +403,7 @@ mod tests {
         view.alarms = vec!["waits for n1, n2".to_owned()];
         view.halted = Some("cannot apply entry 7".to_owned());
         assert_eq!(
-            raft_alarms(&view),
+            raft_alarms(&view, Standing::Voter),
             ["waits for n1, n2", "halted: stopped applying entries: cannot apply entry 7"]
         );
     }

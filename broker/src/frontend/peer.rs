@@ -11,6 +11,7 @@ use store::codec::{self, Record};
 use tokio::sync::oneshot;
 use tracing::warn;
 
+use crate::admin::members;
 use crate::clients::{push, sync};
 use crate::frontend::dispatch::unsupported;
 use crate::housekeeping::pause_detector;
@@ -111,6 +112,9 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         Ok(PeerRequest::SyncClients(request)) => sync::handle_poll(&node, from, request).await,
         Ok(PeerRequest::PushToClient(request)) => push::handle_peer_request(&node, request).await,
         Ok(PeerRequest::GrpcAddresses(theirs)) => grpc_gossip::handle_peer_request(&node, from, theirs),
+        Ok(PeerRequest::Members(request)) => {
+            PeerResponse::Members(members::handle_peer_request(&node, request).await)
+        }
         Ok(PeerRequest::Status) => {
             let uptime = node.services.peer_status.uncorrected(node.monotonic());
             PeerResponse::Status {

@@ -20,6 +20,7 @@ use crate::housekeeping::step_down;
 use crate::housekeeping::watchdog::is_available;
 use crate::node::Node;
 use crate::node::routes::ROUTE_REFRESH_TIMEOUT;
+use crate::node::standing::Standing;
 use crate::node::ticks::Ticks;
 use crate::pull;
 
@@ -43,9 +44,12 @@ pub fn set_draining(node: &Arc<Node>, is_draining: bool) {
 }
 
 /// Explains why the group would lose its quorum without this node. Returns `None` if it would not, or if this
-/// node is the only member.
+/// node is the only member or not a voter.
 pub async fn quorum_risk(node: &Node) -> Option<String> {
     let (local_id, view) = (node.group.node_id(), node.group.raft.view());
+    if Standing::of(&node.config.quorum, &view) != Standing::Voter {
+        return None;
+    }
     let peers: Vec<_> = view
         .peers
         .iter()
@@ -104,7 +108,7 @@ pub fn redirect_address(node: &Node) -> Option<&str> {
 /// Reports a node that has drained with its `drainAddress` but was not stopped, and so is not ready.
 pub fn alarm(node: &Node) -> Option<String> {
     let is_drained = time_redirecting(node).is_some() && time_remaining(node) == Some(Duration::ZERO);
-    is_drained.then(|| {
+    (is_drained && !node.group.views.borrow().is_leaving(node.group.node_id())).then(|| {
         let name = node_name(node.group.node_id());
         format!(
             "drained, and out of the load balancer; stop this node, or run `trireme admin drain {name} --off`"

@@ -10,6 +10,7 @@
 //! | `grpc_gossip.rs` | exchanges gRPC addresses with the other members |
 //! | `idle_clients.rs` | disconnects clients that stopped sending heartbeats |
 //! | `log_start.rs` | trims queues, index and segments to the replicated log start |
+//! | `member_change.rs` | drains a node that is leaving the group, and notices a change that stalls |
 //! | `pause_detector.rs` | discards stale requests after the process was paused |
 //! | `peer_clocks.rs` | corrects the monotonic clock after a suspension |
 //! | `periodic.rs` | runs the ten-second tasks, in order |
@@ -35,6 +36,7 @@ pub mod drain;
 pub mod grpc_gossip;
 pub mod idle_clients;
 pub mod log_start;
+pub mod member_change;
 pub mod pause_detector;
 pub mod peer_clocks;
 pub mod periodic;

@@ -18,7 +18,8 @@ pub async fn prefer_leader(node: &Node) {
     let peer = view.peers.iter().find(|peer| peer.id == preferred);
     let is_caught_up =
         peer.and_then(|peer| peer.matched_index).is_some_and(|matched| matched >= view.commit_index);
-    let may_lead = view.is_ready() && is_caught_up && view.voters.contains(&preferred);
+    let may_lead =
+        view.is_ready() && is_caught_up && view.voters.contains(&preferred) && !view.is_leaving(preferred);
     if may_lead && let Err(error) = node.group.transfer_leadership(preferred, TRANSFER_TIMEOUT).await {
         warn!(to = node_name(preferred), %error, "failed to transfer leadership to the preferred node; retrying");
     }

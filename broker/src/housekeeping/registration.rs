@@ -4,6 +4,8 @@
 //! periodically otherwise; an unreachable name server is retried twice a second. A registration carries the
 //! Raft term, so a late one from a deposed leader cannot take the route back.
 //!
+//! Only voters register: a learner waits until it is one, and a removed node unregisters.
+//!
 //! The connection stays open. If this process dies, the name server sees it close and drops the node
 //! immediately. If the name server closes it, the node registers again.
 
@@ -23,6 +25,7 @@ use tracing::{debug, info, warn};
 
 use crate::housekeeping::drain;
 use crate::node::Node;
+use crate::node::standing::belongs_in_routes;
 use crate::state::data_version;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -57,16 +60,22 @@ pub async fn run(node: Arc<Node>, client: Arc<Client>, shutdown: watch::Receiver
     while tasks.join_next().await.is_some() {}
 }
 
-/// Triggers a registration whenever the leader, readiness or term changes.
+/// Triggers a registration whenever the leader, readiness, term or voters change.
 async fn follow_views(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut views = node.group.raft.views();
     let mut last = None;
     loop {
         let status = {
             let view = views.borrow_and_update();
-            (view.is_ready(), view.term, view.leader.is_some())
+            (
+                view.is_ready(),
+                view.term,
+                view.leader.is_some(),
+                view.voters.clone(),
+                belongs_in_routes(&node.config.quorum, &view),
+            )
         };
-        if last != Some(status) {
+        if last.as_ref() != Some(&status) {
             last = Some(status);
             node.registrar.trigger();
         }
@@ -91,6 +100,21 @@ async fn keep_registered(
     let record = |error| node.registrar.record_result(&addr, error, (node.monotonic(), node.now_ms()));
     loop {
         let count = *wanted.borrow_and_update();
+        if !belongs_in_routes(&node.config.quorum, &node.group.views.borrow()) {
+            done.send_replace(u64::MAX);
+            record(None);
+            // A registration that failed may have arrived nevertheless.
+            if was_registered.take().is_some() {
+                info!(namesrv = addr, "not a voter; leaving the name server");
+                unregister(&node, &client, &addr).await;
+            }
+            tokio::select! {
+                biased;
+                changed = wanted.changed() => if changed.is_ok() { continue },
+                _ = shutdown.wait_for(|stop| *stop) => {}
+            }
+            return;
+        }
         let registration = Registration::primary(&node);
         let broker_id = registration.id;
         let connection = match register(&node, &client, &addr, &registration).await {

@@ -69,14 +69,15 @@ pub fn publish(node: &Node) -> Option<String> {
 }
 
 /// Returns why the group cannot rely on this node at the moment.
-fn unfit_reason(node: &Node) -> Option<String> {
+pub fn unfit_reason(node: &Node) -> Option<String> {
     if node.group.is_own_disk_full() {
         return Some(disk::full_reason(node.group.node_id()));
     }
-    node.services
-        .routes
-        .is_draining()
-        .then(|| format!("{} is about to be stopped", node_name(node.group.node_id())))
+    let id = node.group.node_id();
+    node.services.routes.is_draining().then(|| {
+        let is_leaving = node.group.views.borrow().is_leaving(id);
+        format!("{} is about to {}", node_name(id), if is_leaving { "leave the group" } else { "be stopped" })
+    })
 }
 
 /// Transfers leadership to the most up-to-date peer that accepts it.

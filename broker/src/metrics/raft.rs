@@ -11,6 +11,7 @@ use crate::node::Node;
 use crate::node::events::peers;
 use crate::node::events::peers::lag_entries;
 use crate::node::leader::role_name;
+use crate::node::standing;
 use ::raft::node_name;
 
 pub(super) fn collect(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::Result {
@@ -55,6 +56,7 @@ pub(super) fn collect(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::
     let help = "1 if `upgrade hold` or this node's file holds the feature level.";
     let is_held = view.is_level_held || node.config.quorum.hold_feature_level;
     out.gauge("rocketmq_raft_feature_level_held", help, flag(is_held))?;
+    collect_members(view, out)?;
     let help = "Elections won by this node.";
     out.counter("rocketmq_raft_elections", help, node.stats.elections_won.load(Ordering::Relaxed))?;
     let help = "Time for an append to the log to become durable.";
@@ -78,4 +80,14 @@ pub(super) fn collect(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::
     }
     let help = "1 if this node has stopped applying entries; /status gives the reason.";
     out.gauge("rocketmq_raft_halted", help, flag(view.halted.is_some()))
+}
+
+fn collect_members(view: &View, out: &mut Families<'_>) -> fmt::Result {
+    out.gauge("rocketmq_raft_voters", "Voting members of the group.", view.voters.len() as u64)?;
+    let help = "Members that copy the log and do not vote yet.";
+    out.gauge("rocketmq_raft_learners", help, flag(standing::learner(view).is_some()))?;
+    let help = "1 while a change of members is under way.";
+    out.gauge("rocketmq_raft_member_change", help, flag(view.roster.change.is_some()))?;
+    let help = "1 if the group has removed this node, or moved it to another address.";
+    out.gauge("rocketmq_raft_removed", help, flag(view.removed.is_some()))
 }

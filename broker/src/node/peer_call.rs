@@ -10,6 +10,7 @@ use store::codec::{self, Record};
 
 use crate::node::clients::wire::{PushError, PushRequest, SyncRequest, SyncResponse};
 use crate::node::grpc_addresses::AddressTable;
+use crate::node::member_call::{MemberRequest, MemberResponse};
 use crate::state::{Change, ChangeId, Outcome};
 
 /// A call from one node's broker to another's.
@@ -65,6 +66,8 @@ pub enum PeerRequest {
     PushToClient(PushRequest),
     /// The gRPC addresses that the calling node knows. The called node's build must support feature level 9.
     GrpcAddresses(AddressTable),
+    /// A call that serves `/members`. The called node's build must support feature level 9.
+    Members(MemberRequest),
 }
 
 /// A node's request to advance the log start.
@@ -137,6 +140,8 @@ pub enum PeerResponse {
     PushFailed(PushError),
     /// The gRPC addresses that the called node knows.
     GrpcAddresses(AddressTable),
+    /// The response to [`PeerRequest::Members`].
+    Members(MemberResponse),
 }
 
 impl Record for PeerResponse {
@@ -181,6 +186,7 @@ impl PeerInfo {
 mod tests {
     use super::*;
     use crate::node::clients::{Departure, Role, wire};
+    use crate::node::member_call::{ChangeRequest, MemberError, MemberReport};
     use crate::state::golden;
 
     fn body(record: &impl Record) -> Vec<u8> {
@@ -322,6 +328,28 @@ mod tests {
             [&12_u32.to_be_bytes(), &entries[..]].concat()
         );
         assert_eq!(body(&PeerResponse::GrpcAddresses(table)), [&13_u32.to_be_bytes(), &entries[..]].concat());
+    }
+
+    #[test]
+    fn the_encoding_of_member_calls_is_stable() {
+        let change = ChangeRequest {
+            add: Some((4, "a:1".into())),
+            remove: Some(2),
+            is_plan: true,
+            is_confirmed: false,
+        };
+        let requests = [MemberRequest::Report, MemberRequest::List, MemberRequest::Change(change)];
+        let expected = ["v13 v0", "v13 v1", "v13 v2 01 #4 'a:1 01 #2 01 00"];
+        assert_eq!(requests.map(|request| body(&PeerRequest::Members(request))), expected.map(bytes));
+        let report = MemberReport { version: "1".into(), problem: None, last_log_index: 2, log_end: 3 };
+        let responses = [
+            MemberResponse::Report(report),
+            MemberResponse::Json("{}".into()),
+            MemberResponse::Failed(MemberError::Refused { reason: "r".into(), hint: None }),
+            MemberResponse::Failed(MemberError::Unavailable("u".into())),
+        ];
+        let expected = ["v14 v0 '1 00 #2 #3", "v14 v1 '{}", "v14 v2 v0 'r 00", "v14 v2 v1 'u"];
+        assert_eq!(responses.map(|response| body(&PeerResponse::Members(response))), expected.map(bytes));
     }
 
     #[test]

@@ -54,16 +54,47 @@ pub(super) enum ChangeError {
 /// Middleware that authorizes a state change according to `httpAccess`, and writes it to the audit log.
 pub async fn require_permission(
     State(node): State<Arc<Node>>,
-    ConnectInfo(web::Caller { addr: from, is_encrypted }): ConnectInfo<web::Caller>,
+    ConnectInfo(caller): ConnectInfo<web::Caller>,
     request: Request,
     next: Next,
 ) -> Response {
+    let (name, user) = authenticate(&node, caller, &request);
+    let caller = Caller { user: &name, from: caller.addr, connection: None, client_id: None };
+    run_if_allowed(&node, mode_of(&node, caller.from), &caller, user, request, next).await
+}
+
+/// Like [`require_permission`], for a change of members. A new member receives every message and password, so a
+/// group that has users admits only a super user, whatever its access mode.
+pub async fn require_permission_for_members(
+    State(node): State<Arc<Node>>,
+    ConnectInfo(caller): ConnectInfo<web::Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
+    // A node that is behind may not know the users yet.
+    let may_have_users = !node.group.is_caught_up() || node.group.tables().users().next().is_some();
+    let group_mode = if may_have_users { AccessMode::Enforce } else { node.live().access.mode };
+    let mode = mode_for(node.config.access.http, group_mode, is_loopback(caller.addr));
+    let (name, user) = authenticate(&node, caller, &request);
+    let user = user.and_then(|user| {
+        if user.is_super { Ok(user) } else { Err(AccessDenied::NotSuperUser(user.name.clone())) }
+    });
+    let caller = Caller { user: &name, from: caller.addr, connection: None, client_id: None };
+    run_if_allowed(&node, mode, &caller, user, request, next).await
+}
+
+/// Returns the user name that a request claims, and that user if the request proves it.
+pub(super) fn authenticate(
+    node: &Node,
+    caller: web::Caller,
+    request: &Request,
+) -> (String, Result<Arc<User>, AccessDenied>) {
     let (method, path, now_ms) = (request.method().as_str(), request.uri().to_string(), node.now_ms());
     let header = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     // Verify a password by signing the request with it, so that the comparison takes constant time.
     let basic =
         header.and_then(Credentials::from_basic).map(|user| HttpProof::new(&user, method, &path, now_ms));
-    let is_cleartext = basic.is_some() && !is_loopback(from) && !is_encrypted;
+    let is_cleartext = basic.is_some() && !is_loopback(caller.addr) && !caller.is_encrypted;
     let proof = basic.or_else(|| header.and_then(HttpProof::read));
     let user = proof.as_ref().ok_or(AccessDenied::NoUser).and_then(|proof| {
         if is_cleartext {
@@ -72,16 +103,22 @@ pub async fn require_permission(
         if now_ms.abs_diff(proof.signed_ms) > CLOCK_SKEW_MS_MAX {
             return Err(AccessDenied::ClockSkew { signed_ms: proof.signed_ms, now_ms });
         }
-        let user = enabled_user(&node, &proof.access_key)?;
+        let user = enabled_user(node, &proof.access_key)?;
         if proof.is_of(method, &path, &user.password.0) { Ok(user) } else { Err(AccessDenied::BadSignature) }
     });
-    let caller = Caller {
-        user: proof.as_ref().map_or("", |proof| &proof.access_key),
-        from,
-        connection: None,
-        client_id: None,
-    };
-    match authorize_change(&node, mode_of(&node, from), &caller, user, &path) {
+    (proof.map(|proof| proof.access_key).unwrap_or_default(), user)
+}
+
+async fn run_if_allowed(
+    node: &Node,
+    mode: AccessMode,
+    caller: &Caller<'_>,
+    user: Result<Arc<User>, AccessDenied>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let path = request.uri().to_string();
+    match authorize_change(node, mode, caller, user, &path) {
         Ok(()) => next.run(request).await,
         Err(error @ ChangeError::Behind(_)) => {
             web::json(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": error.to_string()}))
@@ -126,7 +163,7 @@ pub(super) fn authorize_change(
     Ok(())
 }
 
-fn is_loopback(addr: SocketAddr) -> bool {
+pub(super) fn is_loopback(addr: SocketAddr) -> bool {
     addr.ip().to_canonical().is_loopback()
 }
 

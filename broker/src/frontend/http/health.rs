@@ -13,6 +13,7 @@ use crate::events::observer;
 use crate::housekeeping::drain;
 use crate::node::Node;
 use crate::node::leader::role_name;
+use crate::node::standing;
 
 /// Liveness check. Fails only after a fatal error, such as a failed disk, that requires a restart.
 pub async fn healthz(State(node): State<Arc<Node>>) -> Response {
@@ -38,6 +39,7 @@ const LEADER_CONTACT_TIMEOUT: Duration = Duration::from_secs(5);
 /// the second one.
 fn is_waiting_for_members(node: &Node, view: &View) -> bool {
     view.group_id.is_none()
+        && !node.config.quorum.joins_group
         && view.leader.is_none()
         && !view.peers.iter().any(|peer| peer.has_group || peer.is_mismatched)
         && view.fatal.is_none()
@@ -55,7 +57,9 @@ fn asks_for_strict(parameter: &str) -> bool {
 pub async fn readyz(State(node): State<Arc<Node>>, RawQuery(query): RawQuery) -> Response {
     let view = node.group.raft.view();
     let is_strict = query.is_some_and(|query| query.to_ascii_lowercase().split('&').any(asks_for_strict));
-    let (is_ready, reason) = if is_waiting_for_members(&node, &view) {
+    let (is_ready, reason) = if let Some(reason) = standing::outsider_reason(&node.config.quorum, &view) {
+        (false, Some(reason))
+    } else if is_waiting_for_members(&node, &view) {
         (
             !is_strict,
             Some("the group bootstraps once every member has been started; start the others".to_owned()),

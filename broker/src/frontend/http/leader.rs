@@ -12,6 +12,7 @@ use serde_json::json;
 use web::views::{ErrorBody, Leader};
 
 use crate::housekeeping::drain;
+use crate::housekeeping::watchdog::successor;
 use crate::node::Node;
 use crate::node::confirm::{confirm_local, confirm_remote};
 
@@ -79,16 +80,26 @@ pub async fn transfer(State(node): State<Arc<Node>>, Query(query): Query<Transfe
             return web::json(StatusCode::OK, &json!({"leader": name, "from": name}));
         }
         Some(name) => match view.peers.iter().find(|peer| node_name(peer.id) == *name) {
-            Some(peer) => peer.id,
+            Some(peer) if view.voters.contains(&peer.id) && !view.is_leaving(peer.id) => peer.id,
+            Some(_) => {
+                let error = format!("{name} cannot lead while it is joining or leaving the group");
+                return web::json(StatusCode::BAD_REQUEST, &json!({"error": error}));
+            }
             None => {
                 let peer_names: Vec<_> = view.peers.iter().map(|peer| node_name(peer.id)).collect();
                 let error = format!("no peer is named {name:?}; the peers are {}", peer_names.join(", "));
                 return web::json(StatusCode::BAD_REQUEST, &json!({"error": error}));
             }
         },
-        None => match view.peers.iter().max_by_key(|peer| peer.matched_index) {
-            Some(peer) => peer.id,
-            None => return web::json(StatusCode::CONFLICT, &json!({"error": "the group has only one node"})),
+        None if view.peers.is_empty() => {
+            return web::json(StatusCode::CONFLICT, &json!({"error": "the group has only one node"}));
+        }
+        None => match successor(&view) {
+            Some(peer) => peer,
+            None => {
+                let error = "no other voter is available to take over";
+                return web::json(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": error}));
+            }
         },
     };
     let to = node_name(target);
@@ -112,6 +123,10 @@ pub struct DrainQuery {
 
 /// Drains this node before a shutdown, or cancels the drain.
 pub async fn drain(State(node): State<Arc<Node>>, Query(query): Query<DrainQuery>) -> Response {
+    if query.off && node.group.views.borrow().is_leaving(node.group.node_id()) {
+        let error = "this node is leaving the group; `trireme admin members --cancel` keeps it";
+        return web::json(StatusCode::CONFLICT, &json!({"error": error}));
+    }
     if !query.off
         && !query.force
         && let Some(reason) = drain::quorum_risk(&node).await

@@ -1,8 +1,8 @@
 //! The node's HTTP API, for operators, load balancers and scripts.
 //!
-//! `GET /leader` is linearizable: the node confirms leadership with a quorum after the request arrives. Every
-//! other endpoint reports the node's local state. To add an endpoint, write its handler in one of these
-//! modules and register it in [`serve`].
+//! `GET /leader` is linearizable: the node confirms leadership with a quorum after the request arrives.
+//! `/members` is answered by the leader. Every other endpoint reports the node's local state. To add an endpoint,
+//! write its handler in one of these modules and register it in [`serve`].
 
 mod access;
 pub mod console;
@@ -12,6 +12,7 @@ mod host;
 mod index;
 mod leader;
 mod log_filter;
+mod members;
 mod status;
 
 use std::io;
@@ -39,6 +40,8 @@ pub async fn serve(
     let names: web::AllowedHosts = Arc::new(names);
     let origin_guard = middleware::from_fn_with_state(names, web::reject_cross_site);
     let authorize = middleware::from_fn_with_state(Arc::clone(&node), access::require_permission);
+    let authorize_members =
+        middleware::from_fn_with_state(Arc::clone(&node), access::require_permission_for_members);
     let mutations = Router::new()
         .route("/leader/transfer", post(leader::transfer))
         .route("/drain", post(leader::drain))
@@ -46,12 +49,14 @@ pub async fn serve(
         .route("/access/clear", post(access::clear))
         .route(web::log_filter::PATH, post(log_filter::change))
         .route_layer(authorize)
+        .route("/members", post(members::change).route_layer(authorize_members))
         .route_layer(origin_guard.clone());
     let router = Router::new()
         .route("/", get(index::index))
         .route("/leader", get(leader::leader))
         .route("/access", get(access::access))
         .route("/status", get(status::status))
+        .route("/members", get(members::list))
         .route("/healthz", get(health::healthz))
         .route("/readyz", get(health::readyz))
         .route("/is-leader", get(health::is_leader))

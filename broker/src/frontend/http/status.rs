@@ -19,6 +19,7 @@ use crate::node::Node;
 use crate::node::events::peers;
 use crate::node::events::peers::lag_entries;
 use crate::node::peer_call::PeerInfo;
+use crate::node::standing;
 use crate::timer;
 
 pub async fn status(State(node): State<Arc<Node>>) -> Response {
@@ -47,7 +48,8 @@ pub(super) fn build_status(node: &Node) -> Status {
         waits_for: view.blocked_reason.clone(),
         fatal: view.fatal.clone(),
         checkpoint_error: view.checkpoint_error.clone(),
-        configuration_differs: view.configuration_differs.clone(),
+        configuration_differs: standing::outdated_peers(&node.config.quorum, &view)
+            .or_else(|| view.configuration_differs.clone()),
         feature_level: FeatureLevel {
             build: view.feature_level,
             group: view.group_feature_level,
@@ -63,11 +65,11 @@ pub(super) fn build_status(node: &Node) -> Status {
         flush: flush_name(node).to_owned(),
         quorum_ack_age_ms: view.quorum_ack_age_ms(),
         voters: view.voters.iter().copied().map(node_name).collect(),
-        learners: Vec::new(),
-        removed_members: Vec::new(),
-        change: None,
-        joining: false,
-        removed: None,
+        learners: standing::learner(&view).into_iter().map(node_name).collect(),
+        removed_members: view.roster.removed.iter().copied().map(node_name).collect(),
+        change: standing::pending_change(&view),
+        joining: view.is_waiting_to_be_added,
+        removed: view.removed.clone(),
         members: peers::rows(&view, node.group.node_id(), &node.events.peers),
         second_name: node.services.second_name.is_held().then(|| names::second_name(node.group.name())),
         drained_in_ms: drain::time_remaining(node).map(|left| left.as_millis() as u64),

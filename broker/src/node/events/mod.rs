@@ -42,6 +42,8 @@ pub struct Events {
     pub(crate) peers: PeerOutages,
     /// The timings of the last failover in which this node became the leader.
     pub(crate) last_failover: Mutex<Option<failover::FailoverTimings>>,
+    /// On the leader, why the group's members need an operator's attention.
+    pub(crate) member_alarm: Mutex<Option<String>>,
 }
 
 #[derive(Default)]
@@ -77,6 +79,7 @@ impl Events {
             lines,
             peers: PeerOutages::default(),
             last_failover: Mutex::default(),
+            member_alarm: Mutex::default(),
         }
     }
 

@@ -45,7 +45,7 @@ fn stage(lang: Lang, change: &Change) -> Option<String> {
             .remove
             .as_ref()
             .map(|id| tr!(lang, "{id} is handing over its clients", "{id} 正在移交其客户端")),
-        ChangeStage::Unknown => None,
+        ChangeStage::Canceling | ChangeStage::Unknown => None,
     }
 }
 

@@ -17,9 +17,9 @@ pub struct Members {
     pub group: String,
     /// The node that responded.
     pub node: String,
-    /// Whether that node has caught up with its group. If not, the document may be out of date.
+    /// Whether a leader vouches for the list. If not, it may be out of date.
     pub current: bool,
-    /// The node that it believes to be the leader.
+    /// The leader, as far as it is known.
     pub leader: Option<String>,
     /// The voters and learners, ordered by id.
     pub members: Vec<GroupMember>,
@@ -103,6 +103,8 @@ pub enum ChangeStage {
     Copying,
     /// The leaving node hands over its leadership and its clients.
     Leaving,
+    /// The change was canceled, and the node that was joining is being removed.
+    Canceling,
     /// Not reported, or a stage that only a newer build knows.
     #[default]
     #[serde(other)]

@@ -63,6 +63,6 @@ fn reason(denied: &AccessDenied) -> &'static str {
             "signature"
         }
         AccessDenied::NoResource | AccessDenied::Malformed => "unclear",
-        AccessDenied::Rules { .. } => "rules",
+        AccessDenied::Rules { .. } | AccessDenied::NotSuperUser(_) => "rules",
     }
 }

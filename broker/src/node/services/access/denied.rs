@@ -69,6 +69,8 @@ pub enum AccessDenied {
     ClockSkew { signed_ms: u64, now_ms: u64 },
     #[error("a password from another machine is only accepted over https.")]
     CleartextPassword,
+    #[error("User:{0} is not a super user.")]
+    NotSuperUser(String),
     #[error("authorization context is empty.")]
     NoResource,
     #[error("parse authorization context error.")]

@@ -1,0 +1,55 @@
+//! Sends a [`MemberRequest`] to another node.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use raft::{NodeId, View, node_name};
+use serde::de::DeserializeOwned;
+use store::codec;
+
+use crate::node::Node;
+use crate::node::member_call::{MemberError, MemberRequest, MemberResponse};
+use crate::node::peer_call::{PeerRequest, PeerResponse};
+
+/// The feature level from which members can be changed, and builds understand these calls.
+pub(super) const MEMBERS_SINCE: u16 = 9;
+
+/// Whether `peer` is known to run a build that does not understand these calls.
+pub(super) fn is_too_old(view: &View, peer: NodeId) -> bool {
+    let mut peers = view.peers.iter();
+    peers.any(|known| known.id == peer && !known.metadata.is_empty() && known.feature_level < MEMBERS_SINCE)
+}
+
+pub(super) async fn call(
+    node: &Node,
+    peer: NodeId,
+    request: MemberRequest,
+    timeout: Duration,
+) -> Result<MemberResponse, MemberError> {
+    let request = codec::encode(&PeerRequest::Members(request)).map_err(|error| no_answer(peer, error))?;
+    let response = node.group.raft.call_peer(peer, request.into(), timeout).await;
+    match codec::decode(&response.map_err(|error| no_answer(peer, error))?) {
+        Ok(PeerResponse::Members(response)) => Ok(response),
+        Ok(PeerResponse::Failed(reason)) => Err(no_answer(peer, reason)),
+        Ok(_) => Err(no_answer(peer, "it is starting")),
+        Err(error) => Err(no_answer(peer, error)),
+    }
+}
+
+/// Makes a call whose response is a JSON document.
+pub(super) async fn fetch<T: DeserializeOwned>(
+    node: &Node,
+    peer: NodeId,
+    request: MemberRequest,
+    timeout: Duration,
+) -> Result<T, MemberError> {
+    match call(node, peer, request, timeout).await? {
+        MemberResponse::Json(text) => serde_json::from_str(&text).map_err(|error| no_answer(peer, error)),
+        MemberResponse::Failed(error) => Err(error),
+        MemberResponse::Report(_) => Err(no_answer(peer, "unexpected response")),
+    }
+}
+
+fn no_answer(peer: NodeId, cause: impl Display) -> MemberError {
+    MemberError::Unavailable(format!("no answer from {}: {cause}", node_name(peer)))
+}

@@ -1,0 +1,127 @@
+//! Plans or begins a change of members. The `raft` crate decides whether it is safe, and carries it out.
+
+use std::time::Duration;
+
+use raft::{ChangeError, MemberChange, NodeId, Refusal, node_name};
+use serde_json::json;
+use tracing::info;
+use web::views::{ChangePlan, PlanStatus};
+
+use super::call::{MEMBERS_SINCE, fetch, is_too_old};
+use crate::node::Node;
+use crate::node::member_call::{ChangeRequest, MemberError, MemberRequest};
+use crate::node::standing;
+
+/// Allows for the leader contacting the new node, and committing an entry.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
+const UPGRADE_HINT: &str = "Upgrade all nodes, and run `trireme admin upgrade finalize`.";
+
+/// Has the leader plan or begin a change.
+///
+/// # Errors
+/// See [`MemberError`].
+pub async fn change(node: &Node, request: ChangeRequest) -> Result<ChangePlan, MemberError> {
+    if !node.config.quorum.is_group {
+        let reason = "this is a standalone node, which has no group to change".to_owned();
+        let hint = "Set up a group with enableDLegerCommitLog=true, as docs/deploy.md describes.";
+        return Err(MemberError::Refused { reason, hint: Some(hint.to_owned()) });
+    }
+    let view = node.group.raft.view();
+    if let Some(reason) = standing::outsider_reason(&node.config.quorum, &view) {
+        return Err(MemberError::Unavailable(format!("this node is not a member: {reason}")));
+    }
+    match view.leader {
+        None => Err(MemberError::Unavailable("no leader is known".to_owned())),
+        Some(leader) if leader == node.group.node_id() => change_as_leader(node, &request).await,
+        Some(leader) if is_too_old(&view, leader) => {
+            let reason = format!("the leader's build does not support feature level {MEMBERS_SINCE}");
+            Err(MemberError::Refused { reason, hint: Some(UPGRADE_HINT.to_owned()) })
+        }
+        Some(leader) => fetch(node, leader, MemberRequest::Change(request), LEADER_TIMEOUT).await,
+    }
+}
+
+pub(super) async fn change_as_leader(
+    node: &Node,
+    request: &ChangeRequest,
+) -> Result<ChangePlan, MemberError> {
+    let (raft, change) = (&node.group.raft, MemberChange::from(request));
+    let result = if request.is_plan {
+        raft.plan_change(&change).await
+    } else {
+        raft.begin_change(&change, request.is_confirmed).await
+    };
+    let plan = result.map_err(|error| match error {
+        ChangeError::Refused(refusal) => {
+            MemberError::Refused { reason: refusal.to_string(), hint: hint(&refusal) }
+        }
+        other => MemberError::Unavailable(other.to_string()),
+    })?;
+    if !request.is_plan && plan.status == raft::PlanStatus::New {
+        record(node, request);
+    }
+    Ok(to_view(node, plan))
+}
+
+fn record(node: &Node, request: &ChangeRequest) {
+    let (add, addr) = request.add.as_ref().map(|(id, addr)| (node_name(*id), addr.as_str())).unzip();
+    let remove = request.remove.map(node_name);
+    let text = match (&add, &remove) {
+        (None, None) => "change of members canceled",
+        _ => "change of members requested",
+    };
+    info!(group = node.group.name(), add, addr, remove, is_confirmed = request.is_confirmed, "{text}");
+    node.events.record("operator", text, json!({"add": add, "addr": addr, "remove": remove}));
+}
+
+fn to_view(node: &Node, plan: raft::ChangePlan) -> ChangePlan {
+    let names = |ids: Vec<NodeId>| ids.into_iter().map(node_name).collect();
+    let ends = node.group.log.ends();
+    ChangePlan {
+        status: match plan.status {
+            raft::PlanStatus::New => PlanStatus::New,
+            raft::PlanStatus::UnderWay => PlanStatus::UnderWay,
+            raft::PlanStatus::Done => PlanStatus::Done,
+        },
+        leader: node_name(node.group.node_id()),
+        voters_before: names(plan.voters_before),
+        voters_after: names(plan.voters_after),
+        unavailable: plan.unavailable.into_iter().map(|(id, reason)| (node_name(id), reason)).collect(),
+        tolerance_during: plan.tolerance_during as u64,
+        tolerance_after: plan.tolerance_after as u64,
+        needs_confirmation: plan.needs_confirmation,
+        newcomer_error: plan.newcomer_error,
+        log_bytes: ends.committed.0.saturating_sub(ends.min.0),
+    }
+}
+
+/// The operator's next step after a refusal.
+fn hint(refusal: &Refusal) -> Option<String> {
+    Some(match refusal {
+        Refusal::Level(_) => UPGRADE_HINT.to_owned(),
+        Refusal::NotAMember { .. } | Refusal::Size(_) => {
+            "Run `trireme admin members` to list the members.".to_owned()
+        }
+        Refusal::AlreadyMember { node, .. } => {
+            let name = node_name(*node);
+            format!("To move it, run `trireme admin replaceMember {name} --with {name}=HOST:PORT`.")
+        }
+        Refusal::Removed { free, .. } => {
+            format!("Empty the node's store, and start it with dLegerSelfId={}.", node_name(*free))
+        }
+        Refusal::Busy(_) => {
+            "Wait for it with `trireme admin members --wait 600`, or abandon it with `members --cancel`."
+                .to_owned()
+        }
+        Refusal::TooLate(_) => "Wait for it with `trireme admin members --wait`.".to_owned(),
+        Refusal::LosesMajority { .. } => {
+            "Bring those nodes back, or replace them first with `trireme admin replaceMember`.".to_owned()
+        }
+        Refusal::Unconfirmed => "Add another node first, or confirm with the node's name.".to_owned(),
+        Refusal::Unreachable { .. } => {
+            "Start the node, and pass its own address from its dLegerPeers.".to_owned()
+        }
+        Refusal::StillRunning { .. } => "Stop that process, and run the command again.".to_owned(),
+        Refusal::SingleNode | Refusal::RosterFull => return None,
+    })
+}
