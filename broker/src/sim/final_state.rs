@@ -7,7 +7,6 @@ use std::time::Duration;
 use platform::watch;
 use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig};
-use simulator::NODE_COUNT;
 use store::check_queues;
 use tokio::time::{Instant, sleep};
 
@@ -28,8 +27,8 @@ impl World {
         let (_stop, never_stopped) = watch::channel(false);
         // These run in the background because they may need a node that the loop has yet to restart.
         let topic_creation = {
-            let client = Arc::clone(&client);
-            tokio::spawn(async move { clients::create_topic(&client, &addrs(), &never_stopped, "").await })
+            let (client, brokers) = (Arc::clone(&client), addrs(&self.cluster));
+            tokio::spawn(async move { clients::create_topic(&client, &brokers, &never_stopped, "").await })
         };
         let liveness = self.check_liveness(std::convert::identity);
         loop {
@@ -118,7 +117,7 @@ impl World {
                 && Some(view.applied_index) == last.map(|last| last.log_index)
                 && !view.fenced
         };
-        if nodes.len() as u64 != NODE_COUNT || !nodes.iter().all(|node| is_at_last(node)) {
+        if nodes.len() != self.cluster.machines.len() || !nodes.iter().all(|node| is_at_last(node)) {
             return false;
         }
         if !self.purged.is_empty() {
@@ -155,7 +154,7 @@ impl World {
                 .with("queueId", queue);
             // Try each broker, because a scheduled power cut may still hit one.
             let mut response = None;
-            for addr in addrs() {
+            for addr in addrs(&self.cluster) {
                 if response.is_none() {
                     response = client.call(&addr, query.clone(), Duration::from_secs(10)).await.ok();
                 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig};
-use simulator::{NODE_COUNT, WALL_MS};
+use simulator::WALL_MS;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -41,8 +41,9 @@ impl World {
         let mut probe =
             Probe { client, ledger: self.ledger.clone(), sign, sends: 0, waiting_for: String::new() };
         let deadline = Instant::now() + LIVENESS_BOUND;
+        let brokers = self.cluster.ids();
         tokio::spawn(async move {
-            if timeout_at(deadline, probe.run()).await.is_err() {
+            if timeout_at(deadline, probe.run(brokers)).await.is_err() {
                 probe
                     .ledger
                     .violation(format!("no liveness after {LIVENESS_BOUND:?}: {}", probe.waiting_for));
@@ -58,8 +59,8 @@ impl World {
 }
 
 impl Probe {
-    async fn run(&mut self) {
-        for broker in 1..=NODE_COUNT {
+    async fn run(&mut self, brokers: Vec<u64>) {
+        for broker in brokers {
             for queue in 0..QUEUES {
                 let last = self.send(broker, queue).await;
                 self.consume(broker, queue, last).await;

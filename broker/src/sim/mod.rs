@@ -10,6 +10,7 @@ mod ledger;
 mod liveness;
 mod pops;
 mod process;
+mod replacement;
 mod restore;
 mod retention;
 mod snapshot_gap;
@@ -116,6 +117,11 @@ fn a_wiped_broker_serves_no_unsigned_request_and_catches_up() {
 }
 
 #[test]
+fn replacing_a_broker_under_random_faults_loses_nothing() {
+    simulator::check(seeds(1..5).map(|seed| (seed, Scenario::from(Faults::Replacement))));
+}
+
+#[test]
 fn regression_seeds_pass() {
     let list = include_str!("../../../cluster-tests/regressions/seeds.txt");
     simulator::check(simulator::regression_seeds(list, "broker").into_iter().map(|(name, seed)| {
@@ -127,6 +133,7 @@ fn regression_seeds_pass() {
             "pops" => with_pops(),
             "pauses" => Faults::RandomWithPauses.into(),
             "broker-decay" => Faults::RandomWithDecay.into(),
+            "broker-members" => Faults::Replacement.into(),
             _ => panic!("unknown scenario {name}"),
         };
         (seed, scenario)

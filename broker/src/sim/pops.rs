@@ -232,7 +232,7 @@ impl World {
                     ClientConfig::default(),
                     None,
                 ),
-                brokers: addrs(),
+                brokers: addrs(&self.cluster),
                 ledger: self.ledger.clone(),
                 trace: self.cluster.trace.clone(),
                 is_draining: is_draining.clone(),

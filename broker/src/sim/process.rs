@@ -28,6 +28,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const LIFECYCLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The client port.
 const PORT: u16 = 30_911;
+const PEER_PORT: u16 = 40_911;
 
 pub type Cluster = simulator::Cluster<Brokers>;
 
@@ -53,9 +54,14 @@ pub fn addr(id: u64) -> String {
     format!("{}:{PORT}", ip(id))
 }
 
-/// The client addresses of all brokers.
-pub fn addrs() -> Vec<String> {
-    (1..=NODE_COUNT).map(addr).collect()
+/// The client addresses of the brokers in service.
+pub fn addrs(cluster: &Cluster) -> Vec<String> {
+    cluster.ids().into_iter().map(addr).collect()
+}
+
+/// A broker's peer address.
+pub fn peer_addr(id: u64) -> String {
+    format!("{}:{PEER_PORT}", ip(id))
 }
 
 /// The machine of client `number`.
@@ -72,15 +78,18 @@ pub fn client_platform(cluster: &Cluster, number: u64) -> Platform {
 
 impl Brokers {
     fn config(&self, id: u64) -> BrokerConfig {
-        let peers: Vec<_> = (1..=NODE_COUNT).map(|id| format!("n{}-{}:40911", id - 1, ip(id))).collect();
+        // A spare machine lists the initial members and itself.
+        let peers: Vec<_> =
+            (1..=NODE_COUNT.max(id)).map(|id| format!("n{}-{}", id - 1, peer_addr(id))).collect();
         let text = format!(
             "brokerClusterName=C\nbrokerName=broker-a\nbrokerIP1={ip}\nbindAddress={ip}\nlistenPort={PORT}\n\
              httpPort=0\ntls.server.mode=disabled\nstorePathRootDir=/store\ncleanFileForciblyEnable=false\n\
-             enableDLegerCommitLog=true\ndLegerSelfId=n{self_id}\ndLegerPeers={peers}\n\
+             enableDLegerCommitLog=true\ndLegerSelfId=n{self_id}\ndLegerPeers={peers}\njoinGroup={is_spare}\n\
              transactionTimeOut=700\ntransactionCheckInterval=500\ntransactionCheckMax=100000\n{extra}",
             extra = self.properties,
             ip = ip(id),
             self_id = id - 1,
+            is_spare = id > NODE_COUNT,
             peers = peers.join(";"),
         );
         let properties = Properties::parse(text.as_bytes(), "simulation").unwrap();

@@ -45,6 +45,8 @@ pub enum Faults {
     FullDisks(Fill),
     /// A broker loses its disk while access control is enforced.
     Wipe,
+    /// A broker is replaced with a spare machine, among random faults.
+    Replacement,
 }
 
 #[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
@@ -86,13 +88,20 @@ impl simulator::Scenario for Scenario {
 
     async fn simulate(self, seed: u64) -> Outcome {
         let ledger = Ledger::default();
-        let properties = if self.faults == Faults::Wipe { super::wiped::PROPERTIES } else { "" };
+        let properties = match self.faults {
+            Faults::Wipe => super::wiped::PROPERTIES,
+            Faults::Replacement => super::replacement::PROPERTIES,
+            _ => "",
+        };
         let mut cluster = Cluster::new(seed, Brokers { properties }, ledger.sends.clone());
         for machine in cluster.machines.values().filter(|_| self.lying_disks) {
             machine.disk.ignore_syncs_in(Path::new(Brokers::LOG_DIR));
         }
         if let Faults::PowerCut(id, steps) = self.faults {
             cluster.machine(id).disk.cut_power_after(steps);
+        }
+        if self.faults == Faults::Replacement {
+            cluster.add_machine();
         }
         cluster.start_all().await;
         let mut world = World { cluster, ledger, decisions: Decisions::default(), purged: BTreeMap::new() };
@@ -135,6 +144,7 @@ impl World {
         match scenario.faults {
             Faults::PowerCut(id, _) => self.cluster.await_power_cut(id).await,
             Faults::SnapshotGap => self.force_snapshots().await,
+            Faults::Replacement => self.replace_broker().await,
             faults => {
                 self.cluster
                     .inject_faults(async |cluster: &mut Cluster| random_fault(cluster, faults).await)
@@ -167,7 +177,7 @@ impl World {
             name,
             remoting: Remoting::new(platform.clone(), ClientConfig::default(), None),
             platform,
-            brokers: addrs(),
+            brokers: addrs(&self.cluster),
             ledger: self.ledger.clone(),
             trace: self.cluster.trace.clone(),
             stop: stopped.clone(),
@@ -190,7 +200,7 @@ impl World {
                 Some(Arc::new(handler)),
             )),
             platform,
-            brokers: addrs(),
+            brokers: addrs(&self.cluster),
             ledger: self.ledger.clone(),
             decisions: self.decisions.clone(),
             trace: self.cluster.trace.clone(),
@@ -214,7 +224,7 @@ impl World {
 }
 
 /// Injects one fault of a machine, disk or link, or takes a checkpoint.
-async fn random_fault(cluster: &mut Cluster, faults: Faults) {
+pub async fn random_fault(cluster: &mut Cluster, faults: Faults) {
     if faults == Faults::RandomWithDecay && cluster.rng.random_ratio(1, 4) {
         return cluster.decay();
     }
