@@ -14,6 +14,9 @@ use crate::history::{EventTime, Function, History, Op, Outcome};
 
 /// Brokers truncate times to milliseconds.
 const ROUNDING_NS: u64 = 50_000_000;
+/// The share of its lease that a lock is certain to last. The brokers' lock clock may run a tenth faster than
+/// real time while it catches up with the wall clock.
+const LEASE_PERCENT_MIN: u64 = 90;
 /// Grace period after a fault. A restarted node learns its clients only from their next heartbeat, and
 /// requests that got no response may still take effect.
 const SETTLING_NS: u64 = 5_000_000_000;
@@ -124,7 +127,8 @@ fn lease_of<'a>(lock: &'a Op, ops: &[&'a Op]) -> Option<Lease<'a>> {
         return None;
     }
     let (from, owner) = (lock.succeeded_at()?, lock.client.as_deref()?);
-    let mut to_ns = (lock.invoked.ns + lock.number? * 1_000_000).saturating_sub(ROUNDING_NS);
+    let lease_ns = lock.number? * 1_000_000 / 100 * LEASE_PERCENT_MIN;
+    let mut to_ns = (lock.invoked.ns + lease_ns).saturating_sub(ROUNDING_NS);
     for unlock in
         ops.iter().filter(|op| op.function == Function::Unlock && op.client.as_deref() == Some(owner))
     {
@@ -164,6 +168,13 @@ mod tests {
         // `m2` stalls, and its lease expires.
         script.later(5_100).member(2, "m1", Function::Lock, 5_000, true);
         assert_valid(&script.history());
+    }
+
+    #[test]
+    fn a_lock_may_expire_a_tenth_early() {
+        let taken_after = |ms| script().later(ms).member(3, "m2", Function::Lock, 5_000, true).history();
+        assert_valid(&taken_after(4_500));
+        assert_only(&taken_after(4_300), &["C10"]);
     }
 
     #[test]
