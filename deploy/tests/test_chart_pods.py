@@ -207,7 +207,7 @@ class PodTest(unittest.TestCase):
         grpc = self.start_grpc_load(f"trireme-broker-a.resize.svc.{DOMAIN}:8081")
 
         for node in ("n4", "n3"):
-            self.admin("removeMember", "-b", "broker-a", node)
+            self.admin("removeMember", "-g", "broker-a", node)
         deploy(replicas=3)
         self.wait_for("the removed pods to stop", lambda: not last_pods & self.kubelet.pods().keys())
         self.namespace.kubectl("delete", "persistentvolumeclaim", *(f"data-{name}" for name in last_pods))
