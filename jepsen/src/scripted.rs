@@ -130,6 +130,7 @@ impl ScriptedRun {
         let mut verdicts = vec![agreement(&Replicas::Digests(digests))];
         if has_sends {
             let mut history = history(&self.clients)?;
+            history.members = cluster.members().into_iter().map(|id| node_name(id).into()).collect();
             history.start.retention = purged.iter().any(|index| *index > 0);
             verdicts.extend([
                 checker::lost::check(&history),
