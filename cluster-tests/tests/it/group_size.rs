@@ -97,14 +97,18 @@ async fn routes_the_proxy_and_the_console_follow_the_replacement_of_every_node()
     Browser::local(&cluster.http_addr(7)).wait_for("", "n7 is not a member").await;
     wait_for_route(&group, &[0, 1, 2]).await;
     replace(&group, 0, 7, false).await;
-    let page = browser.wait_for("", "n0 is leaving the group").await;
-    page.assert(200, "Replacing n0 with n7");
-    page.assert(200, "n7 is joining the group");
+    eventually("the console to show the change", WAIT_TIMEOUT, async || {
+        let page = browser.get("").await;
+        let texts = ["Replacing n0 with n7", "n0 is leaving the group", "n7 is joining the group"];
+        texts.iter().all(|text| page.contains(text)).then_some(())
+    })
+    .await;
     // n0 keeps running.
     wait_for_route(&group, &[1, 2, 7]).await;
     wait_for_grpc_route(&group, &[1, 2, 7]).await;
-    let page = browser.wait_for("", "3 of 3 nodes healthy").await;
-    assert!(!page.contains("nodes/n0") && page.contains("nodes/n7"), "{page:?}");
+    let is_gone = async || (!browser.get("").await.contains("nodes/n0")).then_some(());
+    eventually("the console to drop n0", WAIT_TIMEOUT, is_gone).await;
+    browser.wait_for("", "3 of 3 nodes healthy").await.assert(200, "nodes/n7");
     Browser::local(&cluster.http_addr(0)).wait_for("", "n0 no longer belongs to the group").await;
     let forgotten = async || proxy.log().unwrap().contains("a node has left the group").then_some(());
     eventually("the proxy to forget n0", WAIT_TIMEOUT, forgotten).await;

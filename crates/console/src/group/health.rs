@@ -92,7 +92,9 @@ impl<'a> Health<'a> {
 
     /// The change of members under way. Only the leader's copy says what it is waiting for.
     pub fn change(&self) -> Option<&'a Change> {
-        self.leader_status().or(self.newest)?.change.as_ref()
+        let change = self.newest?.change.as_ref()?;
+        let is_same = |other: &&Change| (other.started_ms, other.stage) == (change.started_ms, change.stage);
+        self.leader_status().and_then(|status| status.change.as_ref()).filter(is_same).or(Some(change))
     }
 
     /// The leader's own status, if it responds.
@@ -113,7 +115,10 @@ impl<'a> Health<'a> {
         let is_in_contact =
             self.peer(node).and_then(|peer| peer.last_contact_ms).is_some_and(|ms| ms <= CONTACT_AGE_MS_MAX);
         let Some(status) = node.status() else {
+            let is_learner = self.newest.is_some_and(|newest| newest.learners.contains(&node.id));
             return match node.failure {
+                // It has only just been added.
+                Some(Failure::NoAddress) if is_learner => State::Learner,
                 _ if is_in_contact || self.leads(node) => State::Unknown,
                 Some(Failure::Refused) => State::Down,
                 Some(Failure::Timeout) => State::Unresponsive,
@@ -121,18 +126,11 @@ impl<'a> Health<'a> {
                 _ => State::Unknown,
             };
         };
+        if let Some(state) = self.non_voter_state(&node.id, status) {
+            return state;
+        }
         match status {
-            Status { removed: Some(_), .. } => State::Removed,
             _ if status.fatal.is_some() || status.halted.is_some() => State::Halted,
-            _ if self.newest.is_some_and(|newest| newest.removed_members.contains(&node.id)) => {
-                State::Removed
-            }
-            _ if self.newest.is_some_and(|newest| newest.learners.contains(&node.id)) => {
-                if is_own_disk_full(status) { State::DiskFull } else { State::Learner }
-            }
-            _ if !self.voters.contains(&node.id.as_str()) || (status.joining && self.newest.is_none()) => {
-                State::NotAdded
-            }
             Status { fenced: true, .. } => State::Fenced,
             _ if self.leader.is_none() => State::Leaderless,
             _ if self.peer(node).is_some_and(|peer| peer.error.is_some()) => State::CutOff,
@@ -142,6 +140,22 @@ impl<'a> Health<'a> {
             Status { drained_in_ms: Some(_), .. } => State::Draining,
             _ if self.leads(node) => State::Leader,
             _ => State::Follower,
+        }
+    }
+
+    /// `None` for a voter, and for a node that has halted.
+    fn non_voter_state(&self, id: &str, status: &Status) -> Option<State> {
+        let is_in = |ids: &[String]| ids.iter().any(|other| other == id);
+        match self.newest {
+            _ if status.removed.is_some() => Some(State::Removed),
+            None => status.joining.then_some(State::NotAdded),
+            Some(newest) if is_in(&newest.voters) => None,
+            Some(newest) if is_in(&newest.removed_members) => Some(State::Removed),
+            Some(newest) if newest.is_leaving(id) => Some(State::Leaving),
+            _ if status.fatal.is_some() || status.halted.is_some() => None,
+            _ if is_own_disk_full(status) => Some(State::DiskFull),
+            Some(newest) if is_in(&newest.learners) => Some(State::Learner),
+            Some(_) => Some(State::NotAdded),
         }
     }
 
@@ -268,6 +282,15 @@ mod tests {
             leader.change = Some(Change { remove, stage: ChangeStage::Leaving, ..Change::default() });
         });
         assert_eq!(leaving, (State::Leaving, 3, 4));
+    }
+
+    #[test]
+    fn a_learner_whose_address_is_not_known_yet_is_not_reported_as_down() {
+        let mut group = healthy_of(4);
+        group.nodes[3].failure = Some(Failure::NoAddress);
+        let leader = status(&mut group, 0);
+        (leader.learners, leader.peers[3].last_contact_ms) = (leader.voters.split_off(3), None);
+        assert_eq!(Health::of(&group).state(&group.nodes[3]), State::Learner);
     }
 
     #[test]

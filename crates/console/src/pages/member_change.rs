@@ -45,7 +45,10 @@ fn stage(lang: Lang, change: &Change) -> Option<String> {
             .remove
             .as_ref()
             .map(|id| tr!(lang, "{id} is handing over its clients", "{id} 正在移交其客户端")),
-        ChangeStage::Canceling | ChangeStage::Unknown => None,
+        ChangeStage::Canceling => {
+            change.remove.as_ref().map(|id| tr!(lang, "Adding {id} was canceled", "已取消添加 {id}"))
+        }
+        ChangeStage::Unknown => None,
     }
 }
 
