@@ -178,6 +178,28 @@ async fn every_drill_for_changing_members_works() {
     assert_eq!(members.removed, ["n1", "n4", "n5"]);
 }
 
+/// The page's first blocks take a backup. The restore then undoes the deletion of a topic.
+#[tokio::test]
+async fn every_drill_for_backups_works() {
+    let _permit = crate::fixture::permit().await;
+    let machines = deploy().await;
+    let is_setup =
+        |block: &String| block.contains("-t Super") || block.contains("> ~/.config/trireme/tools.yml");
+    let mistake = "trireme admin sendMessage -t TopicTest -p before-the-mistake -b broker-a -i 0
+                   date '+%F %T.%3N' > at
+                   trireme admin deleteTopic -c DefaultCluster -t TopicTest";
+    let check = "trireme admin printMsg -t TopicTest | grep before-the-mistake";
+    let mut drill: Vec<_> = blocks("security").into_iter().filter(is_setup).collect();
+    for block in blocks("backup") {
+        drill.extend(block.contains("backup changes").then(|| mistake.to_owned()));
+        drill.push(block);
+    }
+    for block in drill {
+        machines.run(&block).await.unwrap_or_else(|error| panic!("backup.md:\n{block}\n-> {error}"));
+    }
+    eventually("the restored message", WAIT_TIMEOUT, async || machines.run(check).await.ok()).await;
+}
+
 /// The properties table lists every property with its default.
 #[tokio::test]
 async fn every_property_is_in_the_manual() {

@@ -53,6 +53,11 @@ install() {
   command install "${args[@]}"
 }
 
+chown() { require_account "${2%:}"; }
+
+# The time that backup.md restores to.
+AT=$(cat "$MACHINES/at" 2> /dev/null || true)
+
 journalctl() { tail -n "${!#}" "$ROOT/run/$2.log"; }
 
 systemctl() {
