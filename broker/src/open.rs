@@ -32,6 +32,7 @@ use crate::node::registrar::Registrar;
 use crate::node::reserve::Reserve;
 use crate::node::routes::Routes;
 use crate::node::second_name::SecondName;
+use crate::node::services::backups::Backups;
 use crate::node::services::lag_cache::LagCache;
 use crate::node::services::pop::claims::QueueClaims;
 use crate::node::services::pop::waiters::PopWaiters;
@@ -292,6 +293,7 @@ fn open_store(
         trimmed_to: tokio::sync::Mutex::default(),
         purge_lock: tokio::sync::Mutex::default(),
         deleted_unread: DeletedUnread::default(),
+        backups: Backups::default(),
         lag_cache: LagCache::default(),
         tls_server: tls::Server::new(config.tls.clone(), platform)?,
         tls_client: tls_client.clone(),

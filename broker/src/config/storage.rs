@@ -58,6 +58,9 @@ pub struct Storage {
     /// `busyBytesPerCore` (extension): the write rate, per second and core, above which the scrubber and
     /// lagging consumers yield to sends; 0 disables this. Default 8 MiB.
     pub busy_bytes_per_core: u64,
+    /// `backupBytesPerSecond` (extension): by how much backups may exceed the write rate while the group takes
+    /// writes; 0 removes the limit. Default 32 MiB.
+    pub backup_bytes_per_second: u64,
 }
 
 impl Storage {
@@ -98,6 +101,12 @@ impl Storage {
                 "bytes",
             ),
             busy_bytes_per_core: reader.bounded_integer("busyBytesPerCore", 8 << 20, 0..=1 << 40, "bytes"),
+            backup_bytes_per_second: reader.bounded_integer(
+                "backupBytesPerSecond",
+                32 << 20,
+                0..=1 << 40,
+                "bytes",
+            ),
         };
         read_ignored(reader);
         storage

@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use platform::Spawner;
 use raft::{NodeId, PeerHandler};
+use store::CommitlogOffset;
 use store::codec::{self, Record};
 use tokio::sync::oneshot;
 use tracing::warn;
@@ -15,7 +16,7 @@ use crate::admin::members;
 use crate::clients::{push, sync};
 use crate::frontend::dispatch::unsupported;
 use crate::housekeeping::pause_detector;
-use crate::housekeeping::{grpc_gossip, repair, retention, second_name};
+use crate::housekeeping::{backup_hold, grpc_gossip, repair, retention, second_name};
 use crate::node::Node;
 use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
@@ -115,6 +116,9 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         Ok(PeerRequest::Members(request)) => {
             PeerResponse::Members(members::handle_peer_request(&node, request).await)
         }
+        Ok(PeerRequest::BackupLimit { wanted }) => PeerResponse::BackupLimit(
+            backup_hold::local_limit(&node, CommitlogOffset(wanted)).map(|limit| limit.0),
+        ),
         Ok(PeerRequest::Status) => {
             let uptime = node.services.peer_status.uncorrected(node.monotonic());
             PeerResponse::Status {

@@ -65,7 +65,7 @@ pub async fn purge(node: &Node, bound: CommitlogOffset) -> Result<(), ChangeErro
 }
 
 /// The first offset that this node serves.
-fn first_served(node: &Node) -> CommitlogOffset {
+pub fn first_served(node: &Node) -> CommitlogOffset {
     node.group.log_start().max(node.group.log.ends().min)
 }
 

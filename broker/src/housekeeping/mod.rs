@@ -29,6 +29,7 @@
 //! | `watchdog.rs` | transfers leadership when the broker runtime hangs |
 
 pub mod access_changes;
+pub mod backup_hold;
 pub mod clock_watch;
 pub mod disk;
 pub mod displace;

@@ -18,6 +18,7 @@ use serde_json::json;
 use store::{CommitlogOffset, LogReader, SegmentInfo, codec};
 use tracing::{info, warn};
 
+use crate::housekeeping::backup_hold;
 use crate::housekeeping::disk::used_percent;
 use crate::housekeeping::log_start;
 use crate::housekeeping::retention_pins::{RetentionPin, pins_below};
@@ -67,7 +68,9 @@ pub enum ExpireError {
 pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
     let storage = node.live().storage.clone();
     let space = node.platform.disk.space(&storage.root)?;
-    let is_hour = by_operator || storage.delete_when_hours.contains(&local_time::hour(node.now_ms()));
+    let is_hour = by_operator
+        || backup_hold::has_delayed_deletion(node)
+        || storage.delete_when_hours.contains(&local_time::hour(node.now_ms()));
     let expiry = expiry(used_percent(space), is_hour, storage.disk_used_percent_max, storage.clean_forcibly);
     let cause = match expiry {
         Expiry::Forced => DeletionCause::DiskPressure,
@@ -82,7 +85,8 @@ pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
     let (unpinned, pins) = unpinned_bound(node, wanted)?;
     report_pins(node, pins);
     if !node.group.has_log_start() {
-        return Ok(log_start::purge(node, unpinned).await?);
+        let limit = backup_hold::local_limit(node, unpinned);
+        return Ok(log_start::purge(node, limit.unwrap_or(unpinned)).await?);
     }
     // An operator's request applies to the whole group, regardless of this node's own copy of the log.
     let before = if cause == DeletionCause::Operator { u64::MAX } else { wanted.0 };
@@ -169,7 +173,10 @@ async fn decide(
     if cause == DeletionCause::DiskPressure {
         node.group.reserve.need_start(wanted);
     }
-    let (start, _) = unpinned_bound(node, wanted)?;
+    let start = match unpinned_bound(node, wanted)? {
+        (start, _) if cause == DeletionCause::DiskPressure => start,
+        (start, _) => backup_hold::group_limit(node, start).await,
+    };
     if start <= node.group.log_start() {
         return Ok(respond(None));
     }

@@ -36,6 +36,14 @@ pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     out.counter("rocketmq_storage_repaired", help, node.group.log.repair_count())?;
     let help = "Consume queue and key index bytes buffered in memory.";
     out.gauge("rocketmq_storage_unwritten_bytes", help, node.group.backlog().bytes)?;
+    let (last_read, read_bytes) = node.services.backups.totals();
+    out.counter("rocketmq_backup_read_bytes", "Bytes that backups have read from this node.", read_bytes)?;
+    let age_s = last_read.map(|at| (NO_LABELS, node.monotonic().saturating_sub(at).as_secs()));
+    out.gauges(
+        "rocketmq_backup_last_read_age_seconds",
+        "Time since a backup last read from this node.",
+        age_s,
+    )?;
     if let Ok(space) = node.platform.disk.space(&node.config.storage.root) {
         out.gauge("rocketmq_disk_available_bytes", "Free space on the log's disk.", space.available_bytes)?;
         out.gauge("rocketmq_disk_total_bytes", "Size of the log's disk.", space.total_bytes)?;

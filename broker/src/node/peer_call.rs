@@ -68,6 +68,9 @@ pub enum PeerRequest {
     GrpcAddresses(AddressTable),
     /// A call that serves `/members`. The called node's build must support feature level 9.
     Members(MemberRequest),
+    /// Asks how far the log start may advance towards the commitlog offset `wanted` without disturbing a
+    /// backup. Requires feature level 9.
+    BackupLimit { wanted: u64 },
 }
 
 /// A node's request to advance the log start.
@@ -142,6 +145,8 @@ pub enum PeerResponse {
     GrpcAddresses(AddressTable),
     /// The response to [`PeerRequest::Members`].
     Members(MemberResponse),
+    /// The offset that the called node's backups allow, or `None` if its disk is too full to wait for any.
+    BackupLimit(Option<u64>),
 }
 
 impl Record for PeerResponse {

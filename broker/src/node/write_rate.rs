@@ -43,11 +43,16 @@ impl WriteRate {
             (earlier + end.0.saturating_sub(before.0) as f64) / WINDOW.max(elapsed).as_secs_f64();
     }
 
+    /// The current rate.
+    pub fn bytes_per_second(&self) -> u64 {
+        self.lock().bytes_per_second as u64
+    }
+
     /// The rate in bytes per second, if it exceeds `busy_bytes_per_core` times the number of cores. A
     /// threshold of 0 disables the check.
     pub fn if_busy(&self, busy_bytes_per_core: u64) -> Option<NonZero<u64>> {
         let limit = NonZero::new(busy_bytes_per_core.saturating_mul(self.cores))?;
-        NonZero::new(self.lock().bytes_per_second as u64).filter(|rate| *rate > limit)
+        NonZero::new(self.bytes_per_second()).filter(|rate| *rate > limit)
     }
 }
 

@@ -18,6 +18,7 @@ const ENDPOINTS: &str = "\
 /rates            traffic, latency and lag over the last 15 minutes
 /log/filter       the log filter in effect
 /metrics          Prometheus metrics
+/backup           what `trireme backup` can copy; needs a super user
 /healthz          200 while the process is alive
 /readyz           200 while the node can serve clients
 /is-leader        200 on the leader, 503 elsewhere; for load balancers

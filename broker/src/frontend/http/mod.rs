@@ -5,6 +5,7 @@
 //! write its handler in one of these modules and register it in [`serve`].
 
 mod access;
+mod backup;
 pub mod console;
 mod diagnostics;
 mod health;
@@ -51,6 +52,12 @@ pub async fn serve(
         .route_layer(authorize)
         .route("/members", post(members::change).route_layer(authorize_members))
         .route_layer(origin_guard.clone());
+    let backups = Router::new()
+        .route("/backup", get(backup::status))
+        .route("/backup/log", get(backup::log))
+        .route("/backup/checkpoint", get(backup::checkpoint))
+        .route_layer(middleware::from_fn_with_state(Arc::clone(&node), backup::require_super_user))
+        .route_layer(origin_guard.clone());
     let router = Router::new()
         .route("/", get(index::index))
         .route("/leader", get(leader::leader))
@@ -66,6 +73,7 @@ pub async fn serve(
         .route("/debug/digest", get(diagnostics::debug_digest))
         .route(web::log_filter::PATH, get(log_filter::read))
         .merge(mutations)
+        .merge(backups)
         .with_state(node)
         .merge(console.route_layer(origin_guard));
     web::serve(listener, router, shutdown).await

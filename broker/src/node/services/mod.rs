@@ -5,6 +5,7 @@
 //! Keeping the state below the node is what lets it be a plain field without an import cycle.
 
 pub mod access;
+pub mod backups;
 pub mod lag_cache;
 pub mod pop;
 pub mod pull;
@@ -21,6 +22,7 @@ use parking_lot::Mutex;
 use store::CommitlogOffset;
 
 use self::access::denial_log::DenialLog;
+use self::backups::Backups;
 use self::lag_cache::LagCache;
 use self::pop::claims::QueueClaims;
 use self::pop::waiters::PopWaiters;
@@ -93,6 +95,8 @@ pub struct Services {
     pub purge_lock: tokio::sync::Mutex<()>,
     /// Messages that retention deleted before they were consumed.
     pub deleted_unread: DeletedUnread,
+    /// The backups that are reading from this node.
+    pub backups: Backups,
     /// Store times for the consumer lag metrics.
     pub lag_cache: LagCache,
     /// TLS for this node's ports.

@@ -1,0 +1,172 @@
+//! The `/backup` endpoints. They hand out every message and every password, so unlike the other views they need a
+//! super user.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{ConnectInfo, Query, Request, State};
+use axum::http::{StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use serde_json::json;
+use tracing::info;
+
+use super::access::{authenticate, is_loopback};
+use crate::access::report::{self, Caller};
+use crate::admin::backup::{self, Chunk, ServeError};
+use crate::config::HttpAccess;
+use crate::node::Node;
+use crate::node::services::access::denied::AccessDenied;
+
+/// A caller that may read backups.
+#[derive(Clone)]
+pub struct Admitted {
+    user: Option<String>,
+    addr: SocketAddr,
+}
+
+/// Middleware that admits a super user, or the node's own machine if the group has no users. The access mode
+/// does not relax this.
+pub async fn require_super_user(
+    State(node): State<Arc<Node>>,
+    ConnectInfo(caller): ConnectInfo<web::Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
+    // A node that is behind may not know the users yet.
+    if let Err(error) = backup::check(&node, None) {
+        return error.into_response();
+    }
+    let admit = |mut request: Request, user| {
+        request.extensions_mut().insert(Admitted { user, addr: caller.addr });
+        next.run(request)
+    };
+    let has_users = node.group.tables().users().next().is_some();
+    let refusal = if has_users {
+        let (name, user) = authenticate(&node, caller, &request);
+        let denied = match user {
+            Ok(user) if user.is_super => return admit(request, Some(name)).await,
+            Ok(user) => AccessDenied::NotSuperUser(user.name.clone()),
+            Err(denied) => denied,
+        };
+        let caller = Caller { user: &name, from: caller.addr, connection: None, client_id: None };
+        report::record(&node, &caller, vec![(None, denied.clone())]);
+        format!(
+            "refused: {denied} A backup requires a super user; put its accessKey and secretKey in tools.yml"
+        )
+    } else if admits_without_users(node.config.access.http, caller.addr) {
+        return admit(request, None).await;
+    } else {
+        "refused: the group has no users, so only the node's own machine may read a backup, with -a \
+         127.0.0.1:PORT and unless httpAccess is users; otherwise create a super user"
+            .to_owned()
+    };
+    web::json(StatusCode::FORBIDDEN, &json!({"error": refusal}))
+}
+
+fn admits_without_users(access: HttpAccess, from: SocketAddr) -> bool {
+    is_loopback(from) && !matches!(access, HttpAccess::Users)
+}
+
+impl IntoResponse for ServeError {
+    fn into_response(self) -> Response {
+        let status = match self {
+            Self::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::OtherGroup => StatusCode::CONFLICT,
+            Self::Gone(_) => StatusCode::GONE,
+            Self::Io(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        web::json(status, &json!({"error": self.to_string()}))
+    }
+}
+
+/// The parameters that every request of a running backup has.
+#[derive(Deserialize)]
+pub struct Reader {
+    /// A random id of the backup. Without it, a request does not delay retention.
+    reader: Option<u64>,
+    /// The id of the group that the backup expects.
+    group: Option<String>,
+}
+
+impl Reader {
+    fn record(&self, node: &Node, from: &Admitted, chunk: Option<&Chunk>) {
+        let (position, bytes) =
+            (chunk.map(|chunk| chunk.position), chunk.map_or(0, |chunk| chunk.bytes.len()));
+        let position = position.filter(|_| self.reader.is_some());
+        if node.services.backups.record(self.reader.unwrap_or(0), position, bytes as u64, node.monotonic()) {
+            info!(target: "audit", user = from.user, client = %from.addr, "a backup is reading the log");
+        }
+    }
+
+    fn send(&self, node: &Node, from: &Admitted, chunk: Chunk) -> Response {
+        self.record(node, from, Some(&chunk));
+        let headers =
+            [(header::CONTENT_TYPE, "application/octet-stream"), (header::CACHE_CONTROL, "no-store")];
+        (headers, chunk.bytes).into_response()
+    }
+}
+
+pub async fn status(
+    State(node): State<Arc<Node>>,
+    Extension(from): Extension<Admitted>,
+    Query(reader): Query<Reader>,
+) -> Result<Response, ServeError> {
+    backup::check(&node, reader.group.as_deref())?;
+    let status = backup::status(&node).await?;
+    if reader.reader.is_some() {
+        reader.record(&node, &from, None);
+    }
+    Ok(web::json(StatusCode::OK, &status))
+}
+
+#[derive(Deserialize)]
+pub struct LogQuery {
+    from: u64,
+    upto: u64,
+}
+
+pub async fn log(
+    State(node): State<Arc<Node>>,
+    Extension(from): Extension<Admitted>,
+    Query(reader): Query<Reader>,
+    Query(query): Query<LogQuery>,
+) -> Result<Response, ServeError> {
+    backup::check(&node, reader.group.as_deref())?;
+    Ok(reader.send(&node, &from, backup::entries(&node, query.from..=query.upto).await?))
+}
+
+#[derive(Deserialize)]
+pub struct CheckpointQuery {
+    index: u64,
+    #[serde(default)]
+    at: u64,
+}
+
+pub async fn checkpoint(
+    State(node): State<Arc<Node>>,
+    Extension(from): Extension<Admitted>,
+    Query(reader): Query<Reader>,
+    Query(query): Query<CheckpointQuery>,
+) -> Result<Response, ServeError> {
+    backup::check(&node, reader.group.as_deref())?;
+    Ok(reader.send(&node, &from, backup::checkpoint(&node, query.index, query.at).await?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_users_only_the_nodes_own_machine_is_admitted() {
+        let admits = |access| {
+            ["127.0.0.1:1", "[::ffff:127.0.0.1]:1", "192.0.2.1:1"]
+                .map(|from| admits_without_users(access, from.parse().unwrap()))
+        };
+        assert_eq!(admits(HttpAccess::Auto), [true, true, false]);
+        assert_eq!(admits(HttpAccess::Loopback), [true, true, false]);
+        assert_eq!(admits(HttpAccess::Users), [false; 3]);
+    }
+}
