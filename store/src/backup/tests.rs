@@ -394,5 +394,5 @@ fn a_backup_of_the_first_format_is_still_readable() {
     let [chain] = backup.manifest().chains()[..] else { panic!("{:?}", backup.manifest()) };
     backup.checkpoint(chain.base.unwrap()).unwrap();
     let entries = chain.segments.iter().flat_map(|segment| backup.entries(segment).unwrap());
-    assert_eq!(entries.map(|entry| entry.unwrap().header.unit_count).sum::<u32>(), 0);
+    assert_eq!(entries.map(|entry| entry.unwrap().header.unit_count).sum::<u32>(), 46);
 }
