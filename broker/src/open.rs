@@ -413,6 +413,10 @@ fn node_config(config: &BrokerConfig) -> NodeConfig {
         http: peer_info.http.clone(),
     };
     node.metadata = peer_info.to_bytes();
+    node.shared_settings = format!(
+        "brokerClusterName={} and brokerName={}",
+        config.identity.cluster, config.identity.broker_name
+    );
     node.peer_secret.clone_from(&quorum.peer_secret);
     node.peer_secret_is_optional = quorum.peer_secret_is_optional;
     node.peer_certificates = config.peer_certificates();

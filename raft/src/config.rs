@@ -75,6 +75,9 @@ pub struct NodeConfig {
     pub timing: Timing,
     /// Opaque application data that is sent to peers in the handshake. At most 64 KiB.
     pub metadata: Bytes,
+    /// The application's settings that all members must share, as text for an operator. A node with other
+    /// ones cannot be added.
+    pub shared_settings: String,
     /// This node's addresses. They are sent to peers in the handshake, and the leader records them in the
     /// log.
     pub member: Member,
@@ -111,6 +114,7 @@ impl NodeConfig {
             flush: FlushMode::Sync,
             timing: Timing::default(),
             metadata: Bytes::new(),
+            shared_settings: String::new(),
             member: Member::default(),
             hold_feature_level: false,
             entry_bytes_max: 16 << 20,

@@ -47,7 +47,7 @@ pub(crate) async fn spread_roster(network: Arc<Network>) {
 }
 
 async fn send(network: &Network, peer: &Peer, roster: &Roster) {
-    match network.send_roster(peer, roster).await {
+    match network.send_roster(peer.id, &peer.addr(), roster).await {
         Ok(()) => peer.roster_version.store(roster.version, Ordering::Relaxed),
         Err(error) => debug!(peer = node_name(peer.id), %error, "failed to send the roster"),
     }

@@ -147,7 +147,7 @@ pub enum Refusal {
     #[error("afterward, the failure of any one node would stop the group")]
     Unconfirmed,
     /// The new address does not respond as the expected node.
-    #[error("{} does not respond at {addr}: {reason}", node_name(*.node))]
+    #[error("{} at {addr} cannot join: {reason}", node_name(*.node))]
     Unreachable {
         /// The node in the request.
         node: NodeId,

@@ -65,6 +65,14 @@ pub(crate) enum PeerError {
         /// The cause.
         source: std::io::Error,
     },
+    /// A node that is to become a member has other application settings than the group.
+    #[error("it has {theirs}, but the group has {ours}")]
+    Settings {
+        /// The node's settings.
+        theirs: String,
+        /// This node's settings.
+        ours: String,
+    },
     /// The process that responded is excluded from the group, for the given reason.
     #[error("{0}")]
     Excluded(String),

@@ -61,7 +61,10 @@ impl Network {
             feature_level: codec::feature_level(),
             group_level: self.level.group(),
             member: self.member.clone(),
-            metadata: self.metadata.to_vec(),
+            metadata: match lane {
+                Lane::Roster => self.shared_settings.clone().into_bytes(),
+                _ => self.metadata.to_vec(),
+            },
         }
     }
 

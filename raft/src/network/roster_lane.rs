@@ -14,7 +14,6 @@ use super::error::PeerError;
 use super::frame::{FrameError, FrameKind, FrameReader, OutboundFrames};
 use super::handshake::Link;
 use super::messages::{Hello, Lane, Response};
-use super::peer::Peer;
 use super::state::Network;
 use crate::NodeId;
 use crate::membership::roster::Roster;
@@ -31,11 +30,20 @@ impl Network {
             .unwrap_or(Err(PeerError::ConnectTimeout(EXCHANGE_TIMEOUT)))
     }
 
-    /// Sends `roster` to a peer, and waits until it has been adopted.
-    pub(crate) async fn send_roster(&self, peer: &Peer, roster: &Roster) -> Result<(), PeerError> {
+    /// Like [`Network::inspect`], for a node that is to become a member.
+    pub(crate) async fn inspect_newcomer(&self, id: NodeId, addr: &str) -> Result<Hello, PeerError> {
+        let hello = self.inspect(id, addr).await?;
+        let theirs = String::from_utf8_lossy(&hello.metadata).into_owned();
+        if theirs != self.shared_settings {
+            return Err(PeerError::Settings { theirs, ours: self.shared_settings.clone() });
+        }
+        Ok(hello)
+    }
+
+    /// Sends `roster` to a node, and waits until it has been adopted.
+    pub(crate) async fn send_roster(&self, id: NodeId, addr: &str, roster: &Roster) -> Result<(), PeerError> {
         let sending = async {
-            let (Link { mut reader, mut writer, .. }, _) =
-                self.open_roster_lane(peer.id, &peer.addr()).await?;
+            let (Link { mut reader, mut writer, .. }, _) = self.open_roster_lane(id, addr).await?;
             let body = Bytes::from(codec::encode(roster)?);
             OutboundFrames::new(FrameKind::Call, 1, [body]).write_to(&mut *writer).await?;
             match codec::decode(&reader.next(&[FrameKind::Response]).await?.body)? {

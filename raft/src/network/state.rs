@@ -43,6 +43,7 @@ pub(crate) struct Network {
     pub(crate) node: NodeId,
     pub(super) segment_bytes: u64,
     pub(super) metadata: Bytes,
+    pub(super) shared_settings: String,
     pub(super) secret: Option<PeerSecret>,
     /// Whether peers without the secret are accepted.
     pub(super) secret_is_optional: bool,
@@ -176,6 +177,7 @@ impl Network {
             node: config.node_id,
             segment_bytes: config.segment_bytes,
             metadata: config.metadata.clone(),
+            shared_settings: config.shared_settings.clone(),
             secret: config.peer_secret.clone(),
             secret_is_optional: config.peer_secret_is_optional,
             tls: tls.transpose()?,

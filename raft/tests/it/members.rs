@@ -6,11 +6,15 @@ use raft::{ChangeError, MemberChange, NodeId, PlanStatus, Refusal};
 
 use crate::group::{Group, wait_for};
 
+/// A spare node whose settings differ from the group's.
+const MISFIT: NodeId = 6;
+
 /// Three voters, and spare nodes up to `count` that wait to be added. No voter is configured with a spare.
 async fn group_with_spares(count: u64) -> Group {
     let mut group = Group::start_with(count, |config| {
         let own_id = config.node_id;
         config.bootstrap = own_id <= 3;
+        config.shared_settings = format!("color={}", if own_id == MISFIT { "red" } else { "blue" });
         config.members.retain(|id, _| *id <= 3 || *id == own_id);
     });
     for spare in 4..=count {
@@ -59,8 +63,13 @@ async fn wait_until_refused(group: &Group, id: NodeId) -> String {
 
 #[tokio::test]
 async fn a_dead_node_and_the_leader_are_replaced_and_their_disks_are_refused() {
-    let mut group = group_with_spares(5).await;
+    let mut group = group_with_spares(MISFIT).await;
     let leader = group.leader().await;
+    group.start_node(MISFIT);
+    let misfit = MemberChange::Add { node: MISFIT, addr: addr(&group, MISFIT) };
+    let refusal = group.node(leader).begin_change(&misfit, false).await.unwrap_err().to_string();
+    assert!(refusal.ends_with("it has color=red, but the group has color=blue"), "{refusal}");
+    group.crash(MISFIT).await;
     let dead = leader % 3 + 1;
     group.crash(dead).await;
     let replace = MemberChange::Replace { old: dead, new: 4, addr: addr(&group, 4) };

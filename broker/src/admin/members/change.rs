@@ -113,13 +113,14 @@ fn hint(refusal: &Refusal) -> Option<String> {
             "Wait for it with `trireme admin members --wait 600`, or abandon it with `members --cancel`."
                 .to_owned()
         }
-        Refusal::TooLate(_) => "Wait for it with `trireme admin members --wait`.".to_owned(),
+        Refusal::TooLate(_) => "Wait for it with `trireme admin members --wait 600`.".to_owned(),
         Refusal::LosesMajority { .. } => {
             "Bring those nodes back, or replace them first with `trireme admin replaceMember`.".to_owned()
         }
         Refusal::Unconfirmed => "Add another node first, or confirm with the node's name.".to_owned(),
         Refusal::Unreachable { .. } => {
-            "Start the node, and pass its own address from its dLegerPeers.".to_owned()
+            "The node must be running at that address, with the group's names, secret and segment size."
+                .to_owned()
         }
         Refusal::StillRunning { .. } => "Stop that process, and run the command again.".to_owned(),
         Refusal::SingleNode | Refusal::RosterFull => return None,

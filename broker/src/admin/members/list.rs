@@ -47,7 +47,13 @@ pub(super) async fn collect(node: &Node) -> Members {
     let addrs = standing::peer_addrs(&node.config.quorum, &view);
     let members: Vec<_> =
         addrs.iter().map(|(id, addr)| member(node, &view, *id, addr, reports.get(id))).collect();
-    let healthy = members.iter().filter(|member| member.voter && member.healthy).count();
+    // A member that drains in order to leave still votes.
+    let is_draining = |id: &NodeId| {
+        let health = view.peers.iter().find(|peer| peer.id == *id).and_then(|peer| peer.health.as_ref());
+        view.is_leaving(*id) && health.map_or(*id == own_id, |health| health.is_caught_up)
+    };
+    let counts = |(id, member): &(&NodeId, &GroupMember)| member.voter && (member.healthy || is_draining(id));
+    let healthy = addrs.keys().zip(&members).filter(counts).count();
     // Offsets are the same on every node, and a new one starts where this node's log does.
     let total = ends.committed.0.saturating_sub(ends.min.0);
     let newcomer = view.roster.change.as_ref().and_then(|change| change.add);

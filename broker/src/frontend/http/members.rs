@@ -14,11 +14,16 @@ use web::views::ChangeRefusal;
 use crate::admin::members;
 use crate::node::Node;
 use crate::node::member_call::{ChangeRequest, MemberError};
+use crate::node::standing;
 
 /// The longest DNS name.
 const HOST_BYTES_MAX: usize = 253;
 
 pub async fn list(State(node): State<Arc<Node>>) -> Response {
+    if let Some(reason) = standing::outsider_reason(&node.config.quorum, &node.group.raft.view()) {
+        let error = format!("this node is not a member: {reason}");
+        return web::json(StatusCode::SERVICE_UNAVAILABLE, &serde_json::json!({"error": error}));
+    }
     web::json(StatusCode::OK, &members::list(&node).await)
 }
 

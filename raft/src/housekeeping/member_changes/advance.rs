@@ -195,6 +195,13 @@ impl ChangeDriver {
             next.members.remove(&id);
             next.removed.insert(id);
         }
-        Ok(self.changes.commit(next, term).await?)
+        let network = &self.changes.network;
+        let leaving = change.remove.and_then(|id| Some((id, network.peer(id)?.addr())));
+        self.changes.commit(next, term).await?;
+        if let Some((id, addr)) = leaving {
+            // If this fails, the node finds out from its next handshake.
+            let _ = network.send_roster(id, &addr, &network.roster()).await;
+        }
+        Ok(())
     }
 }

@@ -78,7 +78,7 @@ impl MemberChanges {
         let Some((node, addr)) = request.newcomer().filter(|_| plan.status == PlanStatus::New) else {
             return Ok((plan, next));
         };
-        let found = self.network.inspect(node, addr).await;
+        let found = self.network.inspect_newcomer(node, addr).await;
         if let Some((old, moved)) = group.roster.members.get(&node).zip(next.members.get_mut(&node)) {
             let left = self.check_vacated(node, &old.current, found.as_ref().ok()).await?;
             record_former(moved, left, found.as_ref().map_or("", |hello| &hello.member.raft));
@@ -87,6 +87,7 @@ impl MemberChanges {
             PeerError::NoWelcome(_) => {
                 format!("{error}; it is not a peer port, or the node runs an older release")
             }
+            PeerError::Rejected(reason) => format!("it rejects the leader: \"{reason}\""),
             error => error.to_string(),
         });
         Ok((plan, next))

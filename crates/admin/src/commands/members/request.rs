@@ -93,7 +93,9 @@ impl Request {
         let is_removed = |old| members.removed.iter().any(|removed| removed == old);
         match self {
             Self::Cancel => members.change.is_none(),
-            Self::Move(_) => true,
+            Self::Move(new) => {
+                members.get(&new.name).is_none_or(|member| member.raft.as_ref() == Some(&new.addr))
+            }
             _ => {
                 !members.change.as_ref().is_some_and(|change| self.is(change))
                     && self.joining().is_none_or(is_voter)
