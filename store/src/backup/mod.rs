@@ -1,9 +1,10 @@
 //! Backups: a directory with copies of a group's committed log entries and boundary checkpoints.
 //!
 //! The manifest lists the files, each with its length and checksum, and is replaced atomically once they are
-//! durable. Files only grow, and readers ignore whatever the manifest does not cover. A crash therefore loses
-//! only the work since the last manifest, and a [`Backup`] can be read while a [`BackupWriter`] adds to it.
+//! durable. Files only grow, and readers ignore whatever the manifest does not cover. A crash therefore never
+//! harms earlier work, and a [`Backup`] can be read while a [`BackupWriter`] adds to it.
 
+mod adopt;
 mod chain;
 mod error;
 mod files;

@@ -177,6 +177,12 @@ impl EntryReader {
         }
     }
 
+    /// Skips the start of the file that `known` describes. Call it before reading anything.
+    pub(super) fn resume_after(&mut self, known: Option<SegmentCopy>) {
+        self.position = known.as_ref().map_or(0, |known| known.bytes);
+        self.seen = known;
+    }
+
     fn read_entry(&mut self) -> Result<Option<StoredEntry>, BackupError> {
         if self.buffer.is_empty() && self.position == self.end {
             return self.compare_with_manifest().map(|()| None);

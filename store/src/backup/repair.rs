@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use platform::Disk;
 
+use super::adopt::adopt_unlisted;
 use super::error::{BackupError, Fault};
 use super::files::{self, GROUP, Listing, MANIFEST};
 use super::manifest::{GroupInfo, Manifest, SegmentCopy};
@@ -62,8 +63,11 @@ impl Audit {
             return Err(error);
         }
         let _lock = DirLock::acquire(disk, dir)?;
-        let audit = Self::of(disk, dir, progress)?;
-        if let Some(intact) = audit.intact.as_ref().filter(|_| !audit.findings.is_empty()) {
+        let mut audit = Self::of(disk, dir, progress)?;
+        let Some(intact) = &mut audit.intact else { return Ok(audit) };
+        let damaged: BTreeSet<_> = audit.findings.iter().map(|finding| finding.path.as_path()).collect();
+        adopt_unlisted(disk, dir, intact, |path| damaged.contains(path))?;
+        if !damaged.is_empty() {
             files::write_record(disk, dir, GROUP, &intact.group)?;
             files::write_record(disk, dir, MANIFEST, intact)?;
             files::remove_leftovers(disk, dir, intact)?;

@@ -194,6 +194,23 @@ fn every_damaged_file_is_named_and_can_be_copied_again() {
 }
 
 #[test]
+fn an_older_manifest_loses_nothing() {
+    let (node, dir) = (Node::new(1), Path::new(DIR));
+    let disk = node.backup(1, 8);
+    let older = codec::encode(read(&disk).unwrap().manifest()).unwrap();
+    node.complete(&disk);
+    let newer = read(&disk).unwrap().manifest().clone();
+    write(&disk, &dir.join(MANIFEST), &older);
+    drop(open(&disk).unwrap());
+    assert_eq!(*read(&disk).unwrap().manifest(), newer);
+    write(&disk, &dir.join(MANIFEST), &older);
+    disk.remove_file(&dir.join(GROUP)).unwrap();
+    Audit::repair(&disk, dir, &mut |_, _| {}).unwrap();
+    assert_eq!(*read(&disk).unwrap().manifest(), newer);
+    assert_eq!(audit(&disk).findings, []);
+}
+
+#[test]
 fn valid_files_in_the_wrong_place_are_named() {
     let (node, other, dir) = (Node::new(1), Node::new(2), Path::new(DIR));
     let disk = node.backup(1, ENTRIES);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use platform::{Disk, DiskFile, OpenMode};
 
+use super::adopt::adopt_unlisted;
 use super::error::{BackupError, io_at};
 use super::files::{self, GROUP, MANIFEST, PARTIAL_CHECKPOINT};
 use super::manifest::{CHECKPOINT_DIR, GroupInfo, LOG_DIR, LogStartSeen, Manifest, SegmentCopy};
@@ -19,8 +20,8 @@ const UNSYNCED_FILES_MAX: usize = 64;
 
 /// The only writer of a backup directory. Nothing that it adds counts until [`BackupWriter::commit`].
 ///
-/// Drop it after a [`BackupError::Io`]: a failed sync cannot be retried. The next writer discards whatever the
-/// manifest does not cover.
+/// Drop it after a [`BackupError::Io`]: a failed sync cannot be retried. The next writer adopts what is intact,
+/// and discards the rest.
 pub struct BackupWriter {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -68,14 +69,15 @@ impl BackupWriter {
             Backup::check_destination(&*disk, dir, group)?;
         }
         let lock = DirLock::acquire(&*disk, dir)?;
-        let manifest = Backup::check_destination(&*disk, dir, group)?;
+        let mut manifest = Backup::check_destination(&*disk, dir, group)?;
         let prepare = || {
             disk.make_private(dir)?;
             [LOG_DIR, CHECKPOINT_DIR].iter().try_for_each(|name| disk.create_dir_all(&dir.join(name)))?;
             disk.sync_dir(dir) // the previous writer may have died before it synced its manifest's name
         };
         prepare().map_err(io_at(dir))?;
-        if let Some(manifest) = &manifest {
+        if let Some(manifest) = &mut manifest {
+            adopt_unlisted(&*disk, dir, manifest, |_| false)?;
             files::remove_leftovers(&*disk, dir, manifest)?;
         } else {
             files::write_record(&*disk, dir, GROUP, group)?;

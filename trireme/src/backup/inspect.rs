@@ -44,7 +44,7 @@ pub(super) struct VerifyArgs {
     /// The backup's directory
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// Drop what is damaged and rewrite the manifest; the next run of `backup to` fills the gaps
+    /// Delete each damaged file from the damage on, and rewrite the manifest; this cannot be undone
     #[arg(long)]
     repair: bool,
     /// Show what the repair would leave, and change nothing
@@ -124,8 +124,11 @@ fn audit_lines(audit: &Audit, dir: &Path, is_repaired: bool) -> Vec<String> {
         let advice = format!("`trireme backup to {dir}` copies again whatever the group still has");
         ("repaired; this is left:".to_owned(), Some(advice))
     } else {
-        let advice =
-            format!("run `trireme backup verify {dir} --repair`, and then `trireme backup to {dir}`");
+        let advice = format!(
+            "if you have another copy of this backup, take the named files from it. Otherwise run `trireme backup \
+             verify {dir} --repair`, which deletes each damaged file from the damage on, for good. `trireme backup to \
+             {dir}` then copies again only what the group still has"
+        );
         ("a repair would leave:".to_owned(), Some(advice))
     };
     lines.push(heading);
