@@ -36,6 +36,8 @@ const TOPIC_BYTES: usize = 200;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How often to check that a registration's connection is still open.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a node that has just started waits for a peer before it registers anyway.
+const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the node registered until shutdown, then unregisters it.
 pub async fn run(node: Arc<Node>, client: Arc<Client>, shutdown: watch::Receiver<bool>) {
@@ -87,6 +89,17 @@ async fn follow_views(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     }
 }
 
+/// Waits until a peer has accepted this process. Until then, it may be a removed member, or the old machine of
+/// a moved one, whose registration would evict the new machine from the routes.
+async fn wait_for_a_peer(node: &Node) {
+    let mut views = node.group.raft.views();
+    let is_accepted = views.wait_for(|view| {
+        view.peers.is_empty() || view.peers.iter().any(|peer| peer.last_contact_ms.is_some())
+    });
+    // Operators find the nodes of a group that is down through the name servers, so the wait must end.
+    let _ = tokio::time::timeout(FIRST_CONTACT_TIMEOUT, is_accepted).await;
+}
+
 async fn keep_registered(
     node: Arc<Node>,
     client: Arc<Client>,
@@ -98,6 +111,14 @@ async fn keep_registered(
     let mut wanted = node.registrar.requested.subscribe();
     let mut was_registered = None;
     let record = |error| node.registrar.record_result(&addr, error, (node.monotonic(), node.now_ms()));
+    tokio::select! {
+        biased;
+        () = wait_for_a_peer(&node) => {}
+        _ = shutdown.wait_for(|stop| *stop) => {
+            done.send_replace(u64::MAX);
+            return;
+        }
+    }
     loop {
         let count = *wanted.borrow_and_update();
         if !belongs_in_routes(&node.config.quorum, &node.group.views.borrow()) {

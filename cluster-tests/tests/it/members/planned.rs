@@ -55,12 +55,11 @@ async fn remove_a_dead_member_that_a_fenced_one_waits_for(drill: &Drill) -> usiz
     cluster.kill_together(&[dead, wiped]).await.unwrap();
     cluster.wipe(wiped).await.unwrap();
     cluster.start_node(wiped).await.unwrap();
-    cluster
-        .wait_for("the wiped node to wait for the dead one", |view| {
-            let status = view.status(wiped).filter(|status| status.fenced)?;
-            status.waits_for.as_ref()?.contains(&format!("n{dead}")).then_some(())
-        })
-        .await;
+    eventually("the wiped node to wait only for the dead one", WAIT_TIMEOUT, async || {
+        let is_waiting = cluster.log(wiped).unwrap().contains(&format!("waiting for n{dead}:"));
+        (is_waiting && cluster.status(wiped).await.ok()?.fenced).then_some(())
+    })
+    .await;
     change(drill, &format!("removeMember n{dead}"), Some(dead)).await;
     drill.roles().await;
     dead
