@@ -167,6 +167,15 @@ pub(super) struct NodeRow {
 pub(super) async fn collect_rows(context: &Context, nodes: &NodeSelector) -> anyhow::Result<Vec<NodeRow>> {
     let addrs = nodes.find(context).await?;
     let mut responses = query_status(context, addrs).await;
+    // A removed or lagging node knows only some of the members, but those know the rest.
+    for _ in 0..2 {
+        responses.extend(query_status(context, mentioned(&responses)).await);
+    }
+    Ok(rows(responses))
+}
+
+/// The HTTP addresses and groups of the nodes that `responses` mention, and that have not been queried.
+fn mentioned(responses: &[StatusResponse]) -> Vec<(String, String)> {
     let queried: BTreeSet<String> = responses.iter().map(|(addr, _, _)| addr.clone()).collect();
     let statuses: Vec<_> = responses.iter().filter_map(|(_, _, response)| response.as_ref().ok()).collect();
     // Peers may still list the old address of a node that has moved.
@@ -180,8 +189,7 @@ pub(super) async fn collect_rows(context: &Context, nodes: &NodeSelector) -> any
         .filter(|(node, _, group)| !is_removed(statuses.iter().copied(), node, group))
         .map(|(_, http, group)| (http.to_owned(), group.clone()))
         .collect();
-    responses.extend(query_status(context, others.into_iter().collect()).await);
-    Ok(rows(responses))
+    others.into_iter().collect()
 }
 
 /// Whether any node knows that `node` was removed from `group`. A node that lags may still list it.

@@ -51,12 +51,14 @@ pub(super) async fn run(
     let patience = wait.map_or(START_TIMEOUT, |wait| wait.clamp(START_TIMEOUT_MIN, START_TIMEOUT));
     let plan = plan(context, &group, request, options.plan, patience).await?;
     let is_done = plan.status == PlanStatus::Done;
-    if let Some(error) = &plan.newcomer_error {
+    if let Some((error, new)) = plan.newcomer_error.as_ref().zip(request.joining()) {
         if options.plan {
             context.print(&report::outcome(&group.name, request, &plan, &Outcome::Planned))?;
         }
         bail!(
-            "cannot {request}: {error}\nStart the node with joinGroup=true, and pass its address from dLegerPeers."
+            "cannot {request}: {}: {error}\nThe node must be running at that address with joinGroup=true, an empty \
+             store, and the group's names, secret and segment size.",
+            new.addr
         );
     }
     if options.plan || is_done {

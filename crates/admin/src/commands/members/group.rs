@@ -81,7 +81,7 @@ impl Group {
         for (index, addr) in self.addrs.iter().enumerate() {
             match Members::fetch(&*net, addr, LIST_TIMEOUT).await {
                 Ok(members) if members.group != self.name => {
-                    errors.push(format!("{addr} is in another group"))
+                    errors.push(format!("{addr} is in another group"));
                 }
                 Ok(members) if members.current => {
                     self.addrs[..=index].rotate_right(1);

@@ -175,8 +175,16 @@ fn done(request: &Request, members: &Members) -> String {
     let voters: Vec<_> =
         members.members.iter().filter(|member| member.voter).map(|member| &*member.id).collect();
     let mut lines = vec![format!("{action}; the voters of {} are {}", members.group, voters.join(", "))];
-    lines.extend(request.leaving().map(|old| format!("Stop {old}, and delete its store.")));
+    lines.extend(
+        request.leaving().map(|old| format!("Stop {old} for good, and delete its file and its store.")),
+    );
     lines.extend(even_voters(voters.len()));
-    lines.push(format!("When convenient, update the nodes' files: dLegerPeers = {}", members.peer_list));
+    if matches!(request, Request::Cancel) {
+        return lines.join("\n");
+    }
+    lines.push(format!(
+        "Update the nodes' files, without restarting them: dLegerPeers = {}",
+        members.peer_list
+    ));
     lines.join("\n")
 }

@@ -6,7 +6,7 @@ use anyhow::{bail, ensure};
 use tokio::time::sleep;
 use web::views::{Members, PlanStatus};
 
-use super::group::Group;
+use super::group::{Group, PostError};
 use super::report;
 use super::request::Request;
 use crate::context::Context;
@@ -33,8 +33,13 @@ pub(super) async fn until_complete(
             return Ok(members);
         }
         // The list is not linearizable, and may predate the change.
-        let plan = group.post(context, &format!("{}&plan=true", request.path())).await;
-        let has_begun = plan.is_ok_and(|plan| plan.status != PlanStatus::New);
+        let has_begun = match group.post(context, &format!("{}&plan=true", request.path())).await {
+            Ok(plan) => plan.status != PlanStatus::New,
+            Err(PostError::Refused(_)) => false,
+            Err(PostError::Unavailable(errors)) => {
+                bail!("the outcome is unknown ({errors}); run the command again")
+            }
+        };
         ensure!(has_begun, "failed to {request}: the change was canceled");
         ensure!(
             deadline.is_none_or(|deadline| context.monotonic() < deadline),
