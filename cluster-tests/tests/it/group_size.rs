@@ -1,4 +1,4 @@
-//! What clients and operators see of a group that is not three fixed nodes: routes, the proxy and the console.
+//! Routes, the proxy and the console in a group of five, and in one whose members change.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -90,7 +90,7 @@ impl<'a> Health<'a> {
         Self { group, leader: leader.filter(|leader| !has_left(leader)), voters, newest }
     }
 
-    /// The change of members under way. Only the leader's copy says what it is waiting for.
+    /// The change of members in progress. Only the leader's copy says what it is waiting for.
     pub fn change(&self) -> Option<&'a Change> {
         let change = self.newest?.change.as_ref()?;
         let is_same = |other: &&Change| (other.started_ms, other.stage) == (change.started_ms, change.stage);

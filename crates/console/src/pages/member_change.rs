@@ -1,4 +1,4 @@
-//! The change of members under way, as a panel on the overview.
+//! The change of members in progress, as a panel on the overview.
 
 use maud::{Markup, html};
 use web::views::{Change, ChangeStage, CommitlogOffsets};
@@ -9,7 +9,7 @@ use crate::group::{Group, Node};
 use crate::ui::widgets::{Tone, bar, command, facts, or_unknown, panel, visible};
 use crate::ui::{Lang, format};
 
-/// Renders nothing unless a change is under way.
+/// Renders nothing unless a change is in progress.
 pub fn render(cx: &Context, group: &Group, health: &Health<'_>) -> Markup {
     let Some(change) = health.change() else { return html! {} };
     let lang = cx.lang;
