@@ -1,10 +1,20 @@
-//! Host facts that supply configuration defaults. They are read once, at startup.
+//! The host: its limits, and the facts that supply configuration defaults, which are read once at startup.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::PathBuf;
 
 use broker::config::Machine;
+
+/// A broker needs a file per queue and a socket per client, so the usual soft limit of 1,024 is too low.
+pub(crate) fn raise_file_limit() {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, limit) {
+        tracing::debug!(%error, "failed to raise the open file limit");
+    }
+}
 
 /// Reads the host name, home directory, local address and `NAMESRV_ADDR`.
 pub(crate) fn detect() -> Machine {

@@ -204,7 +204,7 @@ fn serve(
     shutdown_timeout: Duration,
     server: impl AsyncFnOnce(Platform, watch::Receiver<bool>) -> anyhow::Result<()>,
 ) -> anyhow::Result<ExitCode> {
-    raise_file_limit();
+    machine::raise_file_limit();
     // A minimal container has no time zone at all, which means UTC.
     let has_time_zone = std::env::var_os("TZ").is_some() || platform.disk.exists(Path::new("/etc/localtime"));
     if has_time_zone && let Err(error) = broker::time_zone() {
@@ -235,14 +235,4 @@ fn serve(
     // A task that is stuck in a blocking call must not keep the process alive.
     runtime.shutdown_timeout(Duration::from_secs(1));
     result.inspect(|()| tracing::info!("stopped")).map(|()| ExitCode::SUCCESS)
-}
-
-/// A broker needs a file per queue and a socket per client, so the usual soft limit of 1,024 is too low.
-pub(crate) fn raise_file_limit() {
-    use rustix::process::{Resource, getrlimit, setrlimit};
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::debug!(%error, "failed to raise the open file limit");
-    }
 }

@@ -86,7 +86,7 @@ fn collect_members(view: &View, out: &mut Families<'_>) -> fmt::Result {
     out.gauge("rocketmq_raft_voters", "Voting members of the group.", view.voters.len() as u64)?;
     let help = "Members that copy the log and do not vote yet.";
     out.gauge("rocketmq_raft_learners", help, flag(standing::learner(view).is_some()))?;
-    let help = "1 while a change of members is under way.";
+    let help = "1 while a change of members is in progress.";
     out.gauge("rocketmq_raft_member_change", help, flag(view.roster.change.is_some()))?;
     let help = "1 if the group has removed this node, or moved it to another address.";
     out.gauge("rocketmq_raft_removed", help, flag(view.removed.is_some()))

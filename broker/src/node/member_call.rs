@@ -14,7 +14,7 @@ pub enum MemberRequest {
     Change(ChangeRequest),
 }
 
-/// A change of members. With neither `add` nor `remove`, it cancels the one under way.
+/// A change of members. With neither `add` nor `remove`, it cancels the one in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeRequest {
     /// The node that joins or moves, and its peer address.

@@ -94,7 +94,7 @@ pub fn belongs_in_routes(config: &Quorum, view: &View) -> bool {
     may_be_voter && Standing::of(config, view) == Standing::Voter
 }
 
-/// The change under way, without the progress of the copy.
+/// The change in progress, without the progress of the copy.
 pub fn pending_change(view: &View) -> Option<Change> {
     view.roster.change.as_ref().map(|change| Change {
         add: change.add.map(node_name),

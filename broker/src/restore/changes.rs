@@ -1,4 +1,4 @@
-//! What the effects of a log entry tell an operator: when they happened, and what they changed.
+//! The time and the description of the changes in a log entry.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

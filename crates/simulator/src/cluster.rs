@@ -245,6 +245,11 @@ impl<S: System> Cluster<S> {
         self.machine(id).disk = SimDisk::new();
     }
 
+    /// Lets the cluster run for `duration` of simulated time.
+    pub async fn run_for(&self, duration: Duration) {
+        sleep(duration).await;
+    }
+
     /// Waits for a ready leader, or until the recovery timeout.
     pub async fn wait_for_leader(&self) {
         let deadline = Instant::now() + S::RECOVERY_TIMEOUT;

@@ -6,6 +6,7 @@
 //! without them is not ours.
 
 mod access;
+mod change;
 mod events;
 mod members;
 mod rates;
@@ -19,8 +20,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::{self, HttpError, HttpResponse};
 pub use access::{Access, Denial};
+pub use change::{Change, ChangeStage};
 pub use events::{Event, Events, Failover};
-pub use members::{Change, ChangePlan, ChangeRefusal, ChangeStage, GroupMember, Members, PlanStatus};
+pub use members::{ChangePlan, ChangeRefusal, GroupMember, Members, PlanStatus};
 pub use rates::{Rates, Sample};
 
 /// A failure to fetch a view.
@@ -260,7 +262,7 @@ pub struct Status {
     pub learners: Vec<String>,
     /// The ids of former members.
     pub removed_members: Vec<String>,
-    /// The change of members under way.
+    /// The change of members in progress.
     pub change: Option<Change>,
     /// Whether this node has `joinGroup` set and is not a member yet.
     pub joining: bool,

@@ -98,7 +98,7 @@ impl Nemesis {
         match result {
             Ok(()) => self.record(fault.kind, &nodes, FaultState::Healed, None),
             Err(error) => {
-                self.record(fault.kind, &nodes, FaultState::Indeterminate, Some(format!("{error:#}")))
+                self.record(fault.kind, &nodes, FaultState::Indeterminate, Some(format!("{error:#}")));
             }
         }
     }

@@ -37,7 +37,7 @@ pub enum MemberChange {
         /// `host:port` of its peer listener.
         addr: String,
     },
-    /// Abandons the change under way. The id of its learner cannot be used again.
+    /// Abandons the change in progress. The id of its learner cannot be used again.
     Cancel,
 }
 
@@ -64,8 +64,8 @@ impl MemberChange {
 pub enum PlanStatus {
     /// The change had not begun.
     New,
-    /// The same change was already under way.
-    UnderWay,
+    /// The same change was already in progress.
+    InProgress,
     /// The group was already as requested.
     Done,
 }
@@ -126,14 +126,14 @@ pub enum Refusal {
         /// An id that has never been used.
         free: NodeId,
     },
-    /// Another change is under way.
-    #[error("another change is under way: {}", describe(.0))]
+    /// Another change is in progress.
+    #[error("another change is in progress: {}", describe(.0))]
     Busy(PendingChange),
     /// The change cannot be canceled any more.
     #[error("the voters have already changed, so it is too late to cancel {}", describe(.0))]
     TooLate(PendingChange),
     /// The group would be too small or too large.
-    #[error("the group would have {0} voting members, but it needs {VOTERS_MIN} to {VOTERS_MAX}")]
+    #[error("the group needs {VOTERS_MIN} to {VOTERS_MAX} voters, but would have {0}")]
     Size(usize),
     /// Too few of the resulting voters are healthy.
     #[error("the group would lose its majority: it would consist of {}, but {}", node_names(.voters), reasons(.unavailable))]
@@ -274,7 +274,7 @@ impl GroupState {
         let is_listed = |(id, addr)| roster.members.get(&id).is_some_and(|member| &member.current == addr);
         let has_newcomer = newcomer.is_none_or(is_listed);
         if has_newcomer && roster.change.is_some_and(|change| (change.add, change.remove) == (add, remove)) {
-            return Ok(PlanStatus::UnderWay);
+            return Ok(PlanStatus::InProgress);
         }
         let is_added = has_newcomer && !add.is_some_and(|id| roster.is_adding(id));
         if is_added && remove.is_none_or(|id| roster.removed.contains(&id)) {
@@ -308,7 +308,7 @@ impl GroupState {
     fn cancel(&self, next: &mut Roster) -> Result<PlanStatus, Refusal> {
         let Some(change) = self.roster.change else { return Ok(PlanStatus::Done) };
         if change.stage == Stage::Canceling {
-            return Ok(PlanStatus::UnderWay);
+            return Ok(PlanStatus::InProgress);
         }
         if self.is_joint || target_voters(&self.voters, &change) == self.voters {
             return Err(Refusal::TooLate(change));
@@ -395,7 +395,7 @@ mod tests {
     fn a_request_can_be_repeated_at_any_time() {
         let mut group = group(1..=3, &[]);
         group.roster = group.plan(&replace(2, 4), 0).unwrap().1;
-        assert_eq!(status(&group, &replace(2, 4)), Ok(PlanStatus::UnderWay));
+        assert_eq!(status(&group, &replace(2, 4)), Ok(PlanStatus::InProgress));
         for other in [add(4), add(5), remove(1), replace(3, 4)] {
             assert!(matches!(status(&group, &other), Err(Refusal::Busy(_))), "{other:?}");
         }

@@ -1,4 +1,4 @@
-//! The roster: who the members are, where they are, who has left, and which change is under way.
+//! The roster: who the members are, where they are, who has left, and which change is in progress.
 //!
 //! Raft's own membership is not enough for a node that is wiped or far behind. Such a node must know whom to
 //! contact and whom to refuse *before* it can read the log, and its configuration file may be out of date.
@@ -29,7 +29,7 @@ pub struct Roster {
     pub members: BTreeMap<NodeId, PeerAddress>,
     /// The ids of all former members. They are never used again, because nobody knows how their disks voted.
     pub removed: BTreeSet<NodeId>,
-    /// The change under way.
+    /// The change in progress.
     pub change: Option<PendingChange>,
 }
 

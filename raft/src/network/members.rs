@@ -64,6 +64,7 @@ impl Network {
                 members.extend(nodes.map(|(id, _)| *id));
             }
         }
+        members.retain(|id| !(is_active("learner-not-asked") && roster.is_adding(*id)));
         &members - &roster.removed
     }
 

@@ -1,4 +1,4 @@
-//! What a node tells a backup over HTTP.
+//! The HTTP messages between a node and a backup.
 
 use serde::{Deserialize, Serialize};
 

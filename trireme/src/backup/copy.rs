@@ -96,7 +96,7 @@ impl Copier {
         Self { waiter, writer, copied_bytes: 0, committed: None, platform }
     }
 
-    /// Checks that the node's log is the one that the backup ends with. The group id is no proof of that.
+    /// Checks that the node's log is the one that the backup ends with. The group id does not guarantee that.
     pub(super) fn check_history(&mut self, source: &Source, status: &SourceStatus) -> Result<(), CopyError> {
         let Some(last) = self.writer.manifest().segments.last() else { return Ok(()) };
         let log_index = last.last.log_index;

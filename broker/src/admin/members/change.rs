@@ -80,7 +80,7 @@ fn to_view(node: &Node, plan: raft::ChangePlan) -> ChangePlan {
     ChangePlan {
         status: match plan.status {
             raft::PlanStatus::New => PlanStatus::New,
-            raft::PlanStatus::UnderWay => PlanStatus::UnderWay,
+            raft::PlanStatus::InProgress => PlanStatus::InProgress,
             raft::PlanStatus::Done => PlanStatus::Done,
         },
         leader: node_name(node.group.node_id()),

@@ -12,7 +12,7 @@ const ENDPOINTS: &str = "\
 /ui/              the web console
 /leader           the current leader, confirmed by a quorum
 /status           role, term, log, disk, peers, alarms
-/members          the members of the group, and the change under way
+/members          the members of the group, and the change in progress
 /access           access control mode and recent denials
 /events           this node's event log
 /rates            traffic, latency and lag over the last 15 minutes

@@ -1,4 +1,4 @@
-//! What the member commands and `/members` say: lists, plans, refusals and permissions.
+//! The output of the member commands and `/members`: lists, plans, refusals and permissions.
 
 use std::time::Duration;
 
@@ -107,7 +107,7 @@ async fn any_node_checks_and_forwards_a_request(cluster: &Cluster, follower: usi
     admin(cluster, "removeMember n1 --confirm n2", 2, &["--confirm must name n1"]).await;
 }
 
-/// A former leader drains for half a minute, so the change stays under way until it is canceled.
+/// A former leader drains for half a minute, so the change stays in progress until it is canceled.
 async fn a_canceled_removal_ends_the_drain(cluster: &Cluster, leader: usize) {
     let (remove, confirm) = (format!("removeMember n{leader}"), format!("--confirm n{leader}"));
     admin(cluster, &format!("{remove} --plan"), 0, &["Afterward, it survives no more failures", &confirm])
@@ -120,10 +120,10 @@ async fn a_canceled_removal_ends_the_drain(cluster: &Cluster, leader: usize) {
     assert_eq!(admin_json(cluster, "members").await["change"]["stage"], "leaving");
     admin(cluster, &format!("drain n{leader} --off"), 1, &["is leaving the group"]).await;
     let other = format!("removeMember n{}", (leader + 1) % 3);
-    admin(cluster, &other, 1, &["another change is under way", "members --wait"]).await;
+    admin(cluster, &other, 1, &["another change is in progress", "members --wait"]).await;
     admin(cluster, "members --cancel", 0, &["canceled the change", "n0, n1, n2"]).await;
     eventually("the drain to end", WAIT_TIMEOUT, async || (!is_draining().await).then_some(())).await;
-    admin(cluster, "members --cancel", 0, &["no change is under way"]).await;
+    admin(cluster, "members --cancel", 0, &["no change is in progress"]).await;
 }
 
 async fn a_dead_node_is_replaced(cluster: &Cluster, leader: usize, [dead, other]: [usize; 2]) {

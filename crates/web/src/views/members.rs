@@ -1,12 +1,12 @@
 //! `GET /members` and `POST /members`: a group's members, and changes to them.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use platform::Net;
 use serde::{Deserialize, Serialize};
 
+use super::change::Change;
 use super::{Role, ViewError, fetch_view};
 
 /// The response to `GET /members`.
@@ -25,7 +25,7 @@ pub struct Members {
     pub members: Vec<GroupMember>,
     /// The names of former members, which can never be used again.
     pub removed: Vec<String>,
-    /// The change under way.
+    /// The change in progress.
     pub change: Option<Change>,
     /// How many more voters can fail without the loss of the majority. `None` if it is already lost.
     pub tolerance: Option<u64>,
@@ -62,55 +62,6 @@ pub struct GroupMember {
     pub down_since_ms: Option<u64>,
 }
 
-/// A change of members that has begun and is not complete.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Change {
-    /// The node that joins.
-    pub add: Option<String>,
-    /// The node that leaves.
-    pub remove: Option<String>,
-    /// How far the change has come.
-    pub stage: ChangeStage,
-    /// When it began, in milliseconds since the epoch.
-    pub started_ms: u64,
-    /// How much of the log the joining node has; `None` if unknown, and always in `/status`.
-    pub copied_bytes: Option<u64>,
-    /// How much there is to copy in all; `None` if unknown, and always in `/status`.
-    pub total_bytes: Option<u64>,
-    /// What the leader is waiting for. In `/status`, only the leader knows.
-    pub waits_for: Option<String>,
-}
-
-impl fmt::Display for Change {
-    /// Describes the change, as in `replacing n1 with n3`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&self.add, &self.remove) {
-            (Some(new), Some(old)) if new == old => write!(f, "moving {old}"),
-            (Some(new), Some(old)) => write!(f, "replacing {old} with {new}"),
-            (Some(new), None) => write!(f, "adding {new}"),
-            (None, Some(old)) => write!(f, "removing {old}"),
-            (None, None) => f.write_str("changing members"),
-        }
-    }
-}
-
-/// The stages of a [`Change`], in order.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ChangeStage {
-    /// The joining node copies the log as a learner.
-    Copying,
-    /// The leaving node hands over its leadership and its clients.
-    Leaving,
-    /// The change was canceled, and the node that was joining is being removed.
-    Canceling,
-    /// Not reported, or a stage that only a newer build knows.
-    #[default]
-    #[serde(other)]
-    Unknown,
-}
-
 /// The response to `POST /members`: what the change does.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -144,7 +95,7 @@ pub enum PlanStatus {
     /// It had not begun.
     New,
     /// An earlier request began it.
-    UnderWay,
+    InProgress,
     /// It is complete.
     Done,
     /// Not reported, or a state that only a newer build knows.
@@ -200,7 +151,7 @@ mod tests {
         );
         assert_eq!(serde_json::to_string(&serde_json::from_str::<Members>(text).unwrap()).unwrap(), text);
         let text = concat!(
-            r#"{"status":"underWay","leader":"n0","votersBefore":["n0"],"votersAfter":["n1"],"#,
+            r#"{"status":"inProgress","leader":"n0","votersBefore":["n0"],"votersAfter":["n1"],"#,
             r#""unavailable":{"n2":"u"},"toleranceDuring":1,"toleranceAfter":2,"needsConfirmation":true,"#,
             r#""newcomerError":"e","logBytes":3}"#,
         );

@@ -68,8 +68,16 @@ impl MemberChanges {
         let membership = self.membership();
         let configs = membership.get_joint_config();
         let voters = configs.first().cloned().unwrap_or_default();
+        let mut roster = self.complete_roster(&membership);
+        // Edited configuration files may have overridden the roster's address of the member to move.
+        if let Some(peer) = request.moved().and_then(|id| self.network.peer(id))
+            && let Some(member) = roster.members.get_mut(&peer.id)
+            && peer.health.lock().is_none()
+        {
+            member.current = peer.addr();
+        }
         let group = GroupState {
-            roster: self.complete_roster(&membership),
+            roster,
             unavailable: self.unavailable(&voters).await,
             is_joint: configs.len() > 1,
             voters,

@@ -8,7 +8,6 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 use simulator::{SEGMENT_BYTES, Stop};
 use store::sim::SimDisk;
-use tokio::time::sleep;
 
 use super::operator::{
     Operator, check_removed_are_refused, leader, members, retire_removed, roster, wait_until,
@@ -49,8 +48,9 @@ pub async fn change_randomly(cluster: &mut Cluster) -> Option<()> {
 async fn decide_randomly(cluster: &mut Cluster, operator: &mut Operator) {
     let members = members(cluster);
     let id = *members.choose(&mut cluster.rng).expect("the group has members");
-    // The other members must be a majority, and none of them may be waiting for this one's report.
-    let may_vanish = members.len() > *SIZES.start() && may_lose_disk(cluster, id, None);
+    // The other members must be a majority, and may not be waiting for this one's report or feature level.
+    let has_level = leader(cluster).is_some_and(|(_, view)| view.group_feature_level == view.feature_level);
+    let may_vanish = has_level && members.len() > *SIZES.start() && may_lose_disk(cluster, id, None);
     match cluster.rng.random_range(0..8) {
         0 | 1 if members.len() < *SIZES.end() => _ = operator.add(cluster).await,
         2 if members.len() > *SIZES.start() => operator.decide(cluster, MemberChange::Remove { node: id }),
@@ -68,7 +68,7 @@ async fn decide_randomly(cluster: &mut Cluster, operator: &mut Operator) {
     }
 }
 
-/// Cancels the change under way, unless that would leave a dead member in the group.
+/// Cancels the change in progress, unless that would leave a dead member in the group.
 fn cancel(cluster: &Cluster, operator: &mut Operator) {
     let is_in_service = |id: &NodeId| cluster.machines.contains_key(id);
     if roster(cluster).change.is_some() && members(cluster).iter().all(is_in_service) {
@@ -146,7 +146,8 @@ async fn complete_with_crashes(cluster: &mut Cluster, operator: &mut Operator) -
         operator.repeat_until(cluster, |cluster| !seen.contains(&step(cluster))).await?;
         seen.push(step(cluster));
         let Some((id, _)) = leader(cluster) else { continue };
-        sleep(Duration::from_millis(cluster.rng.random_range(CRASH_DELAY_MS))).await;
+        let delay = Duration::from_millis(cluster.rng.random_range(CRASH_DELAY_MS));
+        cluster.run_for(delay).await;
         let how = if cluster.rng.random() { Stop::Kill } else { Stop::PowerLoss };
         cluster.stop(id, how).await;
     }
@@ -192,12 +193,12 @@ pub async fn strand_learner(cluster: &mut Cluster) -> Option<()> {
     let learner = operator.add(cluster).await;
     operator.attempt(cluster).await;
     cluster.isolate(learner);
-    sleep(PROMOTION_TIME).await;
+    cluster.run_for(PROMOTION_TIME).await;
     if views(cluster).values().any(|view| view.voters.contains(&learner)) {
         cluster.ledger.violation(format!("node {learner} was promoted before it had caught up"));
     }
     wipe(cluster, wiped).await;
-    sleep(PROMOTION_TIME).await;
+    cluster.run_for(PROMOTION_TIME).await;
     if !cluster.process(wiped).node.view().fenced {
         cluster.ledger.violation(format!("node {wiped} did not wait for the learner: {}", describe(cluster)));
     }

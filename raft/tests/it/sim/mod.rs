@@ -247,6 +247,11 @@ mod catches {
     }
 
     #[test]
+    fn a_fenced_node_that_does_not_ask_the_learner() {
+        mutant("learner-not-asked", Faults::StrandedLearner, 0..5, "did not wait for the learner");
+    }
+
+    #[test]
     fn a_removed_node_that_is_not_refused() {
         mutant("removed-node-accepted", Faults::StrandedLearner, 0..5, "the refusal of node");
     }

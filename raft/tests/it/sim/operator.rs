@@ -112,7 +112,7 @@ impl Operator {
         let Some((command, (id, _))) = self.command.as_ref().zip(leader(cluster)) else { return };
         let outcome = timeout(COMMAND_TIMEOUT, cluster.process(id).node.begin_change(command, true)).await;
         let status = outcome.map(|result| result.map(|plan| plan.status));
-        if !matches!(status, Ok(Ok(PlanStatus::UnderWay))) {
+        if !matches!(status, Ok(Ok(PlanStatus::InProgress))) {
             cluster.log(&format!("{command:?} on {id}: {status:?}"));
         }
         if matches!(status, Ok(Ok(PlanStatus::Done))) {

@@ -20,7 +20,7 @@ use store::backup::{Backup, BackupError, Chain};
 use super::inspect::with_advice;
 use super::{moment, text};
 use crate::up::signals::StopSignals;
-use crate::{machine, property_file, serve, volume};
+use crate::{machine, property_file, volume};
 use report::{Report, Status};
 
 /// `trireme backup restore`.
@@ -121,7 +121,7 @@ fn copy(
     plan: &Plan,
 ) -> Result<Option<Outcome>, RestoreError> {
     // The log keeps every segment open.
-    serve::raise_file_limit();
+    machine::raise_file_limit();
     let is_stopped = Arc::new(AtomicBool::new(false));
     // Without handlers, a signal ends the process, which leaves a store that is marked as unfinished.
     let _signals = watch_signals(Arc::clone(&is_stopped));

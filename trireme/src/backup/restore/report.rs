@@ -1,4 +1,4 @@
-//! What a restore prints: the cut, what lies behind it, and how to go on.
+//! The report of a restore: the cut, the entries after it, and the next steps.
 
 use std::cmp::Reverse;
 use std::path::Path;

@@ -98,7 +98,8 @@ async fn plan(
             failure(
                 request,
                 error,
-                "Nothing was changed. Run `trireme admin status` to see which nodes are down.",
+                "Nothing was changed. Run `trireme admin status` to see which nodes are down. If a majority is gone for \
+                 good, see \"The majority is lost\" in docs/members.md.",
             )
         })?;
         if plan.newcomer_error.is_none() || context.monotonic() >= deadline {

@@ -24,10 +24,10 @@ use crate::report::Report;
 pub(crate) struct Members {
     #[command(flatten)]
     groups: GroupSelector,
-    /// Wait up to SECONDS for the change under way to end
+    /// Wait up to SECONDS for the change in progress to end
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "60")]
     wait: Option<u32>,
-    /// Abandon the change under way
+    /// Abandon the change in progress
     #[arg(long)]
     cancel: bool,
     /// With --cancel: print what would happen, and change nothing
@@ -37,7 +37,7 @@ pub(crate) struct Members {
 
 impl AdminCommand for Members {
     const NAME: &'static str = "members";
-    const ABOUT: &'static str = "List each group's members, and the change under way";
+    const ABOUT: &'static str = "List each group's members, and the change in progress";
     const EXAMPLES: &'static [&'static str] = &["", "--json", "--wait 600", "--cancel"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {

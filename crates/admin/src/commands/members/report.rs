@@ -92,7 +92,7 @@ fn survives(tolerance: Option<u64>) -> String {
 
 /// The steps of a change, and its risks.
 pub(super) fn plan(group: &str, request: &Request, plan: &ChangePlan) -> String {
-    let begun = if plan.status == PlanStatus::UnderWay { ", which has already begun" } else { "" };
+    let begun = if plan.status == PlanStatus::InProgress { ", which has already begun" } else { "" };
     let mut lines = vec![format!("Plan to {request} in {group}{begun}:")];
     lines.extend((1..).zip(steps(request, plan)).map(|(number, step)| format!("  {number}. {step}")));
     lines
@@ -136,7 +136,7 @@ fn steps(request: &Request, plan: &ChangePlan) -> Vec<String> {
 fn even_voters(count: usize) -> Option<String> {
     count.is_multiple_of(2).then(|| {
         let fewer = count.saturating_sub(1);
-        format!("{count} voters survive no more failures than {fewer}; add or remove one more.")
+        format!("{count} voters survive no more failures than {fewer}; aim for an odd number.")
     })
 }
 
@@ -154,7 +154,7 @@ pub(super) fn outcome(group: &str, request: &Request, plan: &ChangePlan, outcome
         }
         Outcome::Done(members) => ("done", done(request, members)),
         Outcome::AlreadyDone if matches!(request, Request::Cancel) => {
-            ("done", "no change is under way".to_owned())
+            ("done", "no change is in progress".to_owned())
         }
         Outcome::AlreadyDone => {
             ("done", format!("nothing to do; the voters of {group} are {}", plan.voters_after.join(", ")))

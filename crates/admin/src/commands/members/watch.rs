@@ -49,7 +49,7 @@ pub(super) async fn until_complete(
     }
 }
 
-/// Waits until no change is under way.
+/// Waits until no change is in progress.
 pub(super) async fn until_idle(
     context: &Context,
     group: &mut Group,

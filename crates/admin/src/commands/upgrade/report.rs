@@ -16,7 +16,7 @@ fn features_of(level: u16) -> Option<&'static str> {
         7 => "returning a popped message without using up an attempt",
         8 => "users, and TLS between nodes",
         9 => {
-            "group-wide retention, freeing full disks by relocation, the shared client registry, and lease renewal"
+            "group-wide retention, freeing full disks by relocation, the shared client registry, lease renewal, and changing members"
         }
         _ => "features that are newer than this tool",
     })
