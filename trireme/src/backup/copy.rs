@@ -27,8 +27,8 @@ pub(super) enum CopyError {
     #[error("{0}")]
     Backup(BackupError),
     #[error(
-        "the group's log no longer matches the backup at entry {log_index}, as after a forced bootstrap or a restored \
-         snapshot; keep this backup, and continue in a new directory"
+        "the group's log no longer matches the backup at entry {log_index}: the group has lost or replaced entries \
+         since they were copied; keep this backup, which still has them, and continue in a new directory"
     )]
     Diverged { log_index: u64 },
     #[error("interrupted; run the command again to continue")]

@@ -15,7 +15,7 @@ use store::backup::{Backup, BackupError, BackupWriter, Manifest, SourceStatus};
 
 use super::copy::{Copier, CopyError, Waiter, missing_bytes};
 use super::inspect::with_advice;
-use super::source::{Finder, Offer, Source, SourceError};
+use super::source::{Finder, NoSource, Offer, Source, SourceError};
 use super::text;
 use crate::help::with_examples;
 
@@ -82,9 +82,12 @@ pub(super) fn run(args: &ToArgs) -> anyhow::Result<ExitCode> {
     };
     let (mut waiter, mut finder) = (Waiter::new()?, Finder::new(&args.nodes)?);
     let deadline = platform.clock.monotonic() + args.patience();
+    // On a first run, nodes that do not respond more likely mean a wrong address than an outage.
+    let is_worth_waiting =
+        |error: &NoSource| error.is_temporary() || (existing.is_some() && !error.is_final());
     let offer = loop {
         match waiter.wait(finder.choose(existing.as_ref().map(Backup::manifest)))? {
-            Err(error) if error.is_temporary() && platform.clock.monotonic() < deadline => {
+            Err(error) if is_worth_waiting(&error) && platform.clock.monotonic() < deadline => {
                 waiter.sleep(POLL_INTERVAL)?
             }
             chosen => break chosen?,
