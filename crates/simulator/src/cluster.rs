@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use platform::sim::{SimClock, SimNet, SimTasks, Trace};
 use platform::{Clock, Platform, RngSource, SeededRng, Tasks};
