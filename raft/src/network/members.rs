@@ -57,7 +57,8 @@ impl Network {
             let metrics = metrics.borrow_watched();
             // While a new directory is being filled, its log shows memberships of the past. In a restored
             // log, they are even those of another group.
-            if self.directory_state() != DirectoryState::New || metrics.last_log_index == Some(0) {
+            let is_founder = metrics.last_log_index == Some(0) && !metrics.vote.committed;
+            if self.directory_state() != DirectoryState::New || is_founder {
                 // An uncommitted removal can still be overwritten.
                 let nodes =
                     metrics.membership_config.nodes().chain(metrics.committed_membership_config.nodes());
