@@ -335,7 +335,7 @@ impl Model for Group {
                 learn(&mut state.nodes[to], news);
             }
             Step::Admit { leader, node } => {
-                state.nodes[node].fence = Fence::Above(before.nodes[leader].bound())
+                state.nodes[node].fence = Fence::Above(before.nodes[leader].bound());
             }
         }
         (state != *before).then_some(state)

@@ -19,8 +19,9 @@ use super::world;
 const SIZES: RangeInclusive<usize> = 2..=5;
 /// The time between a step of a change and the leader's crash, in milliseconds.
 const CRASH_DELAY_MS: Range<u64> = 0..12;
-/// Long enough to promote a learner or to lift a fence, if nothing prevents that.
-const PROMOTION_TIME: Duration = Duration::from_secs(2);
+/// Long enough to promote a learner or to lift a fence, if nothing prevents that. The leader first waits for two
+/// polls of the learner to time out.
+const PROMOTION_TIME: Duration = Duration::from_secs(3);
 
 /// Makes random changes while machines, disks and links fail.
 pub async fn change_randomly(cluster: &mut Cluster) -> Option<()> {
