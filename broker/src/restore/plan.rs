@@ -109,6 +109,8 @@ impl Plan {
         let segments =
             chain.segments.iter().filter(|copy| (first_index..=cut).contains(&copy.first.log_index));
         let segments: Vec<_> = segments.cloned().collect();
+        // Opening a file shows whether it is missing or torn.
+        segments.iter().try_for_each(|copy| backup.entries(copy).map(drop))?;
         let checkpoints =
             chain.checkpoints.iter().filter(|copy| (first_index..=cut).contains(&copy.last.log_index));
         let checkpoint_bytes = checkpoints.chain(base.as_ref().map(|(copy, _)| *copy)).map(|copy| copy.bytes);

@@ -175,10 +175,17 @@ impl Report<'_> {
         let plan = self.plan;
         let mut warnings: Vec<_> =
             plan.skipped.iter().map(|fault| format!("{fault}; this restore does not need it")).collect();
+        let undated = plan.changes_before.iter().rev().take_while(|change| change.time_ms.is_none());
+        if let (Target::Time(_), Some(first)) = (self.target, undated.last()) {
+            warnings.push(format!(
+                "entry {0} has no time, and may be later than --at; --before-entry {0} leaves it out",
+                first.entry
+            ));
+        }
         if plan.missing_log_bytes > 0 {
             warnings.push(format!(
-                "the group still had {} of older log at the cut, which it deleted before it could be backed up; the \
-                 messages in it are missing",
+                "the group still had {} of older log at the cut, which this chain of the backup lacks; the \
+                 messages in it are missing, including any delayed, timer and half messages that were pending",
                 bytes(plan.missing_log_bytes)
             ));
         }
