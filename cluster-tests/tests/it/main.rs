@@ -7,6 +7,7 @@
 #![expect(clippy::unwrap_used, reason = "tests may panic, their helpers too")]
 
 mod access;
+mod backup;
 mod catalog;
 mod catch_up;
 mod client_registry;
@@ -41,6 +42,7 @@ mod proxy_failover;
 mod purge;
 mod raw_peer;
 mod restart;
+mod restore;
 mod second_name;
 mod tls;
 mod transfer;
