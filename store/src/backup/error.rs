@@ -85,6 +85,16 @@ pub enum BackupError {
         /// The name and id of the group that was to be added.
         offered: String,
     },
+    /// The files `manifest` and `group` are intact, but from different backups.
+    #[error(
+        "`manifest` belongs to {manifest}, but `group` to {group}; delete the wrong file, and repair again"
+    )]
+    Mixed {
+        /// The name and id of the manifest's group.
+        manifest: String,
+        /// The name and id in the group file.
+        group: String,
+    },
     /// Another process is writing to the directory.
     #[error(transparent)]
     Lock(#[from] LockError),

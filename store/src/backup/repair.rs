@@ -63,6 +63,14 @@ impl Audit {
             return Err(error);
         }
         let _lock = DirLock::acquire(disk, dir)?;
+        // Repairing by the manifest of another backup would delete this one.
+        let group = files::read_record::<GroupInfo>(disk, &dir.join(GROUP));
+        if let (Ok(group), Ok(manifest)) = (group, files::read_manifest(disk, dir))
+            && group.id != manifest.group.id
+        {
+            let (manifest, group) = (manifest.group.to_string(), group.to_string());
+            return Err(BackupError::Mixed { manifest, group });
+        }
         let mut audit = Self::of(disk, dir, progress)?;
         let Some(intact) = &mut audit.intact else { return Ok(audit) };
         let damaged: BTreeSet<_> = audit.findings.iter().map(|finding| finding.path.as_path()).collect();

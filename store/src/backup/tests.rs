@@ -211,6 +211,18 @@ fn an_older_manifest_loses_nothing() {
 }
 
 #[test]
+fn the_manifest_of_another_group_is_not_used_for_a_repair() {
+    let (disk, dir) = (Node::new(1).backup(1, 8), Path::new(DIR));
+    let own = read(&disk).unwrap().manifest().clone();
+    let other = Manifest::empty(GroupInfo { id: 8, ..group() });
+    write(&disk, &dir.join(MANIFEST), &codec::encode(&other).unwrap());
+    assert!(matches!(Audit::repair(&disk, dir, &mut |_, _| {}), Err(BackupError::Mixed { .. })));
+    disk.remove_file(&dir.join(MANIFEST)).unwrap();
+    Audit::repair(&disk, dir, &mut |_, _| {}).unwrap();
+    assert_eq!(ranges(read(&disk).unwrap().manifest()), ranges(&own));
+}
+
+#[test]
 fn valid_files_in_the_wrong_place_are_named() {
     let (node, other, dir) = (Node::new(1), Node::new(2), Path::new(DIR));
     let disk = node.backup(1, ENTRIES);
