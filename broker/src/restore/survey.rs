@@ -100,10 +100,10 @@ impl Survey {
         for effect in effects.decoded {
             match effect {
                 Effect::AdvanceLogStart(start) => {
-                    self.log_start = self.log_start.max(CommitlogOffset(start.offset))
+                    self.log_start = self.log_start.max(CommitlogOffset(start.offset));
                 }
                 Effect::Change(Change::SetProperties { properties, .. }) => {
-                    self.properties.extend(properties)
+                    self.properties.extend(properties);
                 }
                 _ => {}
             }

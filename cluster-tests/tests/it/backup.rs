@@ -114,6 +114,7 @@ async fn a_backup_follows_the_group_through_failures_damage_and_retention() {
     cluster.wipe(one).await.unwrap();
     cluster.kill(other).await.unwrap();
     cluster.start_node(one).await.unwrap();
+    cluster.wait_for("the wiped node to start", |view| view.status(one).map(drop)).await;
     assert_eq!(get(cluster, one, "/backup/log?from=0&upto=9").await.status, 503, "it is fenced");
     assert_fails(cluster, "to b --wait 0", "no node can serve a backup").await;
 }

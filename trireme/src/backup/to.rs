@@ -88,7 +88,7 @@ pub(super) fn run(args: &ToArgs) -> anyhow::Result<ExitCode> {
     let offer = loop {
         match waiter.wait(finder.choose(existing.as_ref().map(Backup::manifest)))? {
             Err(error) if is_worth_waiting(&error) && platform.clock.monotonic() < deadline => {
-                waiter.sleep(POLL_INTERVAL)?
+                waiter.sleep(POLL_INTERVAL)?;
             }
             chosen => break chosen?,
         }

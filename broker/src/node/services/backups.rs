@@ -10,7 +10,7 @@ use store::{Checkpoint, CommitlogOffset, LogPoint};
 const READER_TIMEOUT: Duration = Duration::from_secs(60);
 const READERS_MAX: usize = 64;
 /// How long backups may delay a deletion.
-const HOLD_MAX: Duration = Duration::from_hours(1);
+const HOLD_MAX: Duration = Duration::from_secs(3600);
 
 /// The state of the backups that this node serves.
 #[derive(Default)]
