@@ -103,7 +103,7 @@ fn samples_are_embedded_in_the_binary() {
 fn usage_errors_exit_with_2() {
     check(&[], 2, "", "Usage: trireme <COMMAND>");
     check(&["row"], 2, "", "unrecognized subcommand 'row'");
-    check(&["up", "--nodes", "2"], 2, "", "[possible values: 1, 3]");
+    check(&["up", "--nodes", "2"], 2, "", "[possible values: 1, 3, 5]");
     check(&["broker", "--colour"], 2, "", "unexpected argument '--colour'");
 }
 
