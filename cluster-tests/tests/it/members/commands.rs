@@ -61,7 +61,13 @@ async fn the_commands_explain_what_they_do_and_what_they_refuse() {
 
 async fn an_older_build_is_listed_but_prevents_changes(cluster: &Cluster) {
     admin(cluster, "health --wait 60", 0, &[]).await;
-    admin(cluster, "members", 0, &["survives 1 more failure", "dLegerPeers = n0-"]).await;
+    // The health of an older build is known only from the last poll.
+    let is_listed = async || {
+        let output = cluster.admin(&["members"]).output().await.unwrap();
+        String::from_utf8_lossy(&output.stdout).contains("survives 1 more failure").then_some(())
+    };
+    eventually("all members to be listed as healthy", WAIT_TIMEOUT, is_listed).await;
+    admin(cluster, "members", 0, &["dLegerPeers = n0-"]).await;
     cluster.stop(2).await.unwrap();
     cluster.set_feature_level_max(2, None);
     admin(cluster, "removeMember n2", 1, &["needs feature level 9", "upgrade finalize"]).await;
