@@ -208,7 +208,7 @@ mod catches {
     #[test]
     fn votes_by_fenced_nodes() {
         mutant("no-fence", Faults::LeaderRollback, 0..40, DIVERGED);
-        mutant("no-fence", Faults::AsyncPowerLoss, 0..100, DIVERGED);
+        mutant("no-fence", Faults::AsyncPowerLoss, 0..300, DIVERGED);
     }
 
     #[test]
