@@ -82,7 +82,7 @@ pub enum Role {
     },
 }
 
-/// The highest log end and term that a fenced node has been told about.
+/// The highest log end and term in the reports that a fenced node has received.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Bound {
     pub end: End,

@@ -150,7 +150,7 @@ pub async fn retire_removed(cluster: &mut Cluster) {
     }
 }
 
-/// Starts each removed node on its old disk. It must get no entries, and must be told that it was removed,
+/// Starts each removed node on its old disk. It must get no entries, and must learn that it was removed,
 /// unless all the members that it knows have left or moved as well.
 pub async fn check_removed_are_refused(cluster: &mut Cluster) -> Option<()> {
     let roster = roster(cluster);
