@@ -12,6 +12,7 @@ mod read;
 mod report;
 mod request;
 mod send;
+mod send_time;
 mod stats;
 mod target;
 

@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::cli::{GROUP, Options};
+use crate::send_time;
 use crate::stats::{Phases, Progress, Stats};
 use crate::target::Target;
 
@@ -47,7 +48,7 @@ pub(crate) struct Reader {
     target: Target,
     is_cold: bool,
     /// How long after its send a message becomes due.
-    delay_ms: i64,
+    delay: Duration,
     queues: Vec<QueueCursor>,
     platform: Platform,
     phases: Phases,
@@ -96,7 +97,7 @@ impl Reader {
             },
             target: target.clone(),
             is_cold: options.cold,
-            delay_ms: i64::from(options.delay.unwrap_or(0)) * 1_000,
+            delay: Duration::from_secs(options.delay.unwrap_or(0).into()),
             queues: assigned.cloned().collect(),
             platform: platform.clone(),
             phases: phases.clone(),
@@ -214,9 +215,9 @@ impl Reader {
             let message = parse(unit?)?;
             self.progress.read(1);
             if self.phases.is_measured(now) {
-                let due_ms = message.born_timestamp_ms.saturating_add(self.delay_ms);
-                let latency_ms = u64::try_from(wall_ms.saturating_sub(due_ms)).unwrap_or(0);
-                self.stats.record_success(Duration::from_millis(latency_ms), 1, message.body.len() as u64);
+                let age_ms = u64::try_from(wall_ms.saturating_sub(message.born_timestamp_ms)).unwrap_or(0);
+                let age = send_time::age(message.flag, Duration::from_millis(age_ms), now);
+                self.stats.record_success(age.saturating_sub(self.delay), 1, message.body.len() as u64);
             }
         }
         if self.phases.is_measured(now) {

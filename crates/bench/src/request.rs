@@ -58,21 +58,22 @@ impl SendEncoder {
     }
 
     /// Appends the next send to `out`. Its response will carry `opaque`.
-    pub fn write(&mut self, out: &mut Vec<u8>, opaque: u32, queue: u32, now_ms: u64) {
+    pub fn write(&mut self, out: &mut Vec<u8>, opaque: u32, queue: u32, now_ms: u64, message_flag: i32) {
         let is_batch = self.batch > 1;
         self.batch_body.clear();
         for _ in 0..self.batch {
             self.next_key();
             if is_batch {
                 let properties = ["UNIQ_KEY\u{1}", &self.key, "\u{2}WAIT\u{1}true"].concat().into();
-                let item = BatchItem { flag: 0, body: &self.body, properties };
+                let item = BatchItem { flag: message_flag, body: &self.body, properties };
                 batch::encode(&item, &mut self.batch_body).expect("the command line limits the message size");
             }
         }
         let (code, body, is_batch) =
             if is_batch { ("320", &self.batch_body[..], "true") } else { ("310", &self.body[..], "false") };
-        let mut digits = [itoa::Buffer::new(); 3];
-        let [first, second, third] = &mut digits;
+        let mut digits = [itoa::Buffer::new(); 4];
+        let [first, second, third, fourth] = &mut digits;
+        let message_flag = fourth.format(message_flag);
         let (queue, now_ms, opaque) = (first.format(queue), second.format(now_ms), third.format(opaque));
         let (topic, key, flag) = (&*self.topic, &*self.key, if self.oneway { "2" } else { "0" });
         let start = out.len();
@@ -89,7 +90,8 @@ impl SendEncoder {
                 queue,
                 "0",
                 now_ms,
-                "0UNIQ_KEY\u{1}",
+                message_flag,
+                "UNIQ_KEY\u{1}",
                 key,
                 &self.timer,
                 "\u{2}WAIT\u{1}true0false",
@@ -98,7 +100,8 @@ impl SendEncoder {
             put(&[r#""AccessKey":"#, name, r#","Signature":""#, &secret.signature_of(values, body), r#"","#]);
         }
         put(&[r#""a":""#, GROUP, r#"","b":""#, topic, r#"","c":"TBW102","d":"8","e":""#, queue]);
-        put(&[r#"","f":"0","g":""#, now_ms, r#"","h":"0","i":"UNIQ_KEY\u0001"#, key, &self.timer_json]);
+        put(&[r#"","f":"0","g":""#, now_ms, r#"","h":""#, message_flag]);
+        put(&[r#"","i":"UNIQ_KEY\u0001"#, key, &self.timer_json]);
         put(&[r#"\u0002WAIT\u0001true","j":"0","k":"false","m":""#, is_batch, r#""},"flag":"#, flag]);
         put(&[
             r#","language":"JAVA","opaque":"#,
@@ -127,7 +130,7 @@ mod tests {
     fn written(args: &str) -> (protocol::Command, SendRequest) {
         let options = Cli::try_parse_from(args.split(' ')).unwrap().options;
         let mut out = Vec::new();
-        SendEncoder::new(&options, 7, 1).write(&mut out, 5, 3, 1_700_000_000_000);
+        SendEncoder::new(&options, 7, 1).write(&mut out, 5, 3, 1_700_000_000_000, 42);
         let mut out = BytesMut::from(&out[..]);
         let command = frame::decode(&mut out).unwrap().unwrap();
         assert!(out.is_empty());

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use crate::cli::Options;
 use crate::request::SendEncoder;
+use crate::send_time;
 use crate::stats::{Phases, Progress, Stats};
 use crate::target::{Endpoint, Target};
 
@@ -170,7 +171,7 @@ impl Sender {
             self.free_slots.pop();
             self.started_at[slot as usize] = started_at;
             self.queue = (self.queue + 1) % endpoint.queues;
-            self.encoder.write(out, slot, self.queue, wall_ms);
+            self.encoder.write(out, slot, self.queue, wall_ms, send_time::to_flag(now));
             if self.options.oneway {
                 self.record_success(Duration::ZERO, now);
             }
