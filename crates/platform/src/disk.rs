@@ -85,6 +85,12 @@ pub trait DiskFile: Send + Sync {
         Ok(self.len()? == 0)
     }
 
+    /// Whether the file system is known to sync an overwrite faster than the first write to an allocated
+    /// block. Copy-on-write file systems do not, and may need more space for the overwrite.
+    fn has_cheap_overwrites(&self) -> bool {
+        false
+    }
+
     /// Starts write-back of the range without waiting. This is a page cache hint, and gives no durability.
     fn start_write_back(&self, offset: u64, bytes: u64);
 
@@ -411,6 +417,12 @@ impl DiskFile for OsFile {
             }
             other => other,
         }
+    }
+
+    fn has_cheap_overwrites(&self) -> bool {
+        const EXT4_MAGIC: u32 = 0xEF53;
+        const XFS_MAGIC: u32 = 0x5846_5342;
+        rustix::fs::fstatfs(&self.0).is_ok_and(|stat| matches!(stat.f_type as u32, EXT4_MAGIC | XFS_MAGIC))
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {

@@ -2,6 +2,7 @@
 //! segment.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -12,8 +13,8 @@ use super::error::AppendError;
 use super::flush::FlushCallback;
 use super::flush::FlushJob;
 use super::layout::{
-    ALIGN_BYTES, CHECKED_AT, CRC_AT, ENTRY_HEADER_BYTES, FILLER_HEADER_BYTES, FILLER_MAGIC, FLAG_EFFECTS,
-    entry_bytes_for, entry_offset,
+    CHECKED_AT, CRC_AT, ENTRY_HEADER_BYTES, FILLER_HEADER_BYTES, FILLER_MAGIC, FLAG_EFFECTS, entry_bytes_for,
+    entry_offset,
 };
 use super::layout::{EntryHeader, EntryKind};
 use super::log::CommitLog;
@@ -24,7 +25,7 @@ use crate::log_index::{SegmentIndex, encode_sidecar};
 use crate::segment::Segment;
 use crate::{CommitlogOffset, LogPoint};
 
-const PAD: [u8; ALIGN_BYTES as usize] = [0; ALIGN_BYTES as usize];
+static ZEROS: [u8; 4096] = [0; 4096];
 
 /// The next segment is preallocated once less than this, or less than half a segment, remains.
 const PREALLOCATE_AHEAD_BYTES: u64 = 128 << 20;
@@ -64,7 +65,7 @@ impl EntryBytes {
                 slices.push(IoSlice::new(header));
                 slices.extend(parts.iter().map(|part| IoSlice::new(part)));
                 if *pad > 0 {
-                    slices.push(IoSlice::new(&PAD[..*pad]));
+                    slices.push(IoSlice::new(&ZEROS[..*pad]));
                 }
             }
         }
@@ -220,7 +221,7 @@ impl CommitLog {
         for part in &parts {
             crc = crc32c::crc32c_append(crc, part);
         }
-        crc = crc32c::crc32c_append(crc, &PAD[..pad]);
+        crc = crc32c::crc32c_append(crc, &ZEROS[..pad]);
         bytes[CRC_AT..CHECKED_AT].copy_from_slice(&crc.to_be_bytes());
         Ok((header, EntryBytes::Draft { header: bytes, parts, pad }))
     }
@@ -279,7 +280,7 @@ impl CommitLog {
     }
 
     /// Writes the batch with one vectored write per segment, including the filler that closes a segment.
-    fn write_batch(&self, batch: &Batch) -> io::Result<()> {
+    fn write_batch(&mut self, batch: &Batch) -> io::Result<()> {
         let (mut segment, mut end) = {
             let state = self.shared.state.read();
             (Arc::clone(&state.tail().segment), state.appended)
@@ -306,7 +307,22 @@ impl CommitLog {
             image.push_to(&mut slices);
             end = header.end().0;
         }
-        write(&segment, start, &slices)
+        write(&segment, start, &slices)?;
+        self.fill_ahead(&segment, start..end)
+    }
+
+    /// Writes zeros after an append, if that makes the next syncs cheaper.
+    fn fill_ahead(&mut self, segment: &Segment, appended: Range<u64>) -> io::Result<()> {
+        if self.options.flush == FlushMode::Sync
+            && let Some(range) = self.zero_fill.after_append(appended, segment.limit())
+            && segment.has_cheap_overwrites()
+        {
+            let lengths =
+                range.clone().step_by(ZEROS.len()).map(|at| ZEROS.len().min((range.end - at) as usize));
+            let zeros: Vec<_> = lengths.map(|bytes| IoSlice::new(&ZEROS[..bytes])).collect();
+            write(segment, range.start, &zeros)?;
+        }
+        Ok(())
     }
 
     /// Preallocates the next segment while this one can still hold everything in flight, so that a full disk
@@ -324,7 +340,7 @@ impl CommitLog {
     fn publish(&mut self, batch: Batch) -> (Vec<EntryHeader>, FlushJob) {
         let Batch { headers, encoded, rolled, end, last } = batch;
         for (header, image) in headers.iter().zip(encoded) {
-            if header.kind == EntryKind::Units && recent::ENTRY_BYTES.contains(&header.entry_bytes) {
+            if header.kind == EntryKind::Units && header.entry_bytes < recent::ENTRY_BYTES_MAX {
                 self.shared.recent.lock().push(StoredEntry { header: *header, bytes: image.into_bytes() });
             }
         }

@@ -12,7 +12,7 @@ use crate::testing::{ignore, options, platform, unit, units};
 fn log_on(disk: &SimDisk) -> CommitLog {
     let (platform, _) = platform(Arc::new(disk.clone()));
     let mut checkpoints = Checkpoints::open(Arc::clone(&platform.disk), "/log/checkpoints").unwrap();
-    let options = LogOptions { segment_bytes: 4 << 20, ..options("/log", SYNC) };
+    let options = LogOptions { segment_bytes: 8 << 20, ..options("/log", SYNC) };
     CommitLog::open(&platform, options, &mut checkpoints).unwrap().0
 }
 
@@ -31,14 +31,14 @@ fn recent(log: &CommitLog, first: u64, bytes_max: u64) -> Vec<u64> {
 #[test]
 fn recent_entries_have_no_gap_and_follow_a_truncation() {
     let mut log = log_on(&SimDisk::new());
-    for (body_bytes, log_index) in [9_000, 9_000, 10, 9_000, 9_000].into_iter().zip(1..) {
+    for (body_bytes, log_index) in [9_000, 9_000, 1 << 20, 10, 9_000].into_iter().zip(1..) {
         append(&mut log, log_index, 1, body_bytes);
     }
     assert_eq!([1, 3, 4].map(|first| recent(&log, first, u64::MAX)), [vec![1, 2], vec![], vec![4, 5]]);
     assert_eq!(recent(&log, 1, 10_000), [1]);
     log.truncate_after(Some(3)).unwrap();
     assert!(recent(&log, 4, u64::MAX).is_empty());
-    append(&mut log, 4, 2, 10);
+    append(&mut log, 4, 2, 1 << 20);
     assert!(recent(&log, 4, u64::MAX).is_empty(), "the cached entry is from another term");
     for log_index in 5..8 {
         append(&mut log, log_index, 2, 900_000);
@@ -60,4 +60,19 @@ fn only_committed_and_intact_entries_are_copied() {
     assert!(copy(second).is_some());
     overwrite(&disk, 0, second + 300, b"x");
     assert_eq!(copy(second), None);
+}
+
+#[test]
+fn consumers_get_only_committed_entries_from_the_cache() {
+    let mut log = log_on(&SimDisk::new());
+    append(&mut log, 1, 1, 500);
+    append(&mut log, 2, 1, 500);
+    let (reader, (first, bytes), (second, _)) = (log.reader(), stored(&log, 1), stored(&log, 2));
+    let cached = |offset: u64| reader.recent_entry_at(CommitlogOffset(offset)).map(|entry| entry.bytes);
+    log.set_committed(1).unwrap();
+    assert_eq!([first, second - 1, second].map(cached), [Some(bytes.clone()), Some(bytes), None]);
+    log.truncate_after(Some(1)).unwrap();
+    append(&mut log, 2, 2, 1 << 20);
+    log.set_committed(2).unwrap();
+    assert_eq!(cached(second), None, "the cached entry was replaced by one that is too large to cache");
 }

@@ -183,6 +183,8 @@ impl Work<FlushJob> for FlushWorker {
 
     fn on_idle(&mut self) {
         if self.sync_deadline.is_none() {
+            let recent = std::mem::take(&mut *self.flush.shared.recent.lock());
+            drop(recent); // outside the lock
             self.flush.sync_mark();
         } else {
             self.flush.sync();

@@ -16,6 +16,7 @@ use super::rebuild_offsets::OffsetRebuild;
 use super::records::{self, EndsRecord, PurgeRecord, RunRecord};
 use super::seal::Sealer;
 use super::shared::Shared;
+use super::zero_fill::ZeroFill;
 use crate::LogPoint;
 use crate::checkpoint::{Checkpoint, SealState};
 use crate::lock::DirLock;
@@ -33,6 +34,7 @@ pub struct CommitLog {
     // Dropped before `maintenance`, which may still evict pages of segments that the flusher is syncing.
     pub(super) flusher: Flusher,
     pub(super) maintenance: Maintenance,
+    pub(super) zero_fill: ZeroFill,
     pub(super) ends_slot: SlotFile,
     pub(super) purge_slot: SlotFile,
     pub(super) run_slot: SlotFile,

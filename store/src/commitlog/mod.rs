@@ -39,6 +39,7 @@ mod shared;
 mod store_time;
 #[cfg(test)]
 mod tests;
+mod zero_fill;
 
 pub use damage::Damage;
 pub use effects::{EFFECT_OVERHEAD_BYTES, Effect, EffectList};

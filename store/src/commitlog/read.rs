@@ -274,12 +274,20 @@ impl LogReader {
         let mut bytes = 0;
         let found = recent.iter_from(range.start).zip(range).take_while(|(entry, log_index)| {
             bytes += u64::from(entry.header.entry_bytes);
-            // The same index and term imply the same bytes. A cached entry with another term was truncated.
             bytes <= bytes_max
-                && state.contains(*log_index)
-                && state.point(*log_index) == Some(entry.header.point())
+                && entry.header.log_index == *log_index
+                && state.has_entry(entry.header.point())
         });
         found.map(|(entry, _)| entry.clone()).collect()
+    }
+
+    /// Returns the committed entry that contains `offset`, if it is still cached. Its checksum needs no
+    /// verification.
+    pub fn recent_entry_at(&self, offset: CommitlogOffset) -> Option<StoredEntry> {
+        let (state, recent) = (self.shared.state.read(), self.shared.recent.lock());
+        let entry = recent.containing(offset)?;
+        (entry.header.end().0 <= state.committed_end && state.has_entry(entry.header.point()))
+            .then(|| entry.clone())
     }
 
     /// Like [`LogReader::entries`], but returns a single buffer for replication. It stops at the end of a

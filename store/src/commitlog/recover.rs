@@ -35,6 +35,7 @@ use super::rebuild_offsets::OffsetRebuild;
 use super::records::{self, RunRecord};
 use super::seal::Sealer;
 use super::shared::Shared;
+use super::zero_fill::ZeroFill;
 use crate::LogPoint;
 use crate::checkpoint::{Checkpoint, CheckpointKind, Checkpoints, SealState};
 use crate::lock::DirLock;
@@ -134,6 +135,7 @@ fn open(
         offset_rebuild,
         flusher,
         maintenance,
+        zero_fill: ZeroFill::default(),
         ends_slot,
         purge_slot,
         run_slot,

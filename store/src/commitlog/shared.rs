@@ -189,6 +189,12 @@ impl LogState {
             && self.last.is_some_and(|last| log_index <= last.log_index)
     }
 
+    /// Whether this very entry is retained. The same index and term imply the same bytes, so a copy of it is
+    /// then still valid.
+    pub(super) fn has_entry(&self, point: LogPoint) -> bool {
+        self.contains(point.log_index) && self.point(point.log_index) == Some(point)
+    }
+
     /// The index of the first readable entry.
     pub(super) fn first_index(&self) -> Option<u64> {
         let last = self.last_retained()?;

@@ -164,6 +164,11 @@ impl Segment {
         Ok(self.has_trailer)
     }
 
+    /// See [`DiskFile::has_cheap_overwrites`].
+    pub(crate) fn has_cheap_overwrites(&self) -> bool {
+        self.file.has_cheap_overwrites()
+    }
+
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
     }

@@ -437,6 +437,10 @@ impl SimFile {
 }
 
 impl DiskFile for SimFile {
+    fn has_cheap_overwrites(&self) -> bool {
+        true
+    }
+
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
         self.with(|state, id| {
             let bytes = state.inodes[&id].contents();
