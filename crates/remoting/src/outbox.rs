@@ -1,15 +1,21 @@
 //! The write queue of a connection.
 
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use parking_lot::{Mutex, MutexGuard};
 use protocol::{Command, FrameError};
+use tokio::io::AsyncWrite;
 use tokio::sync::Notify;
 
 use crate::budget::Permit;
 use crate::lifecycle::Lifecycle;
+
+/// The sending half of a socket.
+pub(crate) type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
 /// One or more encoded frames, as a sequence of buffers that are written back to back.
 pub(crate) struct Frame {
@@ -54,7 +60,18 @@ impl Frame {
         })
     }
 
-    /// Length on the wire; never 0.
+    /// Writes as much of the head as `writer` accepts at once, and removes that part. Returns whether the whole
+    /// frame is written and flushed.
+    fn try_write(&mut self, writer: &mut Writer) -> bool {
+        let (mut writer, mut context) = (Pin::new(writer), Context::from_waker(Waker::noop()));
+        if let Poll::Ready(Ok(bytes)) = writer.as_mut().poll_write(&mut context, &self.head) {
+            self.head.advance(bytes);
+            self.bytes -= bytes;
+        }
+        self.bytes == 0 && matches!(writer.poll_flush(&mut context), Poll::Ready(Ok(())))
+    }
+
+    /// The bytes left to write. It is 0 only for the first frame of a queue, if that still needs a flush.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -92,6 +109,8 @@ struct State {
     /// Number of wire frames queued. One `Frame` can hold several.
     count: usize,
     closed: bool,
+    /// The socket, while the write task has nothing to write.
+    idle_writer: Option<Writer>,
 }
 
 impl Outbox {
@@ -113,6 +132,36 @@ impl Outbox {
         for frame in frames {
             self.push(&mut state, frame);
         }
+    }
+
+    /// Like [`Self::push_replies`], but writes from the calling thread as much as it can without waiting or
+    /// overtaking another frame. Returns whether that completed the frame. Errors are left to the write task.
+    pub fn write_or_push(&self, mut frame: Frame) -> bool {
+        let mut state = self.lock();
+        if state.closed {
+            return false;
+        }
+        if state.frames.is_empty() && state.idle_writer.as_mut().is_some_and(|writer| frame.try_write(writer))
+        {
+            return true;
+        }
+        self.push(&mut state, frame);
+        false
+    }
+
+    /// Lends the socket to [`Self::write_or_push`] until `idle` completes. If the future is dropped, so is the
+    /// socket.
+    pub async fn lend_writer(&self, writer: Writer, idle: impl Future<Output = ()>) -> Writer {
+        struct Loan<'a>(&'a Outbox);
+        impl Drop for Loan<'_> {
+            fn drop(&mut self) {
+                self.0.lock().idle_writer = None;
+            }
+        }
+        self.lock().idle_writer = Some(writer);
+        let _loan = Loan(self);
+        idle.await;
+        self.lock().idle_writer.take().expect("only the write task takes the socket back")
     }
 
     /// Queues an outgoing request if there is capacity, taking it out of `frame`.

@@ -117,7 +117,7 @@ impl Responder {
         }
     }
 
-    /// Queues several replies. Consecutive ones for the same connection are encoded into a single buffer.
+    /// Sends several replies without blocking. Consecutive ones for the same connection are encoded into a single buffer.
     pub fn send_all(responses: impl IntoIterator<Item = (Self, Command)>) {
         let responses = responses.into_iter();
         let count_max = responses.size_hint().1.unwrap_or_default();
@@ -226,8 +226,16 @@ impl ReplyBatch {
         }
     }
 
+    /// If no other request is in flight, there is nothing to batch these replies with, so they need not wait for
+    /// the write task.
     fn send(self) {
-        self.connection.queue_replies([Frame::replies(self.frames, self.count, self.permit)]);
+        let Self { connection, frames, count, permit } = self;
+        let frame = Frame::replies(frames, count, permit);
+        if connection.budget.requests() > count {
+            connection.queue_replies([frame]);
+        } else if connection.outbox.write_or_push(frame) {
+            connection.record_write();
+        }
     }
 }
 

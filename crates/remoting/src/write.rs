@@ -13,7 +13,7 @@ use std::sync::Arc;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use crate::connection::Connection;
-use crate::outbox::Frame;
+use crate::outbox::{Frame, Writer};
 
 /// Maximum batch size: enough to fill the socket buffer, but small enough that the memory is released
 /// promptly.
@@ -23,8 +23,6 @@ const BATCH_FRAMES_MAX: usize = SLICES_MAX / 2;
 const SLICES_MAX: usize = 1_024;
 /// Batches with at most this many buffers use a smaller array, which is cheaper to initialize.
 const SLICES_FEW: usize = 64;
-
-type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
 /// Runs until the connection is closed or finished, or a write fails, and then closes it.
 pub(crate) async fn run(mut writer: Writer, connection: Arc<Connection>) {
@@ -41,7 +39,7 @@ pub(crate) async fn run(mut writer: Writer, connection: Arc<Connection>) {
             if connection.is_finished() {
                 break;
             }
-            connection.lifecycle.writer_woken().await;
+            writer = connection.outbox.lend_writer(writer, connection.lifecycle.writer_woken()).await;
             if connection.expects_more_frames() {
                 tokio::task::yield_now().await;
             }
@@ -66,6 +64,7 @@ pub(crate) async fn run(mut writer: Writer, connection: Arc<Connection>) {
 
 async fn write_batch(writer: &mut Writer, batch: &[Frame], connection: &Connection) -> io::Result<()> {
     let mut unwritten = Unwritten { frames: batch, written: 0 };
+    unwritten.advance(0); // skips a frame that only needs the flush
     while !unwritten.frames.is_empty() {
         let wrote = if unwritten.has_few_buffers() {
             write_some::<SLICES_FEW>(writer, &unwritten).await?
@@ -143,10 +142,53 @@ impl<'a> Unwritten<'a> {
 #[cfg(test)]
 mod tests {
     use std::task::{Context, Poll};
+    use std::time::Duration;
 
     use bytes::Bytes;
+    use tokio::io::{AsyncReadExt, BufWriter, DuplexStream};
+    use tokio::task::JoinHandle;
+    use tokio::time::timeout;
 
     use super::*;
+    use crate::config::ServerConfig;
+
+    /// Starts the write task of a connection whose socket holds 8 bytes, and lets it go idle. With a buffer, the
+    /// socket accepts bytes that still need a flush, as TLS does.
+    async fn idle_connection(buffer_bytes: usize) -> (Arc<Connection>, DuplexStream, JoinHandle<()>) {
+        let (addr, (socket, peer)) = (([127, 0, 0, 1], 1).into(), tokio::io::duplex(8));
+        let connection = Arc::new(Connection::new(addr, addr, ServerConfig::default().limits()));
+        let task = tokio::spawn(run(
+            Box::new(BufWriter::with_capacity(buffer_bytes, socket)),
+            Arc::clone(&connection),
+        ));
+        tokio::task::yield_now().await;
+        (connection, peer, task)
+    }
+
+    #[tokio::test]
+    async fn the_write_task_completes_a_direct_write_in_order() {
+        for (buffer_bytes, count) in [(0, 2), (0, 3), (64, 2), (64, 3)] {
+            let (connection, mut peer, _) = idle_connection(buffer_bytes).await;
+            let texts = &["one ", "is too long ", "!"][..count];
+            for (n, text) in texts.iter().enumerate() {
+                assert_eq!(
+                    connection.outbox.write_or_push(Frame::joined((*text).into(), 1).unwrap()),
+                    n == 0
+                );
+            }
+            let mut received = vec![0; texts.concat().len()];
+            timeout(Duration::from_secs(10), peer.read_exact(&mut received)).await.unwrap().unwrap();
+            assert_eq!(received, texts.concat().as_bytes());
+            assert!(connection.is_open());
+        }
+    }
+
+    #[tokio::test]
+    async fn aborting_an_idle_write_task_closes_the_socket() {
+        let (_connection, mut peer, task) = idle_connection(0).await;
+        task.abort();
+        assert_eq!(timeout(Duration::from_secs(10), peer.read(&mut [0])).await.unwrap().unwrap(), 0);
+    }
 
     /// Accepts at most `at_most` bytes per call.
     struct ShortWriter {
