@@ -31,6 +31,7 @@ mod suite;
 mod timestamp;
 mod types;
 mod view;
+mod view_changes;
 mod warnings;
 mod watch;
 

@@ -55,6 +55,8 @@ const PURGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for asking a node whether it would accept leadership.
 const MAY_LEAD_TIMEOUT: Duration = Duration::from_secs(1);
 const MAY_LEAD_RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// The load counts as light while the proposals in flight are no larger than this: a few typical messages.
+const LIGHT_LOAD_BYTES: usize = 6 << 10;
 
 impl Node {
     /// Starts a node on its own thread. Returns once the log is recovered and the node is listening, which
@@ -162,6 +164,18 @@ impl Node {
         }
     }
 
+    /// Spawns a task that awaits a proposal and acts on its outcome. It must be quick, and must not block.
+    ///
+    /// Under light load it runs on the Raft thread, which saves waking another. Otherwise it runs on the caller's
+    /// runtime, because the Raft thread limits the group's throughput.
+    pub fn spawn_completion(&self, task: impl Future<Output = ()> + Send + 'static) {
+        if self.shared.proposer.in_flight_bytes() <= LIGHT_LOAD_BYTES {
+            self.shared.network.spawner.spawn(task);
+        } else {
+            platform::spawn(task);
+        }
+    }
+
     /// Sets the number of bytes that normal-priority proposals must leave free in the last segment once the
     /// log cannot allocate another segment.
     pub fn set_reserved_bytes(&self, bytes: u64) {
@@ -181,7 +195,8 @@ impl Node {
     }
 
     /// Subscribes to the node's views. Every change of leader, term or readiness is published, but a slow
-    /// receiver sees only the latest.
+    /// receiver sees only the latest. Punctual heartbeats update the view without waking receivers, and log
+    /// indexes may wake them up to 20 ms late.
     pub fn views(&self) -> watch::Receiver<View> {
         self.shared.views.clone()
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -10,7 +10,7 @@ use openraft::{RaftMetrics, ServerState};
 use platform::mutants::is_active;
 use platform::watch;
 use store::{LogReader, codec};
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::info;
 
 use crate::caught_up::Freshness;
@@ -25,23 +25,19 @@ use crate::state::state_machine::{Halted, RaftHandle};
 use crate::timestamp::Timestamp;
 use crate::types::TypeConfig;
 use crate::view::{PeerView, Role, Serving, View};
+use crate::view_changes::{PROGRESS_INTERVAL, STABLE_AFTER, ViewChanges};
 use crate::warnings::Warnings;
 use crate::{NodeId, node_name};
 
-/// Minimum interval between views. Changes within it are coalesced.
+/// Minimum interval after a view that woke the subscribers. Changes within it are coalesced.
 const MIN_INTERVAL: Duration = Duration::from_millis(1);
-/// Interval between views under steady load, or the tick if that is shorter. Each view wakes every
-/// subscriber, including those on other threads.
-const STEADY_INTERVAL: Duration = Duration::from_millis(20);
-/// Load counts as steady once the log has grown for this long under one leader. Otherwise each change is
-/// published immediately.
-const STEADY_AFTER: Duration = Duration::from_millis(500);
 
 /// A peer is reported as unreachable once connections have failed for this long, which is longer than a
 /// restart takes.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
-/// Detects steady load, in which only the log indexes change.
+/// Detects steady load, in which only the log indexes change. A view is then built only once per
+/// [`PROGRESS_INTERVAL`].
 #[derive(Default)]
 struct SteadyLoadDetector {
     /// Term, leader and readiness.
@@ -60,10 +56,10 @@ impl SteadyLoadDetector {
         }
         let state = (view.term, view.leader, view.is_ready());
         let has_changed = std::mem::replace(&mut self.state, state) != state;
-        if has_changed || now.saturating_sub(self.applied_at) >= STEADY_INTERVAL {
+        if has_changed || now.saturating_sub(self.applied_at) >= PROGRESS_INTERVAL {
             self.steady_since = now;
         }
-        now.saturating_sub(self.steady_since) >= STEADY_AFTER
+        now.saturating_sub(self.steady_since) >= STABLE_AFTER
     }
 }
 
@@ -78,7 +74,8 @@ pub(crate) struct Observer {
     pub(crate) tick: Duration,
     pub(crate) views: watch::Sender<View>,
     /// The readiness that was last published. It can expire while the view stays the same.
-    pub(crate) was_ready: AtomicBool,
+    pub(crate) was_ready: bool,
+    pub(crate) changes: ViewChanges,
     /// Where and why applying stopped, if it has.
     pub(crate) halted: watch::Receiver<Option<Halted>>,
     pub(crate) warnings: Warnings,
@@ -92,18 +89,19 @@ pub(crate) struct Observer {
 
 impl Observer {
     /// Publishes views until openraft stops. The last view carries the reason.
-    pub(crate) async fn run(self, raft: RaftHandle) {
+    pub(crate) async fn run(mut self, raft: RaftHandle) {
         let (mut metrics, mut roles) = (raft.metrics(), raft.server_metrics());
         drop(raft);
-        let mut tick = interval(self.tick);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut steady_load = SteadyLoadDetector::default();
         loop {
             drop(roles.borrow_and_update());
             let view = self.view(&metrics.borrow_and_update());
-            let is_steady = steady_load.update(&view, self.network.platform.clock.monotonic());
+            let now = self.network.platform.clock.monotonic();
+            let is_steady = steady_load.update(&view, now);
             let stopped = view.fatal.is_some();
-            self.publish(view);
+            let refresh_in = self.network.update_ticker(&view, self.tick).unwrap_or(self.tick);
+            let throttled_until = self.publish(view).then(|| Instant::now() + MIN_INTERVAL);
+            let refresh_in = self.changes.progress_due_in(now).map_or(refresh_in, |due| due.min(refresh_in));
             if stopped {
                 return;
             }
@@ -112,7 +110,7 @@ impl Observer {
                     biased;
                     _ = roles.changed() => steady_load = SteadyLoadDetector::default(),
                     () = self.network.view_invalidated() => steady_load = SteadyLoadDetector::default(),
-                    () = sleep(STEADY_INTERVAL.min(self.tick)) => {}
+                    () = sleep(PROGRESS_INTERVAL.min(refresh_in)) => {}
                 }
                 continue;
             }
@@ -123,37 +121,40 @@ impl Observer {
                     let mut view = self.view(&metrics.borrow_and_update());
                     let reason = view.fatal.take().unwrap_or_else(|| "Raft stopped unexpectedly".into());
                     view.fail(reason);
-                    return self.publish(view);
+                    self.publish(view);
+                    return;
                 },
                 () = self.network.view_invalidated() => {}
-                _ = tick.tick() => {}
+                () = sleep(refresh_in) => {}
             }
-            sleep(MIN_INTERVAL).await;
+            if let Some(until) = throttled_until.filter(|until| Instant::now() < *until) {
+                sleep_until(until).await;
+            }
         }
     }
 
     /// Publishes the current state immediately.
-    pub(crate) fn publish_now(&self, raft: &RaftHandle) {
+    pub(crate) fn publish_now(&mut self, raft: &RaftHandle) {
         self.publish(self.view(&raft.metrics().borrow_watched()));
     }
 
-    fn publish(&self, view: View) {
+    /// Replaces the view, and returns whether that woke the subscribers.
+    fn publish(&mut self, view: View) -> bool {
         let is_ready = view.is_ready();
-        let flipped = self.was_ready.swap(is_ready, Ordering::Relaxed) != is_ready;
+        let flipped = std::mem::replace(&mut self.was_ready, is_ready) != is_ready;
         if flipped {
             info!(group = %self.group, node = node_name(self.node), term = view.term, ready = is_ready, "readiness changed");
         }
+        self.log_changes(&self.views.borrow(), &view);
+        let now = self.network.platform.clock.monotonic();
         self.views.send_if_modified(|current| {
-            self.log_changes(current, &view);
+            let mut before = std::mem::replace(current, view);
             // Keep the first fatal error.
-            let fatal = current.fatal.take();
-            let changed = flipped || *current != view || fatal.is_some();
-            *current = view;
-            if let Some(fatal) = fatal {
+            if let Some(fatal) = before.fatal.take() {
                 current.fail(fatal);
             }
-            changed
-        });
+            self.changes.should_wake(before, current, self.tick, now) || flipped
+        })
     }
 
     fn log_changes(&self, before: &View, after: &View) {

@@ -15,4 +15,11 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// future. For [`crate::Node::call_ordered`] the order also holds across reconnects: once a call has
     /// arrived on a new connection, no more are accepted from the old one.
     fn call(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes>;
+
+    /// Whether any client may be waiting for this node to apply new entries. If none is, a follower lets the
+    /// leader send the commit index with the next entries, up to a few milliseconds later. This runs on the
+    /// Raft thread for every append.
+    fn has_readers(&self) -> bool {
+        true
+    }
 }

@@ -151,6 +151,11 @@ impl Proposer {
         self.entry_bytes_max
     }
 
+    /// The payload bytes that are queued or in flight.
+    pub(crate) fn in_flight_bytes(&self) -> usize {
+        IN_FLIGHT_BYTES_MAX.saturating_sub(self.bytes.available_permits())
+    }
+
     pub(crate) fn set_reserved_bytes(&self, bytes: u64) {
         self.reserved_bytes.store(bytes, Ordering::Relaxed);
     }
@@ -211,7 +216,7 @@ impl Proposer {
             Arc::clone(&self.bytes).try_acquire_many_owned(permits).map_err(|_| ProposeError::Overloaded)?;
         if let Some(left) = space_left {
             // Add half again as an upper bound for headers, padding and the unused end of a segment.
-            let in_flight_bytes = IN_FLIGHT_BYTES_MAX.saturating_sub(self.bytes.available_permits()) as u64;
+            let in_flight_bytes = self.in_flight_bytes() as u64;
             let needed = in_flight_bytes + in_flight_bytes / 2 + self.space_to_reserve(priority);
             if needed > left {
                 return Err(ProposeError::NoSpace { needed, left });

@@ -7,7 +7,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use openraft::Raft;
@@ -45,6 +44,7 @@ use crate::state::checkpoints::CheckpointWriter;
 use crate::state::state_machine::{Halted, RaftHandle, SnapshotBoundary, StateMachine};
 use crate::types::initial_members;
 use crate::view::View;
+use crate::view_changes::ViewChanges;
 use crate::warnings::Warnings;
 
 /// Timeout for the checkpoint at shutdown. Without that checkpoint, the next start just has more to replay.
@@ -364,14 +364,15 @@ impl NodeContext {
 
     /// Spawns the task that publishes views.
     fn spawn_observer(&self, views: watch::Sender<View>, detector: Arc<DeadLeaderDetector>) {
-        let observer = Observer {
+        let mut observer = Observer {
             node: self.config.node_id,
             group: self.config.group.clone(),
             network: Arc::clone(&self.network),
             lease: Duration::from_millis(self.config.timing.election_timeout_ms_max),
             tick: Duration::from_millis(self.config.timing.heartbeat_ms),
             views,
-            was_ready: AtomicBool::new(false),
+            was_ready: false,
+            changes: ViewChanges::default(),
             halted: self.halted.clone(),
             warnings: self.warnings.clone(),
             level: self.files.level().clone(),

@@ -53,11 +53,18 @@ impl FailoverTimer {
         [was_ready, is_ready]: [bool; 2],
         now: Duration,
     ) -> Option<Takeover> {
+        let last_contact_with = |leader| {
+            let peer = view.peers.iter().find(|peer| peer.id == leader);
+            let age = Duration::from_millis(peer.and_then(|peer| peer.last_contact_ms).unwrap_or(0));
+            (leader, now.saturating_sub(age))
+        };
+        // Heartbeats alone publish no view, so the previous one may be old.
+        if let Some(leader) = before.leader.filter(|leader| *leader != local_id) {
+            self.last_contact = Some(last_contact_with(leader));
+        }
         match view.leader {
             Some(leader) if leader != local_id => {
-                let peer = view.peers.iter().find(|peer| peer.id == leader);
-                let age = Duration::from_millis(peer.and_then(|peer| peer.last_contact_ms).unwrap_or(0));
-                *self = Self { last_contact: Some((leader, now.saturating_sub(age))), ..Self::default() };
+                *self = Self { last_contact: Some(last_contact_with(leader)), ..Self::default() };
             }
             None => {
                 self.leader_lost.get_or_insert(now);
@@ -160,7 +167,8 @@ mod tests {
         let mut timer = FailoverTimer::default();
         let at = Duration::from_millis;
         let views = [
-            (1_000, view(Role::Follower, Some(2), 10), false),
+            // The heartbeats after this view publish no others.
+            (400, view(Role::Follower, Some(2), 10), false),
             (1_300, view(Role::Follower, None, 310), false),
             (1_310, view(Role::Candidate, None, 320), false),
             (1_340, view(Role::Leader, Some(1), 350), false),

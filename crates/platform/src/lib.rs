@@ -4,6 +4,7 @@
 //! production code can run unchanged in a deterministic simulation. This crate knows nothing about messages,
 //! logs or nodes.
 
+mod aligned_timer;
 mod clock;
 mod disk;
 mod histogram;
@@ -22,6 +23,7 @@ mod work;
 
 use std::sync::Arc;
 
+pub use aligned_timer::AlignedTimer;
 pub use clock::{Clock, ManualClock, OsClock};
 pub use disk::{Disk, DiskFile, DiskLock, FileIdentity, OpenMode, OsDisk, Space};
 pub use histogram::{Histogram, HistogramSnapshot};

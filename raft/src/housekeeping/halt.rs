@@ -63,7 +63,7 @@ pub(crate) async fn step_down_when_blocked(
     let mut last_step_down = None;
     let mut offered: Option<(LogPoint, u32)> = None;
     loop {
-        sleep(POLL_INTERVAL).await;
+        network.timer.tick(POLL_INTERVAL).await;
         let is_leader = raft.metrics().borrow_watched().state == ServerState::Leader;
         let damaged = first_uncommitted_damage(&log);
         if offered.is_some_and(|(entry, _)| damaged != Some(entry)) {

@@ -10,7 +10,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
 use platform::watch;
-use tokio::time::sleep;
 use tracing::error;
 
 use crate::NodeId;
@@ -31,7 +30,7 @@ pub(crate) async fn refill(
     halted: watch::Receiver<Option<Halted>>,
 ) {
     loop {
-        sleep(POLL_INTERVAL).await;
+        network.timer.tick(POLL_INTERVAL).await;
         let halted_at = halted.borrow().as_ref().map(|halted| halted.applied_index + 1);
         let needed = halted_at.or_else(|| files.blockers().blocking_entry());
         let Some(log_index) = needed.filter(|index| files.reader().is_lost(*index)) else { continue };

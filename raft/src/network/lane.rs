@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use platform::watch;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, interval};
+use tokio::time::Instant;
 use tracing::debug;
 
 use super::call::{LaneCall, LaneError};
@@ -181,9 +181,8 @@ async fn serve_connection(
         Ok::<(), String>(())
     };
     let watchdog = async {
-        let mut tick = interval(SILENCE_TIMEOUT / 8);
         loop {
-            tick.tick().await;
+            network.timer.tick(SILENCE_TIMEOUT / 10).await;
             if lock().is_silent_too_long() {
                 return Err::<(), String>(format!("no response for {SILENCE_TIMEOUT:?} with calls pending"));
             }

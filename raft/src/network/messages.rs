@@ -274,7 +274,13 @@ pub(crate) enum Response {
     },
     MayLeave(bool),
     RosterAdopted,
+    /// Like `Appended`, from a follower that has no readers, and so can wait for the commit index. Only sent to
+    /// a leader that supports [`NO_READERS_SINCE`].
+    AppendedNoReaders(Option<WireLogId>),
 }
+
+/// The feature level that added [`Response::AppendedNoReaders`].
+pub(super) const NO_READERS_SINCE: u16 = 9;
 
 impl Record for Request {
     const KIND: u16 = 0x0207;
@@ -375,7 +381,7 @@ impl Response {
     /// Converts this into the result of an append. Fails for any other kind of response.
     pub(crate) fn into_append_result(self) -> Result<AppendResult, UnexpectedResponse> {
         match self {
-            Self::Appended(last) => Ok(Ok(last.map(Into::into))),
+            Self::Appended(last) | Self::AppendedNoReaders(last) => Ok(Ok(last.map(Into::into))),
             Self::Conflict(log_id) => Ok(Err(StreamAppendError::Conflict(log_id.into()))),
             Self::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(vote.into()))),
             other => Err(other.into_unexpected()),

@@ -12,6 +12,7 @@
 mod auth;
 mod call;
 mod client;
+mod commit_linger;
 mod confirm;
 mod copy_pacer;
 mod error;

@@ -6,8 +6,7 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Buf;
 use futures_util::{Stream, StreamExt, stream};
@@ -19,8 +18,9 @@ use platform::mutants::is_active;
 use store::codec;
 use tokio::io::AsyncWrite;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::{Instant, interval, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
+use super::commit_linger::CommitLinger;
 use super::copy_pacer::CopyPacer;
 use super::error::PeerError;
 use super::frame::{FrameKind, FrameReader, OutboundFrames};
@@ -42,11 +42,6 @@ type Outcome = Result<AppendResult, RPCError<TypeConfig>>;
 
 /// Maximum number of results that openraft has not consumed yet.
 const OUTCOMES_MAX: usize = 64;
-/// After a request of this size the leader counts as busy, so the next request is expected soon.
-const BUSY_BYTES: usize = 8 << 10;
-/// A busy leader holds an empty request this long, to send it together with the next one. It carries only the
-/// commit index, and on its own it would cost a write, a read and a wake-up.
-const COMMIT_LINGER: Duration = Duration::from_millis(1);
 
 /// Sends the requests from `input` and yields their results. Reuses the connection in `cached_link`, and puts
 /// it back if the stream ends cleanly.
@@ -135,6 +130,8 @@ struct Pipeline<'a> {
     outcomes: &'a mpsc::Sender<Outcome>,
     pending: Mutex<PendingAppends>,
     request_sent: Notify,
+    /// Whether the follower had readers at its last acknowledgment.
+    has_readers: AtomicBool,
 }
 
 /// Drives both directions of a connection. Returns whether it can be reused.
@@ -148,7 +145,8 @@ async fn pipeline(
 ) -> Result<bool, PeerError> {
     let ReplicationLink { link: Link { reader, writer, addr, .. }, last_id } = connection;
     let (pending, request_sent) = (Mutex::default(), Notify::new());
-    let pipeline = Pipeline { network, peer, outcomes, pending, request_sent };
+    let pipeline =
+        Pipeline { network, peer, outcomes, pending, request_sent, has_readers: AtomicBool::new(true) };
     let write = pipeline.write(&mut **writer, last_id, first, input);
     let read = pipeline.read(reader);
     let watchdog = pipeline.watch_for_silence();
@@ -181,18 +179,14 @@ impl Pipeline<'_> {
         first: AppendRequest,
         input: impl Stream<Item = AppendRequest> + Send + Unpin,
     ) -> Result<(), PeerError> {
-        let (mut input, mut next, mut is_busy) = (input.fuse(), Some(first), false);
-        let mut pacer = CopyPacer::default();
+        let (mut input, mut next) = (input.fuse(), Some(first));
+        let (mut pacer, mut linger) = (CopyPacer::default(), CommitLinger::default());
         while let Some(request) = next {
-            let mut frames = self.frame(&request, last_id).await;
-            if is_busy
-                && request.entries.is_empty()
-                && let Ok(Some(next_request)) = timeout(COMMIT_LINGER, input.next()).await
-            {
-                frames.append(self.frame(&next_request, last_id).await);
-            }
+            let request =
+                linger.coalesce(request, &mut input, self.has_readers.load(Ordering::Relaxed)).await;
+            let frames = self.frame(&request, last_id).await;
             let bytes = frames.remaining();
-            is_busy = bytes >= BUSY_BYTES;
+            linger.record(&request, bytes);
             frames.write_to(writer).await?;
             if self.network.rosters.borrow().is_adding(self.peer.id) {
                 self.pace(&mut pacer, bytes).await;
@@ -239,6 +233,7 @@ impl Pipeline<'_> {
                 return Err(PeerError::OutOfOrder { found: frame.id, expected });
             };
             let response: Response = codec::decode(&frame.body)?;
+            self.has_readers.store(!matches!(response, Response::AppendedNoReaders(_)), Ordering::Relaxed);
             let result = self.network.sanitize_append_result(self.peer.id, response.into_append_result()?);
             let ends_stream = result.is_err();
             if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
@@ -268,9 +263,8 @@ impl Pipeline<'_> {
 
     /// Returns an error once a request is pending and the peer has been silent for too long.
     async fn watch_for_silence(&self) -> PeerError {
-        let mut tick = interval(SILENCE_TIMEOUT / 8);
         loop {
-            tick.tick().await;
+            self.network.timer.tick(SILENCE_TIMEOUT / 10).await;
             if self.pending().silent_since.is_some_and(|since| since.elapsed() > SILENCE_TIMEOUT) {
                 return PeerError::Silent { peer: self.peer.id, silence_max: SILENCE_TIMEOUT };
             }

@@ -18,7 +18,7 @@ use tracing::{debug, error};
 
 use super::auth::{self, AuthError};
 use super::frame::{Frame, FrameError, FrameKind, FrameReader, OutboundFrames, describe_close};
-use super::messages::{Hello, Lane, Mismatch, Request, Response, decode_append};
+use super::messages::{Hello, Lane, Mismatch, NO_READERS_SINCE, Request, Response, decode_append};
 use super::peer::Peer;
 use super::respond::{AppendRejection, LeaderMonitor, Responder, check_term};
 use super::snapshot::{self, SnapshotReceiver};
@@ -276,13 +276,14 @@ impl Server {
             let mut id = 0;
             while let Some(outcome) = outcomes.next().await {
                 let mut ends_stream = false;
+                let can_wait = peer.feature_level() >= NO_READERS_SINCE && !self.handler.has_readers();
                 id += 1;
-                let mut frames = ack_frame(id, outcome, &mut ends_stream);
+                let mut frames = ack_frame(id, outcome, can_wait, &mut ends_stream);
                 // Batch all results that are ready into one write.
                 while !ends_stream {
                     let Some(Some(outcome)) = outcomes.next().now_or_never() else { break };
                     id += 1;
-                    frames.append(ack_frame(id, outcome, &mut ends_stream));
+                    frames.append(ack_frame(id, outcome, can_wait, &mut ends_stream));
                 }
                 frames.write_to(&mut *writer).await?;
                 if ends_stream {
@@ -445,17 +446,20 @@ fn app_response_frame(id: u64, bytes: Bytes) -> OutboundFrames {
     OutboundFrames::new(FrameKind::AppResponse, id, [bytes])
 }
 
-/// Frames an acknowledgment, and sets `ends_stream` if it is the last one.
+/// Frames an acknowledgment, and sets `ends_stream` if it is the last one. `can_wait` lets the leader defer
+/// the commit index.
 fn ack_frame<E: ToString>(
     id: u64,
     outcome: Result<AppendResult, E>,
+    can_wait: bool,
     ends_stream: &mut bool,
 ) -> OutboundFrames {
+    *ends_stream = !matches!(outcome, Ok(Ok(_)));
     let response = match outcome {
+        Ok(Ok(last)) if can_wait => Response::AppendedNoReaders(last.map(Into::into)),
         Ok(result) => Response::from(result),
         Err(fatal) => Response::Rejected(fatal.to_string()),
     };
-    *ends_stream = !matches!(response, Response::Appended(_));
     OutboundFrames::new(FrameKind::Ack, id, [response.to_bytes()])
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use platform::mutants::is_active;
 use platform::watch;
-use platform::{Platform, Spawner};
+use platform::{AlignedTimer, Platform, Spawner};
 use store::codec::{self, TLS_SINCE};
 use tokio::sync::Notify;
 use tracing::{error, info, warn};
@@ -38,7 +38,9 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// The state shared by all of a node's connections.
 pub(crate) struct Network {
     pub(crate) platform: Platform,
-    pub(super) spawner: Spawner,
+    pub(crate) spawner: Spawner,
+    /// Schedules the periodic tasks of the Raft thread.
+    pub(crate) timer: AlignedTimer,
     pub(super) group: String,
     pub(crate) node: NodeId,
     pub(super) segment_bytes: u64,
@@ -173,6 +175,7 @@ impl Network {
             catch_up: Mutex::new(CatchUpTracker::new(Clocks(Arc::clone(&platform.clock)), config.timing)),
             platform,
             spawner: Spawner::current(),
+            timer: AlignedTimer::start(),
             group: config.group.clone(),
             node: config.node_id,
             segment_bytes: config.segment_bytes,
