@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
 use parking_lot::{Mutex, RwLock};
 use platform::watch;
-use platform::{DiskLock, Platform, Spawner};
+use platform::{AlignedTimer, DiskLock, Platform, Spawner};
 use protocol::message::MessageView;
 use protocol::message::id::UniqueKeys;
 use raft::{Member, NodeConfig, Timing, node_name};
@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 use crate::config::{BrokerConfig, FlushDiskType, LiveConfig};
 use crate::frontend::peer::PeerService;
 use crate::handlers;
+use crate::node::batch_cache::BatchCache;
 use crate::node::deleted_unread::DeletedUnread;
 use crate::node::events::Events;
 use crate::node::group::Group;
@@ -289,6 +290,7 @@ fn open_store(
         second_name: SecondName::default(),
         peer_status: PeerStatus::default(),
         keeps_leadership: AtomicBool::default(),
+        last_request_ms: AtomicU64::default(),
         last_tick_ms: AtomicU64::default(),
         trimmed_to: tokio::sync::Mutex::default(),
         purge_lock: tokio::sync::Mutex::default(),
@@ -339,6 +341,7 @@ impl Store {
             clock: Arc::clone(&platform.clock),
             log: raft.log(),
             verified: VerifiedCache::default(),
+            batches: BatchCache::default(),
             views: raft.views(),
             raft,
             queues,
@@ -354,6 +357,7 @@ impl Store {
         let run = platform.rng.rng("unique-key").random();
         let node = Arc::new(Node {
             group,
+            timer: AlignedTimer::start(),
             stats: Stats::default(),
             rpc_times: Arc::new(RpcTimes::new(Arc::clone(&platform.clock))),
             events: Events::open(&platform.disk, Arc::clone(&platform.clock), &platform.tasks, &storage.root),

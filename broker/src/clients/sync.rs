@@ -61,7 +61,7 @@ pub async fn run(node: Arc<Node>, stopping: watch::Receiver<bool>) {
     let epoch = node.platform.rng.rng("client-registry").random();
     node.clients().open_journal(epoch);
     let (mut mirrored, mut tasks) = (BTreeMap::<NodeId, AbortHandle>::new(), JoinSet::new());
-    let mut ticks = Ticks::new(TICK, stopping);
+    let mut ticks = Ticks::new(node.timer, TICK, stopping);
     while ticks.next().await {
         // Learners too, so that their mirrors are current by the time they have clients.
         let peers: Vec<_> = node.group.views.borrow().peers.iter().map(|peer| peer.id).collect();

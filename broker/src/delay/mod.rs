@@ -83,13 +83,13 @@ pub async fn deliver(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         let mut leader_seen_at = None;
         loop {
             track_arrivals(&node, &mut leader_seen_at, &mut arrivals.lock());
-            tokio::time::sleep(POLL_INTERVAL).await;
+            node.next_poll(POLL_INTERVAL, || has_pending(&node)).await;
         }
     };
     let delivering = async {
         let mut levels: Vec<DelayLevel> = Vec::new();
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            node.next_poll(POLL_INTERVAL, || node.group.is_ready() && has_pending(&node)).await;
             let level_count = arrivals.lock().len();
             levels.extend((levels.len()..level_count).map(|n| DelayLevel::new(n as i32 + 1)));
             for level in &mut levels {
@@ -249,6 +249,12 @@ impl DelayLevel {
             }
         }
     }
+}
+
+/// Whether any level has an undelivered record.
+fn has_pending(node: &Node) -> bool {
+    let mut ends = node.group.queues.ends_of(names::SCHEDULE_TOPIC).into_iter();
+    ends.any(|(queue_id, _)| has_more(node, (queue_id as i32).saturating_add(1)))
 }
 
 /// Whether the level has an undelivered record, due or not.

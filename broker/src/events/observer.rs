@@ -21,7 +21,7 @@ use crate::node::standing::{self, Standing};
 use raft::node_name;
 
 /// How often to check conditions that have no change notification.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A leader has lost its quorum after this long without a response from a majority.
 const QUORUM_SILENT_MS: u64 = 1_000;
 
@@ -31,8 +31,6 @@ type EventDraft = (&'static str, String, Value);
 /// Observes the node until shutdown.
 pub(crate) async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut views = node.group.raft.views();
-    let mut period = tokio::time::interval(POLL_INTERVAL);
-    period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut before, mut was_ready) = (View::default(), false);
     let mut failover_timer = FailoverTimer::default();
     let (mut conditions, mut was_caught_up) = (Conditions::default(), false);
@@ -62,7 +60,7 @@ pub(crate) async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         tokio::select! {
             biased;
             changed = views.changed() => if changed.is_err() { return },
-            _ = period.tick() => {}
+            () = node.timer.tick(POLL_INTERVAL) => {}
             _ = shutdown.wait_for(|stop| *stop) => return,
         }
     }

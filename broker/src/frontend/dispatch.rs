@@ -5,10 +5,11 @@
 //! skip the permission check.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{iter, ptr};
 
-use protocol::{Command, ResponseCode};
+use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{Connection, Responder};
 use tracing::debug;
 
@@ -64,6 +65,10 @@ pub fn dispatch(
         .peekable();
 
     while let Some(first) = requests.next() {
+        // Consumers send heartbeats to every node, whichever one they read from.
+        if first.command.code != RequestCode::HEART_BEAT {
+            node.services.last_request_ms.store(authorizer.received_at.as_millis() as u64, Ordering::Relaxed);
+        }
         if let Some(handler) = first.batch_handler() {
             // The batch is a lazy iterator, so that grouping costs no allocation.
             let rest = iter::from_fn(|| requests.next_if(|next| next.is_handled_by(handler)));

@@ -1,7 +1,9 @@
 //! The frontend for calls from the other nodes in the group.
 
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
@@ -27,6 +29,9 @@ use crate::request::{HandlerTable, Origin, Request, ResponseSink};
 use crate::send::leader::forwarded::ForwardedSends;
 use crate::send::wire::FrameHeader;
 use crate::state::{Change, Outcome, PendingChange};
+
+/// A client counts as a reader for this long after a request, since it may be about to read what it wrote.
+const CLIENT_ACTIVE_FOR: Duration = Duration::from_secs(1);
 
 /// Handles calls from peers. It is created before the [`Node`], because Raft needs it at startup.
 pub struct PeerService {
@@ -69,6 +74,13 @@ impl PeerHandler for PeerService {
         Box::pin(async move {
             let response = task.await.unwrap_or_else(|error| PeerResponse::Failed(error.to_string()));
             response.to_bytes()
+        })
+    }
+
+    fn has_readers(&self) -> bool {
+        self.node.get().and_then(|(node, _)| node.upgrade()).is_none_or(|node| {
+            let last_request = Duration::from_millis(node.services.last_request_ms.load(Ordering::Relaxed));
+            !node.services.held_pulls.is_empty() || node.monotonic() < last_request + CLIENT_ACTIVE_FOR
         })
     }
 }

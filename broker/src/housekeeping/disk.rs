@@ -41,7 +41,7 @@ const GROWTH_BYTES: u64 = 192;
 /// disk in seconds.
 pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let own_disk = async {
-        let mut ticks = Ticks::new(CHECK_INTERVAL, shutdown.clone());
+        let mut ticks = Ticks::new(node.timer, CHECK_INTERVAL, shutdown.clone());
         while ticks.next().await {
             if let Err(error) = check_disk(&node).await {
                 let path = node.config.storage.commitlog.display();
@@ -109,7 +109,7 @@ async fn release_bytes(node: &Arc<Node>, available_bytes: u64) -> u64 {
 
 /// Keeps a leader with free space from using up the reserves of the followers that it needs for a quorum.
 async fn watch_followers(node: &Node, shutdown: watch::Receiver<bool>) {
-    let (mut ticks, mut checked) = (Ticks::new(FOLLOWER_POLL_INTERVAL, shutdown), None);
+    let (mut ticks, mut checked) = (Ticks::new(node.timer, FOLLOWER_POLL_INTERVAL, shutdown), None);
     let (group, reserve) = (&node.group, &node.group.reserve);
     while ticks.next().await {
         let position = group.serving_term().map(|term| (term, group.log.ends().appended));

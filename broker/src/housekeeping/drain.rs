@@ -118,7 +118,7 @@ pub fn alarm(node: &Node) -> Option<String> {
 
 /// Registers again whenever [`redirect_address`] changes, until shutdown.
 pub async fn register_redirects(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let mut ticks = Ticks::new(POLL_INTERVAL, shutdown);
+    let mut ticks = Ticks::new(node.timer, POLL_INTERVAL, shutdown);
     let mut registered = None;
     while ticks.next().await {
         let address = redirect_address(&node);

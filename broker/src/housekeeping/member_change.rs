@@ -19,7 +19,7 @@ const ALARM_DELAY: Duration = Duration::from_secs(600);
 
 /// Runs until shutdown.
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let mut ticks = Ticks::new(POLL_INTERVAL, shutdown);
+    let mut ticks = Ticks::new(node.timer, POLL_INTERVAL, shutdown);
     let (mut has_started_drain, mut stall) = (false, StallTimer::default());
     while ticks.next().await {
         let view = node.group.raft.view();

@@ -29,7 +29,7 @@ fn is_long_gap(last_tick_ms: u64, now: Duration) -> bool {
 
 /// Ticks until shutdown, and closes all client connections after a pause.
 pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let mut ticks = Ticks::new(TICK_INTERVAL, shutdown);
+    let mut ticks = Ticks::new(node.timer, TICK_INTERVAL, shutdown);
     while ticks.next().await {
         let now = node.monotonic();
         if was_paused(&node, now) {

@@ -24,7 +24,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Runs the periodic tasks until shutdown.
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     debug_assert_eq!(INTERVAL.as_secs(), SAMPLE_SECS);
-    let mut ticks = Ticks::new(INTERVAL, shutdown);
+    let mut ticks = Ticks::new(node.timer, INTERVAL, shutdown);
     let mut clock = ClockWatch::new(node.now_ms(), node.monotonic());
     while ticks.next().await {
         // This goes first: after a suspension, the wall clock would otherwise appear to have jumped.

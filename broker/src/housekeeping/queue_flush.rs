@@ -23,7 +23,7 @@ const FLUSH_PAUSE_MAX: Duration = Duration::from_secs(240);
 /// Writes buffered records to their files until shutdown. After a failure they stay in memory and are
 /// retried.
 pub async fn write_out(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let mut ticks = Ticks::new(WRITE_INTERVAL, shutdown);
+    let mut ticks = Ticks::new(node.timer, WRITE_INTERVAL, shutdown);
     let (mut is_failing, mut files_max) = (false, 0);
     while ticks.next().await {
         files_max += FILES_PER_TICK;
@@ -52,7 +52,8 @@ pub async fn write_out(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
 
 /// Syncs the files periodically, which bounds how much of the log a restart replays after a power loss.
 pub async fn flush(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let (mut ticks, mut due) = (Ticks::new(FLUSH_INTERVAL, shutdown), node.monotonic() + FLUSH_INTERVAL / 2);
+    let (mut ticks, mut due) =
+        (Ticks::new(node.timer, FLUSH_INTERVAL, shutdown), node.monotonic() + FLUSH_INTERVAL / 2);
     while ticks.next().await {
         let started = node.monotonic();
         if started < due {

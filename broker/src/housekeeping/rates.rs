@@ -22,7 +22,7 @@ const LAG_PAUSE_FACTOR: u32 = 50;
 /// Takes a sample every second until shutdown.
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let lag = Mutex::new(None);
-    let ticks = || Ticks::new(INTERVAL, shutdown.clone());
+    let ticks = || Ticks::new(node.timer, INTERVAL, shutdown.clone());
     tokio::join!(track_lag(&node, ticks(), &lag), sample(&node, ticks(), &lag));
 }
 

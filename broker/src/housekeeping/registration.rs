@@ -161,7 +161,7 @@ async fn keep_registered(
         tokio::select! {
             biased;
             changed = wanted.changed() => if changed.is_err() { return },
-            () = wait_until_stale(connection.as_deref(), period) => {}
+            () = wait_until_stale(&node, connection.as_deref(), period) => {}
             _ = shutdown.wait_for(|stop| *stop) => break,
         }
     }
@@ -173,11 +173,11 @@ async fn keep_registered(
 
 /// Waits until a registration must be renewed, because its period is over or its connection has closed. A
 /// restarted name server has no routes until brokers register again.
-pub async fn wait_until_stale(connection: Option<&Connection>, period: Duration) {
+pub async fn wait_until_stale(node: &Node, connection: Option<&Connection>, period: Duration) {
     let Some(connection) = connection else { return tokio::time::sleep(RETRY_INTERVAL).await };
     let deadline = tokio::time::Instant::now() + period;
     while connection.is_open() && tokio::time::Instant::now() < deadline {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        node.timer.tick(POLL_INTERVAL).await;
     }
 }
 

@@ -27,7 +27,7 @@ const BATCH_MESSAGES: usize = 256;
 
 /// Relocates messages while this node is the leader, until shutdown.
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let mut ticks = Ticks::new(POLL_INTERVAL, shutdown);
+    let mut ticks = Ticks::new(node.timer, POLL_INTERVAL, shutdown);
     while ticks.next().await {
         let Some(term) = node.group.serving_term() else { continue };
         let bound = node.group.release_limits().move_below;

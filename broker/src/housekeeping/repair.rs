@@ -15,7 +15,6 @@ use raft::{CallError, NodeId};
 use serde_json::json;
 use store::codec::{self, CodecError};
 use store::{LogRange, RepairError, StoredEntry};
-use tokio::time::sleep;
 use tracing::{error, info, warn};
 
 use crate::housekeeping::watchdog::successor;
@@ -23,7 +22,7 @@ use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use raft::node_name;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a peer has to return the requested entries.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,7 +46,7 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     loop {
         tokio::select! {
             biased;
-            () = sleep(POLL_INTERVAL) => {}
+            () = node.timer.tick(POLL_INTERVAL) => {}
             _ = shutdown.wait_for(|stop| *stop) => return,
         }
         let damage = node.group.log.damage();

@@ -47,7 +47,7 @@ struct Assignment {
 
 /// Assigns the name while this node leads, and releases this node's own lease when it expires.
 pub async fn assign(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let mut ticks = Ticks::new(POLL_INTERVAL, shutdown);
+    let mut ticks = Ticks::new(node.timer, POLL_INTERVAL, shutdown);
     let mut assignment = Assignment::default();
     while ticks.next().await {
         let now = node.monotonic();
@@ -145,7 +145,7 @@ async fn register_at(node: &Node, client: &Client, addr: &str, mut shutdown: wat
             _ = shutdown.wait_for(|stop| *stop) => return,
             _ = versions.changed() => {}
             _ = wanted.changed(), if version.is_some() => {}
-            () = registration::wait_until_stale(connection.as_deref(), period), if version.is_some() => {}
+            () = registration::wait_until_stale(&node, connection.as_deref(), period), if version.is_some() => {}
         }
     }
 }

@@ -10,7 +10,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use platform::watch;
-use tokio::time::sleep;
 use tracing::{info, warn};
 
 use crate::housekeeping::disk;
@@ -34,7 +33,7 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     loop {
         tokio::select! {
             biased;
-            () = sleep(POLL_INTERVAL) => {}
+            () = node.timer.tick(POLL_INTERVAL) => {}
             _ = shutdown.wait_for(|stop| *stop) => return,
         }
         let reason = publish(&node);

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
+use platform::AlignedTimer;
 use raft::{NodeId, PeerView, View};
 use tracing::{error, info, warn};
 
@@ -37,7 +38,7 @@ impl Watchdog {
     pub(crate) fn start(node: &Node) -> std::io::Result<Self> {
         let (raft, group) = (node.group.raft.clone(), node.group.name().to_owned());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-        Self::watch(&tokio::runtime::Handle::current(), move |stalled| {
+        Self::watch(&tokio::runtime::Handle::current(), node.timer, move |stalled| {
             step_down(&runtime, &raft, &group, stalled);
         })
     }
@@ -45,10 +46,11 @@ impl Watchdog {
     /// Calls `on_stall` for each second in which `runtime` makes no progress.
     fn watch(
         runtime: &tokio::runtime::Handle,
+        timer: AlignedTimer,
         mut on_stall: impl FnMut(Duration) + Send + 'static,
     ) -> std::io::Result<Self> {
         let beats = Arc::new(AtomicU64::new(0));
-        let heartbeat = runtime.spawn(beat(Arc::clone(&beats)));
+        let heartbeat = runtime.spawn(beat(timer, Arc::clone(&beats)));
         let (stop, stopped) = mpsc::channel();
         std::thread::Builder::new().name("watchdog".into()).spawn(move || {
             let mut detector = StallDetector::default();
@@ -63,11 +65,9 @@ impl Watchdog {
     }
 }
 
-async fn beat(beats: Arc<AtomicU64>) {
-    let mut period = tokio::time::interval(TICK_INTERVAL);
-    period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+async fn beat(timer: AlignedTimer, beats: Arc<AtomicU64>) {
     loop {
-        period.tick().await;
+        timer.tick(TICK_INTERVAL).await;
         beats.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -159,12 +159,12 @@ mod tests {
         let runtime = || tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let (hanging, working) = (runtime().unwrap(), runtime().unwrap());
         let (stall_sender, stalls) = mpsc::channel();
-        let watchdog = Watchdog::watch(hanging.handle(), move |stalled| {
+        let watchdog = Watchdog::watch(hanging.handle(), AlignedTimer::start(), move |stalled| {
             let _ = stall_sender.send(stalled); // the test may be over
         })
         .unwrap();
         let (false_alarm, alarms) = mpsc::channel();
-        let other = Watchdog::watch(working.handle(), move |stalled| {
+        let other = Watchdog::watch(working.handle(), AlignedTimer::start(), move |stalled| {
             let _ = false_alarm.send(stalled); // the test may be over
         })
         .unwrap();

@@ -14,6 +14,7 @@ use store::codec::NUMBERED_SINCE;
 use store::{Backlog, CommitlogOffset, KeyIndex, LogReader, Queues};
 use tracing::info;
 
+use crate::node::batch_cache::BatchCache;
 use crate::node::offset_buffer::OffsetBuffer;
 use crate::node::reserve::{ReleaseLimits, Reserve};
 use crate::node::submit::{self, SubmitError, Ticket};
@@ -46,6 +47,8 @@ pub struct Group {
     pub log: LogReader,
     /// Recently verified parts of the commitlog.
     pub(crate) verified: VerifiedCache,
+    /// Recently pulled messages.
+    pub(crate) batches: BatchCache,
     /// Consume queues, as applied.
     pub queues: Arc<Queues>,
     /// Key index, as applied.

@@ -1,5 +1,6 @@
 //! The state of one broker process: its configuration, its clients, and its replica of the group.
 
+pub mod batch_cache;
 pub mod clients;
 pub mod confirm;
 pub mod confirm_error;
@@ -36,7 +37,7 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use platform::Platform;
+use platform::{AlignedTimer, Platform};
 use protocol::message::id::UniqueKeys;
 use raft::NodeId;
 use rand::rngs::StdRng;
@@ -54,6 +55,9 @@ use crate::node::registrar::Registrar;
 use crate::stats::Stats;
 use crate::stats::rpc_times::RpcTimes;
 
+/// How often a task that has no work checks anyway. Some of them treat a gap of a second as a process pause.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
 /// The attachment of a connection that stands for one gRPC client in the registry. The client's socket has a
 /// connection of its own, which it may share with other clients.
 pub struct GrpcClient;
@@ -70,6 +74,8 @@ pub struct Node {
     pub client: Arc<Client>,
     /// Access to the disk, clock, network and randomness.
     pub platform: Platform,
+    /// Schedules the periodic tasks.
+    pub timer: AlignedTimer,
     /// Message and request counters.
     pub stats: Stats,
     /// Latency histograms for client requests.
@@ -149,6 +155,24 @@ impl Node {
     /// Whether consumers are redirected to followers. That requires routes that list the individual nodes.
     pub fn pulls_from_followers(&self) -> bool {
         self.config.failover.pull_from_followers && !self.is_behind_group_address()
+    }
+
+    /// Waits for a background task's next poll: `period` while it `has_work`, and otherwise until an applied
+    /// entry or a change of role gives it some, or [`IDLE_POLL_INTERVAL`] has passed.
+    pub(crate) async fn next_poll(&self, period: Duration, has_work: impl Fn() -> bool) {
+        let mut views = self.group.raft.views();
+        drop(views.borrow_and_update());
+        if has_work() {
+            return self.timer.tick(period).await;
+        }
+        let mut idle = std::pin::pin!(self.timer.tick(IDLE_POLL_INTERVAL));
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut idle => return,
+                Ok(()) = views.changed() => if has_work() { return },
+            }
+        }
     }
 
     /// The number of cold reads that are running or queued.

@@ -2,27 +2,30 @@
 
 use std::time::Duration;
 
-use platform::watch;
+use platform::{AlignedTimer, watch};
 
-/// An interval timer that stops at shutdown.
+/// An interval timer that stops at shutdown. Missed ticks are skipped.
 pub struct Ticks {
-    interval: tokio::time::Interval,
+    timer: AlignedTimer,
+    period: Duration,
+    is_first: bool,
     shutdown: watch::Receiver<bool>,
 }
 
 impl Ticks {
     /// Creates a ticker whose first tick is immediate.
-    pub fn new(period: Duration, shutdown: watch::Receiver<bool>) -> Self {
-        let mut interval = tokio::time::interval(period);
-        interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        Self { interval, shutdown }
+    pub fn new(timer: AlignedTimer, period: Duration, shutdown: watch::Receiver<bool>) -> Self {
+        Self { timer, period, is_first: true, shutdown }
     }
 
     /// Waits for the next tick. Returns `false` at shutdown.
     pub async fn next(&mut self) -> bool {
+        if std::mem::take(&mut self.is_first) {
+            return true;
+        }
         tokio::select! {
             biased;
-            _ = self.interval.tick() => true,
+            () = self.timer.tick(self.period) => true,
             _ = self.shutdown.wait_for(|stop| *stop) => false,
         }
     }

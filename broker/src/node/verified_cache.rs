@@ -13,8 +13,6 @@ use store::{CommitlogOffset, LogReader};
 const GENERATION_BYTES: usize = 8 << 20;
 /// Larger pieces of the log are not cached.
 const PIECE_BYTES_MAX: u32 = 1 << 20;
-/// Larger reads cover much of their piece anyway, and go straight from the mapped segment to the socket.
-const READ_BYTES_MAX: u32 = 64 << 10;
 
 /// Verified copies of recently read pieces of the log.
 #[derive(Default)]
@@ -34,11 +32,11 @@ impl VerifiedCache {
     }
 
     /// Reads verified, committed bytes. Returns `None` if the caller has to read and verify them itself.
+    ///
+    /// The result keeps its whole piece alive, so copy it before it is queued for a consumer.
     pub fn read(&self, log: &LogReader, offset: CommitlogOffset, bytes: u32) -> Option<Bytes> {
-        if bytes > READ_BYTES_MAX {
-            return None;
-        }
-        let cached = self.lock().containing(offset);
+        let recent = log.recent_entry_at(offset).map(|entry| (entry.header.offset, entry.bytes));
+        let cached = recent.or_else(|| self.lock().containing(offset));
         let (start, piece) = match cached {
             Some(cached) => cached,
             None => {
@@ -47,9 +45,8 @@ impl VerifiedCache {
                 (start, piece)
             }
         };
-        // Copy the range, so that a response to a slow consumer does not keep the whole piece alive.
         let from = offset.0.checked_sub(start.0)? as usize;
-        piece.get(from..from + bytes as usize).map(Bytes::copy_from_slice)
+        piece.get(from..from + bytes as usize).map(|range| piece.slice_ref(range))
     }
 
     /// Evicts the pieces that were cached before the previous call.

@@ -59,6 +59,11 @@ pub struct ExpiryQueue {
 }
 
 impl ExpiryQueue {
+    /// Whether no lease is waiting to expire.
+    pub fn is_empty(&self) -> bool {
+        self.by_time.is_empty()
+    }
+
     /// Adds a lease that this node has just learned of.
     pub fn add(&mut self, leased: LeaseRange, now: ClockReading) {
         let LeaseRange { queue, first, last, pop_ms, invisible_ms, elapsed_ms } = leased;

@@ -91,12 +91,13 @@ pub async fn revive(
             if node.group.serving_term().is_none() {
                 node.services.pop_waiters.wake_all(); // they must retry at the new leader
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            let has_stranded_pops = || !node.group.is_ready() && !node.services.pop_waiters.is_empty();
+            node.next_poll(POLL_INTERVAL, || !leased.is_empty() || has_stranded_pops()).await;
         }
     };
     let reviving = async {
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            node.next_poll(POLL_INTERVAL, || node.group.is_ready() && !expiries.lock().is_empty()).await;
             revive_expired(&node, &expiries).await;
         }
     };

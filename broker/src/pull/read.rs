@@ -12,7 +12,7 @@ use crate::node::group::Group;
 use crate::node::services::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
 use crate::node::services::pull::types::Filter;
 use crate::pull::matcher::Matcher;
-use crate::pull::verify::{FRESH_BYTES, QueueReadError, SelectedUnit, append_run, repair_or_report};
+use crate::pull::verify::{FRESH_BYTES, QueueReadError, append_messages, repair_or_report};
 
 /// The minimum number of units that a filtered read scans, however few messages were requested. This is
 /// RocketMQ's `maxFilterMessageSize`: 16,000 bytes of 20-byte units.
@@ -55,14 +55,14 @@ impl ReadLimits {
         if filter.matches_all() { max_count as usize } else { self.scan_units }
     }
 
-    fn is_full(&self, batch: &MessageBatch, next: &QueueUnit, log_end: u64) -> bool {
+    fn is_full(&self, selected_count: u64, selected_bytes: u64, next: &QueueUnit, log_end: u64) -> bool {
         let lag_bytes = log_end.saturating_sub(next.offset.0);
         let (count, bytes) = if lag_bytes <= self.in_memory_span {
             (self.memory_count, self.memory_bytes)
         } else {
             (self.disk_count, self.disk_bytes)
         };
-        batch.count >= self.requested_count.min(count) || batch.bytes + u64::from(next.size) > bytes
+        selected_count >= self.requested_count.min(count) || selected_bytes + u64::from(next.size) > bytes
     }
 }
 
@@ -171,8 +171,7 @@ impl QueueRead {
         let log_end = group.log.ends().committed.0;
         let mut batch = MessageBatch { is_cold: !self.is_fresh, ..MessageBatch::default() };
         let mut next = *from;
-        let mut run: Vec<SelectedUnit> = Vec::new(); // messages that are adjacent in the log
-        let mut damage = None;
+        let (mut selected, mut selected_bytes) = (Vec::with_capacity(units.len().min(32)), 0);
         let mut matcher = Matcher::new(group, filter);
         for unit in units {
             if matcher.is_exhausted() {
@@ -180,28 +179,17 @@ impl QueueRead {
             }
             if matcher.accepts(&unit) {
                 // Always return the first message, whatever its size.
-                if batch.count > 0 && limits.is_full(&batch, &unit, log_end) {
+                if !selected.is_empty()
+                    && limits.is_full(selected.len() as u64, selected_bytes, &unit, log_end)
+                {
                     break;
                 }
-                let is_adjacent =
-                    run.last().is_none_or(|(_, last)| last.offset.plus(u64::from(last.size)) == unit.offset);
-                if !is_adjacent {
-                    if let Err(failure) = append_run(group, queue, &run, &mut batch) {
-                        damage = Some(failure);
-                        break;
-                    }
-                    run.clear();
-                }
-                batch.count += 1;
-                batch.bytes += u64::from(unit.size);
-                run.push((next, unit));
+                selected_bytes += u64::from(unit.size);
+                selected.push((next, unit));
             }
             next += 1;
         }
-        if damage.is_none() {
-            damage = append_run(group, queue, &run, &mut batch).err();
-        }
-        if let Some((position, error)) = damage {
+        if let Err((position, error)) = append_messages(group, queue, &selected, &mut batch) {
             let is_purged = matches!(error, QueueReadError::Log(ReadError::Purged { .. }));
             let is_repaired = !is_purged && repair_or_report(group, queue, position, &error);
             if batch.count == 0 {

@@ -2,17 +2,22 @@
 //! repaired or reported.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::message::{self, UnitError};
 use store::{CommitlogOffset, ConsumeQueue, QueueOffset, QueueUnit, ReadError};
 
+use crate::node::batch_cache::SelectedUnit;
 use crate::node::group::Group;
 use crate::node::services::pull::read_result::MessageBatch;
 
 /// The last this many bytes of the log are assumed to be in the page cache, so reading them should not block.
 /// They are still verified, because the kernel may have evicted a page and read it back.
 pub const FRESH_BYTES: u64 = 64 << 20;
+/// Runs of messages up to this size are copied into one buffer, which other pulls can share. Larger ones go
+/// straight from the mapped segment to the socket.
+const COPY_BYTES_MAX: usize = 64 << 10;
 
 /// An error from reading messages through a consume queue.
 #[derive(Debug, thiserror::Error)]
@@ -43,43 +48,63 @@ pub enum QueueReadError {
     Repaired,
 }
 
-/// A unit selected for delivery, with its queue offset.
-pub type SelectedUnit = (i64, QueueUnit);
-
 /// The start and end of the most recently verified entry. Adjacent messages usually share an entry.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct VerifiedEntry(Option<(CommitlogOffset, CommitlogOffset)>);
 
-/// Verifies `run`, a sequence of messages that are adjacent in the log, and appends it to `batch`. Corrupt
-/// bytes must never reach a consumer, so if a message is damaged, only the ones before it are appended. The
-/// caller reports the damage, and the node then fetches a good copy from a peer.
+/// Reads and verifies the `selected` messages, and appends them to `batch`. Corrupt bytes must never reach a
+/// consumer, so if a message is damaged, only the ones before it are appended. The caller reports the damage,
+/// and the node then fetches a good copy from a peer.
 ///
 /// # Errors
 /// Returns the queue offset of the first damaged message and the cause.
-pub fn append_run(
+pub fn append_messages(
+    group: &Group,
+    queue: &Arc<ConsumeQueue>,
+    mut selected: &[SelectedUnit],
+    batch: &mut MessageBatch,
+) -> Result<(), (i64, QueueReadError)> {
+    while let Some((messages, count)) = group.batches.get(queue, selected) {
+        batch.push(messages, count);
+        selected = &selected[count..];
+    }
+    let mut slices = Vec::new();
+    let mut runs =
+        selected.chunk_by(|(_, unit), (_, next)| unit.offset.plus(u64::from(unit.size)) == next.offset);
+    let result = runs.try_for_each(|run| append_run(group, queue, run, &mut slices));
+    let is_small = |(slice, _): &(Bytes, usize)| slice.len() <= COPY_BYTES_MAX;
+    for slices in slices.chunk_by(|slice, next| is_small(slice) && is_small(next)) {
+        let units;
+        (units, selected) = selected.split_at(slices.iter().map(|(_, count)| count).sum());
+        if !is_small(&slices[0]) {
+            batch.push(slices[0].0.clone(), units.len());
+            continue;
+        }
+        let messages = Bytes::from(slices.iter().map(|(slice, _)| &**slice).collect::<Vec<_>>().concat());
+        if !batch.is_cold {
+            group.batches.insert(queue, units, messages.clone());
+        }
+        batch.push(messages, units.len());
+    }
+    result
+}
+
+/// Verifies `run`, a sequence of messages that are adjacent in the log, and appends its intact prefix to
+/// `slices`. Each slice comes with its number of messages.
+fn append_run(
     group: &Group,
     queue: &ConsumeQueue,
     run: &[SelectedUnit],
-    batch: &mut MessageBatch,
+    slices: &mut Vec<(Bytes, usize)>,
 ) -> Result<(), (i64, QueueReadError)> {
-    let Some((position, _)) = run.first().copied() else { return Ok(()) };
     match read_run(group, queue, run) {
-        Ok(slice) => {
-            batch.chunks.push(slice);
-            return Ok(());
-        }
-        Err(error @ QueueReadError::Log(ReadError::Purged { .. })) => return Err((position, error)),
-        Err(_) => {}
-    }
-    let mut last_verified = VerifiedEntry::default();
-    for (index, (position, unit)) in run.iter().enumerate() {
-        match read_one(group, queue, (*position, *unit), &mut last_verified) {
-            Ok(slice) => batch.chunks.push(slice),
-            Err(error) => {
-                let rest = &run[index..];
-                batch.count -= rest.len() as u64;
-                batch.bytes -= rest.iter().map(|(_, unit)| u64::from(unit.size)).sum::<u64>();
-                return Err((*position, error));
+        Ok(slice) => slices.push((slice, run.len())),
+        Err(error @ QueueReadError::Log(ReadError::Purged { .. })) => return Err((run[0].0, error)),
+        Err(_) => {
+            let mut last_verified = VerifiedEntry::default();
+            for selected in run {
+                let slice = read_one(group, queue, *selected, &mut last_verified);
+                slices.push((slice.map_err(|error| (selected.0, error))?, 1));
             }
         }
     }
@@ -91,8 +116,10 @@ pub fn append_run(
 fn read_run(group: &Group, queue: &ConsumeQueue, run: &[SelectedUnit]) -> Result<Bytes, QueueReadError> {
     let first = run[0].1.offset;
     let bytes = run.iter().fold(0_u32, |bytes, (_, unit)| bytes.saturating_add(unit.size));
-    if let Some(copy) = group.verified.read(&group.log, first, bytes) {
-        return check_messages(queue, run, &copy).map(|()| copy);
+    if bytes as usize <= COPY_BYTES_MAX
+        && let Some(slice) = group.verified.read(&group.log, first, bytes)
+    {
+        return check_messages(queue, run, &slice).map(|()| slice);
     }
     let slice = group.log.slice(first, bytes)?;
     check_messages(queue, run, &slice)?;

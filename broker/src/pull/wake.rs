@@ -21,12 +21,13 @@ pub async fn wake_pulls(node: Arc<Node>, mut woken: mpsc::UnboundedReceiver<Held
     }
 }
 
-/// Ends expired long polls. The same tick evicts old entries from the verified-read cache and samples the
+/// Ends expired long polls. The same tick evicts old entries from the read caches and samples the
 /// log's growth rate for the throttle.
 pub async fn expire_pulls(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let mut ticks = Ticks::new(SWEEP_INTERVAL, shutdown);
+    let mut ticks = Ticks::new(node.timer, SWEEP_INTERVAL, shutdown);
     while ticks.next().await {
         node.group.verified.age();
+        node.group.batches.clear();
         node.services.write_rate.record(node.monotonic(), node.group.log.ends().appended);
         node.services.throttle.expire(node.monotonic());
         for held in node.services.held_pulls.take_expired(node.monotonic()) {

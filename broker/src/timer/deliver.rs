@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,13 +45,13 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         let (mut tracker, mut leader_seen_at) = (FreshnessTracker::default(), None);
         loop {
             track_arrivals(&node, &mut tracker, &mut leader_seen_at).await;
-            tokio::time::sleep(POLL_INTERVAL).await;
+            node.next_poll(POLL_INTERVAL, || has_untracked(&node)).await;
         }
     };
     let delivering = async {
         let mut leader_state = None;
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            node.next_poll(POLL_INTERVAL, || node.group.is_ready() && !pending_range(&node).is_empty()).await;
             deliver_due(&node, &mut leader_state).await;
         }
     };
@@ -64,6 +65,18 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
 
 fn timer_queue(node: &Node) -> Option<Arc<ConsumeQueue>> {
     node.group.queues.get(names::TIMER_TOPIC, QUEUE as u32)
+}
+
+/// The queue offsets from the oldest pending record to the end of the queue.
+fn pending_range(node: &Node) -> Range<u64> {
+    let end = timer_queue(node).map_or(0, |queue| queue.max().0);
+    node.group.tables().timers().first_pending(end)..end
+}
+
+/// Whether a pending record has arrived that [`track_arrivals`] has not seen yet.
+fn has_untracked(node: &Node) -> bool {
+    let pending = pending_range(node);
+    !pending.is_empty() && node.services.timers.clocks().end() < pending.end
 }
 
 fn monotonic_ms(node: &Node) -> i64 {
@@ -179,8 +192,7 @@ async fn deliver_due(node: &Arc<Node>, leader_state: &mut Option<LeaderState>) {
         previous.term == term && previous.repairs == repairs && !previous.due_queue.needs_refill()
     };
     let mut state = leader_state.take().filter(is_valid).unwrap_or_else(|| {
-        let first =
-            timer_queue(node).map_or(0, |queue| node.group.tables().timers().first_pending(queue.max().0));
+        let first = pending_range(node).start;
         LeaderState { term, due_queue: DueQueue::default(), next: first, is_single_record: false, repairs }
     });
     // Only observed records have a due time.

@@ -62,7 +62,7 @@ pub fn purge_bound(node: &Node, target: CommitlogOffset) -> io::Result<Commitlog
 
 /// Runs until shutdown, and relocates records while this node is the leader.
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let mut ticks = Ticks::new(POLL_INTERVAL, shutdown);
+    let mut ticks = Ticks::new(node.timer, POLL_INTERVAL, shutdown);
     while ticks.next().await {
         while let Some(term) = node.group.serving_term() {
             if !relocate_batch(&node, term).await {

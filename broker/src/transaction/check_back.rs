@@ -53,7 +53,7 @@ pub async fn run_check_backs(node: Arc<Node>, mut shutdown: watch::Receiver<bool
     let checking = async {
         let mut checker: Option<Checker> = None;
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            node.timer.tick(POLL_INTERVAL).await;
             let serving = node.group.serving_term();
             if serving != checker.as_ref().map(|checker| checker.term) {
                 checker = serving.map(Checker::new);

@@ -48,7 +48,7 @@ impl Acceptor {
 
     /// Follows the node's state until shutdown, and then moves all clients.
     pub async fn supervise(self: Arc<Self>, shutdown: watch::Receiver<bool>) {
-        let mut ticks = Ticks::new(TICK_INTERVAL, shutdown);
+        let mut ticks = Ticks::new(self.node.timer, TICK_INTERVAL, shutdown);
         while ticks.next().await {
             let (is_behind, is_draining) = (self.track_lag(), self.track_drain());
             let must_move = |channel: &Arc<Channel>| {

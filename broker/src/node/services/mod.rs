@@ -87,6 +87,8 @@ pub struct Services {
     pub peer_status: PeerStatus,
     /// Set while this node remains leader despite being unfit, because no peer can take over.
     pub keeps_leadership: AtomicBool,
+    /// Monotonic time of the last client request other than a heartbeat, or 0 before the first one.
+    pub last_request_ms: AtomicU64,
     /// Monotonic time of the pause detector's last tick, or 0 before the first one.
     pub last_tick_ms: AtomicU64,
     /// The offset that the queues and the key index were last trimmed to. Locked during a trim.

@@ -23,6 +23,8 @@ use crate::send::{PendingSend, out_of_order};
 
 /// How often to check for expired sends.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How often to check while no send is waiting.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Background task that expires, settles and dequeues sends until the node shuts down.
 pub async fn run(node: Arc<Node>) {
@@ -30,10 +32,10 @@ pub async fn run(node: Arc<Node>) {
     loop {
         expire(&node);
         settle(&node);
-        let pause = if drain_queue(&node) == Some(WaitReason::Overloaded) {
-            CAPACITY_POLL_INTERVAL
-        } else {
-            POLL_INTERVAL
+        let pause = match drain_queue(&node) {
+            Some(WaitReason::Overloaded) => CAPACITY_POLL_INTERVAL,
+            None if !node.services.sequencer.lock().has_in_flight() => IDLE_POLL_INTERVAL,
+            _ => POLL_INTERVAL,
         };
         tokio::select! {
             biased;
@@ -41,7 +43,7 @@ pub async fn run(node: Arc<Node>) {
             changed = views.changed() => if changed.is_err() {
                 return; // shutting down
             },
-            () = tokio::time::sleep(pause) => {}
+            () = node.timer.tick(pause) => {}
         }
     }
 }

@@ -147,8 +147,8 @@ fn submit_local(
     let timeout = Duration::from_millis(node.live().storage.sync_flush_timeout_ms);
     let first = state.assign(staged, None, node.monotonic() + timeout);
     drop(state);
-    let node = Arc::clone(node);
-    platform::spawn(async move { await_commit(&node, term, first, proposed, builder.plans).await });
+    let (raft, node) = (&node.group.raft, Arc::clone(node));
+    raft.spawn_completion(async move { await_commit(&node, term, first, proposed, builder.plans).await });
     Ok(())
 }
 

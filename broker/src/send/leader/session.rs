@@ -164,7 +164,8 @@ impl SessionSends {
             }
         }
         if let Some(proposed) = proposed {
-            platform::spawn(Arc::clone(self).await_commit(Arc::clone(node), proposed, proposed_sends));
+            let responding = Arc::clone(self).await_commit(Arc::clone(node), proposed, proposed_sends);
+            node.group.raft.spawn_completion(responding);
         }
         Ok(())
     }

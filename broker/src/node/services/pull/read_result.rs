@@ -40,7 +40,7 @@ impl ReadStatus {
 /// The messages returned by one read.
 #[derive(Debug, Default)]
 pub struct MessageBatch {
-    /// Zero-copy slices of stored messages. Messages that are adjacent in the log share a slice.
+    /// The stored messages. Each chunk holds one or more whole messages.
     pub chunks: Vec<Bytes>,
     /// The number of messages.
     pub count: u64,
@@ -48,6 +48,15 @@ pub struct MessageBatch {
     pub bytes: u64,
     /// Whether they are old enough that the read may have gone to disk.
     pub is_cold: bool,
+}
+
+impl MessageBatch {
+    /// Appends a chunk of `count` messages.
+    pub fn push(&mut self, chunk: Bytes, count: usize) {
+        self.count += count as u64;
+        self.bytes += chunk.len() as u64;
+        self.chunks.push(chunk);
+    }
 }
 
 /// The result of one queue read. All offsets are queue offsets.
