@@ -60,7 +60,7 @@ impl CommitLinger {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::stream;
+    use futures_util::{FutureExt, stream};
     use store::LogPoint;
 
     use super::*;
@@ -84,10 +84,9 @@ mod tests {
         linger.record(&request(0, 1), bytes);
         tokio::time::advance(Duration::from_millis(gap_ms)).await;
         linger.record(&request(0, 1), bytes);
-        let later = stream::iter(later).then(|request| async {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-            request
-        });
+        let timer = platform::AlignedTimer::start();
+        let later =
+            stream::iter(later).then(|request| timer.tick(Duration::from_millis(2)).map(|()| request));
         let started = Instant::now();
         let sent =
             linger.coalesce(request(1, 0), &mut Box::pin(later.chain(stream::pending())), has_readers).await;

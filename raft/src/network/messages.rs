@@ -275,12 +275,9 @@ pub(crate) enum Response {
     MayLeave(bool),
     RosterAdopted,
     /// Like `Appended`, from a follower that has no readers, and so can wait for the commit index. Only sent to
-    /// a leader that supports [`NO_READERS_SINCE`].
+    /// a leader that [accepts it](accepts_no_readers).
     AppendedNoReaders(Option<WireLogId>),
 }
-
-/// The feature level that added [`Response::AppendedNoReaders`].
-pub(super) const NO_READERS_SINCE: u16 = 9;
 
 impl Record for Request {
     const KIND: u16 = 0x0207;
@@ -415,6 +412,16 @@ impl std::fmt::Display for UnexpectedResponse {
 
 /// Size of the fixed header that precedes the entries in an append frame.
 const APPEND_HEAD_BYTES: usize = 8 + 8 + 1 + 2 * (1 + 8 + 8) + 4;
+/// Position of the header's flags. Any value but 0 means that the vote is committed, as a leader's always is, so
+/// builds that know only the first flag ignore the others.
+const APPEND_FLAGS_AT: usize = 8 + 8;
+const VOTE_COMMITTED: u8 = 1;
+const ACCEPTS_NO_READERS: u8 = 2;
+
+/// Whether the sender of this append frame understands [`Response::AppendedNoReaders`].
+pub(super) fn accepts_no_readers(body: &[u8]) -> bool {
+    body.get(APPEND_FLAGS_AT).is_some_and(|flags| flags & ACCEPTS_NO_READERS != 0)
+}
 
 /// Encodes an append request as a header followed by each entry's stored bytes, without copying them. All
 /// entries must be sealed.
@@ -422,7 +429,7 @@ pub(crate) fn encode_append(request: &AppendRequest) -> Vec<Bytes> {
     let mut head = BytesMut::with_capacity(APPEND_HEAD_BYTES);
     head.put_u64(request.vote.leader_id.term);
     head.put_u64(request.vote.leader_id.voted_for);
-    head.put_u8(u8::from(request.vote.committed));
+    head.put_u8(if request.vote.committed { VOTE_COMMITTED | ACCEPTS_NO_READERS } else { 0 });
     for id in [request.prev_log_id, request.leader_commit] {
         head.put_u8(u8::from(id.is_some()));
         head.put_u64(id.map_or(0, |id| id.leader_id.term));
@@ -488,6 +495,19 @@ pub(crate) fn decode_append(mut body: Bytes) -> Result<AppendRequest, FrameError
 mod tests {
     use super::*;
     use crate::suite::golden;
+
+    #[test]
+    fn only_a_leader_that_sets_the_flag_accepts_the_no_readers_response() {
+        let vote = Vote::new_committed(3, 1);
+        let request = AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        let current = encode_append(&request).concat();
+        let mut older = current.clone();
+        older[16] = 1;
+        assert!(accepts_no_readers(&current) && !accepts_no_readers(&older));
+        for body in [current, older] {
+            assert_eq!(decode_append(body.into()).unwrap().vote, vote);
+        }
+    }
 
     #[test]
     fn peer_messages_match_the_golden_bytes() {

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,7 +19,7 @@ use tracing::{debug, error};
 
 use super::auth::{self, AuthError};
 use super::frame::{Frame, FrameError, FrameKind, FrameReader, OutboundFrames, describe_close};
-use super::messages::{Hello, Lane, Mismatch, NO_READERS_SINCE, Request, Response, decode_append};
+use super::messages::{Hello, Lane, Mismatch, Request, Response, accepts_no_readers, decode_append};
 use super::peer::Peer;
 use super::respond::{AppendRejection, LeaderMonitor, Responder, check_term};
 use super::snapshot::{self, SnapshotReceiver};
@@ -256,10 +257,12 @@ impl Server {
         });
         let outcomes = self.responder.raft.stream_append(input);
         tokio::pin!(outcomes);
+        let leader_can_defer = AtomicBool::new(false);
         let read = async {
             loop {
                 let frame = reader.next(&[FrameKind::Append]).await?;
                 self.network.record_contact(peer);
+                leader_can_defer.store(accepts_no_readers(&frame.body), Ordering::Relaxed);
                 let request = decode_append(frame.body)?;
                 self.responder.check_append(&request)?;
                 self.network.record_leader_contact(&request.vote);
@@ -276,7 +279,7 @@ impl Server {
             let mut id = 0;
             while let Some(outcome) = outcomes.next().await {
                 let mut ends_stream = false;
-                let can_wait = peer.feature_level() >= NO_READERS_SINCE && !self.handler.has_readers();
+                let can_wait = leader_can_defer.load(Ordering::Relaxed) && !self.handler.has_readers();
                 id += 1;
                 let mut frames = ack_frame(id, outcome, can_wait, &mut ends_stream);
                 // Batch all results that are ready into one write.
