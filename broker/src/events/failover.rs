@@ -58,7 +58,7 @@ impl FailoverTimer {
             let age = Duration::from_millis(peer.and_then(|peer| peer.last_contact_ms).unwrap_or(0));
             (leader, now.saturating_sub(age))
         };
-        // Heartbeats alone publish no view, so the previous one may be old.
+        // Heartbeats do not wake this task, so the previous view may be old.
         if let Some(leader) = before.leader.filter(|leader| *leader != local_id) {
             self.last_contact = Some(last_contact_with(leader));
         }
@@ -167,7 +167,7 @@ mod tests {
         let mut timer = FailoverTimer::default();
         let at = Duration::from_millis;
         let views = [
-            // The heartbeats after this view publish no others.
+            // The heartbeats after this view wake no subscriber.
             (400, view(Role::Follower, Some(2), 10), false),
             (1_300, view(Role::Follower, None, 310), false),
             (1_310, view(Role::Candidate, None, 320), false),

@@ -145,7 +145,7 @@ async fn register_at(node: &Node, client: &Client, addr: &str, mut shutdown: wat
             _ = shutdown.wait_for(|stop| *stop) => return,
             _ = versions.changed() => {}
             _ = wanted.changed(), if version.is_some() => {}
-            () = registration::wait_until_stale(&node, connection.as_deref(), period), if version.is_some() => {}
+            () = registration::wait_until_stale(node, connection.as_deref(), period), if version.is_some() => {}
         }
     }
 }

@@ -47,7 +47,14 @@ impl BatchCache {
             .get(&units.first()?.1.offset)
             .filter(|batch| Arc::ptr_eq(&batch.queue, queue))?;
         let count = batch.units.iter().zip(units).take_while(|(cached, wanted)| cached == wanted).count();
-        (count > 0).then(|| (batch.messages.slice(..total_bytes(&units[..count])), count))
+        let messages = batch.messages.clone();
+        drop(batches);
+        match total_bytes(&units[..count]) {
+            0 => None,
+            bytes if bytes == messages.len() => Some((messages, count)),
+            // A slice would let a slow consumer keep the whole batch alive, beyond its connection's limit.
+            bytes => Some((Bytes::copy_from_slice(&messages[..bytes]), count)),
+        }
     }
 
     /// Caches the verified `messages` of `units`, unless a batch already starts with the same message.
@@ -109,6 +116,16 @@ mod tests {
         assert_eq!(cache.get(&queue, &[1, 3].map(unit)), Some(("aa".into(), 1)), "another filter");
         assert_eq!(cache.get(&queue, &[(7, unit(1).1)]), None, "a misplaced unit");
         assert_eq!(cache.get(&other, &[unit(1)]), None, "a unit that points into another queue");
+    }
+
+    #[test]
+    fn part_of_a_batch_does_not_keep_the_rest_alive() {
+        let (cache, [queue, _]) = (BatchCache::default(), two_queues());
+        let messages = Bytes::from(b"aabb".to_vec());
+        cache.insert(&queue, &[1, 2].map(unit), messages.clone());
+        let _part = cache.get(&queue, &[unit(1)]).unwrap();
+        cache.clear();
+        assert!(messages.is_unique());
     }
 
     #[test]
