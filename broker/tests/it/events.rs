@@ -51,7 +51,9 @@ async fn unrepairable_damage_is_recorded() {
     client.send("T", 0, "", "a body that rots").await;
     client.wait_for_end("T", 0, 1).await;
     corrupt(&node.store(), b"a body that rots");
-    client.pull("CG", "T", 0, 0).await;
+    // The first pulls may get the copy that is still in memory.
+    within("a pull to read the file", async { while client.pull("CG", "T", 0, 0).await.0.code == 0 {} })
+        .await;
     within("the damage to be noted", async { while node.events("repair").await.len() < 2 {} }).await;
     let noted = node.events("repair").await;
     assert!(noted[0].contains("of the log are damaged: "), "{noted:?}");

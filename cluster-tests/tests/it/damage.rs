@@ -33,6 +33,10 @@ async fn wait_for_all(group: &TestGroup, what: &str, is_met: impl Fn(&Status) ->
     }
 }
 
+async fn has_repaired(group: &TestGroup, node: usize) -> bool {
+    group.cluster.status(node).await.is_ok_and(|status| status.repaired > 0)
+}
+
 fn is_intact(status: &Status) -> bool {
     status.damaged.is_empty() && status.waits_for.is_none()
 }
@@ -85,6 +89,9 @@ async fn running_nodes_repair_damage_while_they_serve() {
         group.cluster.damage_entry(leader, before + 3 * n, *at).unwrap();
     }
     group.cluster.start_node(absent).await.unwrap();
+    // If the follower gets the entries from the leader's memory, the damage is left for the scrub to find.
+    eventually("the first repair", REPAIR_TIMEOUT, async || has_repaired(&group, leader).await.then_some(()))
+        .await;
     group.wait_for_convergence().await;
     group.cluster.wait_until_idle().await;
     wait_for_all(&group, "all damage to be repaired", is_intact).await;
@@ -103,12 +110,15 @@ async fn a_corrupt_property_is_never_served() {
         group.client.send_with_properties(&addr, &queue, body, "amount\u{1}100\u{2}", REQUEST_TIMEOUT).await;
     assert_eq!(sent, Outcome::Acked);
     group.cluster.alter_log(leader, "amount\u{1}100", "amount\u{1}900").unwrap();
-    let intact = eventually("the message as it was sent", REPAIR_TIMEOUT, async || {
+    // The first pulls may get the copy that is still in memory, so continue until one has read the file.
+    eventually("the repaired message", REPAIR_TIMEOUT, async || {
+        let is_repaired = has_repaired(&group, leader).await;
         let page = group.client.pull(&addr, &queue, 0, 1, REQUEST_TIMEOUT).await.ok()?;
-        page.messages.into_iter().next()
+        let properties = &page.messages.first()?.properties;
+        assert!(properties.contains("amount\u{1}100"), "{properties:?}");
+        is_repaired.then_some(())
     })
     .await;
-    assert!(intact.properties.contains("amount\u{1}100"), "{:?}", intact.properties);
     group.verify().await;
 }
 
