@@ -45,6 +45,8 @@ def ratio(results: Results, case: Case, reference: Case, metric: str = "sends_pe
         return ABSENT
     ratios = [dividend / divisor for dividend, divisor in zip(ours, theirs, strict=True)]
     middle, low, high = statistics.median(ratios), min(ratios), max(ratios)
+    if len(ratios) == 1:
+        return f"{middle:.0%}" if as_percent else f"{middle:.2f}×"
     return f"{middle:.0%} ({low * 100:.0f}–{high:.0%})" if as_percent else f"{middle:.2f}× ({low:.2f}–{high:.2f})"
 
 

@@ -65,7 +65,7 @@ class ScheduleTest(unittest.TestCase):
 
 class ReportTest(unittest.TestCase):
     def test_throughput_row(self):
-        row = "| 1 × 1 | 600/s, 600 ms | 1,000/s, 1,000 ms | 60% (60–60%) | 200/s, 200 ms | 3.00× (3.00–3.00) |"
+        row = "| 1 × 1 | 600/s, 600 ms | 1,000/s, 1,000 ms | 60% | 200/s, 200 ms | 3.00× |"
         self.assertIn(row, sections.throughput(throughput_results()))
 
     def test_tables_are_rectangular(self):
@@ -76,7 +76,7 @@ class ReportTest(unittest.TestCase):
     def test_the_comparison_has_only_what_both_builds_ran(self):
         text = sections.comparison(throughput_results() | {NEW.old(): rounds(300)}, sections.THROUGHPUT)
         self.assertEqual([line for line in text.splitlines() if "Messages/s" in line],
-                         ["| 1 × 1 | Messages/s | 600 | 300 | 2.00× (2.00–2.00) |"])
+                         ["| 1 × 1 | Messages/s | 600 | 300 | 2.00× |"])
 
     def test_bars_are_proportional_to_the_rates(self):
         _card, *bars = ElementTree.fromstring(chart.chart(throughput_results())).findall("{*}rect")

@@ -16,7 +16,8 @@ pub(crate) const GROUP: &str = "trireme-bench";
     args_conflicts_with_subcommands = true,
     after_help = "Results cover the requests that complete after the warm-up. Without --rate, each connection sends \
          again as soon as it gets a response. With --rate, messages are sent on a fixed schedule and \
-         latency is measured from the scheduled time, so a stall shows up in every message that it delays.",
+         send latency is measured from the scheduled time, so a stall shows up in every message that it delays. \
+         Read latency is measured from the actual send.",
     // clap wraps `after_help`, which breaks commands, but never a template's own text.
     help_template = "\
 {about-with-newline}

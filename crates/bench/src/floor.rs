@@ -2,8 +2,8 @@
 //!
 //! The same frames arrive over the same connections. One thread batches them into checksummed entries, and
 //! writes those to a log and to two followers. Each of the three syncs its log, and a send is acknowledged
-//! once two have it. There is no consensus, no consume queue, no validation and no recovery. A broker cannot
-//! be faster than this, so the ratio between the two can be compared across machines.
+//! once two have it. There is no consensus, no consume queue, no validation and no recovery. A broker's rate
+//! relative to this can be compared across machines.
 
 mod follower;
 mod leader;
