@@ -28,6 +28,8 @@ async fn group_with_spares(count: u64) -> Group {
     let is_at_level = || (group.view(leader).group_feature_level >= 9).then_some(()).ok_or(());
     wait_for("the feature level", is_at_level).await;
     group.command("first").await;
+    let are_caught_up = || (1..=3).all(|id| group.view(id).is_caught_up()).then_some(()).ok_or(());
+    wait_for("the voters to catch up", are_caught_up).await;
     group
 }
 

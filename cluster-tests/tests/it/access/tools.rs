@@ -180,7 +180,8 @@ const ATTACHED: &str = r#"
 name = "signed"
 about = "a light load and a transfer of leadership"
 seed = 0
-workload = [{ use = "log", topics = 1, queues = 1, groups = 1, rate = 20, concurrency = 2, timeout = "10s" }]
+# The coverage check needs polls at the leader, and a single poller may stay with followers throughout.
+workload = [{ use = "log", topics = 1, queues = 1, groups = 4, rate = 20, concurrency = 2, timeout = "10s" }]
 phase = [
   { name = "chaos", secs = 3, fault = [{ do = "transfer-storm", every = "1s", for = "500ms" }] },
   { name = "heal", recover_within = "60s" },
