@@ -16,6 +16,7 @@ pub mod requests;
 mod response;
 pub mod revive;
 mod scan;
+mod start;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -199,7 +200,7 @@ fn queues_to_scan(
 pub fn has_messages(node: &Node, params: &PopParams) -> bool {
     let (queues, retry) = queues_to_scan(node, params, false);
     queues.iter().chain(&retry).any(|queue| {
-        let (_, position) = scan::position(node, params, queue);
+        let (_, position) = start::position(node, params, queue);
         position < node.group.queue_ends(&queue.topic, queue.queue_id).1
             && check_open(node, params, queue).is_ok()
             && !node.services.pop_claims.is_claimed(queue)
@@ -260,6 +261,10 @@ struct Candidates {
 }
 
 async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<RoundResult, PopError> {
+    if !start::store_offsets(node, term, params).await? {
+        tokio::time::sleep(start::BACKOFF).await;
+        return Ok(RoundResult::Contended);
+    }
     let is_by_priority = is_by_priority(node, params);
     let (queues, retry) = queues_to_scan(node, params, is_by_priority);
     let is_retry_first = !is_by_priority && retry.is_some() && {
@@ -322,7 +327,7 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
     Ok(RoundResult::Popped(popped))
 }
 
-/// Scans one queue, unless the response is already full or another pop has claimed the queue.
+/// Scans one queue, unless the response or the log entry is full, or another pop has claimed the queue.
 async fn collect_candidates(
     node: &Arc<Node>,
     term: u64,
@@ -330,8 +335,11 @@ async fn collect_candidates(
     queue: PoppedQueue,
     candidates: &mut Candidates,
 ) -> Result<(), PopError> {
-    if candidates.count >= params.count || candidates.bytes >= node.live().messages.pull_bytes_max_in_memory {
-        let (_, position) = scan::position(node, params, &queue);
+    if candidates.count >= params.count
+        || candidates.bytes >= node.live().messages.pull_bytes_max_in_memory
+        || candidates.scans.len() >= propose::queues_max(node, params)
+    {
+        let (_, position) = start::position(node, params, &queue);
         let (min, max) = node.group.queue_ends(&queue.topic, queue.queue_id);
         candidates.rest += (max - position.max(min)).max(0);
         return Ok(());

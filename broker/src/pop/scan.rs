@@ -10,6 +10,7 @@ use crate::node::services::pull::read_result::{ReadResult, ReadStatus};
 use crate::node::services::pull::types::Filter;
 use crate::pop::check::PopParams;
 use crate::pop::error::PopError;
+use crate::pop::start::position;
 use crate::pull::read::{ReadLimits, ReadPlan, plan};
 use crate::state::{PoppedQueue, QueuePop};
 
@@ -33,19 +34,6 @@ impl QueueScan {
     pub fn moves_offset(&self) -> bool {
         self.pop.expected_offset != Some(self.pop.next)
     }
-}
-
-/// Returns the group's stored consumer offset and the offset to scan from. A new group starts at the oldest
-/// message if it requested that or if nothing has been purged yet, and otherwise at the newest message.
-pub fn position(node: &Node, params: &PopParams, queue: &PoppedQueue) -> (Option<i64>, i64) {
-    let PoppedQueue { group, topic, queue_id } = queue;
-    let (min, max) = node.group.queue_ends(topic, *queue_id);
-    let tables = node.group.tables();
-    let known = tables.consumer_offset(group, topic, *queue_id);
-    let starts_at_min =
-        params.from_first || *topic != params.topic || min <= tables.queue_start(topic, *queue_id);
-    let start = if starts_at_min { min } else { (max - 1).max(min) };
-    (known, known.filter(|offset| *offset >= 0).unwrap_or(start))
 }
 
 /// Scans for up to `count` messages, which may have to be read from disk.

@@ -8,7 +8,7 @@ use super::pop_effect::{
     Revive, SetPopMode,
 };
 use super::pops::{LEASE_BYTES, LeaseRange, PopQueueState};
-use super::section::{FIXED_BYTES, string_bytes};
+use super::section::{ENTRY_BYTES, FIXED_BYTES, string_bytes};
 use super::{Effect, OffsetRow, Tables, TopicConfig};
 
 /// Queue count and permission of a pop retry topic.
@@ -47,6 +47,9 @@ impl Tables {
             let PoppedQueue { group, topic, .. } = &part.queue;
             let queue = if self.popped(&part.queue).is_some() {
                 0
+            } else if part.offsets.is_empty() && !pop.is_order {
+                // Only the consumer offset is stored.
+                ENTRY_BYTES
             } else {
                 FIXED_BYTES + string_bytes(group) + string_bytes(topic)
             };

@@ -1,5 +1,7 @@
 //! Pop consumption, tested with the raw requests that RocketMQ clients send.
 
+mod start;
+
 use std::time::Duration;
 
 use protocol::command::pop::{ChangeInvisibleResponse, PopRequest, PopResponse};

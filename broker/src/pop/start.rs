@@ -1,0 +1,79 @@
+//! Start offsets: where a consumer group begins in a queue for which it has no consumer offset.
+//!
+//! A group is *new* to a topic until it has an offset for one of its queues. Only a new group may skip old
+//! messages, and its first pop stores a start offset for every queue, so it skips nothing that arrives later.
+
+use std::time::Duration;
+
+use crate::node::Node;
+use crate::node::services::pop::waiters::ANY_QUEUE;
+use crate::node::submit::Ticket;
+use crate::pop::check::PopParams;
+use crate::pop::error::PopError;
+use crate::pop::propose;
+use crate::state::{Pop, PoppedQueue, QueuePop, Tables};
+
+/// How long a pop backs off while another one stores its group's start offsets.
+pub const BACKOFF: Duration = Duration::from_millis(5);
+
+fn is_new_group(tables: &Tables, params: &PopParams) -> bool {
+    tables.consumer_offsets(&params.group, &params.topic).next().is_none()
+}
+
+/// Returns the group's stored consumer offset and the offset to scan from.
+///
+/// Without a stored offset, that is the oldest message. The exception is a new group in a queue that
+/// retention has trimmed, which starts at the newest message unless it requested the oldest.
+pub fn position(node: &Node, params: &PopParams, queue: &PoppedQueue) -> (Option<i64>, i64) {
+    let PoppedQueue { group, topic, queue_id } = queue;
+    let (min, max) = node.group.queue_ends(topic, *queue_id);
+    let tables = node.group.tables();
+    let stored = tables.consumer_offset(group, topic, *queue_id);
+    let start = || {
+        let starts_at_newest = !params.from_first
+            && *topic == params.topic
+            && min > tables.queue_start(topic, *queue_id)
+            && is_new_group(&tables, params);
+        if starts_at_newest { (max - 1).max(min) } else { min }
+    };
+    (stored, stored.filter(|offset| *offset >= 0).unwrap_or_else(start))
+}
+
+/// If the group is new, stores its start offset in every queue of the topic. Returns `false` if another pop
+/// is doing that.
+///
+/// # Errors
+/// See [`propose::one`]. A topic with thousands of queues takes several log entries. If only some of them
+/// commit, the remaining queues start at their oldest message.
+pub async fn store_offsets(node: &Node, term: u64, params: &PopParams) -> Result<bool, PopError> {
+    let PopParams { group, topic, .. } = params;
+    let queue_of = |queue_id| PoppedQueue { group: group.clone(), topic: topic.clone(), queue_id };
+    let claims = &node.services.pop_claims;
+    if !is_new_group(&node.group.tables(), params) {
+        return Ok(!claims.is_claimed(&queue_of(ANY_QUEUE)));
+    }
+    let Some(_claim) = claims.try_claim(queue_of(ANY_QUEUE), topic) else { return Ok(false) };
+    let count = node.group.tables().topic(topic).map_or(0, |topic| topic.read_queue_nums);
+    // Choose all offsets first, because the group is no longer new after the first entry.
+    let starts: Vec<_> = (0..count).map(|id| (id, position(node, params, &queue_of(id)).1)).collect();
+    for slice in starts.chunks(propose::queues_max(node, params)) {
+        let queues = slice.iter().map(|&(queue_id, start)| QueuePop {
+            queue: queue_of(queue_id),
+            expected_offset: None,
+            from: start,
+            next: start,
+            offsets: Vec::new(),
+        });
+        let pop = Pop {
+            now_ms: node.now_ms() as i64,
+            invisible_ms: 0,
+            is_order: false,
+            attempt: None,
+            queues: queues.collect(),
+            resets_later: true,
+        };
+        node.group.reserve_space_for_pop(&pop).map_err(PopError::TableFull)?;
+        propose::one(node, Ticket::in_term(term), &pop).await?;
+    }
+    Ok(true)
+}
