@@ -5,13 +5,23 @@ import pathlib
 import subprocess
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
+BUILD_TIMEOUT_S = 3600
 
 
-def find_trireme() -> pathlib.Path:
-    """The binary that $TRIREME names, or the release build of this workspace, built if it is not there."""
+def find_trireme(profile: str = "release") -> pathlib.Path:
+    """The binary that $TRIREME names, or else a build of this workspace. Benchmarks ask for the profile `dist`."""
     given = os.environ.get("TRIREME")
     if given:
         return pathlib.Path(given).resolve()
-    if subprocess.call(["cargo", "build", "--release", "-p", "trireme"], cwd=ROOT):
-        raise SystemExit("cargo build --release -p trireme failed; set TRIREME to a binary that is there")
-    return ROOT / "target" / "release" / "trireme"
+    command = ["cargo", "build", "--profile", profile, "-p", "trireme"]
+    if subprocess.call(command, cwd=ROOT, timeout=BUILD_TIMEOUT_S):
+        raise SystemExit(f"{' '.join(command)} failed; set TRIREME to an existing binary")
+    return ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / profile / "trireme"
+
+
+def prebuilt_example(name: str) -> pathlib.Path | None:
+    """The example that Cargo has built next to $TRIREME, if any."""
+    if not os.environ.get("TRIREME"):
+        return None
+    example = find_trireme().parent / "examples" / name
+    return example if example.is_file() else None
