@@ -3,11 +3,18 @@
 import time
 import typing
 
-from .cluster import Cluster
+from servers.cluster import Cluster
+
 from .faults import FAULTS
 from .history import History, Window
 from .load import MEMBERS, Load
 
+# Outlasts the 30 s after which clients refresh their routes and repeat their heartbeats.
+DURATION_S = 32
+SHORT_DURATION_S = 8
+WAIT_LIMIT_S = 2.0
+# Not a measurement: it only distinguishes a slow machine from a client that waits for its 30 s timeout.
+SHORT_WAIT_LIMIT_S = 20.0
 # Longer than any client timeout, route refresh, pop lease or check-back interval, also when two of them add up.
 TIMEOUT_S = 150
 POLL_INTERVAL_S = 0.25

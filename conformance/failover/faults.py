@@ -4,7 +4,8 @@ import contextlib
 import signal
 import typing
 
-from .cluster import Cluster, Process
+from servers.cluster import Cluster
+from servers.process import TIMEOUT_S, Process
 
 Fault = typing.Iterator[None]
 
@@ -20,18 +21,18 @@ def killed(node: Process) -> Fault:
 
 def kill_leader(cluster: Cluster) -> typing.ContextManager[None]:
     """kill -9 the leader"""
-    return killed(cluster.nodes[cluster.leader()])
+    return killed(cluster.leader().process)
 
 
 def kill_follower(cluster: Cluster) -> typing.ContextManager[None]:
     """kill -9 a follower"""
-    return killed(cluster.nodes[min(cluster.nodes.keys() - {cluster.leader()})])
+    return killed(cluster.follower().process)
 
 
 @contextlib.contextmanager
 def pause_leader(cluster: Cluster) -> Fault:
     """stop the leader with SIGSTOP"""
-    node = cluster.nodes[cluster.leader()]
+    node = cluster.leader().process
     node.send_signal(signal.SIGSTOP)
     yield
     node.send_signal(signal.SIGCONT)
@@ -50,9 +51,9 @@ def restart(process: Process | None, number: signal.Signals) -> None:
 def restart_nodes(cluster: Cluster) -> Fault:
     """drain and restart each node, the leader last"""
     leader = cluster.leader()
-    for node in sorted(cluster.nodes, key=lambda node: node == leader):
-        cluster.drain(node)
-        restart(cluster.nodes[node], signal.SIGTERM)
+    for node in sorted(cluster.nodes, key=lambda node: node is leader):
+        cluster.run("admin", "drain", node.id, "-g", cluster.group.state()["group"], "--wait", timeout_s=TIMEOUT_S)
+        restart(node.process, signal.SIGTERM)
     yield
 
 

@@ -1,14 +1,15 @@
 """The procedure of docs/migrating.md, with the same `trireme admin` commands."""
 
 import json
-import subprocess
 import time
 import typing
 
+from servers.cluster import Cluster
+from servers.process import Process
 from suite.waiting import wait_for
 
+from .brokers import NEW, OLD, start_new, stop_old
 from .load import ORDERED, WORKLOADS, Load, topic_of
-from .servers import NEW, OLD, Servers
 
 QUEUES = "4"
 TIMEOUT_S = 300
@@ -21,8 +22,8 @@ UNORDERED = tuple(workload for workload in WORKLOADS if workload != ORDERED)
 class Procedure:
     """The operator's steps. Each one returns when the manual says to continue."""
 
-    def __init__(self, servers: Servers) -> None:
-        self.servers = servers
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
         self.started_at = time.monotonic()
 
     def log(self, step: str) -> None:
@@ -31,11 +32,7 @@ class Procedure:
 
     def admin(self, *words: str) -> typing.Any:
         """Runs a verb and returns its JSON output; raises ValueError if it fails."""
-        command = [str(self.servers.trireme), "admin", *words, "-n", self.servers.namesrv, "--json"]
-        result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
-        if result.returncode:
-            raise ValueError(f"{' '.join(words)}: {result.stderr.strip()}")
-        return json.loads(result.stdout)
+        return json.loads(self.cluster.run("admin", *words, "--json", timeout_s=TIMEOUT_S))
 
     def wait_until(self, what: str, condition: typing.Callable[[], bool]) -> None:
         """Polls a condition that runs commands, slowly enough to leave the servers some CPU."""
@@ -46,7 +43,7 @@ class Procedure:
 
     def create_topics(self, broker: str, perm: str) -> None:
         """Creates every consumer group and topic on one broker group."""
-        leader = self.servers.leader(broker)
+        leader = self.cluster.master(broker)
         for topic in map(topic_of, WORKLOADS):
             self.admin("updateSubGroup", "-b", leader, "-g", topic)
             self.admin("updateTopic", "-b", leader, "-t", topic, "-r", QUEUES, "-w", QUEUES, "-p", perm)
@@ -65,8 +62,8 @@ class Procedure:
     def switch(self, workloads: tuple[str, ...], source: str, target: str) -> None:
         """Opens the target's queues for producers, then closes the source's."""
         for topic in map(topic_of, workloads):
-            self.admin("updateTopicPerm", "-b", self.servers.leader(target), "-t", topic, "-p", "6")
-            self.admin("updateTopicPerm", "-b", self.servers.leader(source), "-t", topic, "-p", "4")
+            self.admin("updateTopicPerm", "-b", self.cluster.master(target), "-t", topic, "-p", "6")
+            self.admin("updateTopicPerm", "-b", self.cluster.master(source), "-t", topic, "-p", "4")
 
     def drain(self, workloads: tuple[str, ...], broker: str) -> None:
         """Waits until the broker's queues, retry topics included, have stopped growing and have no lag."""
@@ -87,11 +84,11 @@ class Procedure:
         since = time.monotonic()
         self.wait_until(f"messages through {broker}", lambda: load.has_delivered(broker, since, workloads))
 
-    def run(self, load: Load) -> None:
+    def run(self, load: Load, old_nodes: list[Process], first_port: int) -> None:
         """Moves all topics, with one rollback on the way, and stops the old group."""
         self.wait_for_traffic(load, OLD)
         self.log("join the cluster")
-        self.servers.start_new()
+        start_new(self.cluster, first_port)
         self.log("create the groups and the read-only topics")
         self.create_topics(NEW, perm="4")
         self.wait_for_consumers()
@@ -110,5 +107,5 @@ class Procedure:
         load.set_paused(ORDERED, False)
         self.drain(WORKLOADS, OLD)
         self.log("stop the DLedger group")
-        self.servers.stop_old()
+        stop_old(old_nodes)
         self.wait_for_traffic(load, NEW)

@@ -4,6 +4,8 @@ import dataclasses
 import pathlib
 import re
 
+from suite.binary import ROOT
+
 HEADING = re.compile(r"^## (.+)$", re.MULTILINE)
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # The name of a file stands in the line above its block.
@@ -30,6 +32,27 @@ class Section:
             path = home / name
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text, encoding="utf-8")
+
+
+@dataclasses.dataclass(frozen=True)
+class Page:
+    """The quick start for one protocol."""
+
+    protocol: str
+    file: str
+    # The address that its programs connect to, and the key in `up.json` of the one that replaces it.
+    address: str
+    address_key: str
+
+    def sections(self) -> list[Section]:
+        """Its languages."""
+        return sections((ROOT / "docs" / self.file).read_text(encoding="utf-8"))
+
+
+PAGES = [
+    Page("remoting", "quickstart.md", "127.0.0.1:9876", "namesrv"),
+    Page("grpc", "quickstart-grpc.md", "127.0.0.1:8081", "grpc"),
+]
 
 
 def sections(page: str) -> list[Section]:

@@ -5,10 +5,10 @@ import itertools
 import os
 import secrets
 import time
-import urllib.request
 from collections.abc import Sequence
 
-from suite.group import ANSWER_WITHIN_S, read_json
+from servers.process import is_ready
+from suite.group import read_json
 from suite.remoting import masters, route
 
 from .binaries import GO_LOAD, RELAY, Builds
@@ -46,11 +46,6 @@ class Node:
         return len(status["voters"]) == NODES and not status["fenced"] and level["group"] >= level["build"]
 
 
-def is_ready(http_port: int) -> bool:
-    with urllib.request.urlopen(f"http://{HOST}:{http_port}/readyz", timeout=ANSWER_WITHIN_S) as response:
-        return response.status == 200
-
-
 class TriremeGroup:
     """A running name server and three nodes, with the benchmark's topic."""
 
@@ -68,8 +63,7 @@ class TriremeGroup:
         self.create_topic()
 
     def start(self, servers: Servers, name: str, role: str, **properties: object) -> int:
-        text = "".join(f"{key} = {value}\n" for key, value in {"bindAddress": HOST, **properties}.items())
-        return servers.start(name, self.binary, role, "-c", servers.write(f"{name}.conf", text))
+        return servers.start(name, self.binary, role, "-c", servers.write_properties(name, {"bindAddress": HOST, **properties}))
 
     def start_namesrv(self) -> str:
         port = next(self.ports)
@@ -145,7 +139,7 @@ class TriremeGroup:
                 with Servers(self.servers.directory) as proxy:
                     pid = self.start(proxy, "proxy", "proxy", namesrvAddr=self.namesrv, listenPort=0, httpPort=self.proxy_http_port,
                                      groupPorts=f"{NAME}={self.proxy_port}", groupPortRange="none")
-                    proxy.wait_for("the proxy", lambda: is_ready(self.proxy_http_port))
+                    proxy.wait_for("the proxy", lambda: is_ready(f"{HOST}:{self.proxy_http_port}"))
                     return self.bench(self.proxy_port, load, seconds, [pid])
 
     def bench(self, port: int, load: Load, seconds: float, proxies: Sequence[int] = ()) -> Sample:

@@ -9,8 +9,9 @@ import socket
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, TypeVar
+from typing import TypeVar
 
+from servers.process import Process, Processes
 from suite.waiting import wait_for
 
 from .model import BenchmarkError
@@ -21,16 +22,20 @@ TIMEOUT_S = 60
 PORTS = range(12_000, 20_000)
 # These would change how the servers and the load generator are configured.
 IGNORED_VARIABLES = ("TRIREME_", "ROCKETMQ_", "NAMESRV_", "JAVA_", "JDK_JAVA_", "_JAVA_")
+DIES_WITH_PARENT = ("setpriv", "--pdeathsig", "KILL")
 
 T = TypeVar("T")
 
 
+def inherited_variables() -> dict[str, str]:
+    return {name: value for name, value in os.environ.items() if not name.startswith(IGNORED_VARIABLES)}
+
+
 @contextlib.contextmanager
-def child(command: Sequence[object], output: Any = subprocess.PIPE, **variables: str) -> Iterator[subprocess.Popen[str]]:
+def child(command: Sequence[object], **variables: str) -> Iterator[subprocess.Popen[str]]:
     """Starts a command, and kills its process group afterward. If we are killed first, the kernel kills the command."""
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith(IGNORED_VARIABLES)}
-    with subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *map(str, command)], stdin=subprocess.DEVNULL, stdout=output, stderr=output,
-                          text=True, errors="replace", env=inherited | variables, start_new_session=True) as process:
+    with subprocess.Popen([*DIES_WITH_PARENT, *map(str, command)], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                          text=True, errors="replace", env=inherited_variables() | variables, start_new_session=True) as process:
         try:
             yield process
         finally:
@@ -77,33 +82,27 @@ def is_listening(port: int) -> bool:
         return probe.connect_ex((HOST, port)) == 0
 
 
-class Servers(contextlib.ExitStack):
+class Servers(Processes):
     """Servers with a fresh directory. Leaving the context kills them and deletes it."""
 
     def __init__(self, parent: pathlib.Path) -> None:
-        super().__init__()
-        self.directory = pathlib.Path(self.enter_context(tempfile.TemporaryDirectory(dir=parent)))
-        self.processes: dict[str, subprocess.Popen[str]] = {}
+        directory = tempfile.TemporaryDirectory(dir=parent)
+        super().__init__(pathlib.Path(directory.name))
+        self.callback(directory.cleanup)
+        self.processes: dict[str, Process] = {}
 
     def start(self, name: str, *command: object) -> int:
-        """Starts a server, and returns its process id."""
-        with open(self.directory / f"{name}.log", "wb") as log:
-            self.processes[name] = self.enter_context(child(command, log))
-        return self.processes[name].pid
-
-    def write(self, name: str, text: str) -> pathlib.Path:
-        path = self.directory / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.touch(mode=0o600)
-        path.write_text(text)
-        return path
+        """Starts a server, and returns its process id. The scheduler may share time by session, so each gets its own."""
+        process = self.processes[name] = self.spawn(name, ["setsid", *DIES_WITH_PARENT, *command], env=inherited_variables())
+        assert process.pid
+        return process.pid
 
     def check(self) -> None:
         """Raises an error if a server has exited."""
         for name, process in self.processes.items():
-            if process.poll() is not None:
-                log = (self.directory / f"{name}.log").read_text(errors="replace")
-                raise BenchmarkError(f"{name} exited with status {process.returncode}: {last_line(log)}")
+            if process.child and process.has_exited():
+                log = process.log.read_text(errors="replace")
+                raise BenchmarkError(f"{name} exited with status {process.child.returncode}: {last_line(log)}")
 
     def wait_for(self, what: str, condition: Callable[[], T | None]) -> T:
         """Waits for a true value, but no longer than the servers run."""

@@ -1,4 +1,4 @@
-"""What the suite prints: one line a case as it ends, the table, and the closing line."""
+"""What the suite prints: one line a case as it ends, and the table."""
 
 import dataclasses
 import json
@@ -46,14 +46,6 @@ def complaints(results):
         elif result.skipped:
             lines.append(f"{result.client} {result.case} skipped: {result.skipped}")
     return "\n".join(lines)
-
-
-def closing_line(results):
-    """`N passed, N failed`, and how many were skipped if any were."""
-    skipped = sum(bool(result.skipped) for result in results)
-    failed = sum(not result.ok and not result.skipped for result in results)
-    line = f"{len(results) - skipped - failed} passed, {failed} failed"
-    return f"{line}, {skipped} skipped" if skipped else line
 
 
 def as_json(results):

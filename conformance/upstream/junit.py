@@ -4,16 +4,20 @@ A launcher takes the path of its result file, the excluded tests (comma-separate
 `Class#method`. It writes one line per test, with outcome, name and detail separated by tabs, and a last line `end`.
 """
 
-import collections
 import dataclasses
 import os
 import pathlib
 import subprocess
 import time
 
-from cluster import NAME, Cluster, class_path_of
-from exclusions import REASONS
+from servers.cluster import Cluster
+from servers.process import TIMEOUT_S, Process
 from suite.clients import tool
+from suite.waiting import WaitedTooLong
+
+from .exclusions import REASONS
+from .jvm import class_path_of, java
+from .routes import route_addresses
 
 HERE = pathlib.Path(__file__).resolve().parent
 # The other packages of the `test` module test RocketMQ's own replication, containers, gRPC proxy and static topics.
@@ -40,7 +44,8 @@ class Suite:
         self.launches = 0
         launcher = cluster.directory / "launcher"
         self.class_path = f"{launcher}:{class_path_of(module)}"
-        subprocess.run([tool("javac"), "-proc:none", "-cp", self.class_path, "-d", launcher, *(HERE / kind).glob("*.java")], check=True)
+        subprocess.run([tool("javac"), "-proc:none", "-cp", self.class_path, "-d", launcher, *(HERE / kind).glob("*.java")],
+                       check=True, timeout=TIMEOUT_S)
 
     def classes(self) -> list[str]:
         """The names of the test classes."""
@@ -57,7 +62,7 @@ class Suite:
         for process, path in launched:
             try:
                 process.wait(max(0, deadline - time.monotonic()))
-            except subprocess.TimeoutExpired:
+            except WaitedTooLong:
                 process.kill()
             lines = path.read_text(encoding="utf-8").splitlines()
             results += [Result(*line.split("\t")) for line in lines if not line.startswith("end\t")]
@@ -65,45 +70,20 @@ class Suite:
                 results.append(Result("failed", path.stem, "the JVM did not finish its tests"))
         return results
 
-    def launch(self, tests: list[str], threads: int) -> tuple[subprocess.Popen[bytes], pathlib.Path]:
+    def launch(self, tests: list[str], threads: int) -> tuple[Process, pathlib.Path]:
         """Starts one JVM; returns it and its result file."""
         self.launches += 1
         name, namesrv = f"junit-{self.launches}", self.cluster.group.namesrv()
         path = self.cluster.directory / f"{name}.results"
         path.touch()
-        groups = ",".join(f"{group}={address}" for group, address in self.cluster.route_addresses().items())
+        groups = ",".join(f"{group}={address}" for group, address in route_addresses(self.cluster).items())
         properties = {
             "e2e": {"namesrvAddr": namesrv, "junit.jupiter.execution.parallel.config.strategy": "fixed",
                     "junit.jupiter.execution.parallel.config.fixed.parallelism": str(threads)},
-            "test": {"trireme.namesrvPort": namesrv.rpartition(":")[2], "trireme.cluster": NAME, "trireme.groups": groups},
+            "test": {"trireme.namesrvPort": namesrv.rpartition(":")[2], "trireme.cluster": self.cluster.name, "trireme.groups": groups},
         }[self.kind]
-        command = [*self.cluster.java(self.class_path), *(f"-D{key}={value}" for key, value in properties.items()),
+        command = [*java(self.cluster, self.class_path), *(f"-D{key}={value}" for key, value in properties.items()),
                    "Launcher", path, ",".join(REASONS), *tests]
         # With these variables set, the clients would use another cluster.
         env = {key: value for key, value in os.environ.items() if key not in ("ALL_IP", "NAMESRV_ADDR")}
-        return self.cluster.spawn(name, command, self.module, env | {"cluster": NAME}), path
-
-
-def run(kind: str, module: pathlib.Path, cluster: Cluster, only: list[str], jobs: int) -> tuple[int, int]:
-    """Runs a suite, and each failed test once more on its own; returns how many passed and failed."""
-    suite = Suite(kind, module, cluster)
-    classes = [name for name in suite.classes() if not only or any(part in name for part in only)]
-    if not classes:
-        raise SystemExit(f"{module}/target/test-classes has no matching test class")
-    cluster.group.start()
-    # `test` expects three brokers. The order checks of `e2e` tell queues apart by id alone, so it needs a single one.
-    cluster.add_groups(2 if kind == "test" else 0)
-    print(f"{len(classes)} classes; routes name {', '.join(cluster.route_addresses().values())}", flush=True)
-    counts: collections.Counter[str] = collections.Counter()
-    # A test fails twice if its teardown fails too.
-    for result in sorted({(result.name, result.outcome): result for result in suite.run(classes, jobs)}.values(), key=lambda r: r.name):
-        detail = REASONS.get(result.name, result.detail)[:300]
-        outcome = result.outcome
-        if outcome == "failed" and "#" in result.name:
-            repeated = [again.outcome for again in suite.run([result.name], 1) if again.outcome != "excluded"]
-            if repeated == ["passed"]:
-                outcome = "passed, 2nd"
-        counts[outcome] += 1
-        print(f"{outcome:12}{result.name.removeprefix('org.apache.rocketmq.')}  {detail}".rstrip(), flush=True)
-    print(f"\n{counts['excluded']} excluded, {counts['disabled']} disabled upstream, {counts['passed, 2nd']} needed a second attempt")
-    return counts["passed"] + counts["passed, 2nd"], counts["failed"]
+        return self.cluster.spawn(name, command, cwd=self.module, env=env | {"cluster": self.cluster.name}), path

@@ -10,10 +10,13 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, NamedTuple
 
-from cluster import Cluster, class_path_of
+from mqadmin.tool import Tool
+from runner.installs import MAVEN, locked
+from servers.cluster import Cluster
 from suite.waiting import wait_for
-from tool import Tool
-from workload import IDLE_PRODUCER, ONLINE_GROUP, STOPPED_GROUP, TOPIC, Workload
+
+from .jvm import class_path_of, java
+from .workload import IDLE_PRODUCER, ONLINE_GROUP, STOPPED_GROUP, TOPIC, Workload
 
 # Between the ports of `trireme up`.
 HTTP_PORT = 9890
@@ -41,7 +44,7 @@ def start_spring(cluster: Cluster, module: pathlib.Path, main: str, properties: 
     """Starts a Spring Boot application on loopback; returns its URL once it has started."""
     port = HTTP_PORT + cluster.group.port_offset
     properties = {"server.address": "127.0.0.1", "server.port": port, **properties}
-    cluster.spawn("viewer", [*cluster.java(class_path_of(module)), main, *(f"--{key}={value}" for key, value in properties.items())])
+    cluster.spawn("viewer", [*java(cluster, class_path_of(module)), main, *(f"--{key}={value}" for key, value in properties.items())])
     log = cluster.directory / "viewer.log"
     # After a failure, client threads keep the JVM alive.
     outcome = wait_for(f"{main} to start", lambda: re.search(r"Started \w+ in|Application run failed", log.read_text(errors="replace")),
@@ -177,7 +180,8 @@ class Mqadmin:
     def __init__(self, cluster: Cluster) -> None:
         self.tool = Tool("5.3.3", cluster.directory / "mqadmin")
         self.tool.namesrv = cluster.group.namesrv()
-        self.tool.prepare()
+        with locked(MAVEN):
+            self.tool.prepare()
         cluster.callback(self.tool.end)
 
     def find(self, pattern: str, command: str) -> list[str]:

@@ -1,6 +1,7 @@
 """A workload with known totals: one topic, a consumer group that keeps up, and one that has stopped."""
 
-from cluster import Cluster
+from runner.installs import install_client
+from servers.cluster import Cluster
 from suite import remoting
 from suite.clients import choose
 from suite.program import Program
@@ -20,8 +21,7 @@ class Workload:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.client = choose(["java-5.3.3"])[0]
-        self.client.prepare()
+        self.client = install_client(*choose(["java-5.3.3"]))
         self.namesrv = cluster.group.namesrv()
         # Unique keys, by message number.
         self.message_ids: dict[int, str] = {}

@@ -3,12 +3,12 @@
 import contextlib
 import json
 import pathlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
-from failover.cluster import Process
+from servers.cluster import Cluster
+from servers.process import TIMEOUT_S, Process
 from suite.waiting import wait_for
 
-from .cluster import TIMEOUT_S, Cluster
 from .sdk import Sdk
 from .sdks import jvm
 
@@ -29,9 +29,11 @@ def install(sdk: Sdk) -> None:
 PROXY = Sdk("proxy", f"RocketMQ proxy {VERSION}", frozenset(), install, lambda sdk, home: jvm.java(sdk, home, MAIN, ()), directory="jvm")
 
 
-def start(process: Process, log: pathlib.Path) -> None:
+def start(process: Process, log: pathlib.Path, on_retry: Callable[[str], None]) -> None:
     """Starts the proxy, and again if it exits, as it does when its first request times out on a busy machine."""
-    for _ in range(START_ATTEMPTS):
+    for attempt in range(START_ATTEMPTS):
+        if attempt:
+            on_retry("RocketMQ's proxy exited while it started")
         process.start()
         wait_for(f"RocketMQ's proxy (log: {log})", lambda: STARTED in log.read_text() or process.has_exited(), TIMEOUT_S)
         if not process.has_exited():
@@ -40,7 +42,7 @@ def start(process: Process, log: pathlib.Path) -> None:
 
 
 @contextlib.contextmanager
-def rocketmq_proxy(cluster: Cluster, home: pathlib.Path, options: Sequence[str]) -> Iterator[str]:
+def rocketmq_proxy(cluster: Cluster, home: pathlib.Path, options: Sequence[str], on_retry: Callable[[str], None]) -> Iterator[str]:
     """Runs the proxy with its default settings and these JVM options, and yields its gRPC address."""
     home.mkdir(parents=True)
     port, conf, log = GRPC_PORT + cluster.port_offset, home / "rmq-proxy.json", home / "proxy.log"
@@ -48,7 +50,7 @@ def rocketmq_proxy(cluster: Cluster, home: pathlib.Path, options: Sequence[str])
                                 "grpcServerPort": port, "remotingListenPort": REMOTING_PORT + cluster.port_offset}))
     process = Process(["env", f"RMQ_PROXY_HOME={home}", *map(str, jvm.java(PROXY, home, MAIN, options)), "-pc", str(conf)], log)
     try:
-        start(process, log)
+        start(process, log, on_retry)
         yield f"127.0.0.1:{port}"
     finally:
         process.kill()

@@ -2,7 +2,6 @@
 
 import dataclasses
 import enum
-import pathlib
 from collections.abc import Sequence
 
 from .sdk import Sdk
@@ -41,15 +40,6 @@ class Result:
     seconds: float
     # The longest pauses that it measured, in seconds.
     pauses: dict[str, float]
-
-    def line(self, logs: pathlib.Path) -> str:
-        """Its line in the runner's output."""
-        if self.outcome is Outcome.FAILED:
-            return f"FAIL: {self.sdk} {self.case}: {self.reason} (logs in {logs})"
-        if self.outcome is Outcome.ABSENT:
-            return f"{self.sdk} {self.case}: absent, {self.reason}"
-        pauses = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in self.pauses.items())
-        return f"{self.sdk} {self.case}: ok in {self.seconds:.1f} s" + (f"; longest waits: {pauses}" if pauses else "")
 
 
 def markdown(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

@@ -8,11 +8,11 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
+from servers.cluster import Cluster
 from suite import remoting
 from suite.waiting import WaitedTooLong, wait_for
 
 from .clients import Client, Connection, Consumer, Handler, Producer, PushConsumer, SimpleConsumer, Subscription
-from .cluster import Cluster
 from .message import Delivery, Failure, Message, check_deliveries
 from .program import Json, Program, ProgramError
 from .sdk import Feature, Sdk
@@ -38,16 +38,21 @@ class Programs:
         self.directory, self.deadline_s = directory, deadline_s
         self._running: dict[str, Program] = {}
         self._lock = threading.Lock()
+        self._is_killed = False
 
     def of(self, sdk: Sdk) -> Program:
         """The program of an SDK."""
         with self._lock:
+            if self._is_killed:
+                raise ProgramError("the run has ended")
             if sdk.name not in self._running or not self._running[sdk.name].is_running:
                 self._running[sdk.name] = Program(sdk, self.directory / sdk.name, self.deadline_s)
             return self._running[sdk.name]
 
     def kill(self) -> None:
-        """Ends them all."""
+        """Ends them all, and keeps cases that are still running from starting more."""
+        with self._lock:
+            self._is_killed = True
         while self._running:
             self._running.popitem()[1].kill()
 
@@ -55,14 +60,17 @@ class Programs:
 class Scenario:
     """One attempt at one case. Its topic has the same name as it, and its other names begin with that."""
 
-    def __init__(self, name: str, sdk: Sdk, cluster: Cluster, programs: Programs) -> None:
+    def __init__(self, name: str, sdk: Sdk, cluster: Cluster, programs: Programs, push_lease_s: int) -> None:
         self.name, self.sdk, self.cluster, self.programs = name, sdk, cluster, programs
+        self.push_lease_s = push_lease_s
         has_list = Feature.ENDPOINT_LIST in sdk.features
         # What new clients use. A case may replace it.
         self.connection = Connection(";".join(node.grpc for node in cluster.nodes) if has_list else cluster.address)
         self.cleanup = contextlib.ExitStack()
         # Measurements for the report, in seconds.
         self.figures: dict[str, float] = {}
+        # Why steps had to be repeated. With any, the closing line counts the case as retried.
+        self.retries: list[str] = []
         self.clients: list[Client] = []
         self._numbers = itertools.count(1)
 

@@ -2,6 +2,10 @@
 
 import random
 
+from servers.process import TIMEOUT_S
+from suite import remoting
+from suite.waiting import wait_for
+
 from ..case import Case
 from ..clients import Connection
 from ..message import Message, check_order, expect
@@ -9,6 +13,7 @@ from ..relay import Relay
 from ..scenario import Scenario
 
 BODY_BYTES = 32 << 10
+SECOND_GROUP_PORT_SHIFT = 100
 
 
 def round_trip(scenario: Scenario, endpoints: str) -> list[Message]:
@@ -38,7 +43,9 @@ def mapped_port(scenario: Scenario) -> None:
 
 def two_groups(scenario: Scenario) -> None:
     """Clients that know one node of one group use a topic on two groups, and message groups keep their order."""
-    scenario.cleanup.enter_context(scenario.cluster.second_group(scenario.name))
+    cluster = scenario.cluster
+    scenario.cleanup.callback(wait_for, "the second group to leave", lambda: len(remoting.masters(cluster.namesrv)) == 1, TIMEOUT_S)
+    scenario.cleanup.enter_context(cluster.other_group(scenario.name, SECOND_GROUP_PORT_SHIFT))
     scenario.create_topic()
     scenario.connection = Connection(scenario.cluster.follower().grpc)
     consumers, producer = scenario.consumers(is_fifo=True), scenario.producer()

@@ -143,7 +143,7 @@ def renewal(scenario: Scenario) -> None:
     consumer = scenario.push(handler=lambda delivery: delivery.message.label != "held" or release.wait())
     scenario.wait("the first delivery", lambda: consumer.deliveries)
     # This message is the clock: by the time it arrives, a lease that was not renewed has ended.
-    hold_s = scenario.cluster.push_lease_s + 5
+    hold_s = scenario.push_lease_s + 5
     clock = scenario.producer().send(scenario.message("clock", deliver_at_ms=due_in(hold_s))).message
     scenario.wait("the delayed message", lambda: "clock" in consumer.labels(), extra_s=hold_s)
     release.set()

@@ -148,7 +148,7 @@ def statuses(scenario: Scenario) -> None:
     scenario.cleanup.callback(cluster.change, "updateBrokerConfig", "-k", "autoCreateSubscriptionGroup", "-v", "true")
     cluster.change("updateBrokerConfig", "-k", "autoCreateSubscriptionGroup", "-v", "false")
     group, raw = scenario.subscription().group, scenario.programs.of(RAW)
-    proxy = scenario.cleanup.enter_context(rocketmq_proxy(cluster, scenario.programs.directory / scenario.unique("proxy"), jvm.LIGHT))
+    proxy = scenario.cleanup.enter_context(rocketmq_proxy(cluster, scenario.programs.directory / scenario.unique("proxy"), jvm.LIGHT, scenario.retries.append))
     endpoints, wrong = (proxy, cluster.follower().grpc), []
     for probe in [*send_probes(topic), *route_probes(topic, group), *consume_probes(topic, group, cluster.leader().status()["group"])]:
         theirs, ours = (raw.call("call", endpoint=endpoint, method=probe.method, request=probe.request, client_id=probe.client_id)

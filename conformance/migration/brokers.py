@@ -1,0 +1,98 @@
+"""How the drill configures RocketMQ's name server, its DLedger group, and the Trireme group that joins their cluster."""
+
+import signal
+
+from servers.cluster import Cluster
+from servers.process import Process, is_ready
+from suite import install
+from suite.binary import ROOT
+from suite.clients import CACHE, DEPENDENCY_PLUGIN, maven, tool
+from suite.waiting import wait_for
+
+VERSION = "4.9.7"
+OLD, NEW = "broker-old", "broker-a"
+NODES = range(3)
+START_TIMEOUT_S = 180
+LIBRARIES = CACHE / f"reference-{VERSION}" / "lib"
+# RocketMQ 4 predates the Java module system.
+OPENED_PACKAGES = ("java.lang", "java.nio", "jdk.internal.ref", "sun.nio.ch")
+LOGBACK = """\
+<configuration>
+  <appender name="out" class="ch.qos.logback.core.ConsoleAppender"><encoder><pattern>%d %p %m%n</pattern></encoder></appender>
+  <root level="WARN"><appender-ref ref="out"/></root>
+</configuration>
+"""
+
+
+def fetch_rocketmq() -> None:
+    """Downloads RocketMQ's servers unless they are cached."""
+    done = LIBRARIES.parent / "prepared"
+    if not done.exists():
+        LIBRARIES.mkdir(parents=True, exist_ok=True)
+        command = [*maven(), f"-Dserver.version={VERSION}", f"-DoutputDirectory={LIBRARIES}", DEPENDENCY_PLUGIN]
+        install.run(f"RocketMQ {VERSION}", command, LIBRARIES.parent / "install.log", ROOT / "conformance" / "reference")
+        done.touch()
+
+
+def start_old(cluster: Cluster, first_port: int) -> list[Process]:
+    """Starts the name server and the DLedger group; returns the group's nodes once it has a leader."""
+    start_java(cluster, "namesrv", "namesrv.NamesrvStartup", {"listenPort": first_port})
+    cluster.namesrv = f"127.0.0.1:{first_port}"
+    nodes = [start_java(cluster, f"{OLD}-n{node}", "broker.BrokerStartup", {
+        **node_properties(cluster, OLD, node, first_port + 10),
+        "storePathCommitLog": cluster.directory / f"{OLD}-n{node}" / "store" / "commitlog",
+        "mappedFileSizeCommitLog": 64 << 20,
+        "diskMaxUsedSpaceRatio": 95,
+        # The default of 60 s would only make the drill longer.
+        "transactionCheckInterval": 10_000,
+    }) for node in NODES]
+    wait_for("a leader of the DLedger group", lambda: cluster.master(OLD), START_TIMEOUT_S)
+    return nodes
+
+
+def stop_old(nodes: list[Process]) -> None:
+    """Shuts the DLedger group down cleanly."""
+    for node in nodes:
+        node.send_signal(signal.SIGTERM)
+    for node in nodes:
+        node.wait(START_TIMEOUT_S)
+
+
+def start_new(cluster: Cluster, first_port: int) -> None:
+    """Starts the Trireme group from the shipped samples, as the manual does, and waits until every node is ready."""
+    http_ports = [first_port + 90 + node for node in NODES]
+    for node in NODES:
+        properties = {**node_properties(cluster, NEW, node, first_port + 50), "httpPort": http_ports[node], "grpcServerPort": 0}
+        overrides = [f"--set={name}={value}" for name, value in properties.items()]
+        command = [cluster.trireme, "broker", "-c", ROOT / "conf" / f"{NEW}-n{node}.conf", *overrides]
+        cluster.spawn(f"{NEW}-n{node}", ["env", f"ROCKETMQ_HOME={cluster.directory}", *command])
+    wait_for("the Trireme nodes", lambda: all(is_ready(f"127.0.0.1:{port}") for port in http_ports), START_TIMEOUT_S)
+    wait_for("a leader of the Trireme group", lambda: cluster.master(NEW), START_TIMEOUT_S)
+
+
+def node_properties(cluster: Cluster, group: str, node: int, first_port: int) -> dict[str, object]:
+    """The properties that both brokers spell alike."""
+    return {
+        "brokerClusterName": "DefaultCluster",
+        "brokerName": group,
+        "brokerIP1": "127.0.0.1",
+        "listenPort": first_port + 10 * node,
+        "namesrvAddr": cluster.namesrv,
+        "storePathRootDir": cluster.directory / f"{group}-n{node}" / "store",
+        "autoCreateTopicEnable": "false",
+        "enableDLegerCommitLog": "true",
+        "dLegerGroup": group,
+        "dLegerPeers": ";".join(f"n{peer}-127.0.0.1:{first_port + 10 * peer + 5}" for peer in NODES),
+        "dLegerSelfId": f"n{node}",
+    }
+
+
+def start_java(cluster: Cluster, name: str, main: str, properties: dict[str, object]) -> Process:
+    """Starts one of RocketMQ's servers."""
+    home = cluster.directory / name
+    for role in ("namesrv", "broker"):
+        cluster.write(f"{name}/conf/logback_{role}.xml", LOGBACK)
+    opens = [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in OPENED_PACKAGES]
+    return cluster.spawn(name, ["env", f"ROCKETMQ_HOME={home}", tool("java"), "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+                                *opens, f"-Duser.home={home}", "-cp", f"{LIBRARIES}/*", f"org.apache.rocketmq.{main}",
+                                "-c", cluster.write_properties(name, properties)])

@@ -1,0 +1,1 @@
+"""The servers that suites and benchmarks run against."""

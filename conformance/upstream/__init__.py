@@ -1,0 +1,1 @@
+"""RocketMQ's own test suites and admin tools, run against Trireme."""
