@@ -1,7 +1,7 @@
 """The whole Dockerfile, including its compile stage.
 
 The Rust base image is replaced by this machine's /usr. By default, `cargo` is replaced too, by a script that supplies the
-binary under test. With TRIREME_COMPILE=1 the real toolchain compiles the sources, which takes as long as a release build.
+binary under test. With TRIREME_COMPILE=1 the real toolchain compiles the sources, which takes as long as a `dist` build.
 """
 
 import os
@@ -9,6 +9,7 @@ import pathlib
 import shutil
 import unittest
 
+import pytest
 from support.containers import Container
 from support.image import Store
 from support.network import Network
@@ -16,8 +17,8 @@ from support.tools import ROOT, VERSION, run, scratch, trireme
 
 BASE_IMAGE = "localhost/toolchain"
 PREBUILT_CARGO = """#!/bin/sh
-[ "$*" = "build --release --locked --package trireme" ] && [ -f Cargo.lock ] && [ -d trireme/conf/ ] && [ ! -e target ] &&
-  install -D /opt/trireme target/release/trireme
+[ "$*" = "build --profile dist --locked --package trireme" ] && [ -f Cargo.lock ] && [ -d trireme/conf/ ] && [ ! -e target ] &&
+  install -D /opt/trireme target/dist/trireme
 """
 
 
@@ -56,6 +57,7 @@ def add_base_image(store):
 
 
 class Dockerfile(unittest.TestCase):
+    @pytest.mark.timeout(4000)
     def test_a_clean_checkout_builds_an_image_that_runs(self):
         store = Store()
         options = [f"--volume={volume}" for volume in add_base_image(store)] + [f"--build-arg=RUST_IMAGE={BASE_IMAGE}"]

@@ -10,6 +10,8 @@ import tomllib
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 VERSION: str = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 COMMAND_TIMEOUT_S = 300
+# `deploy/tests/run` sets it for the processes that it has put in private namespaces.
+ISOLATED_VARIABLE = "DEPLOY_TESTS_ISOLATED"
 
 # Command, and the Debian package that has it.
 DEBIAN_TOOLS = {
