@@ -3,10 +3,11 @@
 import { inspect } from "node:util";
 
 export default async function* report(events) {
-  let [passed, failed] = [0, 0];
+  let [passed, failed, skipped] = [0, 0, 0];
   for await (const { type, data } of events) {
     const seconds = `(${((data.details?.duration_ms ?? 0) / 1000).toFixed(1)} s)`;
     if (type === "test:pass" && data.skip) {
+      skipped += 1;
       yield `skip  ${data.name}: ${data.skip}\n`;
     } else if (type === "test:pass") {
       passed += 1;
@@ -19,5 +20,5 @@ export default async function* report(events) {
       yield `      ${data.message.trimEnd()}\n`;
     }
   }
-  yield `${passed} passed, ${failed} failed\n`;
+  yield `${passed} passed, ${failed} failed${skipped ? `, ${skipped} skipped` : ""}\n`;
 }
