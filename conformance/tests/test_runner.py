@@ -99,4 +99,4 @@ def test_zero_is_a_value_and_false_is_not():
 
 def test_the_cases_of_a_client_stay_together(start):
     output = start("-k", "order").communicate(timeout=TIMEOUT_S)[0]
-    assert re.findall(r"test_order\[(.*)\]", output) == ["go-plain", "go-kill", "java-plain", "java-kill"]
+    assert re.findall(r"test_order\[(.*?)\]", output) == ["go-plain", "go-kill", "java-plain", "java-kill"]
