@@ -110,6 +110,11 @@ async fn mirror(node: Arc<Node>, peer: NodeId) {
                 Err(error) => {
                     if request.cursor.is_some() {
                         debug!(peer = node_name(peer), %error, "failed to poll a peer's clients; retrying");
+                        // The poll of a dead peer fails as soon as its connection closes.
+                        let hold_ms = POLL_HOLD.as_millis() as u64;
+                        if now_ms(&node) > sent_ms + 2 * hold_ms {
+                            clients.mark_silent(peer, sent_ms + hold_ms);
+                        }
                     }
                     clients.poll_failed(peer, now_ms(&node))
                 }
@@ -159,6 +164,11 @@ pub async fn wait_for_peers(node: &Node) {
     };
     let replicated = async {
         while !node.clients().is_replicated(&peers(node), version) && acks.changed().await.is_ok() {}
+        // A poll can time out before the lease that the peer got from its own last poll ends.
+        let left_ms = node.clients().stale_until_ms(version).saturating_sub(now_ms(node));
+        if left_ms > 0 {
+            sleep(Duration::from_millis(left_ms)).await;
+        }
     };
     let _ = timeout(POLL_TIMEOUT, replicated).await;
 }

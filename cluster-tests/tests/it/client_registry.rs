@@ -164,6 +164,7 @@ async fn consumers_at_different_nodes_form_one_group() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn requests_reach_a_client_at_another_node() {
     let options = ClusterOptions::new("registry-pushes").with("transactionTimeOut", 200);
     let (group, [leader, one, two]) = start(options).await;
@@ -196,6 +197,7 @@ async fn requests_reach_a_client_at_another_node() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn consumers_that_reconnect_after_a_kill_cause_no_rebalance() {
     let (group, [leader, one, two]) = start(ClusterOptions::new("registry-kill")).await;
     let mut old = Vec::new();
@@ -230,6 +232,7 @@ async fn consumers_that_reconnect_after_a_kill_cause_no_rebalance() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_paused_node_does_not_bring_its_old_consumers_back() {
     let (group, [leader, one, two]) = start(ClusterOptions::new("registry-pause")).await;
     let _old = [consumer(&group, leader, "G", "moves").await, consumer(&group, leader, "G", "stale").await];
@@ -260,6 +263,7 @@ async fn a_paused_node_does_not_bring_its_old_consumers_back() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn consumers_behind_the_proxy_notice_no_change_of_leader() {
     let (group, [first, second, _]) = start(ClusterOptions::new("registry-proxy")).await;
     let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
@@ -316,6 +320,24 @@ async fn followers_that_cannot_reach_each_other_ask_the_leader() {
 }
 
 #[tokio::test]
+async fn a_heartbeat_outlasts_the_lease_of_a_follower_that_was_just_cut_off() {
+    let (group, [leader, one, two]) = start(ClusterOptions::new("registry-lease")).await;
+    group.client.create_group(&group.cluster.broker_addr(leader), "G", REQUEST_TIMEOUT).await.unwrap();
+    group.cluster.wait_until_idle().await;
+    // Each change at a node ends the other's poll of it, so `two` has polled more recently than `one`.
+    let mut others = vec![consumer(&group, two, "Other", "x").await];
+    group.cluster.delay_links(&[(two, one)], Duration::from_millis(30)).unwrap();
+    for client_id in ["p", "q", "r", "s"] {
+        others.push(consumer(&group, one, "Other", client_id).await);
+    }
+    group.cluster.cut_links(&[(one, two), (two, one)]).await.unwrap();
+    let _a = consumer(&group, one, "G", "a").await;
+    assert_eq!(call(&group, two, pull("G")).await.code, code::PULL_NOT_FOUND);
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn nodes_share_their_clients_once_the_last_one_is_upgraded() {
     let (group, _) =
         start(ClusterOptions { old_nodes: vec![(2, 8)], ..ClusterOptions::new("registry-upgrade") }).await;

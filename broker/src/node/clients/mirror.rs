@@ -30,6 +30,8 @@ pub(super) struct Mirror {
     pub lease_end_ms: u64,
     /// The peers that this peer mirrors.
     pub reachable: Vec<NodeId>,
+    /// If the peer has gone silent, the latest time at which its lease on this node's clients can end.
+    pub granted_lease_end_ms: u64,
     /// The peer has responded to a poll since this registry was created or reset.
     pub has_responded: bool,
     /// The latest poll failed.
@@ -77,6 +79,12 @@ impl Mirrors {
         };
         let is_down = |peer| self.0.get(peer).is_some_and(|mirror| mirror.is_down);
         peers.iter().all(|peer| current(peer).is_some() || (is_down(peer) && is_lost_to_leader(peer)))
+    }
+
+    /// The time until which a silent peer that lacks `version` may still trust its mirror of this node.
+    pub fn stale_until_ms(&self, version: u64) -> u64 {
+        let behind = self.0.values().filter(|mirror| mirror.acked_version < version);
+        behind.map(|mirror| mirror.granted_lease_end_ms).max().unwrap_or(0)
     }
 
     /// Whether every peer that is up has applied this node's journal up to `version`.

@@ -217,6 +217,16 @@ impl Clients {
         self.mirrors.have_applied(peers, version)
     }
 
+    /// The time until which a peer that is down may still serve clients without the changes up to `version`.
+    pub fn stale_until_ms(&self, version: u64) -> u64 {
+        self.mirrors.stale_until_ms(version)
+    }
+
+    /// Records that `peer` has been out of reach since `since_ms` or earlier, but may still be running.
+    pub fn mark_silent(&mut self, peer: NodeId, since_ms: u64) {
+        self.mirrors.get_or_insert(peer).granted_lease_end_ms = since_ms + LEASE_MS;
+    }
+
     /// Records the position that a peer's poll acknowledges. Returns its version, unless the peer needs a
     /// snapshot.
     pub fn acknowledge(&mut self, peer: NodeId, request: SyncRequest) -> Option<u64> {
