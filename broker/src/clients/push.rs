@@ -51,7 +51,7 @@ pub async fn handle_peer_request(node: &Node, request: PushRequest) -> PeerRespo
         response.map(|response| response.encode().map_err(no_response)).transpose()
     };
     match pushed.await {
-        Ok(Some(frame)) => PeerResponse::Frame(frame.to_vec()),
+        Ok(Some(frame)) => PeerResponse::Frame(frame),
         Ok(None) => PeerResponse::Accepted,
         Err(error) => PeerResponse::PushFailed(error),
     }

@@ -205,7 +205,7 @@ async fn execute_forwarded(
         command.body = body.freeze();
     }
     match command.encode() {
-        Ok(frame) => PeerResponse::Frame(frame.to_vec()),
+        Ok(frame) => PeerResponse::Frame(frame),
         Err(error) => PeerResponse::Failed(error.to_string()),
     }
 }

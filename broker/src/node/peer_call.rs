@@ -21,7 +21,7 @@ pub enum PeerRequest {
         /// The client's address as seen by the forwarding node.
         client: SocketAddr,
         /// The whole request frame.
-        frame: Vec<u8>,
+        frame: Bytes,
     },
     /// A change to propose on behalf of the calling node.
     Propose(Change),
@@ -42,7 +42,7 @@ pub enum PeerRequest {
         /// The client's address as seen by the forwarding node.
         client: SocketAddr,
         /// The whole request frame.
-        frame: Vec<u8>,
+        frame: Bytes,
     },
     /// Like `ForwardInTerm`, for a change that the calling node can find in the log by its sequence number.
     ForwardSequenced {
@@ -51,7 +51,7 @@ pub enum PeerRequest {
         /// The client's address as seen by the forwarding node.
         client: SocketAddr,
         /// The whole request frame.
-        frame: Vec<u8>,
+        frame: Bytes,
     },
     /// Requests a [`PeerResponse::Status`]. Builds from December 2026 do not support this.
     Status,
@@ -111,7 +111,7 @@ impl Record for PeerRequest {
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum PeerResponse {
     /// The response frame for a forwarded request.
-    Frame(Vec<u8>),
+    Frame(Bytes),
     /// A one-way request was accepted.
     Accepted,
     /// The outcome of a proposed change.
@@ -283,8 +283,11 @@ mod tests {
         let change = Change::TakeReset { group: "CG".into(), topic: "T".into(), queue_id: 3 };
         golden(
             &[
-                PeerRequest::Forward { client: "127.0.0.1:4321".parse().unwrap(), frame: vec![1, 2, 3] },
-                PeerRequest::Forward { client: "[::1]:4321".parse().unwrap(), frame: Vec::new() },
+                PeerRequest::Forward {
+                    client: "127.0.0.1:4321".parse().unwrap(),
+                    frame: vec![1, 2, 3].into(),
+                },
+                PeerRequest::Forward { client: "[::1]:4321".parse().unwrap(), frame: Bytes::new() },
                 PeerRequest::Propose(change),
                 PeerRequest::ConfirmLeader,
             ],
@@ -292,7 +295,7 @@ mod tests {
         );
         golden(
             &[
-                PeerResponse::Frame(vec![1, 2, 3]),
+                PeerResponse::Frame(vec![1, 2, 3].into()),
                 PeerResponse::Accepted,
                 PeerResponse::Outcome(Outcome::Done { changed: true }),
                 PeerResponse::NotLeader,
@@ -359,7 +362,7 @@ mod tests {
 
     #[test]
     fn an_oversized_reply_becomes_an_error() {
-        let encoded = PeerResponse::Frame(vec![0; 33 << 20]).to_bytes();
+        let encoded = PeerResponse::Frame(vec![0; 33 << 20].into()).to_bytes();
         let Ok(PeerResponse::Failed(reason)) = codec::decode(&encoded) else { panic!("no failure") };
         assert!(reason.contains("exceeds the limit of 33554432 bytes"), "{reason}");
     }

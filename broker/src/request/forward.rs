@@ -54,7 +54,7 @@ pub async fn forward(
     sequence: Option<ChangeId>,
 ) -> ForwardOutcome {
     let frame = match request.encode() {
-        Ok(frame) => frame.to_vec(),
+        Ok(frame) => frame,
         Err(error) => return ForwardOutcome::NotApplied(error.to_string()),
     };
     let Leader { node: leader, term } = leader;
@@ -106,7 +106,7 @@ pub async fn query_node(
     request: &Command,
     timeout: Duration,
 ) -> Option<Command> {
-    let frame = request.encode().ok()?.to_vec();
+    let frame = request.encode().ok()?;
     let call = codec::encode(&PeerRequest::Forward { client, frame }).ok()?;
     let response = group.raft.call_peer(node, Bytes::from(call), timeout).await;
     let response =
