@@ -38,7 +38,8 @@ fn every_file_opens_by_naming_its_subject() {
 fn no_test_sleeps() {
     let patterns = [["thread", "::sleep"], ["time", "::sleep"], ["Thread", ".sleep"]];
     let java = texts(&[".java"]).into_iter().flat_map(|(path, text)| matches(&path, &text, &patterns));
-    let rust = texts(&[".rs"]).into_iter();
+    // In a simulation, sleeping only advances the simulated clock.
+    let rust = texts(&[".rs"]).into_iter().filter(|(path, _)| !path.starts_with("broker/tests/it/sim/"));
     let rust = rust.flat_map(|(path, text)| matches(&path, split_tests(&path, &text).1, &patterns));
     assert_none("a test waits for a condition with a deadline", &java.chain(rust).collect::<Vec<_>>());
 }
