@@ -6,8 +6,8 @@ ARG RUST_IMAGE=rust:1.95-bookworm
 FROM ${RUST_IMAGE} AS compile
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --package trireme \
-    && deploy/image/stage target/release/trireme /staged
+RUN cargo build --profile dist --locked --package trireme \
+    && deploy/image/stage target/dist/trireme /staged
 
 # To skip compilation, run deploy/image/stage on a binary, and pass the directory as `--build-context staged=DIR`.
 FROM scratch AS staged

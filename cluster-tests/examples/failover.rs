@@ -1,9 +1,9 @@
 //! Measures the failover time that clients see, and breaks it down into stages.
 //!
-//! Run `cargo run --release -p cluster-tests --example failover -- [FAULT] [ROUNDS]
+//! Run `cargo run --profile dist -p cluster-tests --example failover -- [FAULT] [ROUNDS]
 //! [EVERY_MS]`; the defaults are `kill 20
 //! 5`. FAULT is `kill` (SIGKILL of the leader), `stop` (SIGSTOP) or `transfer` (a planned transfer). Three
-//! nodes and a name server run on this machine, from `target/release/trireme` or the binary in `TRIREME`.
+//! nodes and a name server run on this machine, from `target/dist/trireme` or the binary in `TRIREME`.
 //!
 //! Each round measures the time from the fault to the first acknowledgement of a send that started after it.
 //! The producer is our own client with its default retries and a route refresh every 10 ms, and it starts a
@@ -77,7 +77,7 @@ async fn main() -> Result<()> {
     if !["kill", "stop", "transfer"].contains(&fault) || rounds == 0 {
         bail!("FAULT is kill, stop or transfer, and there is at least one round");
     }
-    let binary = std::env::var_os("TRIREME").map_or_else(|| "target/release/trireme".into(), PathBuf::from);
+    let binary = std::env::var_os("TRIREME").map_or_else(|| "target/dist/trireme".into(), PathBuf::from);
     let options = ClusterOptions {
         network: PeerNetwork::Direct,
         binary: Some(binary),

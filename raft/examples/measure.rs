@@ -1,7 +1,7 @@
 //! Benchmarks a three-node group in one process: proposals per second by number of proposers, and the time
 //! from a leader's crash to the next acknowledged proposal.
 //!
-//! Run it with `cargo run --release -p trireme-raft --example measure -- [DIR]`. The nodes and the load share
+//! Run it with `cargo run --profile dist -p trireme-raft --example measure -- [DIR]`. The nodes and the load share
 //! one machine and one disk, so the figures are only useful for comparing builds.
 
 use std::collections::BTreeMap;

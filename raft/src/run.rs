@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft::Raft;
 use platform::mutants::is_active;
 use platform::watch;
@@ -84,31 +85,34 @@ pub(crate) fn run(
 }
 
 /// Starts a node on the caller's runtime. `stopped` becomes true once the node has fully stopped.
-pub(crate) async fn run_on_current_runtime(
+pub(crate) fn run_on_current_runtime(
     config: NodeConfig,
     platform: Platform,
     apply: Box<dyn Apply>,
     handler: Arc<dyn PeerHandler>,
     stopped: watch::Sender<bool>,
-) -> Result<Shared, StartError> {
-    let group = TaskGroup::new(platform.rng.rng("tasks"));
-    let started = group.run(start(config, &platform, apply, handler, stopped.subscribe())).await;
-    let (shared, running) = match started {
-        Ok(started) => started,
-        Err(error) => {
+) -> BoxFuture<'static, Result<Shared, StartError>> {
+    // Boxed, so that callers do not compile their own copy of openraft.
+    Box::pin(async move {
+        let group = TaskGroup::new(platform.rng.rng("tasks"));
+        let started = group.run(start(config, &platform, apply, handler, stopped.subscribe())).await;
+        let (shared, running) = match started {
+            Ok(started) => started,
+            Err(error) => {
+                group.shutdown().await;
+                return Err(error);
+            }
+        };
+        tokio::spawn(async move {
+            let RunningNode { raft, files, stop, writer, checkpointer } = running;
+            let shutdown = group.run(run_until_stopped(&raft, &files, stop)).await;
+            drop((raft, writer));
             group.shutdown().await;
-            return Err(error);
-        }
-    };
-    tokio::spawn(async move {
-        let RunningNode { raft, files, stop, writer, checkpointer } = running;
-        let shutdown = group.run(run_until_stopped(&raft, &files, stop)).await;
-        drop((raft, writer));
-        group.shutdown().await;
-        finish(shutdown, files, checkpointer);
-        stopped.send_replace(true);
-    });
-    Ok(shared)
+            finish(shutdown, files, checkpointer);
+            stopped.send_replace(true);
+        });
+        Ok(shared)
+    })
 }
 
 /// The response channel and the result so far of a clean shutdown. `None` if the node stops as if it had

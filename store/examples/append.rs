@@ -1,4 +1,4 @@
-//! Commitlog append benchmark: `cargo run --release -p trireme-store --example append [directory]`.
+//! Commitlog append benchmark: `cargo run --profile dist -p trireme-store --example append [directory]`.
 //!
 //! Prints the throughput for 1 KiB messages in entries of 1, 16 and 256 messages, in both flush modes. Like
 //! Raft, it keeps up to 64 unflushed entries in flight.

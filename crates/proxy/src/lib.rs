@@ -33,7 +33,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use platform::{Net, Platform, ResettingNet, watch};
 use remoting::{LogLimit, Server};
 use tokio::task::JoinSet;
@@ -68,7 +68,16 @@ pub enum StartError {
 ///
 /// # Errors
 /// If the proxy fails to start.
-pub async fn run(
+pub fn run(
+    config: Config,
+    platform: Platform,
+    shutdown: watch::Receiver<bool>,
+) -> BoxFuture<'static, Result<(), StartError>> {
+    // Boxed, so that it is compiled with this crate's settings and not with the caller's.
+    Box::pin(run_until_shutdown(config, platform, shutdown))
+}
+
+async fn run_until_shutdown(
     config: Config,
     platform: Platform,
     mut shutdown: watch::Receiver<bool>,

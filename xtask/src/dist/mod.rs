@@ -79,8 +79,10 @@ pub fn build(options: Options) -> Result<()> {
     let binary = match options.binary {
         Some(binary) => binary,
         None => {
-            run(cargo("build --release --locked --package trireme --target-dir").arg(&target))?;
-            target.join("release/trireme")
+            // Cargo would otherwise put its own files into target/dist, among the artifacts.
+            let build = target.join("dist-build");
+            run(cargo("build --profile dist --locked --package trireme --target-dir").arg(&build))?;
+            build.join("dist/trireme")
         }
     };
     let version = output(command(&binary).arg("version"))?;
