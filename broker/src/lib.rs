@@ -36,10 +36,10 @@ mod retry;
 mod run;
 mod send;
 mod session;
-#[cfg(test)]
-mod sim;
 mod state;
 mod stats;
+#[doc(hidden)]
+pub mod testing;
 mod timer;
 mod topics;
 mod transaction;

@@ -42,6 +42,10 @@ use crate::transaction;
 /// How long a leader that is shutting down tries to transfer leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A callback for the moment a node starts serving. With a type parameter instead, each caller would compile
+/// its own copy of the node's tasks.
+type OnServing<T> = Box<dyn FnOnce(&Arc<Node>) -> T + Send>;
+
 /// Runs a node until `shutdown` becomes true. Returns once everything has stopped and been flushed.
 /// `console` builds the routes under `/ui`.
 ///
@@ -60,10 +64,12 @@ pub fn run(
             warn!(%error, "failed to start the watchdog; a hung broker will not give up leadership");
         }
         print_boot_line(&node.config);
-        watchdog
+        watchdog.ok()
     };
     // Boxed, so that it is compiled with this crate's settings and not with the caller's.
-    Box::pin(async move { run_until_shutdown(open(config, &platform)?, console, shutdown, on_serving).await })
+    Box::pin(async move {
+        run_until_shutdown(open(config, &platform)?, console, shutdown, Box::new(on_serving)).await
+    })
 }
 
 /// Like [`run`], but entirely on the caller's runtime, and without the console, the watchdog or the boot line.
@@ -71,22 +77,29 @@ pub fn run(
 ///
 /// # Errors
 /// See [`RunError`].
-pub async fn run_here(
+pub fn run_here(
     config: BrokerConfig,
     platform: Platform,
     shutdown: watch::Receiver<bool>,
-    on_serving: impl FnOnce(&Arc<Node>),
-) -> Result<(), RunError> {
-    run_until_shutdown(Box::pin(open_here(config, &platform)).await?, None, shutdown, on_serving).await
+    on_serving: OnServing<()>,
+) -> BoxFuture<'static, Result<(), RunError>> {
+    let on_serving = |node: &Arc<Node>| {
+        on_serving(node);
+        None
+    };
+    Box::pin(async move {
+        let opened = open_here(config, &platform).await?;
+        run_until_shutdown(opened, None, shutdown, Box::new(on_serving)).await
+    })
 }
 
-/// Runs an opened node until `shutdown` becomes true. The value that `on_serving` returns is held for as long
+/// Runs an opened node until `shutdown` becomes true. The watchdog that `on_serving` returns runs for as long
 /// as the node serves.
-async fn run_until_shutdown<Guard>(
+async fn run_until_shutdown(
     opened: OpenedNode,
     console: Option<Mount>,
     mut shutdown: watch::Receiver<bool>,
-    on_serving: impl FnOnce(&Arc<Node>) -> Guard,
+    on_serving: OnServing<Option<Watchdog>>,
 ) -> Result<(), RunError> {
     // Release the store lock when this function returns, even if references to the node remain, so that a
     // successor can open the store.
@@ -143,7 +156,7 @@ async fn run_until_shutdown<Guard>(
             return Err(error);
         }
     };
-    let guard = on_serving(&node);
+    let watchdog = on_serving(&node);
 
     let mut views = node.group.raft.views();
     let fatal = tokio::select! {
@@ -154,7 +167,7 @@ async fn run_until_shutdown<Guard>(
         }
     };
     info!(group = node.group.name(), node = node_name(node.group.node_id()), "stopping");
-    drop(guard);
+    drop(watchdog);
     if fatal.is_none() {
         if node.config.failover.drain_on_stop {
             drain::drain(&node).await;

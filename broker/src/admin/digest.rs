@@ -54,11 +54,14 @@ pub struct Digest {
     from: u64,
     /// The last log index covered.
     upto: u64,
+    /// The hash of the log entries.
     #[serde(rename = "digest")]
     pub entries: String,
     bytes: u64,
     commitlog_min: u64,
+    /// The digest of each consume queue.
     pub queues: Vec<QueueDigest>,
+    /// The hash of the replicated tables.
     pub tables: String,
 }
 

@@ -150,8 +150,10 @@ pub fn corrections(node: &Node, header: &QueryCorrectionOffset) -> BTreeMap<i32,
 #[derive(Debug, thiserror::Error)]
 pub enum CloneError {
     #[error(transparent)]
+    /// A name in the request is invalid.
     InvalidName(#[from] NameError),
     #[error(transparent)]
+    /// The change could not be committed.
     Submit(#[from] SubmitError),
 }
 

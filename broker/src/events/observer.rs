@@ -323,7 +323,7 @@ fn raft_alarms(view: &View, standing: Standing) -> Vec<String> {
 
 /// Returns the current problems of the node and its group, one sentence each, for `/status`, `/readyz` and
 /// the metrics.
-pub(crate) fn alarms(node: &Node, view: &View) -> Vec<String> {
+pub fn alarms(node: &Node, view: &View) -> Vec<String> {
     let config = &node.config.quorum;
     if let Some(reason) = standing::outsider_reason(config, view) {
         return view.fatal.iter().cloned().chain([reason]).collect();

@@ -81,7 +81,7 @@ pub struct Node {
     /// Latency histograms for client requests.
     pub(crate) rpc_times: Arc<RpcTimes>,
     /// The event log.
-    pub(crate) events: Events,
+    pub events: Events,
     /// Triggers and tracks registrations with the name servers.
     pub registrar: Registrar,
     /// Generates unique keys for messages that have none.
@@ -99,7 +99,7 @@ pub struct Node {
     /// The reader pool for all other cold reads.
     pub lookups: ReaderPool,
     /// The state of individual features.
-    pub(crate) services: Services,
+    pub services: Services,
     /// Cache of compiled SQL92 filters.
     pub(crate) expressions: Cache,
     pub(crate) clients: Mutex<Clients>,

@@ -24,6 +24,7 @@ pub enum Change {
     },
     /// Deletes a topic along with its consumer offsets and queue locks.
     DeleteTopic {
+        /// The topic's name.
         topic: String,
         /// Wall-clock time at the proposer.
         now_ms: u64,
@@ -39,6 +40,7 @@ pub enum Change {
     },
     /// Deletes a subscription group.
     DeleteGroup {
+        /// The group's name.
         group: String,
         /// Whether to delete its consumer offsets too.
         clean_offsets: bool,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "mirrors RocketMQ's flags")]
 pub struct GroupConfig {
+    /// The group's name.
     pub name: String,
     /// Whether its consumers may pull.
     pub consume_enable: bool,

@@ -99,11 +99,15 @@ pub type Rules = BTreeMap<ResourcePattern, Rule>;
 /// A user and its permissions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
+    /// The name, which clients send as their access key.
     pub name: String,
+    /// The secret that requests are signed with.
     pub password: Password,
     /// Whether it is a superuser, which may do everything.
     pub is_super: bool,
+    /// Whether it may authenticate.
     pub is_enabled: bool,
+    /// Its permissions.
     pub rules: Rules,
     /// Fallback rules, used when none of `rules` covers the resource.
     pub defaults: Rules,

@@ -1,4 +1,5 @@
-//! Integration tests that run brokers in this process and talk to them over real sockets.
+//! Integration tests that run brokers in this process and talk to them over real sockets, and the
+//! simulation.
 #![expect(clippy::unwrap_used, reason = "a test that cannot continue should fail")]
 
 mod admin;
@@ -21,6 +22,7 @@ mod replay_clients;
 mod reply;
 mod send;
 mod send_model;
+mod sim;
 mod support;
 mod timer;
 mod transactions;

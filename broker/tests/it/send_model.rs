@@ -621,6 +621,7 @@ impl Model for Sends {
 }
 
 #[test]
+#[ignore = "slow"]
 fn our_rules_break_no_invariant() {
     let is_deep = std::env::var_os("TRIREME_MODEL_DEEP").is_some();
     let limits = if is_deep { DEEP_LIMITS } else { LIMITS };

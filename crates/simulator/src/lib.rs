@@ -19,8 +19,10 @@ mod faults;
 mod ledger;
 mod machine;
 mod runner;
+mod tiers;
 
 pub use cluster::{Cluster, NODE_COUNT};
 pub use ledger::Ledger;
 pub use machine::{Boot, Machine, SEGMENT_BYTES, Status, Stop, System, WALL_MS, ip};
-pub use runner::{Outcome, Scenario, check, find_mutant, init_logging, regression_seeds, run, seeds};
+pub use runner::{Outcome, Scenario, check, find_mutant, init_logging, regression_seeds, run};
+pub use tiers::{default_seeds, slow_seeds};

@@ -44,13 +44,6 @@ pub fn init_logging() {
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
 }
 
-/// The seeds in `TRIREME_SIM_SEEDS`, or `default` if it is not set.
-pub fn seeds(default: Range<u64>) -> Range<u64> {
-    let Ok(text) = std::env::var("TRIREME_SIM_SEEDS") else { return default };
-    let range = text.split_once("..").and_then(|(start, end)| Some(start.parse().ok()?..end.parse().ok()?));
-    range.expect("TRIREME_SIM_SEEDS is a range such as 0..100")
-}
-
 /// The scenario names and seeds that `list`, the contents of `seeds.txt`, has for `package`.
 pub fn regression_seeds<'a>(list: &'a str, package: &str) -> Vec<(&'a str, u64)> {
     let parse = |line: &'a str| {
@@ -92,9 +85,12 @@ pub fn check<S: Scenario>(runs: impl IntoIterator<Item = (u64, S)>) {
 }
 
 /// Asserts that one of `seeds` catches the scenario's mutant, with a violation that contains `symptom`.
-pub fn find_mutant(scenario: impl Scenario, mut seeds: Range<u64>, symptom: &str) {
+///
+/// The search starts at `first`, the seed that last caught it, and wraps around. A stale `first` only costs
+/// time.
+pub fn find_mutant(scenario: impl Scenario, seeds: Range<u64>, first: u64, symptom: &str) {
     let mutant = scenario.mutant().expect("the scenario has a mutant");
-    let is_caught = seeds.any(|seed| {
+    let is_caught = (first..seeds.end).chain(seeds.start..first).any(|seed| {
         let violations = run(seed, scenario).violations;
         println!("{mutant}, seed {seed}: {violations:.200?}");
         violations.iter().any(|violation| violation.contains(symptom))

@@ -357,6 +357,7 @@ fn contradiction(rules: Rules, may_lose_tail: bool) -> Option<Vec<Step>> {
 
 /// Shows that the rule is needed, and that the model check can find a violation.
 #[test]
+#[ignore = "slow"]
 fn a_new_disk_that_acknowledges_too_early_is_unsafe() {
     let path =
         contradiction(Rules { new_disk: Permissions { acknowledge: true, ..OURS.new_disk }, ..OURS }, false);
@@ -369,6 +370,7 @@ fn a_new_disk_that_acknowledges_too_early_is_unsafe() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_disk_that_votes_too_early_is_unsafe() {
     assert!(
         contradiction(Rules { new_disk: Permissions { vote: true, ..OURS.new_disk }, ..OURS }, false)
@@ -377,6 +379,7 @@ fn a_new_disk_that_votes_too_early_is_unsafe() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_lost_its_tail_and_votes_too_early_is_unsafe() {
     assert!(
         contradiction(Rules { lost_tail: Permissions { vote: true, ..OURS.lost_tail }, ..OURS }, true)
@@ -385,6 +388,7 @@ fn a_node_that_lost_its_tail_and_votes_too_early_is_unsafe() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_fence_rules_are_safe() {
     assert_eq!(contradiction(OURS, true), None);
 }

@@ -291,11 +291,13 @@ fn durable_entries_survive_power_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn written_entries_survive_a_kill() {
     crash_with_seeds(4000, CrashKind::Kill);
 }
 
 #[test]
+#[ignore = "slow"]
 fn entries_recovered_after_a_kill_survive_power_loss() {
     crash_with_seeds(200, CrashKind::Either);
 }

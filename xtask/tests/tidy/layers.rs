@@ -125,8 +125,7 @@ fn every_dependency_is_explained() {
 #[test]
 fn packages_contain_the_files_they_include() {
     let mut findings = Vec::new();
-    // The broker's simulations are test code.
-    for (path, text) in texts(&[".rs"]).iter().filter(|(path, _)| !path.starts_with("broker/src/sim/")) {
+    for (path, text) in &texts(&[".rs"]) {
         let Some((package, file)) = path.split_once("/src/") else { continue };
         for (_, line) in code_lines(split_tests(path, text).0) {
             let included = line.split_once("include_").and_then(|(_, rest)| rest.split_once("!(\""));

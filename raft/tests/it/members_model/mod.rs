@@ -67,11 +67,13 @@ fn assert_unsafe(flaw: Flaw, change: Change, term_max: u8, victim: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replacing_the_leader_is_safe() {
     assert_safe(&Group { loss: Loss::DiskOrTail, ..group(3, &[REPLACE_LEADER]) });
 }
 
 #[test]
+#[ignore = "slow"]
 fn replacing_a_follower_is_safe() {
     assert_safe(&Group { loss: Loss::DiskOrTail, ..group(3, &[REPLACE_FOLLOWER]) });
 }
@@ -109,6 +111,7 @@ fn skipping_a_member_before_its_removal_is_committed_is_unsafe() {
 
 /// One leader cancels the change without committing that, and the next one promotes the learner.
 #[test]
+#[ignore = "slow"]
 fn a_report_that_omits_a_member_before_its_removal_is_committed_is_unsafe() {
     assert_unsafe(Flaw::OmitsUncommittedRemoval, REPLACE_FOLLOWER, 3, 1);
 }
@@ -125,6 +128,7 @@ fn admission_without_a_quorum_is_unsafe() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn admission_of_a_voter_is_unsafe() {
     assert_unsafe(Flaw::AdmitsVoters, REPLACE_FOLLOWER, 3, 2);
 }

@@ -6,6 +6,7 @@ use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::testing::{Change, GroupConfig, Node, OffsetRow, RELOCATION_SINCE, TopicConfig};
 use protocol::command::pop::{AckRequest, PopRequest, PopResponse};
 use protocol::command::send::EndTransaction;
 use protocol::message::{id, parse};
@@ -20,8 +21,6 @@ use super::clients::{self, QUEUES, TOPIC, message};
 use super::ledger::CLOCK_SKEW_MS;
 use super::process::{POLL_INTERVAL, RECOVERY_TIMEOUT, addr};
 use super::world::World;
-use crate::node::Node;
-use crate::state::{Change, GroupConfig, OffsetRow, RELOCATION_SINCE, TopicConfig};
 
 /// How long most pins last: longer than the group has to recover in.
 const WAIT_MS: u64 = 120_000;

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use broker::testing::{Change, SetUser, User};
 use protocol::signature::Credentials;
 use protocol::{Command, RequestCode, ResponseCode};
 use raft::Proposal;
@@ -16,7 +17,6 @@ use super::clients::message;
 use super::liveness::pull;
 use super::process::addr;
 use super::world::World;
-use crate::state::{Change, SetUser, User};
 
 /// Access control requires a secret. The nodes then use TLS, whose randomness does not come from the seed.
 pub const PROPERTIES: &str = "peerSecret=shared-by-the-simulated-nodes\n";

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::testing::{Change, GroupConfig, Node, OffsetRow, TopicConfig, alarms, progress, quorum_risk};
 use protocol::command::admin::GetConsumeStats;
 use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig};
@@ -13,11 +14,6 @@ use web::metrics::Format;
 
 use super::clients::{TOPIC, message};
 use super::process::{Brokers, Cluster, addr, client_platform};
-use crate::consumer::progress;
-use crate::events::observer::alarms;
-use crate::housekeeping::drain::quorum_risk;
-use crate::node::Node;
-use crate::state::{Change, GroupConfig, OffsetRow, TopicConfig};
 
 const NODES: [u64; 3] = [1, 2, 3];
 const SEED: u64 = 1;
@@ -95,7 +91,7 @@ impl Fixture {
             start.0 > 0
                 && node.group.log.ends().min == start
                 && ends(node) == ends(self.node(1))
-                && crate::housekeeping::disk::used_percent(space) <= 85
+                && broker::testing::used_percent(space) <= 85
         })
         .await;
         ends(self.node(1)).0
@@ -301,7 +297,7 @@ async fn deleted_unread_messages_are_reported_and_no_longer_count_as_lag() {
     );
     assert_eq!(events.iter().filter_map(|event| event["count"].as_i64()).sum::<i64>(), min - 2);
 
-    let metrics = crate::metrics::render(node, Format::OpenMetrics);
+    let metrics = broker::testing::render_metrics(node, Format::OpenMetrics);
     let metric = |name: &str| {
         let line =
             metrics.lines().find(|line| line.starts_with(name) && line.contains("consumer_group=\"slow\""));

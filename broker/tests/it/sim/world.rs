@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::testing::Node;
 use platform::{RngSource, SeededRng, watch};
 use rand::Rng;
 use remoting::{Client as Remoting, ClientConfig};
@@ -18,7 +19,6 @@ use super::full_disks::Fill;
 use super::ledger::{Ledger, Position};
 use super::process::{Brokers, Cluster, addrs, client_platform};
 use super::transactions::{CheckHandler, Decisions, TransactionProducer};
-use crate::node::Node;
 
 pub const CLIENTS: u64 = 3;
 const POP_CONSUMERS: u64 = 3;

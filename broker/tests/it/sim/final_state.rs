@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::testing::{Digest, Node, digest};
 use platform::watch;
 use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig};
@@ -14,8 +15,6 @@ use super::clients::{self, QUEUES, TOPIC};
 use super::ledger::StoredMessage;
 use super::process::{POLL_INTERVAL, RECOVERY_TIMEOUT, addrs, client_platform};
 use super::world::{CLIENTS, World};
-use crate::admin::digest::{Digest, digest};
-use crate::node::Node;
 
 impl World {
     /// Waits until the group passes the liveness check, has delivered every pending message and has

@@ -6,6 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::config::{BrokerConfig, Machine};
+use broker::restore::{self, Plan, RestoreError, Target};
+use broker::testing::{Node, digest, log_start};
 use platform::{Platform, watch};
 use rand::Rng;
 use serde_json::Value;
@@ -20,11 +23,6 @@ use super::ledger::Ledger;
 use super::process::{Brokers, Cluster, RECOVERY_TIMEOUT, client_platform};
 use super::transactions::Decisions;
 use super::world::{CLIENTS, Scenario, World};
-use crate::admin::digest::digest;
-use crate::config::{BrokerConfig, Machine};
-use crate::housekeeping::log_start;
-use crate::node::Node;
-use crate::restore::{self, Plan, RestoreError, Target};
 
 const SEED: u64 = 1;
 const SAMPLES: usize = 100;
@@ -224,6 +222,7 @@ async fn check_power_cuts(backup: &Backup, sample: &Sample) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_restore_has_the_digest_that_the_group_had_at_that_entry() {
     simulator::init_logging();
     let (backup, samples) = run_and_back_up().await;

@@ -4,6 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use broker::RunError;
+use broker::config::{BrokerConfig, Machine};
+use broker::run_here;
+use broker::testing::Node;
 use platform::sim::{SimClock, SimTasks};
 use platform::{Platform, RngSource, SeededRng, TaskGroup, Tasks, watch};
 use settings::Properties;
@@ -15,10 +19,6 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::ledger::Position;
-use crate::config::{BrokerConfig, Machine};
-use crate::node::Node;
-use crate::open::RunError;
-use crate::run::run_here;
 
 /// How long the group may take to recover after the last fault.
 pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -120,7 +120,7 @@ impl System for Brokers {
         let config = self.config(id);
         let mut main = group.spawn(&Handle::current(), async move {
             let on_serving = |node: &Arc<Node>| drop(serving.send(Arc::clone(node)));
-            Box::pin(run_here(config, platform, shutdown_rx, on_serving)).await
+            run_here(config, platform, shutdown_rx, Box::new(on_serving)).await
         });
         let starting = async {
             tokio::select! {
