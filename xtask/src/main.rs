@@ -9,20 +9,21 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 
-use crate::shell::{cargo, command, run};
+use crate::shell::{cargo, command, output, run};
 
 const USAGE: &str = "\
 Usage: cargo xtask <COMMAND> [ARGS]
 
 Commands:
   check        Formatting, clippy, tidy and cargo-deny; run it before every commit
-  test         All tests; ARGS go to `cargo test`, such as a test name
+  test         The default tier of tests; ARGS go to `cargo test`, such as a test name
+  test --all   Both tiers, optimized; needs root. ARGS go to the tests, such as a test name
   tidy         The repository's conventions: layers, cycles, wording, links
   sim          Simulation seeds, such as `sim --seeds 1000..3000 raft`
   conformance  Stock RocketMQ clients against a real group, such as `conformance go`
   dist         The release artifacts and their checksums:
                dist [--binary FILE] [--output DIR] [tar] [deb] [image] [chart]
-               By default, all four are built from a release build, in target/dist";
+               By default, all four are built with full optimization, in target/dist";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -32,6 +33,7 @@ fn main() -> ExitCode {
     };
     let result = match (name.as_str(), args) {
         ("check", []) => check(),
+        ("test", [flag, args @ ..]) if flag == "--all" => test_all(args),
         ("test", _) => run(cargo("test --workspace --locked").args(args)),
         ("tidy", _) => tidy(args),
         ("sim", _) => run(command("cluster-tests/simfuzz").args(args)),
@@ -64,6 +66,14 @@ fn check() -> Result<()> {
     run(&mut cargo("clippy --workspace --all-targets --locked -- -D warnings"))?;
     tidy(&[])?;
     deny()
+}
+
+/// Runs the ignored tests too, after building the releases that some of them need.
+fn test_all(args: &[String]) -> Result<()> {
+    let mut test = cargo("test --workspace --locked --profile ci --no-fail-fast -- --include-ignored");
+    test.env("TRIREME_RELEASED", output(&mut command(".ci/released"))?);
+    test.env("TRIREME_RELEASED_0_1", output(command(".ci/released").arg("d48ed91"))?);
+    run(test.args(args))
 }
 
 fn tidy(args: &[String]) -> Result<()> {

@@ -234,6 +234,7 @@ fn send_back(offset: i64) -> Command {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_offset_gives_no_access_to_another_topic() {
     let (group, root, app) = start_guarded(ClusterOptions::new("access-offsets"), "enforce").await;
     let addr = group.leader_addr().await;
@@ -277,6 +278,7 @@ async fn an_offset_gives_no_access_to_another_topic() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn pipelined_sends_are_authorized_individually() {
     let (group, ..) = start_guarded(ClusterOptions::new("access-sends"), "enforce").await;
     let sends = [
@@ -308,6 +310,7 @@ async fn pipelined_sends_are_authorized_individually() {
 
 /// A forged message could claim any length, and so expose the messages that are stored after it.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_message_embedded_in_a_body_cannot_be_read_by_offset() {
     let (group, root, app) = start_guarded(ClusterOptions::new("access-forged"), "enforce").await;
     let addr = group.leader_addr().await;
@@ -329,6 +332,7 @@ async fn a_message_embedded_in_a_body_cannot_be_read_by_offset() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_report_names_all_that_is_missing_and_strangers_cannot_flood_it() {
     let (group, _root, app) = start_guarded(ClusterOptions::new("access-report"), "observe").await;
     let (cluster, addr) = (&group.cluster, group.cluster.broker_addr(0));

@@ -80,6 +80,7 @@ async fn delete_expired(group: &TestGroup) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_backup_follows_the_group_through_failures_damage_and_retention() {
     let group = TestGroup::start_with(options("backup")).await;
     let cluster = &group.cluster;

@@ -90,6 +90,7 @@ async fn a_wiped_node_rejects_clients_until_it_knows_the_users() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_follower_that_is_cut_off_sends_its_consumers_away() {
     let group = TestGroup::start("cut-off-pulls").await;
     group.send_some().await;
@@ -120,6 +121,7 @@ async fn a_follower_that_is_cut_off_sends_its_consumers_away() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_follower_that_lags_does_not_hand_out_an_old_reset() {
     let group = TestGroup::start("stale-reset").await;
     group.send_some().await;
@@ -143,6 +145,7 @@ async fn a_follower_that_lags_does_not_hand_out_an_old_reset() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn sends_that_reach_a_wiped_node_at_its_start_keep_their_order() {
     let group = TestGroup::start("wiped-order").await;
     let leader = group.wait_for_convergence().await;
@@ -179,8 +182,9 @@ async fn sends_that_reach_a_wiped_node_at_its_start_keep_their_order() {
 /// Of the two followers, one comes back 30 MB behind and the other without its disk. The leader goes last, when
 /// those two are all that is left.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_rolling_restart_that_waits_only_for_readyz_or_health_keeps_two_nodes_caught_up() {
-    let group = TestGroup::start("ready-late").await;
+    let group = TestGroup::start_exclusive(ClusterOptions::new("ready-late")).await;
     let (cluster, queue) = (&group.cluster, &TestGroup::queues()[0]);
     for uses_health in [false, true] {
         let leader = group.wait_for_convergence().await;
@@ -223,6 +227,7 @@ async fn a_rolling_restart_that_waits_only_for_readyz_or_health_keeps_two_nodes_
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_drain_that_loses_the_majority_is_refused_unless_forced() {
     let group = TestGroup::start("drain-majority").await;
     let leader = group.cluster.wait_until_idle().await;
@@ -267,6 +272,7 @@ async fn draining_a_build_without_drain_says_what_to_do_instead() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_follower_reports_wrong_addresses_in_its_own_peer_list() {
     let options = ClusterOptions::new("wrong-peers").with("peerSecret", "three banks of oars");
     let group = TestGroup::start_with(options).await;
@@ -303,6 +309,7 @@ async fn a_follower_reports_wrong_addresses_in_its_own_peer_list() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_wiped_node_that_its_peers_refuse_is_not_ready() {
     let group = TestGroup::start("wiped-refused").await;
     let leader = group.wait_for_convergence().await;

@@ -1,4 +1,4 @@
-//! The public interface of this build, compared with that of the last release.
+//! The public interface of this build, compared with those of earlier releases.
 //!
 //! The same probes run against both binaries. Whatever the release offers must still be there, unchanged:
 //! verbs, flags, properties and their defaults, exit codes, table columns, JSON fields and their types, HTTP
@@ -19,7 +19,9 @@ use crate::fixture::{REQUEST_TIMEOUT, permit};
 
 /// Facts about the last release that have changed on purpose. Each needs a line in the changelog. Clear this
 /// list at each release.
-const INTENDED_CHANGES: &[&str] = &["admin consumerProgress: column Given out/s"];
+const INTENDED_CHANGES: &[&str] = &[];
+/// The same for release 0.1.0.
+const CHANGES_SINCE_0_1: &[&str] = &["admin consumerProgress: column Given out/s"];
 
 /// Command lines that need no group.
 const STANDALONE: &[&str] = &[
@@ -122,12 +124,21 @@ const NAMESRV_ROUTES: &[&str] =
     &["/healthz", "/groups", "/groups/BROKER/leader", "/groups/none/leader", "/metrics"];
 
 #[tokio::test]
-#[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
+#[ignore = "needs release 0.1.0"]
+async fn the_interface_of_release_0_1_is_unchanged() {
+    assert_unchanged(&harness::binary::released_0_1().unwrap(), CHANGES_SINCE_0_1).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the last release"]
 async fn the_interface_of_the_last_release_is_unchanged() {
-    let released = harness::binary::released().unwrap();
+    assert_unchanged(&harness::binary::released().unwrap(), INTENDED_CHANGES).await;
+}
+
+async fn assert_unchanged(released: &Path, intended_changes: &[&str]) {
     let current = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
     let _permit = permit().await;
-    let (released, current) = (probe(&released).await, probe(&current).await);
+    let (released, current) = (probe(released).await, probe(&current).await);
     // One fact of each kind, so that a probe which finds nothing cannot pass.
     for fact in [
         "trireme chaos attach: flag --dry-run",
@@ -142,10 +153,10 @@ async fn the_interface_of_the_last_release_is_unchanged() {
         assert!(released.0.contains_key(fact), "the release has no `{fact}`: {:#?}", released.0);
     }
     let (intended, broken): (Vec<_>, Vec<_>) =
-        released.changes(&current).partition(|(fact, _)| INTENDED_CHANGES.contains(fact));
+        released.changes(&current).partition(|(fact, _)| intended_changes.contains(fact));
     let broken: Vec<_> = broken.iter().map(|(fact, change)| format!("{fact} {change}")).collect();
-    assert!(broken.is_empty(), "this build breaks the interface of the last release:\n{}", broken.join("\n"));
-    assert_eq!(intended.len(), INTENDED_CHANGES.len(), "only these have changed: {intended:?}");
+    assert!(broken.is_empty(), "this build breaks the interface of the release:\n{}", broken.join("\n"));
+    assert_eq!(intended.len(), intended_changes.len(), "only these have changed: {intended:?}");
 }
 
 #[test]

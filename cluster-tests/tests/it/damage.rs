@@ -48,6 +48,7 @@ fn is_damaged_everywhere(status: &Status) -> bool {
 /// Each node has different entries of one range damaged, including headers. The nodes were killed, so no
 /// checkpoint covers the range.
 #[tokio::test]
+#[ignore = "slow"]
 async fn nodes_with_different_damage_repair_each_other() {
     let group = TestGroup::start("damaged-each").await;
     group.wait_for_convergence().await;
@@ -125,6 +126,7 @@ async fn a_corrupt_property_is_never_served() {
 /// The node must rebuild its queues across a damaged range, so it starts, fetches the range from a peer, and
 /// then rebuilds.
 #[tokio::test]
+#[ignore = "slow"]
 async fn queues_are_rebuilt_once_the_damage_is_repaired() {
     let group = TestGroup::start("damaged-rebuild").await;
     group.wait_for_convergence().await;
@@ -162,6 +164,7 @@ async fn queues_are_rebuilt_once_the_damage_is_repaired() {
 
 /// One entry is damaged on every node, and the queues are deleted. Everything else is still served.
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_entry_damaged_on_every_node_does_not_block_the_rest() {
     let group = TestGroup::start("damaged-everywhere").await;
     group.wait_for_convergence().await;
@@ -189,6 +192,7 @@ async fn an_entry_damaged_on_every_node_does_not_block_the_rest() {
 
 /// The same near the end of the log, after every checkpoint, where the entry has yet to be applied.
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_unapplied_entry_damaged_on_every_node_does_not_halt_the_group() {
     let group = TestGroup::start("damaged-before-applied").await;
     group.wait_for_convergence().await;

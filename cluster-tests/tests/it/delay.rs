@@ -105,8 +105,9 @@ async fn create_topic(group: &TestGroup) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn delayed_messages_are_delivered_once_and_on_time_across_twenty_failovers() {
-    let group = TestGroup::start("delay").await;
+    let group = TestGroup::start_exclusive(ClusterOptions::new("delay")).await;
     let delayed = DelayedLoad::start(&group).await;
     for round in 0..20 {
         let old = group.wait_for_convergence().await;

@@ -80,6 +80,7 @@ async fn a_draining_node_transfers_leadership_and_keeps_serving() {
 
 /// When all nodes stop at once, none waits for its clients to move, since they have nowhere to go.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_group_that_drains_all_nodes_on_stop_exits_promptly() {
     let group = TestGroup::start_with(ClusterOptions::new("drain-all").with("drainOnStop", true)).await;
     group.wait_for_convergence().await;

@@ -19,11 +19,13 @@ pub const TOPIC: &str = "test_topic";
 pub const GROUP: &str = "test_group";
 const QUEUES: u32 = 3;
 
-static SERIAL: Semaphore = Semaphore::const_new(1);
+/// The number of cluster tests that run at a time. They mostly wait for timers, so this suits two cores.
+const PARALLEL_TESTS: u32 = 3;
+static PERMITS: Semaphore = Semaphore::const_new(PARALLEL_TESTS as usize);
 
-/// Waits until no other cluster test is running.
+/// Waits for the test's turn. A test must hold no more than one permit, or it may deadlock.
 pub async fn permit() -> SemaphorePermit<'static> {
-    SERIAL.acquire().await.unwrap()
+    PERMITS.acquire().await.unwrap()
 }
 
 /// A running group under test.
@@ -43,7 +45,16 @@ impl TestGroup {
 
     /// Like [`Self::start`], with explicit options.
     pub async fn start_with(options: ClusterOptions) -> Self {
-        let permit = permit().await;
+        Self::start_under(permit().await, options).await
+    }
+
+    /// Like [`Self::start_with`], but no other cluster test runs meanwhile. This is for tests that assert a
+    /// latency or the absence of elections.
+    pub async fn start_exclusive(options: ClusterOptions) -> Self {
+        Self::start_under(PERMITS.acquire_many(PARALLEL_TESTS).await.unwrap(), options).await
+    }
+
+    async fn start_under(permit: SemaphorePermit<'static>, options: ClusterOptions) -> Self {
         println!("test group {}", options.name);
         let seed = seed::pick();
         let rng = Mutex::new(SeededRng(seed).rng("followers"));

@@ -8,6 +8,7 @@ use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 /// A follower may apply an entry a moment before the leader does.
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_leader_moves_no_consumer_back_that_a_follower_has_served() {
     let group = TestGroup::start_with(ClusterOptions::new("pull-ahead")).await;
     let leader = group.wait_for_convergence().await;

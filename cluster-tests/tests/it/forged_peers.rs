@@ -101,6 +101,7 @@ async fn a_man_in_the_middle_cannot_authenticate_to_either_node() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_replayed_handshake_is_rejected() {
     let attacker = Attacker::new("forged-replay").await;
     let (cluster, mut relays) = (&attacker.group.cluster, tokio::task::JoinSet::new());

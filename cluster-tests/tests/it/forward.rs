@@ -16,6 +16,7 @@ use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 /// The follower resolves each send and resubmits those that were not applied, so the client sees neither
 /// errors nor duplicates.
 #[tokio::test]
+#[ignore = "slow"]
 async fn sends_forwarded_to_a_dead_or_hung_leader_are_stored_once() {
     let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("forward") };
     let group = TestGroup::start_with(options).await;
@@ -51,6 +52,7 @@ async fn sends_forwarded_to_a_dead_or_hung_leader_are_stored_once() {
 
 /// A tool that changes topics at a follower must not get an unknown outcome when the leader dies.
 #[tokio::test]
+#[ignore = "slow"]
 async fn topic_changes_forwarded_to_a_dead_leader_succeed() {
     let group = TestGroup::start("forward-changes").await;
     for round in 0..4 {
@@ -99,6 +101,7 @@ async fn at_full_level(name: &str) -> (TestGroup, usize) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_full_window_of_frames_to_a_hung_leader_does_not_delay_the_next_term() {
     let (group, old) = at_full_level("forward-window").await;
     let [addr, other] = group.followers(old).map(|id| group.cluster.broker_addr(id));
@@ -168,6 +171,7 @@ async fn sends_with_expired_keys_keep_their_order_at_every_node() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_batch_that_expands_too_far_is_refused_alone() {
     let (group, leader) = at_full_level("forward-batch").await;
     let term = group.cluster.view().await.term();

@@ -37,6 +37,7 @@ async fn is_leader(cluster: &Cluster, node: usize) -> u16 {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn routes_show_the_address_through_an_election_and_cluster_views_show_the_nodes() {
     let options = ClusterOptions::new("address").with("secondName", true);
     let group = TestGroup::start_with(options).await;
@@ -84,6 +85,7 @@ async fn routes_show_the_address_through_an_election_and_cluster_views_show_the_
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_draining_node_routes_clients_to_its_drain_address_and_waits_for_them() {
     const DRAIN_ADDRESS: &str = "localhost:2";
     let options =
@@ -144,6 +146,7 @@ async fn a_test_container_sets_its_mapped_port_and_host_one_at_a_time() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_node_that_is_cut_off_rejects_pulls_and_closes_connections_but_an_election_closes_none() {
     let group = TestGroup::start_with(ClusterOptions::new("displace").with("groupAddress", ADDRESS)).await;
     let old = group.wait_for_convergence().await;
@@ -175,12 +178,11 @@ async fn a_node_that_is_cut_off_rejects_pulls_and_closes_connections_but_an_elec
 }
 
 #[tokio::test]
-#[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
+#[ignore = "needs release 0.1.0"]
 async fn an_older_name_server_shows_the_nodes_and_they_raise_an_alarm() {
     let _permit = crate::fixture::permit().await;
-    let released = std::env::var_os("TRIREME_RELEASED").expect("TRIREME_RELEASED names the last release");
-    let options =
-        ClusterOptions { nodes: 1, binary: Some(released.into()), ..ClusterOptions::new("old-namesrv") };
+    let released = harness::binary::released_0_1().unwrap();
+    let options = ClusterOptions { nodes: 1, binary: Some(released), ..ClusterOptions::new("old-namesrv") };
     let cluster = Cluster::prepare(options.with("groupAddress", ADDRESS)).await.unwrap();
     cluster.set_binary(0, tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap());
     cluster.start_namesrv().await.unwrap();

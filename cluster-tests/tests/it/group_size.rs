@@ -84,6 +84,7 @@ async fn a_group_of_five_serves_through_the_loss_of_two_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn routes_the_proxy_and_the_console_follow_the_replacement_of_every_node() {
     // With `pullFromFollowers`, every node takes `drainSecondsMax` to leave, so the console can show it.
     let options = ClusterOptions::new("turnover").with("pullFromFollowers", true).with("drainSecondsMax", 2);

@@ -2,6 +2,8 @@
 
 use harness::views::Role;
 
+use harness::ClusterOptions;
+
 use crate::fixture::TestGroup;
 
 /// No follower would start an election, so the leader has to step down on its own.
@@ -32,8 +34,9 @@ async fn a_leader_whose_broker_hangs_steps_down_and_later_follows() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_follower_whose_broker_hangs_fails_no_send() {
-    let group = TestGroup::start("hang-follower").await;
+    let group = TestGroup::start_exclusive(ClusterOptions::new("hang-follower")).await;
     let leader = group.wait_for_convergence().await;
     let [follower, _] = group.followers(leader);
     let load = group.load_to(vec![group.cluster.broker_addr(leader)]);

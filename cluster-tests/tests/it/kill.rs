@@ -11,10 +11,11 @@ const KILLS: usize = 20;
 
 /// Also prints the failover time, from the kill to the next acknowledged send.
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_leader_is_killed_again_and_again_under_load() {
     // No relays, because they would accept connections for a dead node.
     let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("kill-leader") };
-    let group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_exclusive(options).await;
     let load = group.load();
     let mut kills = Vec::new();
     for _ in 0..KILLS {
@@ -40,6 +41,7 @@ async fn the_leader_is_killed_again_and_again_under_load() {
 
 /// As under a fast supervisor: followers may see a refused connection, the leader's new process, or both.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_leader_that_is_killed_and_restarted_immediately_loses_nothing() {
     let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("kill-start") };
     let group = TestGroup::start_with(options).await;
@@ -62,10 +64,11 @@ async fn a_leader_that_is_killed_and_restarted_immediately_loses_nothing() {
 
 /// Every sync on every node takes an extra half second. That adds latency, but must not change the leader.
 #[tokio::test]
+#[ignore = "slow"]
 async fn stalled_syncs_cause_no_election() {
     let mut options = ClusterOptions::new("sync-stall");
     options.has_clock_shim = true;
-    let group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_exclusive(options).await;
     let leader = group.wait_for_convergence().await;
     let term = group.cluster.view().await.term();
     let load = group.load();
@@ -86,6 +89,7 @@ async fn stalled_syncs_cause_no_election() {
 /// Votes are synced before they are granted, so an election takes several syncs, which here exceeds any
 /// election timeout.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_leader_that_dies_while_syncs_stall_is_replaced() {
     let mut options = ClusterOptions::new("sync-stall-kill");
     (options.has_clock_shim, options.network) = (true, PeerNetwork::Direct);
@@ -111,8 +115,9 @@ async fn a_leader_that_dies_while_syncs_stall_is_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_killed_follower_costs_no_message_and_catches_up() {
-    let group = TestGroup::start("kill-follower").await;
+    let group = TestGroup::start_exclusive(ClusterOptions::new("kill-follower")).await;
     let leader = group.wait_for_convergence().await;
     let [follower, _] = group.followers(leader);
     let term = group.cluster.view().await.term();

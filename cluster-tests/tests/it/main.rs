@@ -1,8 +1,8 @@
 //! Tests against real processes. Each one starts its own group, injects faults, waits for conditions, and
 //! usually ends by checking every acknowledged message on every node.
 //!
-//! The tests run one at a time, because three nodes under load are enough for a small machine. They do not
-//! depend on timing: every wait has a timeout far above what a healthy group needs.
+//! Several tests run at a time, each on its own ports (`fixture.rs`). Every wait has a timeout far above what
+//! a healthy group needs.
 
 #![expect(clippy::unwrap_used, reason = "tests may panic, their helpers too")]
 

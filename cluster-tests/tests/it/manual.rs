@@ -127,6 +127,7 @@ async fn deploy() -> Machines {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_command_of_the_manual_works() {
     let machines = deploy().await;
     // The consumer group of the examples, with the user that security.md creates for it.
@@ -157,6 +158,7 @@ async fn every_command_of_the_manual_works() {
 
 /// Each drill continues from the previous one. The group takes a message after every block, and loses none.
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_drill_for_changing_members_works() {
     let _permit = crate::fixture::permit().await;
     let machines = deploy().await;
@@ -180,6 +182,7 @@ async fn every_drill_for_changing_members_works() {
 
 /// The page's first blocks take a backup. The restore then undoes the deletion of a topic.
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_drill_for_backups_works() {
     let _permit = crate::fixture::permit().await;
     let machines = deploy().await;

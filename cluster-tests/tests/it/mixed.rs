@@ -105,6 +105,7 @@ async fn the_level_of_a_group_rises_with_its_last_member_and_never_falls() {
 
 /// Sends with and without sequence numbers are in flight together; none may be lost or duplicated.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     let mut options = ClusterOptions::new("upgrade");
     options.old_nodes = (0..3).map(|node| (node, OLDER)).collect();

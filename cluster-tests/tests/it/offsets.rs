@@ -30,6 +30,7 @@ async fn consumer_offsets_survive_an_immediate_failover() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn new_topics_and_groups_survive_an_immediate_failover() {
     let group = TestGroup::start("made-before-kill").await;
     for round in 0..3 {

@@ -4,6 +4,8 @@
 //! `tests/stores/<commit>-<shutdown>.tar.zst` contains the stores of three nodes and `expected.json`. Never
 //! regenerate these archives: a build that cannot read one needs a reader for the old format.
 
+mod backup;
+
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
@@ -24,6 +26,16 @@ use crate::fixture::{REQUEST_TIMEOUT, permit};
 /// A message as a client sees it: unique key, business key, tag and body.
 type Message = [Option<Vec<u8>>; 4];
 type Messages = BTreeMap<(String, u32, i64), Message>;
+
+#[tokio::test]
+async fn a_store_of_a15bf85_opens_after_a_clean_shutdown() {
+    assert_opens(include_bytes!("../stores/a15bf85-stopped.tar.zst"), Conversion::None).await;
+}
+
+#[tokio::test]
+async fn a_store_of_a15bf85_opens_after_a_kill() {
+    assert_opens(include_bytes!("../stores/a15bf85-killed.tar.zst"), Conversion::None).await;
+}
 
 #[tokio::test]
 async fn a_store_of_d48ed91_opens_after_a_clean_shutdown() {
@@ -120,14 +132,14 @@ fn unpack(archive: &[u8], to: &Path) {
 }
 
 fn migrate(old: &Path, new: &Path) -> Result<()> {
-    trireme(&["migrate", old.to_str().unwrap(), new.to_str().unwrap()])
+    trireme(&["migrate", old.to_str().unwrap(), new.to_str().unwrap()]).map(drop)
 }
 
-/// Runs the binary to completion. If it fails, the error is its stderr.
-fn trireme(args: &[&str]) -> Result<()> {
+/// Runs the binary and returns its output. If it fails, the error is its stderr.
+fn trireme(args: &[&str]) -> Result<String> {
     let output = Process::new(harness::binary::built()?).args(args).output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 async fn assert_contents(cluster: &Cluster, id: usize, expected: &Value) {
@@ -153,6 +165,24 @@ async fn assert_contents(cluster: &Cluster, id: usize, expected: &Value) {
         let queue = Queue { topic: topic.into(), queue_id: queue_id.parse().unwrap() };
         let known = RawClient::new(group).stored_offset(&addr, &queue, REQUEST_TIMEOUT).await.unwrap();
         assert_eq!(known, offset.as_u64(), "{at} at n{id}");
+    }
+    for pop in expected["popped"].as_array().into_iter().flatten() {
+        let queue = Queue {
+            topic: pop["topic"].as_str().unwrap().into(),
+            queue_id: pop["queue"].as_u64().unwrap() as u32,
+        };
+        let consumer = RawClient::new(pop["group"].as_str().unwrap());
+        let next = consumer.stored_offset(&addr, &queue, REQUEST_TIMEOUT).await.unwrap();
+        assert_eq!(next, pop["count"].as_u64(), "{pop} at n{id}");
+    }
+    for (at, range) in expected["queueRanges"].as_object().into_iter().flatten() {
+        let (topic, queue_id) = at.split_once('@').unwrap();
+        for (end, code) in [RequestCode::GET_MIN_OFFSET, RequestCode::GET_MAX_OFFSET].into_iter().enumerate()
+        {
+            let request = Command::request(code).with("topic", topic).with("queueId", queue_id);
+            let response = client.call_ok(&addr, request, REQUEST_TIMEOUT).await.unwrap();
+            assert_eq!(range[end], response.ext.required_i64("offset").unwrap(), "{at} at n{id}");
+        }
     }
     // Users and idempotent topics came with the same release.
     if expected["users"].is_object() {

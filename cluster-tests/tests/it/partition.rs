@@ -1,6 +1,6 @@
 //! Network partitions between the nodes. Clients can still reach every node.
 
-use harness::{ClusterView, ProcessState};
+use harness::{ClusterOptions, ClusterView, ProcessState};
 use jepsen::history::Outcome;
 
 use crate::fixture::TestGroup;
@@ -33,6 +33,7 @@ async fn an_isolated_leader_acknowledges_nothing_and_is_replaced() {
 
 /// Entries that only the isolated leader has are truncated when it rejoins.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_conflicting_tail_is_truncated() {
     let group = TestGroup::start("conflict").await;
     let old = group.wait_for_convergence().await;
@@ -65,12 +66,14 @@ async fn a_conflicting_tail_is_truncated() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_leader_that_cannot_send_is_replaced() {
     one_way("leader-not-heard", |group, leader, other| group.cluster.links().cut_one_way(leader, other))
         .await;
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_leader_that_cannot_receive_is_replaced() {
     one_way("leader-does-not-hear", |group, leader, other| group.cluster.links().cut_one_way(other, leader))
         .await;
@@ -100,8 +103,9 @@ async fn one_way(name: &str, cut: impl Fn(&TestGroup, usize, usize)) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_isolated_follower_rejoins_without_an_election() {
-    let group = TestGroup::start("follower-alone").await;
+    let group = TestGroup::start_exclusive(ClusterOptions::new("follower-alone")).await;
     let leader = group.wait_for_convergence().await;
     let term = group.cluster.view().await.term();
     let [follower, _] = group.followers(leader);
@@ -124,6 +128,7 @@ async fn an_isolated_follower_rejoins_without_an_election() {
 
 /// Connections are reset, but no link is cut.
 #[tokio::test]
+#[ignore = "slow"]
 async fn broken_connections_are_reestablished() {
     let group = TestGroup::start("resets").await;
     let leader = group.wait_for_convergence().await;

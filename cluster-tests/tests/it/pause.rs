@@ -40,8 +40,9 @@ async fn a_leader_paused_past_its_lease_resumes_as_a_follower() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_paused_follower_catches_up_without_an_election() {
-    let group = TestGroup::start("pause-follower").await;
+    let group = TestGroup::start_exclusive(ClusterOptions::new("pause-follower")).await;
     let leader = group.wait_for_convergence().await;
     let term = group.cluster.view().await.term();
     let [follower, _] = group.followers(leader);
@@ -57,6 +58,7 @@ async fn a_paused_follower_catches_up_without_an_election() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_follower_does_not_wait_for_a_leader_that_hangs_once_another_one_leads() {
     let group = TestGroup::start("pause-forward").await;
     let old = group.wait_for_convergence().await;
@@ -78,6 +80,7 @@ async fn a_follower_does_not_wait_for_a_leader_that_hangs_once_another_one_leads
 /// A resumed leader reads the requests in its sockets before it learns of the new term. It must notice that
 /// its state is stale.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_leader_paused_past_its_lease_serves_no_stale_read() {
     assert_no_stale_reads(TestGroup::start("pause-stale").await, false).await;
 }
@@ -85,6 +88,7 @@ async fn a_leader_paused_past_its_lease_serves_no_stale_read() {
 /// A virtual machine's monotonic clock stops while it is suspended, so that clock alone would not show that
 /// the lease has expired.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_leader_whose_machine_was_suspended_serves_no_stale_read() {
     let options = ClusterOptions { has_clock_shim: true, ..ClusterOptions::new("suspend-stale") };
     assert_no_stale_reads(TestGroup::start_with(options).await, true).await;
@@ -149,6 +153,7 @@ async fn assert_no_stale_reads(group: TestGroup, is_suspended: bool) {
 /// An operator gives up on a request to a paused node, and others keep using the topic. The request must not
 /// delete it when the node resumes.
 #[tokio::test]
+#[ignore = "slow"]
 async fn requests_left_in_the_sockets_of_a_paused_node_are_dropped() {
     let options = ClusterOptions::new("pause-old-request").with("secondName", true);
     let group = TestGroup::start_with(options).await;

@@ -77,6 +77,7 @@ async fn metric(proxy: &ClientProxy, name: &str) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn each_group_gets_its_own_port_and_keeps_it_across_a_restart() {
     let group = TestGroup::start_with(single("proxy-groups")).await;
     let ports = platform::PortBlock::claim().unwrap();
@@ -171,6 +172,7 @@ async fn signed_requests_pass_with_tls_on_both_sides() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_node_that_trusts_the_proxy_sees_the_clients_address() {
     for (trusted, sees_client) in [("127.0.0.0/8", true), ("10.9.9.9", false)] {
         let group = TestGroup::start_with(single("proxy-address").with("trustedProxies", trusted)).await;
@@ -188,6 +190,7 @@ async fn a_node_that_trusts_the_proxy_sees_the_clients_address() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_address_from_a_load_balancer_reaches_the_node() {
     let group = TestGroup::start_with(single("proxy-balancer").with("trustedProxies", "127.0.0.0/8")).await;
     let options = ClientProxyOptions::default().with("trustedProxies", "127.0.0.0/8");
@@ -207,6 +210,7 @@ async fn the_address_from_a_load_balancer_reaches_the_node() {
 
 /// Session requests need no signature, so they must not be a way to fill the disk.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_caller_that_has_written_nothing_cannot_add_to_the_log() {
     const CALLS: i64 = 200;
     let group = TestGroup::start_with(single("proxy-unsigned")).await;
@@ -233,6 +237,7 @@ async fn a_caller_that_has_written_nothing_cannot_add_to_the_log() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_bad_frame_closes_only_its_own_connection() {
     let group = TestGroup::start_with(single("proxy-frames")).await;
     let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
@@ -259,6 +264,7 @@ async fn a_bad_frame_closes_only_its_own_connection() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_client_that_does_not_read_holds_a_bounded_amount_of_memory() {
     const LIMIT: u64 = 32 << 20;
     let group = TestGroup::start_with(single("proxy-memory")).await;
@@ -302,6 +308,7 @@ async fn a_client_that_does_not_read_holds_a_bounded_amount_of_memory() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn sigterm_answers_open_pulls_and_resets_the_connection() {
     let group = TestGroup::start_with(single("proxy-sigterm")).await;
     let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
@@ -320,6 +327,7 @@ async fn sigterm_answers_open_pulls_and_resets_the_connection() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn one_way_sends_are_stored_although_their_client_disconnects_at_once() {
     let group = TestGroup::start_with(single("proxy-oneway")).await;
     let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
@@ -339,6 +347,7 @@ async fn one_way_sends_are_stored_although_their_client_disconnects_at_once() {
 
 /// A direct client gets no response to this. The proxy needs one, or it would keep the request open.
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_undecided_transaction_does_not_stay_open_in_the_proxy() {
     let group = TestGroup::start_with(single("proxy-undecided")).await;
     let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
@@ -349,8 +358,9 @@ async fn an_undecided_transaction_does_not_stay_open_in_the_proxy() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_short_lapse_of_the_lease_moves_no_connection() {
-    let group = TestGroup::start("proxy-lease").await;
+    let group = TestGroup::start_exclusive(ClusterOptions::new("proxy-lease")).await;
     let cluster = &group.cluster;
     let proxy = cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
     let mut socket = Socket::connect(&proxy.broker_addr()).await;
@@ -386,6 +396,7 @@ async fn a_short_lapse_of_the_lease_moves_no_connection() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn silent_connections_cannot_take_the_files_that_relaying_needs() {
     let group = TestGroup::start_with(single("proxy-files")).await;
     let limited = group.cluster.dir().join("limited.sh");
@@ -416,6 +427,7 @@ async fn silent_connections_cannot_take_the_files_that_relaying_needs() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_log_and_readyz_name_the_cause_of_an_outage() {
     let group = TestGroup::start_with(single("proxy-outage")).await;
     let options =

@@ -6,6 +6,7 @@ mod relay;
 mod verify;
 mod wire;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use harness::outcome::Outcome;
@@ -122,6 +123,7 @@ async fn no_send_fails_when_the_leader_is_killed() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn sends_left_in_the_sockets_of_a_paused_leader_are_not_stored_again() {
     let fixture = Fixture::start("proxy-pause").await;
     let Fixture { group, producers, .. } = &fixture;
@@ -144,6 +146,7 @@ async fn sends_left_in_the_sockets_of_a_paused_leader_are_not_stored_again() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_send_fails_during_leadership_transfers() {
     let fixture = Fixture::start("proxy-transfer").await;
     let first = fixture.group.wait_for_convergence().await;
@@ -158,6 +161,7 @@ async fn no_send_fails_during_leadership_transfers() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_send_fails_when_the_leader_is_cut_off_from_its_peers() {
     let fixture = Fixture::start("proxy-partition").await;
     let Fixture { group, producers, .. } = &fixture;
@@ -179,6 +183,7 @@ async fn no_send_fails_when_the_leader_is_cut_off_from_its_peers() {
 
 /// No new term fences the old connection here, so the session has to.
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_send_fails_when_the_connection_to_a_healthy_leader_breaks() {
     let group = TestGroup::start_with(ClusterOptions::new("proxy-reset").with("brokerIP1", RELAY_IP)).await;
     let relay = Relay::start(group.cluster.broker_addrs()).await;
@@ -199,6 +204,7 @@ async fn no_send_fails_when_the_connection_to_a_healthy_leader_breaks() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn without_a_majority_sends_fail_promptly_with_their_true_outcome() {
     /// Clients time out after 3 s. The rest is slack for a busy machine.
     const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -307,10 +313,19 @@ async fn send_half_message(group: &TestGroup, wire: &mut Wire, queue: &Queue, va
 /// was paused or cut off: it may still forward such a send to the next leader, which then stores it late, but
 /// only once.
 #[tokio::test]
-#[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
+#[ignore = "needs release 0.1.0"]
+async fn nodes_of_release_0_1_fail_over_and_are_upgraded_behind_the_proxy() {
+    fail_over_and_upgrade(binary::released_0_1().unwrap(), Guarantee::AckedOrdered).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the last release"]
 async fn nodes_of_the_last_release_fail_over_and_are_upgraded_behind_the_proxy() {
-    let options =
-        ClusterOptions { binary: Some(binary::released().unwrap()), ..ClusterOptions::new("proxy-released") };
+    fail_over_and_upgrade(binary::released().unwrap(), Guarantee::Transparent).await;
+}
+
+async fn fail_over_and_upgrade(released: PathBuf, guarantee: Guarantee) {
+    let options = ClusterOptions { binary: Some(released), ..ClusterOptions::new("proxy-released") };
     let fixture = Fixture::in_front_of(TestGroup::start_with(options).await).await;
     let Fixture { group, producers, .. } = &fixture;
 
@@ -334,5 +349,5 @@ async fn nodes_of_the_last_release_fail_over_and_are_upgraded_behind_the_proxy()
     }
     group.cluster.wait_for("the group to reach the new feature level", ClusterView::at_newest_level).await;
     fixture.transfer_to(0).await;
-    fixture.finish(Guarantee::AckedOrdered).await;
+    fixture.finish(guarantee).await;
 }

@@ -54,6 +54,7 @@ async fn deleting_at_one_node_moves_the_min_offset_on_all_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_follower_that_lags_past_the_purge_boundary_gets_the_rest() {
     let options = options("lag-past-purge");
     let group = TestGroup::start_with(options).await;

@@ -8,6 +8,7 @@ use platform::{Disk, OpenMode, OsDisk};
 use crate::fixture::TestGroup;
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_rolling_restart_under_load_loses_nothing() {
     let group = TestGroup::start("rolling").await;
     let load = group.load();

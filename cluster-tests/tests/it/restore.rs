@@ -138,6 +138,7 @@ async fn check_restore(cluster: &Cluster, id: usize, dir: &Path, moment: &Moment
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn restored_groups_have_the_digests_of_the_old_one_and_never_call_it() {
     let group = TestGroup::start_with(options("restore-source", 3)).await;
     let source = &group.cluster;
@@ -267,10 +268,11 @@ async fn the_golden_backup_is_restored() {
 
 /// It knows nothing of restores, and would adopt the old group's members.
 #[tokio::test]
-#[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
-async fn the_last_release_refuses_a_restored_store() {
+#[ignore = "needs release 0.1.0"]
+async fn release_0_1_refuses_a_restored_store() {
+    let _permit = crate::fixture::permit().await;
     let (cluster, _) = restore_golden("restore-released").await;
-    let mut command = tokio::process::Command::new(harness::binary::released().unwrap());
+    let mut command = tokio::process::Command::new(harness::binary::released_0_1().unwrap());
     command.args(["broker", "-c"]).arg(cluster.dir().join("broker-n0.conf")).kill_on_drop(true);
     let output = tokio::time::timeout(WAIT_TIMEOUT, command.output()).await.unwrap().unwrap();
     assert!(

@@ -122,6 +122,7 @@ async fn the_second_name_is_at_a_follower_and_moves_when_that_dies_or_leads() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_second_name_that_no_follower_takes_leaves_the_route() {
     let group = TestGroup::start_with(ClusterOptions::new("second-off").with("secondName", true)).await;
     wait_for_move(&group, "").await;
@@ -149,6 +150,7 @@ async fn wait_for_permission(group: &TestGroup, permission: i32) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_second_name_follows_permissions_and_overwrites_nothing() {
     let group = TestGroup::start_with(ClusterOptions::new("second-perm").with("secondName", true)).await;
     group.wait_for_convergence().await;
@@ -187,6 +189,7 @@ async fn the_second_name_follows_permissions_and_overwrites_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_leader_reports_what_consumers_pull_from_followers() {
     let group = TestGroup::start("group-rates").await;
     let leader = group.wait_for_convergence().await;

@@ -53,6 +53,7 @@ pub(crate) fn addr_of_n0(dir: &Path, node: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_port_that_requires_a_certificate_takes_only_those_of_its_authority() {
     let (trusted, other) = (Authority::new(), Authority::new());
     let options = ClusterOptions::new("tls-clients")

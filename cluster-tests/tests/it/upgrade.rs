@@ -108,6 +108,7 @@ async fn a_hold_lasts_through_the_upgrade_and_finalize_needs_every_node() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_hold_in_a_file_blocks_finalize_for_all_groups_unless_one_is_chosen() {
     let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("hold-first") }).await;
     let cluster = &group.cluster;

@@ -373,6 +373,7 @@ async fn every_planted_case_is_explained_also_after_a_leader_kill() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn retention_is_reported_and_a_relocated_timer_is_found() {
     check_retention(&[(TIMER_DELAY_SEC, "3600")], "delayed", 75).await;
 }

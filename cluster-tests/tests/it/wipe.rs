@@ -32,6 +32,7 @@ async fn a_node_with_a_new_disk_rejoins_and_recovers_everything() {
 
 /// Consume queues and the key index are derived from the log, and are rebuilt if they are missing.
 #[tokio::test]
+#[ignore = "slow"]
 async fn deleted_queues_and_index_are_rebuilt() {
     let group = TestGroup::start("derived-files").await;
     let leader = group.wait_for_convergence().await;

@@ -5,9 +5,10 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, sleep_until};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
 /// A condition was not met in time.
 #[derive(Debug)]
@@ -49,10 +50,8 @@ pub async fn poll_until<V: fmt::Display, T, F: Future<Output = V>>(
     mut condition: impl FnMut(&V) -> Option<T>,
 ) -> Result<T, WaitError> {
     let start = Instant::now();
-    let mut ticks = interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
+        let sampled_at = Instant::now();
         let view = sample().await;
         if let Some(found) = condition(&view) {
             return Ok(found);
@@ -61,6 +60,7 @@ pub async fn poll_until<V: fmt::Display, T, F: Future<Output = V>>(
             let (what, last) = (what.to_owned(), view.to_string());
             return Err(WaitError { what, waited: start.elapsed(), last, logs });
         }
+        pause(sampled_at).await;
     }
 }
 
@@ -70,15 +70,20 @@ pub async fn poll_until<V: fmt::Display, T, F: Future<Output = V>>(
 /// If the timeout expires, with `what` in the message.
 pub async fn eventually<T>(what: &str, timeout: Duration, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
-    let mut ticks = interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
+        let sampled_at = Instant::now();
         if let Some(value) = probe().await {
             return value;
         }
         assert!(start.elapsed() < timeout, "waited {timeout:?} for {what}");
+        pause(sampled_at).await;
     }
+}
+
+/// Waits until the next sample is due. Slow samples are spaced further apart, so that on a busy machine
+/// polling does not starve the nodes that it waits for.
+async fn pause(sampled_at: Instant) {
+    sleep_until(sampled_at + (sampled_at.elapsed() * 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
 }
 
 #[cfg(test)]
@@ -101,7 +106,9 @@ mod tests {
         .await
         .unwrap_err();
         let text = error.to_string();
-        assert!(text.starts_with("waited 0.1 s for seven; last seen:\nview "), "{text}");
+        assert!(error.waited >= Duration::from_millis(70));
+        let seconds = error.waited.as_secs_f64();
+        assert!(text.starts_with(&format!("waited {seconds:.1} s for seven; last seen:\nview ")), "{text}");
         assert!(text.ends_with("logs: there"), "{text}");
     }
 }

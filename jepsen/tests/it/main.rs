@@ -51,6 +51,7 @@ fn validity_of(results: &Results, id: &str) -> Option<Validity> {
 
 /// The built-in scenario, shortened.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_wiped_node_serves_no_unsigned_request() {
     let builtin = BUILTIN_SCENARIOS.iter().find(|builtin| builtin.name == "wipe-under-enforce").unwrap();
     let text = builtin.text.replace("secs = 20", "secs = 5").replace("at = \"10s\"", "at = \"4s\"");
@@ -101,6 +102,7 @@ require = { faults = { kill = 1, kill-proxy = 1, stop-proxy = 1 }, acked = 200 }
 "#;
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_short_run_through_the_proxy_is_valid() {
     let options = options(PROXY_SCENARIO).await.unwrap();
     let dir = options.dir.clone();
@@ -117,6 +119,7 @@ async fn a_short_run_through_the_proxy_is_valid() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_interrupted_run_is_checked_and_leaves_no_stores() {
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let text = SCENARIO

@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -235,11 +235,20 @@ pub(crate) fn self_signed(dir: &Path, name: &str) -> TlsIdentity {
 }
 
 #[tokio::test]
-#[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
-async fn a_directory_of_the_last_release_continues_behind_the_proxy() {
-    let released = PathBuf::from(std::env::var_os("TRIREME_RELEASED").expect("TRIREME_RELEASED"));
+#[ignore = "needs release 0.1.0"]
+async fn a_directory_of_release_0_1_continues_behind_the_proxy() {
+    assert_continues(&harness::binary::released_0_1().unwrap()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the last release"]
+async fn a_directory_of_the_last_release_continues() {
+    assert_continues(&harness::binary::released().unwrap()).await;
+}
+
+async fn assert_continues(released: &Path) {
     let dir = Arc::new(tempfile::tempdir().unwrap());
-    let old = Group::start_with(&released, &dir, &[]);
+    let old = Group::start_with(released, &dir, &[]);
     create_topic(&old).await;
     assert_eq!(send(&producer(&old, 0).await).await, 0);
     let offset = old.port_offset;

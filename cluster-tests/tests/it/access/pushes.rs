@@ -27,6 +27,7 @@ async fn disable(root: &Admin, addr: &str, name: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn replies_reach_only_a_requester_that_may_send_now() {
     let (group, root, _) = start_guarded(ClusterOptions::new("access-replies"), "enforce").await;
     let addr = group.leader_addr().await;
@@ -56,6 +57,7 @@ async fn replies_reach_only_a_requester_that_may_send_now() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn check_backs_go_only_to_producers_of_the_topic_and_their_answer_counts() {
     let options = ClusterOptions::new("access-check-backs")
         .with("transactionTimeOut", 200)
@@ -99,6 +101,7 @@ async fn check_backs_go_only_to_producers_of_the_topic_and_their_answer_counts()
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_node_that_holds_a_connection_authorizes_what_other_nodes_push() {
     let options = ClusterOptions::new("access-remote-pushes")
         .with("transactionTimeOut", 200)

@@ -35,6 +35,7 @@ async fn write_tools_yml(cluster: &Cluster, text: &str) {
 const ROOT: &str = "accessKey: root\nsecretKey: secret\n";
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn each_role_is_enough_for_its_application() {
     let (group, root, _) = start_guarded(ClusterOptions::new("access-roles"), "enforce").await;
     let (cluster, addr) = (&group.cluster, group.leader_addr().await);
@@ -59,6 +60,7 @@ async fn each_role_is_enough_for_its_application() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_hold_needs_the_permission_to_update_the_cluster() {
     let (group, root, _) = start_guarded(ClusterOptions::new("access-hold"), "enforce").await;
     let (cluster, addr) = (&group.cluster, group.leader_addr().await);
@@ -109,6 +111,7 @@ async fn an_import_does_what_its_plan_says_and_widens_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_fix_undoes_no_deliberate_rule() {
     let (group, root, app) = start_guarded(ClusterOptions::new("access-fix"), "observe").await;
     let (cluster, addr) = (&group.cluster, group.leader_addr().await);
@@ -138,6 +141,7 @@ async fn a_fix_undoes_no_deliberate_rule() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_audit_line_names_the_verified_user_and_the_real_subject() {
     let (group, root, _) = start_guarded(ClusterOptions::new("access-audit"), "off").await;
     let (cluster, addr) = (&group.cluster, group.cluster.broker_addr(0));
@@ -161,6 +165,7 @@ async fn the_audit_line_names_the_verified_user_and_the_real_subject() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn control_characters_of_clients_do_not_reach_a_terminal() {
     let group = TestGroup::start_with(ClusterOptions::new("access-terminal")).await;
     let (cluster, addr) = (&group.cluster, group.leader_addr().await);
@@ -191,6 +196,7 @@ require = { acked = 1, faults = { transfer-storm = 1 } }
 "#;
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn bench_and_chaos_attach_take_their_user_and_tls_from_tools_yml() {
     let _permit = crate::fixture::permit().await;
     let options = ClusterOptions::new("access-tools-yml")

@@ -63,6 +63,7 @@ fn topic_names(page: &TopicPage) -> Vec<&str> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn listings_are_paged_cover_every_node_and_respect_permissions() {
     let group = TestGroup::start("catalog").await;
     let leader = group.wait_for_convergence().await;

@@ -15,6 +15,7 @@ use crate::fixture::{REQUEST_TIMEOUT, TestGroup, permit};
 const MARKUP: &str = "\"><script>é\u{202e}\0\r\n%ff/../🙂";
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn stalled_connections_and_a_flood_disturb_neither_probes_nor_sends() {
     let group = TestGroup::start("console-flood").await;
     let leader = group.wait_for_convergence().await;
@@ -78,6 +79,7 @@ async fn assert_survives(browser: &Browser, form: &Form) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn garbage_in_any_field_is_answered_and_escaped() {
     let _permit = permit().await;
     let cluster = start(ClusterOptions::new("console-garbage").with("consoleMode", "write"), [""; 3]).await;

@@ -10,6 +10,7 @@ use crate::fixture::permit;
 const HEALTHY: &str = "survives 1 more failure";
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn peers_that_enforce_tls_are_shown() {
     let _permit = permit().await;
     let options =
@@ -23,12 +24,12 @@ async fn peers_that_enforce_tls_are_shown() {
 }
 
 #[tokio::test]
-#[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
-async fn peers_of_the_last_release_are_shown() {
+#[ignore = "needs release 0.1.0"]
+async fn peers_of_release_0_1_are_shown() {
     let _permit = permit().await;
     let cluster = Cluster::prepare(ClusterOptions::new("console-released")).await.unwrap();
     cluster.start_namesrv().await.unwrap();
-    cluster.set_binary(1, harness::binary::released().unwrap());
+    cluster.set_binary(1, harness::binary::released_0_1().unwrap());
     for node in 0..cluster.size() {
         cluster.start_node(node).await.unwrap();
     }

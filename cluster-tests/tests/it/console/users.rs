@@ -174,6 +174,7 @@ async fn rules_and_audit_lines_use_the_browsers_address() {
 
 /// The mode is set at runtime, so a wiped node does not even know that it has to ask for a user.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_node_that_is_cut_off_or_wiped_shows_no_data_and_changes_nothing() {
     let _permit = permit().await;
     let group = Guarded::start("console-behind").await;

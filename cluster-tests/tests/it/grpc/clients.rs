@@ -57,6 +57,7 @@ async fn heartbeat(client: &GrpcClient, group: &str) -> Option<Status> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn clients_of_a_follower_are_registered_and_checked() {
     let group = TestGroup::start("grpc-clients").await;
     let leader = group.wait_for_convergence().await;
@@ -266,6 +267,7 @@ async fn assert_moved(client: &GrpcClient, mut stream: Telemetry) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_node_that_is_cut_off_draining_or_stopping_moves_its_clients() {
     let group = TestGroup::start("grpc-move").await;
     let (cluster, [node, _]) = (&group.cluster, group.followers(group.wait_for_convergence().await));

@@ -234,6 +234,7 @@ async fn check_permissions(cluster: &Cluster, admin: &Admin, leader: &str, anony
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_route_outlasts_a_drain_an_election_and_a_restart() {
     let group = TestGroup::start("grpc-stable").await;
     let leader = group.wait_for_convergence().await;

@@ -20,7 +20,7 @@ pub struct Drill {
 impl Drill {
     pub async fn start(options: ClusterOptions) -> Self {
         let options = ClusterOptions { network: PeerNetwork::Direct, ..options }.with("drainSecondsMax", 2);
-        let group = TestGroup::start_with(options).await;
+        let group = TestGroup::start_exclusive(options).await;
         group.cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
         let load = RoutedLoad::start(&group).await;
         Self { group, load }

@@ -35,6 +35,7 @@ enum Victim {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_repeated_command_finishes_after_a_kill_at_any_step() {
     use Step::{Begun, Copying, Finished, Leaving};
     use Victim::{Command, Leader};

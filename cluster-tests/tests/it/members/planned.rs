@@ -7,6 +7,7 @@ use super::drill::Drill;
 use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_send_fails_while_members_are_added_removed_replaced_and_moved() {
     let drill = Drill::start(ClusterOptions::new("members-planned")).await;
     for new in [3, 4] {

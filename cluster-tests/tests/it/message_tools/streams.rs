@@ -185,6 +185,7 @@ async fn both_ride_through_a_leader_kill(tools: &Tools) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn tail_reports_retention_and_disabled_sql() {
     let options = ClusterOptions { nodes: 1, ..ClusterOptions::new("tail-retention") }
         .with("mappedFileSizeCommitLog", 1 << 20)

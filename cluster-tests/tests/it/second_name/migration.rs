@@ -128,6 +128,7 @@ async fn reconfigure(cluster: &Cluster, node: usize, address: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_group_moves_from_the_second_name_to_a_proxy_under_load() {
     let group = TestGroup::start_with(ClusterOptions::new("leave-second").with("secondName", true)).await;
     let cluster = &group.cluster;

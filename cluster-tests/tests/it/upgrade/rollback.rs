@@ -1,6 +1,6 @@
-//! Upgrades and rollbacks between the last release and this build, under load.
+//! Upgrades and rollbacks between earlier releases and this build, under load.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use harness::{
     ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, ClusterView, WAIT_TIMEOUT, binary, eventually,
@@ -11,9 +11,6 @@ use serde_json::json;
 use super::load::VariedLoad;
 use super::{NEWEST, admin, state, succeed};
 use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
-
-/// The feature level of the last release.
-const RELEASED: u16 = 8;
 
 /// How a node is stopped. Each leaves the next build something else to read.
 #[derive(Clone, Copy, PartialEq)]
@@ -27,9 +24,19 @@ enum Stop {
 }
 
 #[tokio::test]
-#[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
+#[ignore = "needs release 0.1.0"]
 async fn a_held_group_goes_up_and_down_three_times_under_load_and_is_then_finalized() {
-    let old = binary::released().unwrap();
+    go_up_and_down(binary::released_0_1().unwrap(), 8).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the last release"]
+async fn a_group_of_the_last_release_goes_up_and_down_three_times_under_load() {
+    go_up_and_down(binary::released().unwrap(), 9).await;
+}
+
+/// `level` is the feature level of the binary `old`.
+async fn go_up_and_down(old: PathBuf, level: u16) {
     let new = tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap();
     let options = ClusterOptions { binary: Some(old.clone()), ..ClusterOptions::new("rollback") };
     let group = TestGroup::start_with(options).await;
@@ -39,40 +46,51 @@ async fn a_held_group_goes_up_and_down_three_times_under_load_and_is_then_finali
     // One node learns of the hold only from the log.
     let [absent, _] = group.followers(leader);
     cluster.stop(absent).await.unwrap();
-    assert!(succeed(cluster, "upgrade hold --wait 20").await.contains("is now held at feature level 8"));
+    assert!(
+        succeed(cluster, "upgrade hold --wait 20")
+            .await
+            .contains(&format!("is now held at feature level {level}"))
+    );
     cluster.start_node(absent).await.unwrap();
-    assert_eq!(state(cluster).await, json!([RELEASED, true, false]));
+    assert_eq!(state(cluster).await, json!([level, true, false]));
     succeed(cluster, "updateKvConfig -s test -k kept -v yes").await;
 
-    // The release has no proxy, so this build's serves throughout.
+    // Release 0.1.0 has no proxy, so this build's serves throughout.
     let proxy = ClientProxyOptions { binary: Some(new.clone()), ..ClientProxyOptions::default() };
     let proxy = cluster.start_proxy(proxy).await.unwrap();
     let load = VariedLoad::start(&group, proxy.broker_addr()).await;
     for (round, stop) in [Stop::Clean, Stop::Kill, Stop::Wipe].into_iter().enumerate() {
         roll(&group, &proxy, &load, &new, stop).await;
-        assert_eq!(state(cluster).await, json!([RELEASED, true, true]));
+        assert_eq!(state(cluster).await, json!([level, true, level < NEWEST]));
         // The release must keep applying the live properties that it knows, next to one that it does not.
         let (addr, hours) = (cluster.broker_addr(0), 100 + round);
         succeed(cluster, &format!("updateBrokerConfig -b {addr} -k groupAddress -v {}", proxy.broker_addr()))
             .await;
         succeed(cluster, &format!("updateBrokerConfig -b {addr} -k fileReservedTime -v {hours}")).await;
         roll(&group, &proxy, &load, &old, stop).await;
-        assert_eq!(state(cluster).await, json!([RELEASED, true, false]));
+        assert_eq!(state(cluster).await, json!([level, true, false]));
         let config = succeed(cluster, &format!("getBrokerConfig -b {addr} --json")).await;
         assert!(config.contains(&format!(r#""fileReservedTime":"{hours}""#)), "{config}");
     }
 
     roll(&group, &proxy, &load, &new, Stop::Clean).await;
-    assert!(succeed(cluster, "upgrade finalize --wait 20").await.contains("rose from feature level 8 to 9"));
+    let output = succeed(cluster, "upgrade finalize --wait 20").await;
+    assert_eq!(
+        output.contains(&format!("rose from feature level {level} to {NEWEST}")),
+        level < NEWEST,
+        "{output}"
+    );
     assert_eq!(state(cluster).await, json!([NEWEST, false, false]));
     load.wait_for_progress().await;
     load.verify(&group).await;
     let names = client::Admin::start(cluster.namesrv_addr().as_str()).await.unwrap();
     assert_eq!(names.get_kv("test", "kept").await.unwrap().as_deref(), Some("yes"));
 
-    assert_refuses_to_start(cluster, &old).await;
-    cluster.set_binary(0, new);
-    cluster.start_node(0).await.unwrap();
+    if level < NEWEST {
+        assert_refuses_to_start(cluster, &old).await;
+        cluster.set_binary(0, new);
+        cluster.start_node(0).await.unwrap();
+    }
     proxy.stop().await.unwrap();
     group.verify().await;
 }
@@ -100,7 +118,7 @@ async fn roll(group: &TestGroup, proxy: &ClientProxy, load: &VariedLoad, binary:
         }
         cluster.set_binary(node, binary.to_owned());
         cluster.start_node(node).await.unwrap();
-        // The release reports that it is ready before it has caught up.
+        // Release 0.1.0 reports that it is ready before it has caught up.
         let committed = cluster.status(group.leader().await).await.unwrap().commit_index;
         let has_caught_up = |view: &ClusterView| {
             view.status(node)

@@ -50,6 +50,7 @@ async fn polls_handles_and_renewals_survive_the_leader() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn leases_are_long_before_renewal_exists_and_permissions_apply() {
     let mut options = ClusterOptions::new("grpc-consume-old");
     options.old_nodes = (0..3).map(|node| (node, 8)).collect();

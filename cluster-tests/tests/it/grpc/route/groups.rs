@@ -27,6 +27,7 @@ fn names(queues: &[MessageQueue]) -> Vec<&str> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_group_gives_the_same_route_even_without_a_name_server() {
     let group = TestGroup::start_with(ClusterOptions::new("grpc-groups").with("secondName", true)).await;
     let (cluster, leader) = (&group.cluster, group.wait_for_convergence().await);
@@ -82,10 +83,10 @@ async fn every_group_gives_the_same_route_even_without_a_name_server() {
 }
 
 #[tokio::test]
-#[ignore = "needs the last release in TRIREME_RELEASED; .ci/released builds it"]
-async fn a_node_of_the_last_release_is_left_out_until_it_is_upgraded() {
+#[ignore = "needs release 0.1.0"]
+async fn a_node_of_release_0_1_is_left_out_until_it_is_upgraded() {
     let _permit = permit().await;
-    let released = harness::binary::released().unwrap();
+    let released = harness::binary::released_0_1().unwrap();
     let cluster = Cluster::prepare(ClusterOptions::new("grpc-mixed")).await.unwrap();
     cluster.set_binary(1, released.clone());
     cluster.set_namesrv_binary(released);

@@ -11,6 +11,7 @@ use tokio::process::Command;
 use crate::fixture::{REQUEST_TIMEOUT, permit};
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_taken_port_prevents_startup_only_if_it_was_configured() {
     let _permit = permit().await;
     // A loopback address of its own lets this test hold the default port without disturbing anything else.

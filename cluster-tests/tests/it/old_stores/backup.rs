@@ -1,0 +1,70 @@
+//! Backups written by released builds: this build verifies them, and restores each recorded state.
+
+use harness::raw_client::RawClient;
+use harness::{Cluster, ClusterOptions, WAIT_TIMEOUT, eventually, files};
+use protocol::{Command, RequestCode};
+use serde_json::Value;
+
+use super::{assert_contents, body, messages_of, read, trireme, unpack};
+use crate::fixture::permit;
+
+#[tokio::test]
+async fn a_backup_of_a15bf85_restores_its_latest_state() {
+    let _permit = permit().await;
+    let (cluster, expected) = restore("expected.json").await;
+    let (addr, client) = (cluster.broker_addr(0), RawClient::new("reader"));
+    let delayed = expected["waiting"].as_array().unwrap().iter().filter(|one| one["level"].is_u64());
+    let delayed = messages_of(&delayed.cloned().collect(), None);
+    assert_eq!(delayed.len(), 5);
+    eventually("the overdue delayed messages", WAIT_TIMEOUT, async || {
+        let found: Vec<_> = read(&client, &addr, "Orders", 0).await.into_values().collect();
+        delayed.values().all(|message| found.contains(message)).then_some(())
+    })
+    .await;
+    cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_backup_of_a15bf85_restores_an_earlier_state() {
+    let _permit = permit().await;
+    let (cluster, _) = restore("expected-earlier.json").await;
+    let (addr, client) = (cluster.broker_addr(0), RawClient::new("reader"));
+    let later = [
+        ("Once", 0),
+        ("SCHEDULE_TOPIC_XXXX", 17),
+        ("rmq_sys_wheel_timer", 0),
+        ("RMQ_SYS_TRANS_HALF_TOPIC", 0),
+    ];
+    for (topic, queue_id) in later {
+        assert!(read(&client, &addr, topic, queue_id).await.is_empty(), "{topic}");
+    }
+    let users = body(&client, &addr, Command::request(RequestCode::AUTH_LIST_USER)).await;
+    assert!(!users.contains("shop"), "{users}");
+    cluster.finish().await.unwrap();
+}
+
+/// Restores the state that the archive's `file` describes, starts a node on it, and checks its contents.
+async fn restore(file: &str) -> (Cluster, Value) {
+    let dir = tempfile::tempdir().unwrap();
+    unpack(include_bytes!("../../stores/a15bf85-backup.tar.zst"), dir.path());
+    let expected: Value = serde_json::from_str(&files::read(&dir.path().join(file)).unwrap()).unwrap();
+    let mut options = ClusterOptions { nodes: 1, ..ClusterOptions::new("old-backup") };
+    for property in expected["properties"].as_array().unwrap() {
+        let (key, value) = property.as_str().unwrap().split_once('=').unwrap();
+        options = options.with(key, value);
+    }
+    let cluster = Cluster::prepare(options).await.unwrap();
+    let [backup, store] =
+        [dir.path().join("backup"), cluster.store_dir(0)].map(|path| path.display().to_string());
+    trireme(&["backup", "verify", &backup]).unwrap();
+    let mut args = vec!["backup", "restore", &backup, "--into", &store];
+    args.extend(expected["at"].as_str().into_iter().flat_map(|at| ["--at", at]));
+    let report = trireme(&args).unwrap();
+    let open = expected["half"].as_array().unwrap().len();
+    assert!(report.contains(&format!(" {open} transactions")), "{report}");
+    cluster.start_namesrv().await.unwrap();
+    cluster.start_node(0).await.unwrap();
+    cluster.wait_until_idle().await;
+    assert_contents(&cluster, 0, &expected).await;
+    (cluster, expected)
+}
