@@ -77,11 +77,7 @@ async fn the_second_name_is_at_a_follower_and_moves_when_that_dies_or_leads() {
     assert_eq!((queues["perm"].as_i64(), queues["writeQueueNums"].as_i64()), (Some(2), Some(3)));
     assert_eq!(queues["readQueueNums"], queues["writeQueueNums"], "else clients cut the template to none");
     // Our own tools count each node once.
-    let trireme = tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap();
-    let health = std::process::Command::new(trireme)
-        .args(["admin", "health", "-n", &group.cluster.namesrv_addr()])
-        .output()
-        .unwrap();
+    let health = group.cluster.admin(&["health"]).output().await.unwrap();
     let health = String::from_utf8(health.stdout).unwrap();
     assert!(health.contains("3 nodes"), "{health}");
     // A consumer gets nothing there.
