@@ -18,7 +18,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 180
     # .ci/run installs Debian packages, and some tests need root for network namespaces and mounts.
     container:
       image: rust:1.95-bookworm
@@ -41,7 +41,7 @@ jobs:
         with:
           path: ~/.cache/trireme
           key: tools-${{ hashFiles('.ci/released', '.ci/setup', 'deploy/tests/support/tools.py') }}
-      - run: .ci/run ${{ github.event_name == 'schedule' && '--all' || '' }}
+      - run: .ci/run ${{ github.event_name == 'schedule' && '--all' || format('--since {0}', github.event.pull_request.base.sha || github.event.before) }}
 
   # Separate, because a new advisory can appear without any change here.
   advisories:

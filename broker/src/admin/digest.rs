@@ -101,7 +101,7 @@ pub enum DigestError {
 /// compare them only while the group is idle.
 ///
 /// # Errors
-/// See [`DigestError`].
+/// See `DigestError`.
 pub fn digest(node: &Node, from: Option<u64>, upto: Option<u64>) -> Result<Digest, DigestError> {
     let view = node.group.raft.view();
     let first = node.group.log.first_index().ok_or(DigestError::EmptyLog)?;

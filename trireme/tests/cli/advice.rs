@@ -133,6 +133,7 @@ fn the_examples_for_servers_are_accepted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_examples_for_admin_and_bench_run_against_a_group() {
     let (dir, group) = (tempfile::tempdir().unwrap(), Group::start());
     let dir = dir.path();

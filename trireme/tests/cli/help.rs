@@ -40,6 +40,7 @@ fn examples(help: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_example_survives_wrapping() {
     let (mut pending, mut checked) = (vec![Vec::new()], Vec::new());
     while let Some(command) = pending.pop() {

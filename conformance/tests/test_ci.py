@@ -1,0 +1,103 @@
+"""`.ci/run`: selecting stages and reporting their results, in a scratch repository with stand-in stages."""
+
+import shutil
+import subprocess
+
+import pytest
+from suite.binary import ROOT
+
+STAGES = """\
+unit   always
+web    rotation  web \\
+                 pages
+chart  rotation  chart
+api    paths     api
+"""
+
+
+class Repository:
+    def __init__(self, path):
+        self.path = path
+        self.git("init")
+        self.write(".ci/stages", STAGES)
+        self.write(".ci/passed", "")
+        shutil.copy(ROOT / ".ci/run", path / ".ci/run")
+        self.set_stage("echo '1 passed, 0 failed'")
+
+    def git(self, *args):
+        identity = ["-c", "user.name=test", "-c", "user.email=test@example.invalid", "-c", "commit.gpgsign=false"]
+        subprocess.run(["git", *identity, *args], cwd=self.path, check=True, capture_output=True, timeout=60)
+
+    def write(self, name, text):
+        (self.path / name).parent.mkdir(exist_ok=True)
+        (self.path / name).write_text(text)
+
+    def commit(self):
+        self.git("add", "--all")
+        self.git("commit", "--allow-empty", "--message=change")
+
+    def set_stage(self, script):
+        self.write(".ci/stage", f"#!/bin/sh\n{script}\n")
+        (self.path / ".ci/stage").chmod(0o755)
+        self.commit()
+
+    def run(self, *args):
+        return subprocess.run([self.path / ".ci/run", *args], capture_output=True, text=True, check=False, timeout=60)
+
+    def plan(self, *args):
+        rows = (line.split(maxsplit=1) for line in self.run("--plan", *args).stdout.splitlines())
+        return {stage: reason for stage, reason in rows if reason != "-"}
+
+
+@pytest.fixture
+def repository(tmp_path_factory, monkeypatch):
+    monkeypatch.setenv("TMPDIR", str(tmp_path_factory.mktemp("logs")))
+    return Repository(tmp_path_factory.mktemp("repository"))
+
+
+@pytest.mark.parametrize("args", [[], ["--since", "0" * 40]])
+def test_every_stage_runs_if_the_base_is_unknown(repository, args):
+    assert set(repository.plan(*args)) == {"unit", "web", "chart", "api"}
+
+
+def test_a_change_selects_its_stage_until_a_pass_is_recorded(repository):
+    assert repository.run("--all", "--record").returncode == 0
+    repository.write("pages/new", "")
+    assert repository.run("--record", "web").returncode == 2
+    for _ in range(3):
+        plan = repository.plan()
+        assert plan.pop("web").startswith("pages/new changed")
+        assert plan == {"unit": "always", "chart": "rotation"}
+        repository.commit()
+    repository.run("--record", "web")
+    assert sorted(repository.plan().values()) == ["always", "rotation"]
+
+
+def test_unchanged_stages_take_turns(repository):
+    first = set(repository.plan("--since", "HEAD"))
+    repository.commit()
+    assert first ^ set(repository.plan("--since", "HEAD")) == {"web", "chart"}
+
+
+@pytest.mark.parametrize(("script", "status", "closing_line"), [
+    ("echo 'test result: ok. 2 passed; 0 failed; 0 ignored'; echo '1 passed, 0 failed, 1 retried'", 0, "6 passed, 0 failed, 2 retried"),
+    ("echo '1 passed, 0 failed'; exit 1", 1, "2 passed, 2 failed"),
+    ("echo '1 passed, 3 failed'", 1, "2 passed, 6 failed"),
+    ("kill -KILL $$", 1, "0 passed, 2 failed"),
+])
+def test_results_add_up_and_only_passes_are_recorded(repository, script, status, closing_line):
+    repository.set_stage(script)
+    result = repository.run("--record", "unit", "web")
+    assert (result.returncode, result.stdout.splitlines()[-1]) == (status, closing_line)
+    assert ("web" in (repository.path / ".ci/passed").read_text()) == (status == 0)
+
+
+def test_an_unknown_stage_is_rejected(repository):
+    assert repository.run("wbe").returncode == 2
+
+
+def test_every_covered_path_exists():
+    rows = (ROOT / ".ci/stages").read_text().replace("\\\n", "").splitlines()
+    paths = {path for row in rows if not row.startswith("#") for path in row.split()[2:]} - {"@pytest"}
+    assert paths
+    assert [path for path in paths if not any(ROOT.glob(path))] == []
