@@ -29,13 +29,20 @@ pub(crate) async fn refill(
     raft: RaftHandle,
     halted: watch::Receiver<Option<Halted>>,
 ) {
+    let lost_entry = || {
+        let halted_at = halted.borrow().as_ref().map(|halted| halted.applied_index + 1);
+        let needed =
+            halted_at.or_else(|| files.blockers().blocking_entry(files.reader().damage_generation()));
+        needed.filter(|index| files.reader().is_lost(*index))
+    };
     loop {
         network.timer.tick(POLL_INTERVAL).await;
-        let halted_at = halted.borrow().as_ref().map(|halted| halted.applied_index + 1);
-        let needed = halted_at.or_else(|| files.blockers().blocking_entry());
-        let Some(log_index) = needed.filter(|index| files.reader().is_lost(*index)) else { continue };
+        let Some(log_index) = lost_entry() else { continue };
         if !other_voters_are_healthy(&network, &raft).await {
             continue; // this node may have the only remaining copy
+        }
+        if lost_entry() != Some(log_index) {
+            continue; // the damage changed during the health checks
         }
         let reason = format!(
             "entry {log_index} is damaged in this node's log, and the other nodes have purged it; after a \

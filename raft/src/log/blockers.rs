@@ -10,6 +10,14 @@ use parking_lot::Mutex;
 #[derive(Clone, Default)]
 pub(crate) struct Blockers(Arc<Mutex<Inner>>);
 
+/// A read that stopped at a damaged entry.
+#[derive(Clone, Copy)]
+pub(crate) struct FailedRead {
+    pub(crate) log_index: u64,
+    /// The log's damage generation before the read began.
+    pub(crate) generation: u64,
+}
+
 #[derive(Default)]
 struct Inner {
     /// Whether Raft is running. Until then nothing can be repaired, so waiting would be pointless.
@@ -17,9 +25,9 @@ struct Inner {
     /// Why the checkpoint has not been restored yet.
     restore: Option<String>,
     /// The committed entry that cannot be read.
-    apply: Option<u64>,
+    apply: Option<FailedRead>,
     /// The entry that prevents the queue offsets from being rebuilt.
-    offsets: Option<u64>,
+    offsets: Option<FailedRead>,
     /// The entry that cannot be sent to a follower.
     replication: Option<u64>,
 }
@@ -41,13 +49,14 @@ impl Blockers {
         self.with(|blockers| blockers.restore = reason);
     }
 
-    /// Returns whether the value changed.
-    pub(crate) fn set_apply(&self, log_index: Option<u64>) -> bool {
-        self.with(|blockers| std::mem::replace(&mut blockers.apply, log_index) != log_index)
+    /// Returns whether the entry changed.
+    pub(crate) fn set_apply(&self, read: Option<FailedRead>) -> bool {
+        let before = self.with(|blockers| std::mem::replace(&mut blockers.apply, read));
+        before.map(|read| read.log_index) != read.map(|read| read.log_index)
     }
 
-    pub(crate) fn set_offsets(&self, log_index: Option<u64>) {
-        self.with(|blockers| blockers.offsets = log_index);
+    pub(crate) fn set_offsets(&self, read: Option<FailedRead>) {
+        self.with(|blockers| blockers.offsets = read);
     }
 
     pub(crate) fn set_replication(&self, log_index: Option<u64>) {
@@ -65,8 +74,12 @@ impl Blockers {
     }
 
     /// The damaged entry that this node itself needs in order to continue.
-    pub(crate) fn blocking_entry(&self) -> Option<u64> {
-        self.with(|blockers| blockers.apply.or(blockers.offsets))
+    ///
+    /// Only reads in the current damage `generation` count. An earlier one may succeed when it is retried,
+    /// because most entries become usable once they are known to be damaged on every node.
+    pub(crate) fn blocking_entry(&self, generation: u64) -> Option<u64> {
+        let read = self.with(|blockers| blockers.apply.or(blockers.offsets))?;
+        (read.generation == generation).then_some(read.log_index)
     }
 
     /// Describes what blocks this node, or returns `None` if nothing does.
@@ -76,15 +89,35 @@ impl Blockers {
                 "the consume queues and the key index cannot be rebuilt until the damaged part of the log \
                  is fetched from another node: {reason}"
             )),
-            (None, Some(log_index), _) => Some(format!(
+            (None, Some(FailedRead { log_index, .. }), _) => Some(format!(
                 "entry {log_index} is damaged in this node's log; applying is paused until it is fetched \
                  from another node"
             )),
-            (None, None, Some(log_index)) => Some(format!(
+            (None, None, Some(FailedRead { log_index, .. })) => Some(format!(
                 "entry {log_index} is damaged in this node's log; queue offsets cannot be assigned until \
                  it is fetched from another node"
             )),
             (None, None, None) => None,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression test: a node discarded its log just before the retry that would have succeeded.
+    #[test]
+    fn a_read_blocks_only_if_it_failed_after_the_damage_last_changed() {
+        let setters: [fn(&Blockers, Option<FailedRead>); 2] =
+            [Blockers::set_offsets, |blockers, read| _ = blockers.set_apply(read)];
+        for set in setters {
+            let blockers = Blockers::default();
+            set(&blockers, Some(FailedRead { log_index: 27, generation: 1 }));
+            assert_eq!(blockers.blocking_entry(2), None);
+            assert!(blockers.describe().is_some(), "the node must not serve meanwhile");
+            set(&blockers, Some(FailedRead { log_index: 27, generation: 2 }));
+            assert_eq!(blockers.blocking_entry(2), Some(27));
+        }
     }
 }

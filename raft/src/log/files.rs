@@ -29,7 +29,7 @@ use store::{
 use crate::NodeId;
 use crate::config::NodeConfig;
 use crate::error::StartError;
-use crate::log::blockers::Blockers;
+use crate::log::blockers::{Blockers, FailedRead};
 use crate::log::roster_file::RosterFile;
 use crate::log::slot::Slot;
 use crate::membership::identity::{DirectoryState, GroupId, Incarnation, PeerClaim, PeerRecord};
@@ -345,11 +345,14 @@ impl Files {
 
     /// Rebuilds the queue offsets if damage prevented that earlier. Returns the index of the damaged entry
     /// that still prevents it, if any.
-    pub(crate) fn rebuild_offsets(&self) -> Option<u64> {
+    pub(crate) fn rebuild_offsets(&self) -> Option<FailedRead> {
         if is_active("uncounted-leads") {
             return None;
         }
-        self.with_log(|log| Ok(log.rebuild_offsets().err())).unwrap_or_default() // nothing to do if the log is closed
+        let generation = self.reader().damage_generation();
+        // There is nothing to do if the log is closed.
+        let log_index = self.with_log(|log| Ok(log.rebuild_offsets().err())).unwrap_or_default()?;
+        Some(FailedRead { log_index, generation })
     }
 
     /// Whether an intact checkpoint exists at `last`. A damaged one is deleted.

@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
+use crate::log::blockers::FailedRead;
 use crate::log::files::Files;
 use crate::log::verified_read::{APPLY_BYTES, VerifiedReader, Verify, bounds};
 use crate::types::{Entry, LogId, TypeConfig, Vote, log_id, log_point};
@@ -63,6 +64,7 @@ impl LogStore {
         bytes_max: u64,
     ) -> io::Result<Vec<Entry>> {
         loop {
+            let generation = self.files.reader().damage_generation();
             match self.log.read_existing(range, bytes_max, Verify::ForApply)? {
                 Ok(entries) => {
                     if self.files.blockers().set_apply(None) {
@@ -71,7 +73,7 @@ impl LogStore {
                     return Ok(entries);
                 }
                 Err(log_index) => {
-                    if self.files.blockers().set_apply(Some(log_index)) {
+                    if self.files.blockers().set_apply(Some(FailedRead { log_index, generation })) {
                         warn!(
                             log_index,
                             "a committed entry is damaged in this node's log; waiting for its repair"
