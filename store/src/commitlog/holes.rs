@@ -20,7 +20,7 @@ use super::layout::{
     FILLER_MAGIC, FLAG_EFFECTS, FLAGS_AT, INDEX_AT, KIND_AT, LAYOUT_VERSION, MAGIC_AT, OFFSET_AT,
     PAYLOAD_BYTES_AT, TERM_AT, UNIT_COUNT_AT, VERSION_AT, entry_bytes_for, u32_at, u64_at,
 };
-use super::scan::{Predecessor, SCAN_PAST_END_BYTES, header_at, intact_entry, may_come_after};
+use super::scan::{Predecessor, SCAN_PAST_END_BYTES, header_at, intact_entry, may_come_after, nonzero_words};
 use crate::LogPoint;
 use crate::segment::Segment;
 
@@ -206,8 +206,7 @@ impl HoleAnalyzer<'_> {
         let mut window = self.offset;
         while window < until {
             let bytes = self.segment.slice(window, WINDOW_BYTES.min(until - window) as usize)?;
-            for (at, word) in bytes.chunks(ALIGN_BYTES as usize).enumerate() {
-                let offset = window + at as u64 * ALIGN_BYTES;
+            for (offset, word) in nonzero_words(&bytes, window) {
                 if word.starts_with(&ENTRY_MAGIC.to_be_bytes())
                     && let Some(header) = intact_entry(self.segment, offset)?
                     && may_come_after(self.predecessor.last, header.point())

@@ -24,6 +24,8 @@ pub(super) const SCAN_PAST_END_BYTES: u64 = 64 << 20;
 /// Bytes scanned per read.
 const WINDOW_BYTES: u64 = 1 << 20;
 
+static BLANK_PAGE: [u8; 4096] = [0; 4096];
+
 /// The reason a scan stopped. Each variant names the write that can cause it in an undamaged log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadEntry {
@@ -218,11 +220,7 @@ pub(super) fn scan_past_end(
     let mut skip_to = from; // the end of the last entry found
     while window < until {
         let bytes = segment.slice(window, WINDOW_BYTES.min(until - window) as usize)?;
-        for (at, word) in bytes.chunks(ALIGN_BYTES as usize).enumerate() {
-            if word.iter().all(|byte| *byte == 0) {
-                continue;
-            }
-            let offset = window + at as u64 * ALIGN_BYTES;
+        for (offset, word) in nonzero_words(&bytes, window) {
             leftover.end = offset + word.len() as u64;
             if offset >= skip_to && word.starts_with(&ENTRY_MAGIC.to_be_bytes()) {
                 let Some(header) = intact_entry(segment, offset)? else { continue };
@@ -237,6 +235,18 @@ pub(super) fn scan_past_end(
     }
     leftover.end = leftover.end.max(skip_to);
     Ok(leftover)
+}
+
+/// The aligned words of `bytes` that are not all zeros, with their offsets if `bytes` begins at `start`.
+///
+/// Nearly everything past the end of the log is blank, so whole pages are compared first.
+pub(super) fn nonzero_words(bytes: &[u8], start: u64) -> impl Iterator<Item = (u64, &[u8])> {
+    nonzero_chunks(bytes, start, BLANK_PAGE.len())
+        .flat_map(|(offset, page)| nonzero_chunks(page, offset, ALIGN_BYTES as usize))
+}
+
+fn nonzero_chunks(bytes: &[u8], start: u64, size: usize) -> impl Iterator<Item = (u64, &[u8])> {
+    (start..).step_by(size).zip(bytes.chunks(size)).filter(|(_, chunk)| !BLANK_PAGE.starts_with(chunk))
 }
 
 /// Returns the segment's first entry if it is intact and could come after `last`.
@@ -256,4 +266,22 @@ pub(super) fn intact_entry(segment: &Arc<Segment>, offset: u64) -> io::Result<Op
 
 pub(super) fn may_come_after(last: Option<LogPoint>, found: LogPoint) -> bool {
     last.is_none_or(|last| found.log_index > last.log_index && found.term >= last.term)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_single_set_byte_is_found_anywhere_among_blank_pages() {
+        let mut bytes = vec![0; 2 * BLANK_PAGE.len() + 11];
+        assert_eq!(nonzero_words(&bytes, 80).count(), 0);
+        for at in [0, 7, 8, 4095, 4096, 8191, 8192, 8202] {
+            bytes[at] = 1;
+            let from = at - at % ALIGN_BYTES as usize;
+            let word = &bytes[from..bytes.len().min(from + ALIGN_BYTES as usize)];
+            assert_eq!(nonzero_words(&bytes, 80).collect::<Vec<_>>(), [(80 + from as u64, word)]);
+            bytes[at] = 0;
+        }
+    }
 }
