@@ -7,11 +7,13 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use platform::{Connection, Listener, Net, TokioNet};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::watch;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -31,7 +33,7 @@ pub struct Links {
     nodes: usize,
     /// Indexed by `from * nodes + to`.
     directions: Arc<Vec<Direction>>,
-    tasks: JoinSet<()>,
+    _thread: RelayThread,
 }
 
 impl Links {
@@ -51,17 +53,18 @@ impl Links {
             resets: watch::Sender::new(0),
         };
         let directions = Arc::new((0..nodes * nodes).map(direction).collect::<Vec<_>>());
-        let mut links = Self { nodes, directions, tasks: JoinSet::new() };
+        let (runtime, thread) = RelayThread::spawn().await?;
+        let links = Self { nodes, directions, _thread: thread };
         for (from, to) in links.pairs() {
             let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, listen(from, to)));
-            let listener = TokioNet.listen(addr).await?;
+            let listener = runtime.spawn(async move { TokioNet.listen(addr).await }).await??;
             let link = Link {
                 target: format!("127.0.0.1:{}", target(to)),
                 forward: links.index(from, to),
                 backward: links.index(to, from),
                 directions: links.directions.clone(),
             };
-            links.tasks.spawn(link.serve(listener));
+            runtime.spawn(link.serve(listener));
         }
         Ok(links)
     }
@@ -117,6 +120,37 @@ impl Links {
         for direction in self.directions.iter() {
             direction.cut.send_replace(false);
             direction.delay.send_replace(Duration::ZERO);
+        }
+    }
+}
+
+/// The relays' own thread. On the caller's runtime, any blocking call would delay heartbeats and cause an
+/// election. Dropping it closes all sockets.
+struct RelayThread(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
+
+impl RelayThread {
+    async fn spawn() -> io::Result<(Handle, Self)> {
+        let (started_tx, started) = oneshot::channel();
+        let (stop, stopped) = oneshot::channel();
+        let thread = thread::Builder::new().name("relays".into()).spawn(move || {
+            // The channels fail only when the owner is gone, which ends this thread.
+            match Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => {
+                    _ = started_tx.send(Ok(runtime.handle().clone()));
+                    _ = runtime.block_on(stopped);
+                }
+                Err(error) => _ = started_tx.send(Err(error)),
+            }
+        })?;
+        Ok((started.await.map_err(io::Error::other)??, Self(Some((stop, thread)))))
+    }
+}
+
+impl Drop for RelayThread {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.0.take() {
+            drop(stop);
+            _ = thread.join(); // a panic has already been printed
         }
     }
 }
@@ -239,6 +273,18 @@ mod tests {
         assert!(!arrives(&mut one, &mut zero, 4).await);
         rig.links.heal();
         assert_eq!(zero.reader.read_u8().await.unwrap(), 4, "late, not lost");
+    }
+
+    #[tokio::test]
+    async fn data_is_relayed_while_the_test_blocks() {
+        let rig = rig().await;
+        let mut client = std::net::TcpStream::connect((Ipv4Addr::LOCALHOST, rig.ports.port(11))).unwrap();
+        client.set_read_timeout(Some(crate::WAIT_TIMEOUT)).unwrap();
+        let mut server = rig.listeners[1].accept().await.unwrap();
+        server.writer.write_all(&[7]).await.unwrap();
+        let mut byte = [0];
+        io::Read::read_exact(&mut client, &mut byte).unwrap();
+        assert_eq!(byte, [7]);
     }
 
     #[tokio::test]
