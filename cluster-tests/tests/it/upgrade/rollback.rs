@@ -39,7 +39,8 @@ async fn a_group_of_the_last_release_goes_up_and_down_three_times_under_load() {
 async fn go_up_and_down(old: PathBuf, level: u16) {
     let new = tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap();
     let options = ClusterOptions { binary: Some(old.clone()), ..ClusterOptions::new("rollback") };
-    let group = TestGroup::start_with(options).await;
+    // The end of a transaction fails if a leadership transfer takes more than 400 ms.
+    let group = TestGroup::start_exclusive(options).await;
     let cluster = &group.cluster;
     let leader = cluster.wait_for("the released level", ClusterView::at_newest_level).await;
 
