@@ -74,8 +74,7 @@ def start(cluster):
     def start_program(client, role, options, variant=None):
         home = cluster.directory / f"{options['user']}-{options['password']}"
         command = client.command(role, {"namesrv": cluster.namesrv, **options}, home, variant)
-        # The optimizing compilers of several cold JVMs would starve the brokers on a small machine.
-        environment = {**client.environment(home), "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}
+        environment = client.environment(home)
         program = Program(role, options["user"], command, environment, home, home.with_suffix(".log"))
         programs.callback(program.kill)
         return program

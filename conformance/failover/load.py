@@ -62,8 +62,7 @@ class Load:
             if not retries and self.client.language in ("java", "go"):
                 options["retries"] = 0
             home = directory / f"{self.client.name}-{member}"
-            # The optimizing compilers of several cold JVMs would starve the brokers on a small machine.
-            environment = {**self.client.environment(home), "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}
+            environment = self.client.environment(home)
             command = self.client.command("drill", options, home)
             self.programs.append(Program("drill", home.name, command, environment, home, home / "output.log"))
         for program in self.programs:

@@ -28,7 +28,7 @@ class Load:
         self.events_read = 0
         options = {"namesrv": namesrv, "topic": PREFIX, "group": PREFIX, "workloads": ",".join(WORKLOADS),
                    "interval-ms": INTERVAL_MS, "retries": 0}
-        environment = {**client.environment(home), "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}
+        environment = client.environment(home)
         self.program = Program("drill", client.name, client.command("drill", options, home), environment, home, home / "output.log")
 
     def update(self) -> None:

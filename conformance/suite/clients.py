@@ -124,8 +124,9 @@ def prepare_java(client):
 
 def start_java(client, home, switches):
     classes = f"{client.home / 'classes'}:{client.home / 'lib'}/*"
-    return [tool("java"), "-Xmx128m", "-XX:+UseSerialGC", "-Dfile.encoding=UTF-8", "-Dstdout.encoding=UTF-8", f"-Duser.home={home}",
-            "-Drocketmq.client.rebalance.waitInterval=2000", *switches, "-cp", classes, "Client"]
+    # The optimizing compilers of several cold JVMs would starve the brokers on a small machine.
+    return [tool("java"), "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8", "-Dstdout.encoding=UTF-8",
+            f"-Duser.home={home}", "-Drocketmq.client.rebalance.waitInterval=2000", *switches, "-cp", classes, "Client"]
 
 
 def prepare_go(client):
