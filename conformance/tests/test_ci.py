@@ -1,5 +1,6 @@
 """`.ci/run`: selecting stages and reporting their results, in a scratch repository with stand-in stages."""
 
+import os
 import shutil
 import subprocess
 
@@ -92,12 +93,22 @@ def test_results_add_up_and_only_passes_are_recorded(repository, script, status,
     assert ("web" in (repository.path / ".ci/passed").read_text()) == (status == 0)
 
 
+@pytest.mark.parametrize("status", [0, 1])
+def test_a_background_stage_overlaps_later_ones_and_counts(repository, status):
+    repository.write(".ci/stages", "lint& always\nunit always\n")
+    repository.set_stage(f'if [ "$1" = unit ]; then echo met > pipe; else echo "$(cat pipe) at $(nice)"; exit {status}; fi')
+    os.mkfifo(repository.path / "pipe")
+    result = repository.run()
+    assert "met at 19" in result.stdout
+    assert (result.returncode, result.stdout.splitlines()[-1]) == (status, f"0 passed, {status} failed")
+
+
 def test_an_unknown_stage_is_rejected(repository):
     assert repository.run("wbe").returncode == 2
 
 
 def test_every_covered_path_exists():
     rows = (ROOT / ".ci/stages").read_text().replace("\\\n", "").splitlines()
-    paths = {path for row in rows if not row.startswith("#") for path in row.split()[2:]} - {"@pytest"}
+    paths = {path for row in rows if not row.startswith("#") for path in row.split()[2:]}
     assert paths
     assert [path for path in paths if not any(ROOT.glob(path))] == []
