@@ -18,7 +18,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 240
     # .ci/run installs Debian packages, and some tests need root for network namespaces and mounts.
     container:
       image: rust:1.95-bookworm
