@@ -16,7 +16,7 @@ pub mod requests;
 mod response;
 pub mod revive;
 mod scan;
-mod start;
+pub mod start;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -38,6 +38,8 @@ const BATCH_ACK_MESSAGES_MAX: usize = 65_536;
 const INIT_MODE_MIN: i32 = 0;
 /// The field of a pop that sets [`PopParams::is_fifo_group`]. RocketMQ's clients do not send it.
 pub const FIFO_GROUP_FIELD: &str = "fifoGroup";
+/// The field of a notification that stores a new group's start offsets. RocketMQ's clients do not send it.
+pub const SUBSCRIBE_FIELD: &str = "subscribe";
 /// The optional field of `DEAD_LETTER_POPPED` that says how many times the message was attempted.
 pub const ATTEMPTS_FIELD: &str = "attempts";
 
@@ -322,6 +324,9 @@ pub async fn notification(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
     let (is_order, attempt) = (header.order, header.attempt_id.filter(|_| header.order));
     let params = unfiltered_params(header.consumer_group, header.topic, header.queue_id, 1);
     let params = PopParams { is_order, attempt, ..params };
+    if request.ext.get(SUBSCRIBE_FIELD) == Some("true") {
+        pop::start::subscribe(&node, &params).await?;
+    }
     let deadline = deadline(&node, &request.origin, header.poll_ms);
     let response_header = match pop::wait_for_messages(&node, &params, deadline).await {
         Ok(has_message) => NotificationResponse { has_message, polling_full: false },

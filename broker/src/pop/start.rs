@@ -1,14 +1,15 @@
 //! Start offsets: where a consumer group begins in a queue for which it has no consumer offset.
 //!
 //! A group is *new* to a topic until it has an offset for one of its queues. Only a new group may skip old
-//! messages, and its first pop stores a start offset for every queue, so it skips nothing that arrives later.
+//! messages. Its first pop or gRPC subscription stores a start offset for every queue, so it skips nothing that
+//! arrives later.
 
 use std::time::Duration;
 
 use crate::node::Node;
 use crate::node::services::pop::waiters::ANY_QUEUE;
 use crate::node::submit::Ticket;
-use crate::pop::check::PopParams;
+use crate::pop::check::{PopParams, check};
 use crate::pop::error::PopError;
 use crate::pop::propose;
 use crate::state::{Pop, PoppedQueue, QueuePop, Tables};
@@ -16,8 +17,9 @@ use crate::state::{Pop, PoppedQueue, QueuePop, Tables};
 /// How long a pop backs off while another one stores its group's start offsets.
 pub const BACKOFF: Duration = Duration::from_millis(5);
 
-fn is_new_group(tables: &Tables, params: &PopParams) -> bool {
-    tables.consumer_offsets(&params.group, &params.topic).next().is_none()
+/// Whether the group has no offset for the topic.
+pub fn is_new_group(tables: &Tables, group: &str, topic: &str) -> bool {
+    tables.consumer_offsets(group, topic).next().is_none()
 }
 
 /// Returns the group's stored consumer offset and the offset to scan from.
@@ -33,10 +35,20 @@ pub fn position(node: &Node, params: &PopParams, queue: &PoppedQueue) -> (Option
         let starts_at_newest = !params.from_first
             && *topic == params.topic
             && min > tables.queue_start(topic, *queue_id)
-            && is_new_group(&tables, params);
+            && is_new_group(&tables, group, topic);
         if starts_at_newest { (max - 1).max(min) } else { min }
     };
     (stored, stored.filter(|offset| *offset >= 0).unwrap_or_else(start))
+}
+
+/// Stores a new group's start offsets ahead of its first pop.
+///
+/// # Errors
+/// Returns [`PopError::Timeout`] if another request is storing them. Otherwise fails as a pop would.
+pub async fn subscribe(node: &Node, params: &PopParams) -> Result<(), PopError> {
+    check(node, params).await?;
+    let term = node.group.serving_term().ok_or(PopError::NotLeader)?;
+    store_offsets(node, term, params).await?.then_some(()).ok_or(PopError::Timeout)
 }
 
 /// If the group is new, stores its start offset in every queue of the topic. Returns `false` if another pop
@@ -49,7 +61,7 @@ pub async fn store_offsets(node: &Node, term: u64, params: &PopParams) -> Result
     let PopParams { group, topic, .. } = params;
     let queue_of = |queue_id| PoppedQueue { group: group.clone(), topic: topic.clone(), queue_id };
     let claims = &node.services.pop_claims;
-    if !is_new_group(&node.group.tables(), params) {
+    if !is_new_group(&node.group.tables(), group, topic) {
         return Ok(!claims.is_claimed(&queue_of(ANY_QUEUE)));
     }
     let Some(_claim) = claims.try_claim(queue_of(ANY_QUEUE), topic) else { return Ok(false) };

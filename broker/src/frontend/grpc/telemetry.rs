@@ -9,6 +9,7 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use grpc::messages::{Code, Command, PubSub, ReconnectEndpointsCommand, Settings, Status, TelemetryCommand};
 use grpc::{StreamError, TelemetryStream};
 use protocol::command::heartbeat::HeartbeatData;
+use protocol::command::pop::NotificationRequest;
 use protocol::{Language, RequestCode};
 use tokio::time::{Instant, sleep_until};
 
@@ -17,6 +18,8 @@ use super::commands::{self, ConsumerFacts};
 use super::members::Member;
 use super::settings;
 use crate::clients::heartbeat::on_disconnect;
+use crate::pop::requests::SUBSCRIBE_FIELD;
+use crate::pop::start::is_new_group;
 
 /// How often the registration is renewed, and changes to the group's settings are sent to the client. The server
 /// detects a dead client with pings.
@@ -140,7 +143,7 @@ impl Session {
                 is_new.then(|| Ok(command(Command::Settings(response))))
             }
             // Not every SDK reopens a stream that has failed.
-            Err(status) if matches!(status.code(), Code::TooManyRequests | Code::InternalServerError) => {
+            Err(status) if is_transient(&status) => {
                 self.refresh_at = Instant::now() + RETRY_INTERVAL;
                 None
             }
@@ -192,7 +195,40 @@ async fn register(member: &Member, client: Option<&Client>) -> Result<(), Status
             member.caller.authorize(RequestCode::CHECK_PRODUCE_ACCESS, &producer.group_name, None).await?;
         }
     }
-    member.caller.request(member.heartbeat(client.heartbeat.clone())).await.map(drop)
+    member.caller.request(member.heartbeat(client.heartbeat.clone())).await?;
+    if client.response.is_none() {
+        for consumer in &client.heartbeat.consumer_data_set {
+            for subscription in &consumer.subscription_data_set {
+                store_start_offsets(&member.caller, &consumer.group_name, &subscription.topic).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// An SDK reports that a consumer has started once it has its settings, which can be long before its first
+/// receive. A new group must not skip the messages that are sent in between.
+async fn store_start_offsets(caller: &Caller, group: &str, topic: &str) -> Result<(), Status> {
+    let is_needed = {
+        let tables = caller.node.group.tables();
+        tables.topic(topic).is_some() && is_new_group(&tables, group, topic)
+    };
+    if !is_needed {
+        return Ok(());
+    }
+    let (consumer_group, topic) = (group.to_owned(), topic.to_owned());
+    let header =
+        NotificationRequest { consumer_group, topic, queue_id: -1, ..NotificationRequest::default() };
+    let request = protocol::Command::request(RequestCode::NOTIFICATION).with_header(&header);
+    match caller.request(request.with(SUBSCRIBE_FIELD, true)).await {
+        Err(status) if is_transient(&status) => Err(status),
+        // A consumer may start although it cannot receive. Its receives report why.
+        _ => Ok(()),
+    }
+}
+
+fn is_transient(status: &Status) -> bool {
+    matches!(status.code(), Code::TooManyRequests | Code::InternalServerError)
 }
 
 fn command(command: Command) -> TelemetryCommand {

@@ -5,6 +5,7 @@ use grpc::messages::{
     NotifyClientTerminationRequest, NotifyClientTerminationResponse, PubSub, Resource, Settings, Status,
     TelemetryCommand, ThreadStackTrace,
 };
+use harness::raw_client::RawClient;
 use harness::{Cluster, WAIT_TIMEOUT, eventually};
 use platform::{Net, TokioNet};
 use protocol::signature::Credentials;
@@ -77,6 +78,11 @@ async fn clients_of_a_follower_are_registered_and_checked() {
 async fn check_registration(group: &TestGroup, one: &GrpcClient, follower: usize, other: usize) {
     let (mut stream, settings) =
         register(one, consumer_settings(ClientType::PushConsumer, TOPIC, "billing")).await;
+    let (billing, leader) = (RawClient::new("billing"), group.leader_addr().await);
+    for queue in TestGroup::queues() {
+        let start = billing.stored_offset(&leader, &queue, REQUEST_TIMEOUT).await.unwrap();
+        assert_eq!(start, Some(0), "a new group's start is stored before its consumer gets its settings");
+    }
     let Some(PubSub::Subscription(subscription)) = settings.pub_sub else {
         panic!("expected a subscription")
     };
