@@ -58,7 +58,6 @@ async fn heartbeat(client: &GrpcClient, group: &str) -> Option<Status> {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn clients_of_a_follower_are_registered_and_checked() {
     let group = TestGroup::start("grpc-clients").await;
     let leader = group.wait_for_convergence().await;

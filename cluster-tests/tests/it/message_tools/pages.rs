@@ -24,7 +24,6 @@ fn next_link(page: &Page) -> Option<String> {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn the_console_finds_messages_and_resends_dead_letters() {
     let tools = Tools::start(ClusterOptions::new("message-pages").with("consoleMode", "write")).await;
     let [follower, _] = tools.group.followers(tools.group.wait_for_convergence().await);

@@ -20,7 +20,6 @@ use crate::grpc::support::{
 };
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn leases_end_as_their_consumers_decide() {
     let stage = Stage::start(ClusterOptions::new("grpc-leases")).await;
     tokio::join!(

@@ -16,7 +16,6 @@ use crate::fixture::REQUEST_TIMEOUT;
 use crate::grpc::support::{assert_code, message, message_with, receive_request, system};
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn a_follower_serves_receives() {
     let stage = Stage::start_with_lease(ClusterOptions::new("grpc-receives"), 60_000).await;
     tokio::join!(

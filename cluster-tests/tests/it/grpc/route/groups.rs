@@ -27,7 +27,6 @@ fn names(queues: &[MessageQueue]) -> Vec<&str> {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn every_group_gives_the_same_route_even_without_a_name_server() {
     let group = TestGroup::start_with(ClusterOptions::new("grpc-groups").with("secondName", true)).await;
     let (cluster, leader) = (&group.cluster, group.wait_for_convergence().await);
