@@ -100,3 +100,9 @@ def test_zero_is_a_value_and_false_is_not():
 def test_the_cases_of_a_client_stay_together(start):
     output = start("-k", "order").communicate(timeout=TIMEOUT_S)[0]
     assert re.findall(r"test_order\[(.*?)\]", output) == ["go-plain", "go-kill", "java-plain", "java-kill"]
+
+
+@pytest.mark.parametrize("command", ["run go --case tags --case kil", "run go --repeat 0", "quickstart/run Java Pyhton"])
+def test_a_mistyped_selection_is_rejected(command):
+    result = subprocess.run([sys.executable, *command.split()], cwd=ROOT / "conformance", check=False, timeout=TIMEOUT_S)
+    assert result.returncode == 2
