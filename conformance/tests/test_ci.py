@@ -1,6 +1,7 @@
 """`.ci/run`: selecting stages and reporting their results, in a scratch repository with stand-in stages."""
 
 import os
+import select
 import shutil
 import subprocess
 
@@ -101,6 +102,27 @@ def test_a_background_stage_overlaps_later_ones_and_counts(repository, status):
     result = repository.run()
     assert "met at 19" in result.stdout
     assert (result.returncode, result.stdout.splitlines()[-1]) == (status, f"0 passed, {status} failed")
+
+
+def test_a_failure_removes_an_earlier_pass(repository):
+    repository.run("--all", "--record")
+    repository.set_stage("exit 1")
+    repository.run("--record", "api")
+    assert "api" in repository.plan()
+
+
+def test_an_empty_table_is_rejected(repository):
+    repository.write(".ci/stages", "")
+    assert repository.run("--all").returncode == 2
+
+
+def test_an_interrupt_kills_a_process_that_ignores_sigterm(repository):
+    repository.set_stage("(trap '' TERM; exec tail -f /dev/null > pipe) & wait")
+    os.mkfifo(repository.path / "pipe")
+    with subprocess.Popen([repository.path / ".ci/run", "unit"]) as run, (repository.path / "pipe").open() as pipe:
+        run.terminate()
+        assert run.wait(timeout=60) == 130
+        assert select.select([pipe], [], [], 60)[0], "the process still holds the pipe"
 
 
 def test_an_unknown_stage_is_rejected(repository):
