@@ -102,6 +102,14 @@ fn poll_times(request: &ReceiveMessageRequest, timeout: Option<Duration>) -> (Du
     (poll_time.min(less_reserve(time_limit)), time_limit)
 }
 
+/// A request that has the checks of a pop and creates the group, but leases nothing.
+pub fn notification(group: &str, topic: &str) -> Command {
+    let (consumer_group, topic) = (group.to_owned(), topic.to_owned());
+    let header =
+        NotificationRequest { consumer_group, topic, queue_id: -1, ..NotificationRequest::default() };
+    Command::request(RequestCode::NOTIFICATION).with_header(&header)
+}
+
 fn no_message() -> Status {
     Status::new(Code::MessageNotFound, "no new message")
 }
@@ -217,11 +225,8 @@ impl Poll {
             let pop = PopRequest { poll_ms, max_msg_nums, order: rules.is_fifo, ..self.pop.clone() };
             Command::request(RequestCode::POP_MESSAGE).with_header(&pop).with(FIFO_GROUP_FIELD, rules.is_fifo)
         } else {
-            // This has the checks of a pop and creates the group, but leases nothing out of order.
-            let PopRequest { consumer_group, topic, queue_id, .. } = self.pop.clone();
-            let header =
-                NotificationRequest { consumer_group, topic, queue_id, ..NotificationRequest::default() };
-            Command::request(RequestCode::NOTIFICATION).with_header(&header)
+            // A pop could lease messages out of order.
+            notification(&self.consumer.group, &self.consumer.topic)
         };
         let reply = match caller.call(request).await {
             Ok(reply) => reply,

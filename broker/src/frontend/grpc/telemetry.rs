@@ -9,13 +9,14 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use grpc::messages::{Code, Command, PubSub, ReconnectEndpointsCommand, Settings, Status, TelemetryCommand};
 use grpc::{StreamError, TelemetryStream};
 use protocol::command::heartbeat::HeartbeatData;
-use protocol::command::pop::NotificationRequest;
 use protocol::{Language, RequestCode};
 use tokio::time::{Instant, sleep_until};
+use tracing::warn;
 
 use super::caller::Caller;
 use super::commands::{self, ConsumerFacts};
 use super::members::Member;
+use super::receive::notification;
 use super::settings;
 use crate::clients::heartbeat::on_disconnect;
 use crate::pop::requests::SUBSCRIBE_FIELD;
@@ -26,6 +27,8 @@ use crate::pop::start::is_new_group;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// How soon a registration is tried again while this node is behind.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// How long storing a new group's start offsets is retried. It outlasts an election, and ends before Java gives up.
+const START_OFFSETS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first Java SDK that understands the command to reconnect.
 const RECONNECTS_SINCE: [u32; 3] = [5, 2, 2];
 
@@ -40,6 +43,7 @@ pub fn serve(member: Arc<Member>, incoming: BoxStream<'static, TelemetryCommand>
         client: None,
         refresh_at: Instant::now() + REFRESH_INTERVAL,
         connected_ms,
+        start_deadline: None,
         is_accepted: false,
         is_over: false,
     };
@@ -57,6 +61,8 @@ struct Session {
     client: Option<Box<Client>>,
     refresh_at: Instant,
     connected_ms: u64,
+    /// When to stop trying to store start offsets. Set by the first attempt that fails.
+    start_deadline: Option<Instant>,
     /// Whether the client has ever been registered.
     is_accepted: bool,
     is_over: bool,
@@ -135,13 +141,7 @@ impl Session {
     async fn refresh(&mut self) -> Option<Item> {
         self.refresh_at = Instant::now() + REFRESH_INTERVAL;
         match Box::pin(register(&self.member, self.client.as_deref())).await {
-            Ok(()) => {
-                let client = self.client.as_mut()?;
-                self.is_accepted = true;
-                let response = settings::complete(&self.member.caller, client.settings.clone());
-                let is_new = client.response.replace(response.clone()).as_ref() != Some(&response);
-                is_new.then(|| Ok(command(Command::Settings(response))))
-            }
+            Ok(()) => Box::pin(self.accept()).await,
             // Not every SDK reopens a stream that has failed.
             Err(status) if is_transient(&status) => {
                 self.refresh_at = Instant::now() + RETRY_INTERVAL;
@@ -158,6 +158,33 @@ impl Session {
             }
             Err(status) => Some(self.fail(status)),
         }
+    }
+
+    /// Stores the start offsets of a registered client, and returns its settings unless it already has them.
+    async fn accept(&mut self) -> Option<Item> {
+        let (caller, client) = (&self.member.caller, self.client.as_mut()?);
+        let attempted_at = Instant::now();
+        if client.response.is_none()
+            && let Err(status) = store_start_offsets(caller, &client.heartbeat).await
+        {
+            if Instant::now() < *self.start_deadline.get_or_insert(attempted_at + START_OFFSETS_TIMEOUT) {
+                self.refresh_at = Instant::now() + RETRY_INTERVAL;
+                return None;
+            }
+            warn!(
+                client_id = caller.metadata.client_id,
+                reason = status.message,
+                "failed to subscribe a consumer"
+            );
+            // A running consumer keeps its stream. Its receives report the cause.
+            if !self.is_accepted {
+                return Some(self.fail(status));
+            }
+        }
+        (self.is_accepted, self.start_deadline) = (true, None);
+        let response = settings::complete(caller, client.settings.clone());
+        let is_new = client.response.replace(response.clone()).as_ref() != Some(&response);
+        is_new.then(|| Ok(command(Command::Settings(response))))
     }
 
     /// Ends the stream as RocketMQ's proxy does.
@@ -195,20 +222,21 @@ async fn register(member: &Member, client: Option<&Client>) -> Result<(), Status
             member.caller.authorize(RequestCode::CHECK_PRODUCE_ACCESS, &producer.group_name, None).await?;
         }
     }
-    member.caller.request(member.heartbeat(client.heartbeat.clone())).await?;
-    if client.response.is_none() {
-        for consumer in &client.heartbeat.consumer_data_set {
-            for subscription in &consumer.subscription_data_set {
-                store_start_offsets(&member.caller, &consumer.group_name, &subscription.topic).await?;
-            }
+    member.caller.request(member.heartbeat(client.heartbeat.clone())).await.map(drop)
+}
+
+/// An SDK reports that a consumer has started once it has its settings, which can be long before its first
+/// receive. A new group must not skip the messages that are sent in between.
+async fn store_start_offsets(caller: &Caller, heartbeat: &HeartbeatData) -> Result<(), Status> {
+    for consumer in &heartbeat.consumer_data_set {
+        for subscription in &consumer.subscription_data_set {
+            subscribe(caller, &consumer.group_name, &subscription.topic).await?;
         }
     }
     Ok(())
 }
 
-/// An SDK reports that a consumer has started once it has its settings, which can be long before its first
-/// receive. A new group must not skip the messages that are sent in between.
-async fn store_start_offsets(caller: &Caller, group: &str, topic: &str) -> Result<(), Status> {
+async fn subscribe(caller: &Caller, group: &str, topic: &str) -> Result<(), Status> {
     let is_needed = {
         let tables = caller.node.group.tables();
         tables.topic(topic).is_some() && is_new_group(&tables, group, topic)
@@ -216,12 +244,11 @@ async fn store_start_offsets(caller: &Caller, group: &str, topic: &str) -> Resul
     if !is_needed {
         return Ok(());
     }
-    let (consumer_group, topic) = (group.to_owned(), topic.to_owned());
-    let header =
-        NotificationRequest { consumer_group, topic, queue_id: -1, ..NotificationRequest::default() };
-    let request = protocol::Command::request(RequestCode::NOTIFICATION).with_header(&header);
-    match caller.request(request.with(SUBSCRIBE_FIELD, true)).await {
-        Err(status) if is_transient(&status) => Err(status),
+    match caller.request(notification(group, topic).with(SUBSCRIBE_FIELD, true)).await {
+        Err(status) if is_transient(&status) => {
+            let message = format!("failed to store the start offsets of group {group} in topic {topic}");
+            Err(Status::new(status.code(), format!("{message}: {}", status.message)))
+        }
         // A consumer may start although it cannot receive. Its receives report why.
         _ => Ok(()),
     }
