@@ -204,19 +204,21 @@ impl Observer {
             let instant = acked.into_inner().min(acked_at.instant);
             Timestamp { instant, ..acked_at }
         });
+        let is_connected = || configs.iter().all(|voters| self.network.is_connected_to_majority(voters));
         let serving = match quorum_acked {
             _ if !is_leader
                 || !(applied_own_term || is_active("serves-too-early"))
                 || is_closed
                 || blocked_reason.is_some()
                 || halted.is_some()
-                || fatal.is_some()
-                // The other nodes may already have declared this one dead and ignored its lease.
-                || !configs.iter().all(|voters| self.network.is_connected_to_majority(voters)) =>
+                || fatal.is_some() =>
             {
                 Serving::No
             }
             _ if voters == [self.node] => Serving::Alone,
+            Some(quorum_acked) if !is_connected() => {
+                Serving::Disconnected { quorum_acked, clocks: self.network.clocks() }
+            }
             Some(quorum_acked) => Serving::Since {
                 quorum_acked,
                 lease: self.lease,

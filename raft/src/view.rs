@@ -152,6 +152,9 @@ pub(crate) enum Serving {
     /// Not the leader, or the first entry of its term is not applied yet.
     #[default]
     No,
+    /// The leader, whose connections to a majority have broken. The others may already have declared it dead,
+    /// and ignored its lease.
+    Disconnected { quorum_acked: Timestamp, clocks: Clocks },
     /// The only voter, which needs no confirmation.
     Alone,
     /// The leader, for as long as its lease lasts.
@@ -200,7 +203,7 @@ impl View {
     /// each request.
     pub fn is_ready(&self) -> bool {
         match &self.serving {
-            Serving::No => false,
+            Serving::No | Serving::Disconnected { .. } => false,
             Serving::Alone => true,
             Serving::Since { quorum_acked, lease, transfer_offer, clocks } => {
                 let is_leased = clocks.since(quorum_acked) <= *lease || is_active("stale-leader-read");
@@ -261,12 +264,13 @@ impl View {
         self.is_ready().then_some(self.term)
     }
 
-    /// Milliseconds since a majority last acknowledged this node, or `None` unless it is a serving leader.
+    /// Milliseconds since a majority last acknowledged this node. `None` unless it is a leader that would serve
+    /// if it could reach a majority.
     pub fn quorum_ack_age_ms(&self) -> Option<u64> {
         match &self.serving {
             Serving::No => None,
             Serving::Alone => Some(0),
-            Serving::Since { quorum_acked, clocks, .. } => {
+            Serving::Since { quorum_acked, clocks, .. } | Serving::Disconnected { quorum_acked, clocks } => {
                 Some(clocks.since(quorum_acked).as_millis() as u64)
             }
         }

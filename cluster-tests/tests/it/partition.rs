@@ -1,9 +1,11 @@
 //! Network partitions between the nodes. Clients can still reach every node.
 
-use harness::{ClusterOptions, ClusterView, ProcessState};
+use harness::{ClusterOptions, ClusterView, ProcessState, WAIT_TIMEOUT, eventually};
 use jepsen::history::Outcome;
+use platform::TokioNet;
+use web::views::Events;
 
-use crate::fixture::TestGroup;
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
 #[tokio::test]
 async fn an_isolated_leader_acknowledges_nothing_and_is_replaced() {
@@ -29,6 +31,25 @@ async fn an_isolated_leader_acknowledges_nothing_and_is_replaced() {
     assert_eq!(acked_in_partition.count(), 0, "the old leader has no majority to acknowledge with");
     assert_ne!(new, old);
     group.verify().await;
+}
+
+/// The leader drops its silent connections after 2 s, which must not look like a recovery.
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_isolated_leader_keeps_reporting_that_it_has_no_quorum() {
+    let group = TestGroup::start("no-quorum").await;
+    let leader = group.wait_for_convergence().await;
+    group.cluster.links().isolate(leader);
+    eventually("4 s without a quorum", WAIT_TIMEOUT, async || {
+        group.cluster.status(leader).await.ok()?.quorum_ack_age_ms.filter(|ms| *ms > 4_000)
+    })
+    .await;
+    let events = Events::fetch(&TokioNet, &group.cluster.http_addr(leader), 0, REQUEST_TIMEOUT).await;
+    let last = events.unwrap().events.into_iter().rfind(|event| event.kind == "quorum").unwrap();
+    assert_eq!(last.fields["lost"], true, "{}", last.text);
+    group.cluster.links().heal();
+    group.wait_for_convergence().await;
+    group.cluster.finish().await.unwrap();
 }
 
 /// Entries that only the isolated leader has are truncated when it rejoins.

@@ -343,8 +343,8 @@ impl Files {
         &self.checkpoints
     }
 
-    /// Rebuilds the queue offsets if damage prevented that earlier. Returns the index of the damaged entry
-    /// that still prevents it, if any.
+    /// Rebuilds the queue offsets if damage prevented that earlier. Returns the failed read that still
+    /// prevents it, if any.
     pub(crate) fn rebuild_offsets(&self) -> Option<FailedRead> {
         if is_active("uncounted-leads") {
             return None;
