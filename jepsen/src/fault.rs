@@ -77,6 +77,8 @@ faults! {
     Flap = "flap", Network, ["target", "for"];
     /// Cuts all links one by one, and restores them in a different order.
     Swizzle = "swizzle", Network, ["for"];
+    /// Repeatedly closes the connections between the target and its peers.
+    ResetLinks = "reset-links", Network, ["target", "for"];
     /// Delays the target's links by `by`, and limits their throughput.
     SlowLink = "slow-link", Network, ["target", "for", "by"];
     /// SIGKILL of the name server, and a restart with no state after `down`.

@@ -116,6 +116,7 @@ impl Nemesis {
             FaultKind::SlowRead => self.slow_reads(&nodes, fault.duration).await,
             FaultKind::Partition => self.partition(&nodes, fault.shape, fault.duration).await,
             FaultKind::Flap => self.flap(&nodes, fault.duration, rng).await,
+            FaultKind::ResetLinks => self.reset_links(&nodes, fault.duration, rng).await,
             FaultKind::Swizzle => self.swizzle(&nodes, fault.duration, rng).await,
             FaultKind::SlowLink => self.slow_links(&nodes, fault.duration, fault.by_ms).await,
             FaultKind::KillNamesrv => self.kill_namesrv(fault.duration).await,

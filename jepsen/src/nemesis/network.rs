@@ -10,14 +10,14 @@ use anyhow::Result;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Nemesis;
 use crate::fault::FaultKind;
 use crate::history::FaultState;
 use crate::scenario::Shape;
 
-/// How long a flapping link stays up or down.
+/// How long a flapping link stays up or down, and the time between two resets of a link.
 const FLAP_MS: std::ops::RangeInclusive<u64> = 100..=900;
 
 /// The directions that a partition of this shape cuts, as (from, to).
@@ -66,6 +66,24 @@ impl Nemesis {
             sleep(Duration::from_millis(rng.random_range(FLAP_MS))).await;
         }
         self.record(FaultKind::Flap, nodes, FaultState::Healed, Some(format!("{times} times")));
+        Ok(())
+    }
+
+    pub(super) async fn reset_links(
+        &self,
+        nodes: &[usize],
+        duration: Duration,
+        mut rng: StdRng,
+    ) -> Result<()> {
+        let cluster = self.group.started()?;
+        let end = Instant::now() + duration;
+        cluster.reset_links(nodes)?;
+        self.record(FaultKind::ResetLinks, nodes, FaultState::Installed, None);
+        while Instant::now() < end {
+            sleep_until(end.min(Instant::now() + Duration::from_millis(rng.random_range(FLAP_MS)))).await;
+            cluster.reset_links(nodes)?;
+        }
+        self.record(FaultKind::ResetLinks, nodes, FaultState::Healed, None);
         Ok(())
     }
 

@@ -27,7 +27,7 @@ pub const BUILTIN_SCENARIOS: &[BuiltinScenario] = shipped![
         "offsets-kill-leader", "delay-kill-leader", "txn-kill-leader", "pop-kill-leader", "ordered-kill-leader",
         "kill-namesrv";
     "network": "partition-leader", "partition-follower", "one-way-in", "one-way-out", "bridge", "ring", "flapping-link",
-        "swizzle", "slow-link";
+        "swizzle", "reset-links", "slow-link";
     "disks": "wipe-one", "wipe-under-enforce", "disk-rollback", "corrupt-log", "enospc", "enospc-leader",
         "full-disks-delayed", "power-cut-all", "slow-read";
     "members": "change-members";

@@ -1,5 +1,5 @@
-//! The `leader` workload: confirmed and local leader queries at every node, and route lookups at the name
-//! server.
+//! The `leader` workload: confirmed and local leader queries and maximum offset queries at every node, and
+//! route lookups at the name server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::clients::{Clients, Switches, error_fields, record_op, worker_interval};
+use super::max_offset;
 use crate::history::{Fields, Function, Kind};
 
 const FINAL_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -18,6 +19,9 @@ const FINAL_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) fn start(clients: &Clients, switches: &Arc<Switches>, tasks: &mut JoinSet<()>) {
     for number in 0..clients.spec.concurrency {
         tasks.spawn(run(clients.direct(), switches.clone(), number));
+    }
+    for node in clients.nodes.members() {
+        tasks.spawn(max_offset::probe(clients.direct(), switches.clone(), node));
     }
 }
 

@@ -4,13 +4,14 @@
 //! - `offsets` commits and queries consumer offsets in the queues of `log`.
 //! - `delay`, `txn` and `pop` exercise delayed, transactional and popped messages.
 //! - `ordered` competes for locks on the queues of `log`.
-//! - `leader` queries who the leader is.
+//! - `leader` queries who the leader is, and probes each node for stale reads.
 //! - `unsigned` sends requests without a signature, which must be rejected.
 
 mod clients;
 mod delay;
 mod drain;
 mod leader;
+mod max_offset;
 mod offsets;
 mod ordered;
 mod outstanding;

@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::clients::{Clients, Switches, completion_of, error_fields, record_op, worker_interval};
+use super::max_offset;
 use crate::history::{Fields, Function, Kind};
 
 /// One in this many writes is a reset.
@@ -80,7 +81,9 @@ async fn write(clients: Clients, switches: Arc<Switches>, register: Register, pe
         }
         let step = rng.random_range(1..=3);
         if writer.highest + step > writer.end || rng.random_range(0..MAX_ONE_IN) == 0 {
-            writer.end = max(&clients, &register, writer.process, node).await.unwrap_or(writer.end);
+            writer.end = max_offset::query(&clients, &register.queue, writer.process, node)
+                .await
+                .unwrap_or(writer.end);
         }
         let resets = rng.random_range(0..RESET_ONE_IN) == 0 && !writer.unused.is_empty();
         let (function, value) = if resets {
@@ -138,24 +141,6 @@ async fn consume_reset(clients: &Clients, register: &Register, node: usize) {
     let _ = register.client.pull(addr, &register.queue, 0, 1, timeout).await;
 }
 
-async fn max(clients: &Clients, register: &Register, process: u64, node: usize) -> Option<u64> {
-    let request = Fields { group: None, ..register_fields(clients, register, node) };
-    let mut end = None;
-    let operation = async {
-        let addr = clients.addr(node);
-        let response = register.client.max_offset(&addr, &register.queue, clients.spec.timeout.mean);
-        match response.await {
-            Ok(response) => {
-                end = Some(response);
-                (Kind::Ok, Fields { number: end, ..Fields::default() })
-            }
-            Err(error) => (Kind::Fail, error_fields(&format!("{error:#}"))),
-        }
-    };
-    record_op(clients, process, Function::Max, request, operation).await;
-    end
-}
-
 async fn read(
     clients: Clients,
     switches: Arc<Switches>,
@@ -201,6 +186,6 @@ pub async fn read_all(clients: &Clients) {
         for node in clients.nodes.members() {
             query(clients, &register, process, node, FINAL_QUERY_TIMEOUT).await;
         }
-        max(clients, &register, process, 0).await;
+        max_offset::query(clients, &register.queue, process, 0).await;
     }
 }

@@ -37,6 +37,20 @@ impl Cluster {
         Ok(())
     }
 
+    /// Closes all connections between each of `nodes` and its peers.
+    ///
+    /// # Errors
+    /// If the nodes are not connected through relays.
+    pub fn reset_links(&self, nodes: &[usize]) -> Result<()> {
+        let links = self.links.as_ref().context("links can be reset only with the proxy backend")?;
+        for node in nodes {
+            for peer in (0..self.size()).filter(|peer| peer != node) {
+                links.reset(*node, peer);
+            }
+        }
+        Ok(())
+    }
+
     /// Delays every chunk of data in each `(from, to)` direction.
     ///
     /// # Errors
