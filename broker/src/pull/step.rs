@@ -25,6 +25,9 @@ use crate::request::Request;
 use crate::state::{Change, OffsetRow};
 use crate::topics::defaults;
 
+/// How long a pull waits for this node to apply the group that it has created.
+const GROUP_APPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// What happens to a pull next. Each variant owns the pull.
 #[must_use]
 pub enum Step {
@@ -79,7 +82,12 @@ async fn create_group(node: &Node, name: &str) -> Result<(), PullError> {
     let group = defaults::new_group(name, &node.live());
     let group = group.map_err(|rejection| PullError::Invalid(InvalidPull::Rejected(rejection)))?;
     let change = Change::PutGroups { groups: vec![group], only_new: true, now_ms: node.now_ms() };
-    node.group.submit(change).await.map(drop).map_err(PullError::CreateGroup)
+    node.group.submit(change).await.map_err(PullError::CreateGroup)?;
+    // The leader's response can overtake the commit.
+    let mut views = node.group.views.clone();
+    let is_missing = || node.group.tables().group(name).is_none();
+    let applied = async { while is_missing() && views.changed().await.is_ok() {} };
+    tokio::time::timeout(GROUP_APPLY_TIMEOUT, applied).await.map_err(|_| PullError::GroupNotApplied)
 }
 
 /// Delivers a pending offset reset, or else records the offsets that the request carries and reads.

@@ -6,6 +6,20 @@ use serde_json::json;
 
 use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_follower_serves_the_pull_that_creates_its_group() {
+    let group = TestGroup::start_exclusive(ClusterOptions::new("pull-new-group")).await;
+    let followers = group.followers(group.cluster.wait_until_idle().await);
+    let queue = &TestGroup::queues()[0];
+    for number in 0..200 {
+        let client = group.client.for_group(&format!("new-{number}"));
+        let follower = group.cluster.broker_addr(followers[number % 2]);
+        client.pull(&follower, queue, 0, 1, REQUEST_TIMEOUT).await.unwrap();
+    }
+    group.verify().await;
+}
+
 /// A follower may apply an entry a moment before the leader does.
 #[tokio::test]
 #[ignore = "slow"]
