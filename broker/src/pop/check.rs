@@ -1,6 +1,7 @@
 //! Pop validation. The checks run in the same order as RocketMQ's and return the same codes.
 
 use protocol::{ResponseCode as code, perm, pop};
+use store::CommitlogOffset;
 
 use crate::filter::is_sql;
 use crate::filter::{self, FilterError};
@@ -23,6 +24,8 @@ pub struct PopParams {
     pub invisible_ms: i64,
     /// Whether a new group starts at the oldest retained message.
     pub from_first: bool,
+    /// The end of the commitlog when the consumer subscribed. A new group skips no later message.
+    pub subscribed_at: Option<CommitlogOffset>,
     pub filter: Filter,
     /// Whether the pop is ordered: a queue delivers nothing more until its earlier messages are acknowledged.
     pub is_order: bool,

@@ -12,7 +12,7 @@ use protocol::command::pop::{
 use protocol::pop::{Handle, Origin as PopOrigin};
 use protocol::{Command, ResponseCode as code};
 use remoting::Reply;
-use store::codec;
+use store::{CommitlogOffset, codec};
 
 use crate::node::Node;
 use crate::node::services::pull::types::Filter;
@@ -38,14 +38,19 @@ const BATCH_ACK_MESSAGES_MAX: usize = 65_536;
 const INIT_MODE_MIN: i32 = 0;
 /// The field of a pop that sets [`PopParams::is_fifo_group`]. RocketMQ's clients do not send it.
 pub const FIFO_GROUP_FIELD: &str = "fifoGroup";
-/// The field of a notification that stores a new group's start offsets. RocketMQ's clients do not send it.
-pub const SUBSCRIBE_FIELD: &str = "subscribe";
+/// The field that sets [`PopParams::subscribed_at`]. With it, a notification stores a new group's start offsets too.
+/// RocketMQ's clients do not send it.
+pub const SUBSCRIBED_AT_FIELD: &str = "subscribedAt";
 /// The optional field of `DEAD_LETTER_POPPED` that says how many times the message was attempted.
 pub const ATTEMPTS_FIELD: &str = "attempts";
 
 fn deadline(node: &Node, origin: &Origin, poll_ms: i64) -> Duration {
     let max_wait = if matches!(origin, Origin::Peer(_)) { FORWARDED_POLL_MAX } else { POLL_MAX };
     node.monotonic() + Duration::from_millis(poll_ms.max(0) as u64).min(max_wait)
+}
+
+fn subscribed_at(request: &Request) -> Result<Option<CommitlogOffset>, RequestError> {
+    Ok(request.ext.i64(SUBSCRIBED_AT_FIELD)?.map(|offset| CommitlogOffset(offset.max(0) as u64)))
 }
 
 /// Handles `POP_MESSAGE` (200050).
@@ -64,6 +69,7 @@ pub async fn pop(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
         count: header.max_msg_nums,
         invisible_ms: header.invisible_ms.max(0),
         from_first: header.init_mode == INIT_MODE_MIN,
+        subscribed_at: subscribed_at(&request)?,
         filter,
         is_order: header.order,
         is_fifo_group: header.order && request.ext.bool(FIFO_GROUP_FIELD) == Some(true),
@@ -311,6 +317,7 @@ fn unfiltered_params(group: String, topic: String, queue_id: i32, count: i32) ->
         count,
         invisible_ms: 0,
         from_first: false,
+        subscribed_at: None,
         filter: Filter::All,
         is_order: false,
         is_fifo_group: false,
@@ -323,8 +330,8 @@ pub async fn notification(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
     let header = NotificationRequest::read(&request)?;
     let (is_order, attempt) = (header.order, header.attempt_id.filter(|_| header.order));
     let params = unfiltered_params(header.consumer_group, header.topic, header.queue_id, 1);
-    let params = PopParams { is_order, attempt, ..params };
-    if request.ext.get(SUBSCRIBE_FIELD) == Some("true") {
+    let params = PopParams { is_order, attempt, subscribed_at: subscribed_at(&request)?, ..params };
+    if params.subscribed_at.is_some() {
         pop::start::subscribe(&node, &params).await?;
     }
     let deadline = deadline(&node, &request.origin, header.poll_ms);

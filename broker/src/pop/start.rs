@@ -2,9 +2,12 @@
 //!
 //! A group is *new* to a topic until it has an offset for one of its queues. Only a new group may skip old
 //! messages. Its first pop or gRPC subscription stores a start offset for every queue, so it skips nothing that
-//! arrives later.
+//! arrives later. If that is delayed, a gRPC consumer's requests say where the commitlog ended when it subscribed.
 
+use std::io;
 use std::time::Duration;
+
+use store::{CommitlogOffset, QueueOffset};
 
 use crate::node::Node;
 use crate::node::services::pop::waiters::ANY_QUEUE;
@@ -67,7 +70,10 @@ pub async fn store_offsets(node: &Node, term: u64, params: &PopParams) -> Result
     let Some(_claim) = claims.try_claim(queue_of(ANY_QUEUE), topic) else { return Ok(false) };
     let count = node.group.tables().topic(topic).map_or(0, |topic| topic.read_queue_nums);
     // Choose all offsets first, because the group is no longer new after the first entry.
-    let starts: Vec<_> = (0..count).map(|id| (id, position(node, params, &queue_of(id)).1)).collect();
+    let mut starts: Vec<_> = (0..count).map(|id| (id, position(node, params, &queue_of(id)).1)).collect();
+    if let Some(subscribed_at) = params.subscribed_at {
+        starts = rewind(node, topic, starts, subscribed_at).await?;
+    }
     for slice in starts.chunks(propose::queues_max(node, params)) {
         let queues = slice.iter().map(|&(queue_id, start)| QueuePop {
             queue: queue_of(queue_id),
@@ -88,4 +94,24 @@ pub async fn store_offsets(node: &Node, term: u64, params: &PopParams) -> Result
         propose::one(node, Ticket::in_term(term), &pop).await?;
     }
     Ok(true)
+}
+
+/// Moves the start offset of each queue back, so that it skips no message stored at or after `from`.
+async fn rewind(
+    node: &Node,
+    topic: &str,
+    mut starts: Vec<(i32, i64)>,
+    from: CommitlogOffset,
+) -> Result<Vec<(i32, i64)>, PopError> {
+    let queues: Vec<_> = starts.iter().map(|(id, _)| node.group.queues.get(topic, *id as u32)).collect();
+    let search = move || -> io::Result<_> {
+        for ((_, start), queue) in starts.iter_mut().zip(queues) {
+            if let Some(queue) = queue {
+                *start = queue.first_stored_from(from, QueueOffset(*start as u64))?.0 as i64;
+            }
+        }
+        Ok(starts)
+    };
+    let result = node.readers.run(search).await.ok_or(PopError::TooManyReads)?;
+    result.map_err(|error| PopError::Read(error.to_string()))
 }

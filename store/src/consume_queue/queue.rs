@@ -202,6 +202,21 @@ impl ConsumeQueue {
         Ok(self.read(at, 1)?.first().copied())
     }
 
+    /// Returns the first offset below `end` whose message is stored at or after `from`, or else `end`.
+    ///
+    /// # Errors
+    /// If a file cannot be read.
+    pub fn first_stored_from(&self, from: CommitlogOffset, end: QueueOffset) -> io::Result<QueueOffset> {
+        // A unit may be trimmed during the search.
+        let is_before =
+            |at| self.unit(QueueOffset(at)).map(|unit| unit.is_none_or(|unit| unit.offset < from));
+        let min = self.min().0;
+        if end.0 <= min || is_before(end.0 - 1)? {
+            return Ok(end);
+        }
+        partition_point(min, end.0, is_before).map(QueueOffset)
+    }
+
     /// Returns a lower bound on the commitlog offset of the message at `at`, without file I/O. It is only
     /// known for recent messages that were appended since startup.
     pub fn offset_lower_bound(&self, at: QueueOffset) -> Option<CommitlogOffset> {

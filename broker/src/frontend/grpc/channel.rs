@@ -128,7 +128,8 @@ impl Messaging for Channel {
         Box::pin(async move {
             let caller = self.caller(metadata)?;
             self.members.record_receive(&caller, &request)?;
-            receive::receive(caller, self.renewals.clone(), request).await
+            let subscribed_at = self.members.subscribed_at(&caller, &request);
+            receive::receive(caller, self.renewals.clone(), request, subscribed_at).await
         })
     }
 

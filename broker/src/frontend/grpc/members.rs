@@ -15,11 +15,13 @@ use protocol::command::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
 use protocol::subscription::SubscriptionData;
 use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{LocalConnection, LocalError};
+use store::CommitlogOffset;
 use tokio::sync::Notify;
 
 use super::caller::Caller;
 use super::pipeline::Pipeline;
 use super::{names, settings, status};
+use crate::pop::start::is_new_group;
 use crate::transaction::senders_group;
 
 const MEMBERS_MAX: usize = 1_024;
@@ -27,6 +29,8 @@ const MEMBERS_MAX: usize = 1_024;
 const MEMBERS_PER_CLIENT_MAX: usize = 32;
 /// Limit on the topics that a client is registered for without having listed them in its settings.
 const UNLISTED_TOPICS_MAX: usize = 256;
+/// Limit on the topics for which a consumer's group still awaits its start offsets.
+const NEW_TOPICS_MAX: usize = 2_048;
 
 /// The registered clients of one connection.
 pub struct Members {
@@ -55,6 +59,8 @@ pub struct Member {
 struct Unlisted {
     transaction_topics: BTreeSet<String>,
     subscriptions: BTreeMap<String, SubscriptionData>,
+    /// See [`Member::subscribed_at`].
+    subscribed_at: BTreeMap<String, CommitlogOffset>,
 }
 
 impl Unlisted {
@@ -150,6 +156,14 @@ impl Members {
             members.register(&caller, consumer, Some(subscription)).await
         });
         Ok(())
+    }
+
+    /// The earliest [`Member::subscribed_at`] of a receiving consumer.
+    pub fn subscribed_at(&self, caller: &Caller, request: &ReceiveMessageRequest) -> Option<CommitlogOffset> {
+        let topic = names::topic(request.message_queue.as_ref()?.topic.as_ref()).ok()?;
+        let group = names::group(request.group.as_ref()).ok()?;
+        let members = self.find(&caller.metadata.client_id);
+        members.iter().filter_map(|member| member.subscribed_at(group, topic)).min()
     }
 
     /// Handles `Heartbeat`. A client's stream keeps it registered, so this only matters for a consumer that has
@@ -253,6 +267,25 @@ impl Members {
 impl Member {
     pub fn connection(&self) -> &Arc<LocalConnection> {
         &self.caller.connection
+    }
+
+    /// While the group is new to `topic`, returns the end of the commitlog as of the first such call.
+    pub fn subscribed_at(&self, group: &str, topic: &str) -> Option<CommitlogOffset> {
+        let replica = &self.caller.node.group;
+        let is_new = {
+            let tables = replica.tables();
+            tables.topic(topic).is_some() && is_new_group(&tables, group, topic)
+        };
+        if !is_new {
+            self.unlisted.lock().subscribed_at.remove(topic);
+            return None;
+        }
+        let end = replica.is_caught_up().then(|| replica.applied_end());
+        let known = &mut self.unlisted.lock().subscribed_at;
+        if let Some(end) = end.filter(|_| known.len() < NEW_TOPICS_MAX) {
+            known.entry(topic.to_owned()).or_insert(end);
+        }
+        known.get(topic).copied().or(end)
     }
 
     fn add_subscription(&self, subscription: &SubscriptionData) {

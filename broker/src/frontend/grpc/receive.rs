@@ -17,6 +17,7 @@ use protocol::subscription::SubscriptionData;
 use protocol::{Command, RequestCode, ResponseCode as code};
 use rand::Rng;
 use remoting::Reply;
+use store::CommitlogOffset;
 use tokio::sync::oneshot;
 use tracing::debug;
 
@@ -26,7 +27,7 @@ use super::receipt::{Consumer, Receipt, check_invisible_time};
 use super::renewal::{self, Renewals};
 use super::{names, settings, status};
 use crate::pop::check::ATTEMPT_BYTES_MAX;
-use crate::pop::requests::FIFO_GROUP_FIELD;
+use crate::pop::requests::{FIFO_GROUP_FIELD, SUBSCRIBED_AT_FIELD};
 use crate::request::is_unknown_outcome;
 
 /// The shortest invisible time that a simple consumer may ask for, as in RocketMQ's proxy.
@@ -58,10 +59,11 @@ pub async fn receive(
     caller: Caller,
     renewals: Renewals,
     request: ReceiveMessageRequest,
+    subscribed_at: Option<CommitlogOffset>,
 ) -> Result<Delivery, Status> {
     check_lengths(&request)?;
     let (poll_time, time_limit) = poll_times(&request, caller.metadata.timeout);
-    let poll = Poll::new(&caller, renewals, request, poll_time)?;
+    let poll = Poll::new(&caller, renewals, request, subscribed_at, poll_time)?;
     let (sender, receiver) = oneshot::channel();
     platform::spawn(async move {
         let result = poll.run(|| sender.is_closed()).await;
@@ -120,6 +122,8 @@ struct Poll {
     /// The fields that are the same for every pop.
     pop: PopRequest,
     subscription: SubscriptionData,
+    /// Present while the group is new to the topic.
+    subscribed_at: Option<CommitlogOffset>,
     /// Present for a push consumer.
     renewals: Option<Renewals>,
     /// Monotonic time at which the poll ends.
@@ -152,6 +156,7 @@ impl Poll {
         caller: &Caller,
         renewals: Renewals,
         request: ReceiveMessageRequest,
+        subscribed_at: Option<CommitlogOffset>,
         poll_time: Duration,
     ) -> Result<Self, Status> {
         let topic = names::topic(request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref()))?;
@@ -179,7 +184,8 @@ impl Poll {
             ..PopRequest::default()
         };
         let renewals = request.auto_renew.then_some(renewals);
-        Ok(Self { consumer, pop, subscription, renewals, deadline: caller.node.monotonic() + poll_time })
+        let deadline = caller.node.monotonic() + poll_time;
+        Ok(Self { consumer, pop, subscription, subscribed_at, renewals, deadline })
     }
 
     async fn run(self, is_canceled: impl Fn() -> bool) -> Result<Leased, Status> {
@@ -218,7 +224,7 @@ impl Poll {
     async fn round(&self) -> Result<Round, Status> {
         let caller = &self.consumer.caller;
         let rules = self.group_rules();
-        let request = if let Some(rules) = rules {
+        let mut request = if let Some(rules) = rules {
             let wait = self.deadline.saturating_sub(caller.node.monotonic()).min(POP_WAIT_MAX);
             let poll_ms = wait.as_micros().div_ceil(1_000) as i64;
             let max_msg_nums = self.batch_size(rules);
@@ -228,6 +234,9 @@ impl Poll {
             // A pop could lease messages out of order.
             notification(&self.consumer.group, &self.consumer.topic)
         };
+        if let Some(offset) = self.subscribed_at {
+            request.ext.insert_number(SUBSCRIBED_AT_FIELD, offset.0);
+        }
         let reply = match caller.call(request).await {
             Ok(reply) => reply,
             Err(status) => return Ok(Round::Unavailable(status)),

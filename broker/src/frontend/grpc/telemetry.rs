@@ -19,16 +19,15 @@ use super::members::Member;
 use super::receive::notification;
 use super::settings;
 use crate::clients::heartbeat::on_disconnect;
-use crate::pop::requests::SUBSCRIBE_FIELD;
-use crate::pop::start::is_new_group;
+use crate::pop::requests::SUBSCRIBED_AT_FIELD;
 
 /// How often the registration is renewed, and changes to the group's settings are sent to the client. The server
 /// detects a dead client with pings.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// How soon a registration is tried again while this node is behind.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// How long storing a new group's start offsets is retried. It outlasts an election, and ends before Java gives up.
-const START_OFFSETS_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a consumer's settings wait for its group's start offsets. It outlasts an election, but no SDK's patience.
+const START_OFFSETS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The first Java SDK that understands the command to reconnect.
 const RECONNECTS_SINCE: [u32; 3] = [5, 2, 2];
 
@@ -165,21 +164,15 @@ impl Session {
         let (caller, client) = (&self.member.caller, self.client.as_mut()?);
         let attempted_at = Instant::now();
         if client.response.is_none()
-            && let Err(status) = store_start_offsets(caller, &client.heartbeat).await
+            && let Err(status) = store_start_offsets(&self.member, &client.heartbeat).await
         {
             if Instant::now() < *self.start_deadline.get_or_insert(attempted_at + START_OFFSETS_TIMEOUT) {
                 self.refresh_at = Instant::now() + RETRY_INTERVAL;
                 return None;
             }
-            warn!(
-                client_id = caller.metadata.client_id,
-                reason = status.message,
-                "failed to subscribe a consumer"
-            );
-            // A running consumer keeps its stream. Its receives report the cause.
-            if !self.is_accepted {
-                return Some(self.fail(status));
-            }
+            // Its receives try again. Ending the stream would make Node's SDK wait forever.
+            let client_id = &caller.metadata.client_id;
+            warn!(client_id, reason = status.message, "failed to store a new group's start offsets");
         }
         (self.is_accepted, self.start_deadline) = (true, None);
         let response = settings::complete(caller, client.settings.clone());
@@ -227,31 +220,24 @@ async fn register(member: &Member, client: Option<&Client>) -> Result<(), Status
 
 /// An SDK reports that a consumer has started once it has its settings, which can be long before its first
 /// receive. A new group must not skip the messages that are sent in between.
-async fn store_start_offsets(caller: &Caller, heartbeat: &HeartbeatData) -> Result<(), Status> {
+async fn store_start_offsets(member: &Member, heartbeat: &HeartbeatData) -> Result<(), Status> {
+    let mut requests = Vec::new();
     for consumer in &heartbeat.consumer_data_set {
         for subscription in &consumer.subscription_data_set {
-            subscribe(caller, &consumer.group_name, &subscription.topic).await?;
+            let (group, topic) = (&consumer.group_name, &subscription.topic);
+            if let Some(offset) = member.subscribed_at(group, topic) {
+                requests.push(notification(group, topic).with(SUBSCRIBED_AT_FIELD, offset.0));
+            }
+        }
+    }
+    for request in requests {
+        match member.caller.request(request).await {
+            Err(status) if is_transient(&status) => return Err(status),
+            // A consumer may start although it cannot receive. Its receives report why.
+            _ => {}
         }
     }
     Ok(())
-}
-
-async fn subscribe(caller: &Caller, group: &str, topic: &str) -> Result<(), Status> {
-    let is_needed = {
-        let tables = caller.node.group.tables();
-        tables.topic(topic).is_some() && is_new_group(&tables, group, topic)
-    };
-    if !is_needed {
-        return Ok(());
-    }
-    match caller.request(notification(group, topic).with(SUBSCRIBE_FIELD, true)).await {
-        Err(status) if is_transient(&status) => {
-            let message = format!("failed to store the start offsets of group {group} in topic {topic}");
-            Err(Status::new(status.code(), format!("{message}: {}", status.message)))
-        }
-        // A consumer may start although it cannot receive. Its receives report why.
-        _ => Ok(()),
-    }
 }
 
 fn is_transient(status: &Status) -> bool {

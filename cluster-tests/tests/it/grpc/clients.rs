@@ -6,7 +6,7 @@ use grpc::messages::{
     TelemetryCommand, ThreadStackTrace,
 };
 use harness::raw_client::RawClient;
-use harness::{Cluster, ClusterOptions, WAIT_TIMEOUT, eventually};
+use harness::{Cluster, WAIT_TIMEOUT, eventually};
 use platform::{Net, TokioNet};
 use protocol::signature::Credentials;
 use protocol::{Command, RequestCode, ResponseCode};
@@ -71,22 +71,6 @@ async fn clients_of_a_follower_are_registered_and_checked() {
         .await
         .unwrap();
     assert!(!report.denials.is_empty() && report.denials.iter().all(|denial| denial.client_id == "one"));
-    group.cluster.finish().await.unwrap();
-}
-
-#[tokio::test]
-#[ignore = "slow"]
-async fn a_consumer_is_refused_if_its_start_offsets_cannot_be_stored() {
-    let mut options = ClusterOptions::new("grpc-no-start");
-    // Pops need feature level 5.
-    options.old_nodes = vec![(2, 4)];
-    let group = TestGroup::start_with(options).await;
-    group.wait_for_convergence().await;
-    let client = GrpcClient::connect(&group.cluster, 0, "one").await;
-    let mut stream = client.telemetry(consumer_settings(ClientType::PushConsumer, TOPIC, "billing")).await;
-    let error = stream.next().await.unwrap_err();
-    let expected = format!("start offsets of group billing in topic {TOPIC}: pop is not available yet");
-    assert!(error.message().contains(&expected), "{error}");
     group.cluster.finish().await.unwrap();
 }
 

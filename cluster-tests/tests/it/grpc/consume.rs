@@ -4,6 +4,7 @@
 mod failover;
 mod leases;
 mod receives;
+mod start;
 
 use client::{Admin, ClientConfig};
 use grpc::messages::{
