@@ -220,8 +220,8 @@ impl Conditions {
                 if is_full { "the disk is full; rejecting sends" } else { "the disk has free space again" };
             node.events.record("disk", text, json!({"full": is_full}));
         }
-        let is_silent = view.quorum_ack_age_ms().map_or(self.quorum_lost, |ms| ms > QUORUM_SILENT_MS);
-        let is_lost = view.is_leader() && is_silent;
+        let is_silent = view.quorum_ack_age_ms().is_some_and(|ms| ms > QUORUM_SILENT_MS);
+        let is_lost = view.is_leader() && (is_silent || (self.quorum_lost && !view.is_ready()));
         if std::mem::replace(&mut self.quorum_lost, is_lost) != is_lost && view.is_leader() {
             self.report_quorum(node, view);
         }
