@@ -108,6 +108,11 @@ impl FaultKind {
         self.category() == FaultCategory::Network
     }
 
+    /// Whether only the relays of the `proxy` backend can inject the fault.
+    pub(crate) fn needs_relays(self) -> bool {
+        matches!(self, Self::ResetLinks | Self::SlowLink)
+    }
+
     /// Whether the fault affects the proxy between the clients and the group.
     pub fn targets_proxy(self) -> bool {
         matches!(self, Self::KillProxy | Self::StopProxy)

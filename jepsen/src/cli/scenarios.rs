@@ -110,7 +110,12 @@ mod tests {
         // Nodes that join have no network namespace.
         for shipped in BUILTIN_SCENARIOS.iter().filter(|shipped| shipped.category != "members") {
             let (backend, flush) = (Some(Backend::Netns), Some(Flush::Async));
-            let (scenario, text) = with_overrides(shipped.text, shipped.name, backend, flush, None).unwrap();
+            let overridden = with_overrides(shipped.text, shipped.name, backend, flush, None);
+            if ["reset-links", "slow-link"].contains(&shipped.name) {
+                assert!(format!("{:#}", overridden.unwrap_err()).contains("needs cluster.backend"));
+                continue;
+            }
+            let (scenario, text) = overridden.unwrap();
             assert!(scenario.needs().contains(&harness::Capability::Hosts), "{text}");
             let cluster = Scenario::parse(&text, "again").unwrap().cluster;
             assert_eq!((cluster.backend, cluster.flush), (Backend::Netns, Flush::Async));

@@ -470,6 +470,7 @@ impl Scenario {
         }
         self.client_path_problems(&mut problems);
         problems.extend(self.member_change_problem());
+        problems.extend(self.backend_problem());
         for kind in WorkloadKind::ALL {
             let count = self.workload.iter().filter(|workload| workload.kind == kind).count();
             // Without the `log` workload, nothing shows whether the group was available at all.
@@ -504,6 +505,14 @@ impl Scenario {
             }
         }
         problems
+    }
+
+    /// A mixed scenario may run without its relay faults, but one that has no others would test nothing.
+    fn backend_problem(&self) -> Option<String> {
+        let kind = self.faults().next()?.kind.as_str();
+        let injects_nothing =
+            self.cluster.backend == Backend::Netns && self.faults().all(|fault| fault.kind.needs_relays());
+        injects_nothing.then(|| format!("fault `{kind}` needs cluster.backend = \"proxy\""))
     }
 
     /// Nodes that join have no relays, namespaces or disks of their own, and the command has no credentials.
