@@ -260,9 +260,9 @@ impl Conditions {
         let silent: Vec<_> = view
             .peers
             .iter()
-            .filter(|peer| {
-                view.voters.contains(&peer.id) && peers::is_responsive(view, peer.id) != Some(true)
-            })
+            .filter(|peer| view.voters.contains(&peer.id))
+            // The quorum's age counts from a request, and a peer's from its later response.
+            .filter(|peer| peer.last_contact_ms.is_none_or(|ms| ms > QUORUM_SILENT_MS / 2))
             .map(|peer| node_name(peer.id))
             .collect();
         let cause = if silent.is_empty() {

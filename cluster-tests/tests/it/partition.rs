@@ -47,6 +47,7 @@ async fn an_isolated_leader_keeps_reporting_that_it_has_no_quorum() {
     let events = Events::fetch(&TokioNet, &group.cluster.http_addr(leader), 0, REQUEST_TIMEOUT).await;
     let last = events.unwrap().events.into_iter().rfind(|event| event.kind == "quorum").unwrap();
     assert_eq!(last.fields["lost"], true, "{}", last.text);
+    assert_eq!(last.fields["silent"].as_array().unwrap().len(), 2, "{}", last.text);
     group.cluster.links().heal();
     group.wait_for_convergence().await;
     group.cluster.finish().await.unwrap();
