@@ -18,6 +18,7 @@ use protocol::{Command, RequestCode, ResponseCode as code};
 use rand::Rng;
 use remoting::Reply;
 use store::CommitlogOffset;
+use store::codec::MESSAGING_SINCE;
 use tokio::sync::oneshot;
 use tracing::debug;
 
@@ -140,7 +141,7 @@ enum Round {
     TopicPending,
     /// There is no leader, or this node is behind.
     Unavailable(Status),
-    /// The leader is overloaded, or the group holds too many leases.
+    /// The leader is overloaded, the group holds too many leases, or the feature level is too low.
     Refused(Status),
 }
 
@@ -242,12 +243,14 @@ impl Poll {
             Err(status) => return Ok(Round::Unavailable(status)),
         };
         let failure = || status::of_response(&reply.head);
+        let has_pops = || caller.node.group.views.borrow().group_feature_level >= MESSAGING_SINCE;
         Ok(match (reply.head.code, rules) {
             (code::SUCCESS, Some(rules)) => Round::Found(self.deliverable(&reply, rules).await?),
             (code::SUCCESS, None) => Round::GroupPending,
             (code::POLLING_TIMEOUT, _) => Round::Empty,
             (code::TOPIC_NOT_EXIST, _) if self.is_topic_pending() => Round::TopicPending,
             (code::POLLING_FULL | code::SYSTEM_BUSY, _) => Round::Refused(failure()),
+            (code::SERVICE_NOT_AVAILABLE, Some(_)) if !has_pops() => Round::Refused(failure()),
             (code::SERVICE_NOT_AVAILABLE, _) => Round::Unavailable(failure()),
             _ if is_unknown_outcome(&reply.head) => Round::Unavailable(failure()),
             _ => return Err(failure()),

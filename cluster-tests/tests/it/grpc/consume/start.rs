@@ -5,7 +5,7 @@ use harness::raw_client::Queue;
 use harness::{ClusterOptions, WAIT_TIMEOUT, eventually};
 use protocol::{Command, RequestCode};
 
-use super::{Stage, collect, simple};
+use super::{Stage, collect, polling, simple};
 use crate::fixture::{GROUP, REQUEST_TIMEOUT};
 use crate::grpc::support::{GrpcClient, Telemetry, assert_code, consumer_settings, message};
 
@@ -69,5 +69,7 @@ async fn a_consumer_starts_before_the_feature_level_allows_pops() {
     let client = stage.prepare(NAME, &[]).await;
     stage.group.cluster.wait_until_idle().await;
     subscribe(&client).await;
+    let received = client.receive(&polling(simple(NAME), 1_000)).await;
+    assert!(assert_code(received.status.as_ref(), Code::TooManyRequests).contains("feature level"));
     stage.group.cluster.finish().await.unwrap();
 }
