@@ -20,16 +20,14 @@ fn bench(args_line: &str, namesrv: &str) -> Value {
 fn every_kind_of_load_is_counted() {
     let group = Group::start();
     let messages = |part: &Value| part["messages"].as_u64().unwrap();
-    for words in [
-        "bench -d 0.5 -c 2 -f 8 -s 100",
-        "bench -d 0.5 -c 2 -f 8 --batch 4 --threads 2",
-        "bench -d 0.5 -c 1 -f 8 --oneway",
-        "bench -d 0.5 -t Another -q 3",
-    ] {
+    let check_sends = |words: &str| {
         let report = bench(words, &group.namesrv);
         assert!(messages(&report["sends"]) > 0, "{words}: {report}");
         assert_eq!(report["sends"]["errors"], serde_json::json!({}), "{words}");
-    }
+    };
+    check_sends("bench -d 2 -c 2 -f 8 -s 100");
+    check_sends("bench -d 2 -t Another -q 3");
+    check_sends("bench -d 2 -c 2 -f 8 --batch 4 --threads 2");
     // The scheduled sends, plus any left over from the warm-up.
     let report = bench("bench -d 1 -c 4 --rate 200 --readers 1", &group.namesrv);
     assert!((1..=240).contains(&messages(&report["sends"])), "{report}");
@@ -46,6 +44,8 @@ fn every_kind_of_load_is_counted() {
         report["reads"]["seconds"].as_f64().unwrap() < 30.0,
         "it stops once everything is read: {report}"
     );
+    // This comes last, because it leaves a backlog that would outlast the next run.
+    check_sends("bench -d 2 -c 1 -f 8 --oneway");
 }
 
 #[test]
