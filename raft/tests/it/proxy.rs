@@ -69,6 +69,7 @@ async fn a_hung_follower_blocks_neither_commits_nor_purges() {
         if segments.len() > 3 { Ok(()) } else { Err(segments) }
     })
     .await;
+    node.checkpoint_now().await.unwrap(); // also waits for the boundary checkpoints, which a purge needs
     let min = node.purge_before(CommitlogOffset(2 << 20)).await.unwrap();
     assert_eq!(min, CommitlogOffset(2 << 20));
     // Wait instead of asserting, because a busy machine can pause this process for longer than a lease.
