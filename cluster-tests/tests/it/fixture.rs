@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use harness::raw_client::{Queue, RawClient};
-use harness::{Cluster, ClusterOptions, ClusterView, seed};
+use harness::{Cluster, ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually, seed};
 use jepsen::scripted::{ScriptedRun, Senders, Sends};
 use parking_lot::Mutex;
 use platform::{RngSource, SeededRng};
@@ -62,8 +62,25 @@ impl TestGroup {
         let client = RawClient::new(GROUP);
         let run = ScriptedRun::new(&cluster, client.clone(), Self::queues(), seed).unwrap();
         let group = Self { cluster, client, run, rng, _permit: permit };
-        group.client.create_topic(&group.leader_addr().await, TOPIC, QUEUES, REQUEST_TIMEOUT).await.unwrap();
+        group.create_topic().await;
         group
+    }
+
+    /// Creates [`TOPIC`]. On a busy machine, the first leader can lose its term while the nodes are still starting.
+    /// Any other failure is fatal.
+    async fn create_topic(&self) {
+        let current =
+            |view: &ClusterView| view.leader().and_then(|node| Some((node, view.status(node)?.term)));
+        eventually("a leader that outlasts the creation of the topic", WAIT_TIMEOUT, async || {
+            let (leader, term) = self.cluster.wait_for("a leader", current).await;
+            let addr = self.cluster.broker_addr(leader);
+            let Err(error) = self.client.create_topic(&addr, TOPIC, QUEUES, REQUEST_TIMEOUT).await else {
+                return Some(());
+            };
+            assert!(self.cluster.wait_for("a leader", current).await.1 > term, "{error:#}");
+            None
+        })
+        .await;
     }
 
     /// The queues of [`TOPIC`].
