@@ -77,11 +77,7 @@ pub fn parse_filter(
 /// Returns the first check that fails.
 pub async fn check(node: &Node, params: &PopParams) -> Result<(), PopError> {
     check_topic(node, params)?;
-    if node.group.tables().group(&params.group).is_none()
-        && group::get_or_create(node, &params.group).await?.is_none()
-    {
-        return Err(PopError::GroupNotApplied);
-    }
+    ensure_group(node, &params.group).await?;
     let tables = node.group.tables();
     let group = &params.group;
     if !tables.group(group).is_some_and(|config| config.consume_enable) {
@@ -90,6 +86,17 @@ pub async fn check(node: &Node, params: &PopParams) -> Result<(), PopError> {
     if !tables.may_read(group, &params.topic) {
         let remark = format!("the consumer group[{group}] is forbidden for topic[{}]", params.topic);
         return rejected(code::NO_PERMISSION, remark);
+    }
+    Ok(())
+}
+
+/// Creates a consumer group unless it exists.
+///
+/// # Errors
+/// Fails if the group cannot be created automatically.
+pub async fn ensure_group(node: &Node, name: &str) -> Result<(), PopError> {
+    if node.group.tables().group(name).is_none() && group::get_or_create(node, name).await?.is_none() {
+        return Err(PopError::GroupNotApplied);
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use store::{CommitlogOffset, QueueOffset};
 use crate::node::Node;
 use crate::node::services::pop::waiters::ANY_QUEUE;
 use crate::node::submit::Ticket;
-use crate::pop::check::{PopParams, check};
+use crate::pop::check::{PopParams, ensure_group};
 use crate::pop::error::PopError;
 use crate::pop::propose;
 use crate::state::{Pop, PoppedQueue, QueuePop, Tables};
@@ -44,12 +44,14 @@ pub fn position(node: &Node, params: &PopParams, queue: &PoppedQueue) -> (Option
     (stored, stored.filter(|offset| *offset >= 0).unwrap_or_else(start))
 }
 
-/// Stores a new group's start offsets ahead of its first pop.
+/// Stores a new group's start offsets ahead of its first pop, even while the group is disabled or the topic is
+/// unreadable. That pauses consumption, and must not make the group skip messages.
 ///
 /// # Errors
-/// Returns [`PopError::Timeout`] if another request is storing them. Otherwise fails as a pop would.
+/// Returns [`PopError::Timeout`] if another request is storing them. Also see [`ensure_group`] and
+/// [`store_offsets`].
 pub async fn subscribe(node: &Node, params: &PopParams) -> Result<(), PopError> {
-    check(node, params).await?;
+    ensure_group(node, &params.group).await?;
     let term = node.group.serving_term().ok_or(PopError::NotLeader)?;
     store_offsets(node, term, params).await?.then_some(()).ok_or(PopError::Timeout)
 }

@@ -10,6 +10,7 @@ use grpc::messages::{Code, Command, PubSub, ReconnectEndpointsCommand, Settings,
 use grpc::{StreamError, TelemetryStream};
 use protocol::command::heartbeat::HeartbeatData;
 use protocol::{Language, RequestCode};
+use store::CommitlogOffset;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
@@ -28,6 +29,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a consumer's settings wait for its group's start offsets. It outlasts an election, but no SDK's patience.
 const START_OFFSETS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often they are tried again after that.
+const START_OFFSETS_INTERVAL: Duration = Duration::from_secs(1);
 /// The first Java SDK that understands the command to reconnect.
 const RECONNECTS_SINCE: [u32; 3] = [5, 2, 2];
 
@@ -60,7 +63,7 @@ struct Session {
     client: Option<Box<Client>>,
     refresh_at: Instant,
     connected_ms: u64,
-    /// When to stop trying to store start offsets. Set by the first attempt that fails.
+    /// When the settings stop waiting for the start offsets. Set by the first attempt that fails.
     start_deadline: Option<Instant>,
     /// Whether the client has ever been registered.
     is_accepted: bool,
@@ -163,16 +166,27 @@ impl Session {
     async fn accept(&mut self) -> Option<Item> {
         let (caller, client) = (&self.member.caller, self.client.as_mut()?);
         let attempted_at = Instant::now();
-        if client.response.is_none()
-            && let Err(status) = store_start_offsets(&self.member, &client.heartbeat).await
+        let new = new_subscriptions(&self.member, &client.heartbeat);
+        if !new.is_empty() {
+            // Only the tables show success, because a leader of an older build ignores the request.
+            self.refresh_at = attempted_at + START_OFFSETS_INTERVAL;
+        }
+        if let Err((NewSubscription { group, topic, .. }, status)) = store_start_offsets(caller, &new).await
+            && client.response.is_none()
         {
             if Instant::now() < *self.start_deadline.get_or_insert(attempted_at + START_OFFSETS_TIMEOUT) {
                 self.refresh_at = Instant::now() + RETRY_INTERVAL;
                 return None;
             }
-            // Its receives try again. Ending the stream would make Node's SDK wait forever.
+            // Ending the stream would make Node's SDK wait forever.
             let client_id = &caller.metadata.client_id;
-            warn!(client_id, reason = status.message, "failed to store a new group's start offsets");
+            warn!(
+                client_id,
+                group,
+                topic,
+                reason = status.message,
+                "failed to store start offsets; retrying"
+            );
         }
         (self.is_accepted, self.start_deadline) = (true, None);
         let response = settings::complete(caller, client.settings.clone());
@@ -218,21 +232,36 @@ async fn register(member: &Member, client: Option<&Client>) -> Result<(), Status
     member.caller.request(member.heartbeat(client.heartbeat.clone())).await.map(drop)
 }
 
+/// A subscription whose group has no start offsets yet.
+#[derive(Clone, Copy)]
+struct NewSubscription<'a> {
+    group: &'a str,
+    topic: &'a str,
+    subscribed_at: CommitlogOffset,
+}
+
+fn new_subscriptions<'a>(member: &Member, heartbeat: &'a HeartbeatData) -> Vec<NewSubscription<'a>> {
+    let Some(consumer) = heartbeat.consumer_data_set.first() else { return Vec::new() };
+    let group = &consumer.group_name;
+    let topics = consumer.subscription_data_set.iter().map(|subscription| &subscription.topic);
+    topics
+        .filter_map(|topic| {
+            Some(NewSubscription { group, topic, subscribed_at: member.subscribed_at(group, topic)? })
+        })
+        .collect()
+}
+
 /// An SDK reports that a consumer has started once it has its settings, which can be long before its first
 /// receive. A new group must not skip the messages that are sent in between.
-async fn store_start_offsets(member: &Member, heartbeat: &HeartbeatData) -> Result<(), Status> {
-    let mut requests = Vec::new();
-    for consumer in &heartbeat.consumer_data_set {
-        for subscription in &consumer.subscription_data_set {
-            let (group, topic) = (&consumer.group_name, &subscription.topic);
-            if let Some(offset) = member.subscribed_at(group, topic) {
-                requests.push(notification(group, topic).with(SUBSCRIBED_AT_FIELD, offset.0));
-            }
-        }
-    }
-    for request in requests {
-        match member.caller.request(request).await {
-            Err(status) if is_transient(&status) => return Err(status),
+async fn store_start_offsets<'a>(
+    caller: &Caller,
+    subscriptions: &[NewSubscription<'a>],
+) -> Result<(), (NewSubscription<'a>, Status)> {
+    for new in subscriptions {
+        let request = notification(new.group, new.topic).with(SUBSCRIBED_AT_FIELD, new.subscribed_at.0);
+        match caller.request(request).await {
+            Err(status) if is_transient(&status) => return Err((*new, status)),
+            Err(status) if status.code() == Code::ConsumerGroupNotFound => break,
             // A consumer may start although it cannot receive. Its receives report why.
             _ => {}
         }
