@@ -30,7 +30,7 @@ async fn next_nodes(group: &TestGroup, node: usize) -> Vec<u64> {
 #[tokio::test]
 async fn a_draining_node_transfers_leadership_and_keeps_serving() {
     let options = ClusterOptions::new("drain").with("pullFromFollowers", true);
-    let group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_exclusive(options).await;
     let old = group.wait_for_convergence().await;
     let load = group.load_to(vec![group.cluster.broker_addr(old)]);
     load.wait_for_acks(100).await;

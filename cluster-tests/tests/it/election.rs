@@ -7,7 +7,7 @@ use crate::fixture::TestGroup;
 
 #[tokio::test]
 async fn the_first_election_has_one_leader_that_all_nodes_name() {
-    let group = TestGroup::start("first-election").await;
+    let group = TestGroup::start_exclusive(ClusterOptions::new("first-election")).await;
     let leader = group.wait_for_convergence().await;
     let view = group.cluster.view().await;
     let leading: Vec<_> = view.statuses().filter(|(_, status)| status.role == Role::Leader).collect();

@@ -1,12 +1,12 @@
 //! Name server failures: sends do not depend on it, and it relearns the route after a restart.
 
-use harness::{WAIT_TIMEOUT, eventually};
+use harness::{ClusterOptions, WAIT_TIMEOUT, eventually};
 
 use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 #[tokio::test]
 async fn a_name_server_that_comes_back_empty_learns_the_route_again() {
-    let group = TestGroup::start("namesrv").await;
+    let group = TestGroup::start_exclusive(ClusterOptions::new("namesrv")).await;
     let leader = group.wait_for_convergence().await;
     wait_for_route(&group, leader).await;
     let load = group.load_to(vec![group.cluster.broker_addr(leader)]);

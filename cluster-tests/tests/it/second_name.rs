@@ -66,7 +66,7 @@ async fn wait_for_move(group: &TestGroup, old: &str) -> (String, Value) {
 
 #[tokio::test]
 async fn the_second_name_is_at_a_follower_and_moves_when_that_dies_or_leads() {
-    let group = TestGroup::start_with(ClusterOptions::new("second").with("secondName", true)).await;
+    let group = TestGroup::start_exclusive(ClusterOptions::new("second").with("secondName", true)).await;
     let leader = group.wait_for_convergence().await;
     group.send_some().await;
     let (addr, queues) = wait_for_move(&group, "").await;

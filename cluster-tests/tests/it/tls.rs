@@ -89,7 +89,7 @@ async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
         .with("tls.server.certPath", path("cert.pem"))
         .with("tls.server.keyPath", path("key.pem"))
         .with("tls.server.trustCertPath", path("ca.pem"));
-    let group = TestGroup::start_with(options).await;
+    let group = TestGroup::start_exclusive(options).await;
     let cluster = &group.cluster;
 
     // Once all members use TLS, plaintext on the peer port is dropped and logged.

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use harness::ClusterOptions;
+
 use crate::fixture::TestGroup;
 
 #[tokio::test]
 async fn a_planned_change_of_leader_fails_no_send() {
-    let group = TestGroup::start("transfer").await;
+    let group = TestGroup::start_exclusive(ClusterOptions::new("transfer")).await;
     let load = group.load();
     for _ in 0..6 {
         let from = group.wait_for_convergence().await;
