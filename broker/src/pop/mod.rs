@@ -279,6 +279,8 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
     for queues in scan_order {
         for queue in queues {
             collect_candidates(node, term, params, queue, &mut candidates).await?;
+            // Scanning an empty queue never waits, and a topic may have 65,536 of them.
+            tokio::task::coop::consume_budget().await;
         }
         if candidates.count > 0 {
             break;

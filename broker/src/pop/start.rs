@@ -72,7 +72,11 @@ pub async fn store_offsets(node: &Node, term: u64, params: &PopParams) -> Result
     let Some(_claim) = claims.try_claim(queue_of(ANY_QUEUE), topic) else { return Ok(false) };
     let count = node.group.tables().topic(topic).map_or(0, |topic| topic.read_queue_nums);
     // Choose all offsets first, because the group is no longer new after the first entry.
-    let mut starts: Vec<_> = (0..count).map(|id| (id, position(node, params, &queue_of(id)).1)).collect();
+    let mut starts = Vec::new();
+    for id in 0..count {
+        starts.push((id, position(node, params, &queue_of(id)).1));
+        tokio::task::coop::consume_budget().await;
+    }
     if let Some(subscribed_at) = params.subscribed_at {
         starts = rewind(node, topic, starts, subscribed_at).await?;
     }
