@@ -167,11 +167,12 @@ impl Session {
         let (caller, client) = (&self.member.caller, self.client.as_mut()?);
         let attempted_at = Instant::now();
         let new = new_subscriptions(&self.member, &client.heartbeat);
+        let stored = store_start_offsets(caller, &new).await;
         if !new.is_empty() {
             // Only the tables show success, because a leader of an older build ignores the request.
-            self.refresh_at = attempted_at + START_OFFSETS_INTERVAL;
+            self.refresh_at = Instant::now() + START_OFFSETS_INTERVAL;
         }
-        if let Err((NewSubscription { group, topic, .. }, status)) = store_start_offsets(caller, &new).await
+        if let Err((NewSubscription { group, topic, .. }, status)) = stored
             && client.response.is_none()
         {
             if Instant::now() < *self.start_deadline.get_or_insert(attempted_at + START_OFFSETS_TIMEOUT) {
