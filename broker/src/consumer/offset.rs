@@ -172,6 +172,11 @@ pub enum ResetError {
     UnknownQueue { queue_id: i32, topic: String },
     #[error("Target offset {offset} not in consume queue range [{min}-{max}]")]
     OutOfRange { offset: i64, min: i64, max: i64 },
+    #[error(
+        "timestamp {timestamp_ms} is not a plausible time in milliseconds since 1970, which is {now_ms} now; write a date \
+         as yyyy-MM-dd#HH:mm:ss:SSS, or use 0 for the oldest message and -1 for the end"
+    )]
+    ImplausibleTime { timestamp_ms: i64, now_ms: i64 },
     #[error(transparent)]
     Search(#[from] SearchError),
 }
@@ -210,13 +215,34 @@ pub fn rows_to_reset(node: &Node, header: &ResetOffset) -> Result<Vec<OffsetRow>
                 }
                 offset
             }
-            _ if header.timestamp_ms < 0 => max,
-            _ => by_time(node, &header.topic, queue_id, header.timestamp_ms, Boundary::Lower)?,
+            _ if header.timestamp_ms == -1 => max,
+            _ => by_time(
+                node,
+                &header.topic,
+                queue_id,
+                plausible_time(node, header.timestamp_ms)?,
+                Boundary::Lower,
+            )?,
         };
         let (group, topic) = (header.group.clone(), header.topic.clone());
         rows.push(OffsetRow { group, topic, queue_id, queue_offset });
     }
     Ok(rows)
+}
+
+/// Refuses a number that was not meant as milliseconds. RocketMQ's tool passes on `20261227163017` or a time in
+/// seconds, which would skip or replay the whole backlog.
+fn plausible_time(node: &Node, timestamp_ms: i64) -> Result<i64, ResetError> {
+    const DAY_MS: i64 = 86_400_000;
+    const YEAR_2000_MS: i64 = 946_684_800_000;
+    let now_ms = node.now_ms() as i64;
+    // A date before 2000 stands for the oldest message. Unlike a mistake, it falls on a quarter of an hour.
+    let is_start =
+        (0..=1_000).contains(&timestamp_ms) || (timestamp_ms < YEAR_2000_MS && timestamp_ms % 900_000 == 0);
+    if is_start || timestamp_ms == i64::MAX || (YEAR_2000_MS..=now_ms + DAY_MS).contains(&timestamp_ms) {
+        return Ok(timestamp_ms);
+    }
+    Err(ResetError::ImplausibleTime { timestamp_ms, now_ms })
 }
 
 /// Resets a group's offsets. Its consumers move on their next pull or pop.

@@ -17,7 +17,7 @@ mod printf;
 pub mod progress;
 mod report;
 mod terminal;
-mod time;
+pub mod time;
 mod tools;
 mod unsupported;
 mod usage;

@@ -13,7 +13,7 @@ use platform::OsDisk;
 use store::backup::Backup;
 
 use super::inspect::with_advice;
-use super::moment;
+use super::text;
 
 /// `trireme backup changes`.
 #[derive(Debug, Args)]
@@ -21,7 +21,7 @@ pub(super) struct ChangesArgs {
     /// The backup's directory.
     dir: PathBuf,
     /// Skip the changes before this time, and the files that hold them.
-    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    #[arg(long, value_name = "TIME", value_parser = text::parse_time)]
     since: Option<u64>,
     /// Print one JSON object per change.
     #[arg(long)]
@@ -47,6 +47,6 @@ pub(super) fn run(args: &ChangesArgs) -> anyhow::Result<ExitCode> {
 
 /// One change as a row of a table.
 pub(super) fn line(change: &ChangeEntry) -> String {
-    let time = change.time_ms.map_or_else(|| "(time not recorded)".to_owned(), moment::format);
+    let time = change.time_ms.map_or_else(|| "(time not recorded)".to_owned(), text::exact_time);
     format!("entry {:<10} {time:<30}  {}", change.entry, change.description.escape_debug())
 }

@@ -3,7 +3,6 @@
 mod changes;
 mod copy;
 mod inspect;
-mod moment;
 mod restore;
 mod source;
 mod text;

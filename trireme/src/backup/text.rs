@@ -1,4 +1,4 @@
-//! The output of the backup commands.
+//! The times that the backup commands read, and their output.
 
 use std::io::{self, Write as _};
 
@@ -7,6 +7,16 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 use store::backup::{Chain, Manifest};
+
+/// Parses a point in a backup, in milliseconds since the epoch.
+pub(super) fn parse_time(text: &str) -> anyhow::Result<u64> {
+    Ok(admin::time::parse_precise(text, platform::Platform::os().clock.wall_ms() as i64)? as u64)
+}
+
+/// Like [`time`], to the millisecond.
+pub(super) fn exact_time(ms: u64) -> String {
+    admin::time::format_with_offset(i64::try_from(ms).unwrap_or(i64::MAX))
+}
 
 /// A time in the local zone, to the second, in a form that `restore --at` accepts.
 pub(super) fn time(ms: u64) -> String {

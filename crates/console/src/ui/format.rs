@@ -4,7 +4,6 @@ use std::fmt::Display;
 use std::sync::LazyLock;
 
 use jiff::Timestamp;
-use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
 use super::lang::Lang;
@@ -106,12 +105,6 @@ pub fn input_time(at_ms: i64) -> String {
     strftime(at_ms, "%Y-%m-%dT%H:%M:%S")
 }
 
-/// Parses the value of an `<input type="datetime-local">`, or a time as [`exact`] prints it.
-pub fn parse_time(text: &str) -> Option<i64> {
-    let local: DateTime = text.trim().parse().ok()?;
-    Some(local.to_zoned(ZONE.clone()).ok()?.timestamp().as_millisecond())
-}
-
 /// A relative URL with a query: `url("topics", &[("name", topic)])`. Empty values are left out.
 pub fn url(path: &str, query: &[(&str, &str)]) -> String {
     let pairs = query.iter().filter(|(_, value)| !value.is_empty());
@@ -152,6 +145,7 @@ mod tests {
     #[test]
     fn times_round_trip_and_extreme_ones_are_still_shown() {
         let at_ms = 1_795_264_263_507;
+        let parse_time = |text: &str| admin::time::parse(text, 0).ok();
         assert_eq!(parse_time(&exact(at_ms)), Some(at_ms));
         assert_eq!(parse_time(&input_time(at_ms)), Some(at_ms - 507));
         assert_eq!(parse_time("yesterday"), None);

@@ -18,7 +18,7 @@ use settings::Place;
 use store::backup::{Backup, BackupError, Chain};
 
 use super::inspect::with_advice;
-use super::{moment, text};
+use super::text;
 use crate::up::signals::StopSignals;
 use crate::{machine, property_file, volume};
 use report::{Report, Status};
@@ -31,7 +31,7 @@ pub(super) struct RestoreArgs {
     dir: PathBuf,
     /// Restore the state at this time instead of the latest one: "2026-09-03 14:02:10" in the local time zone, or
     /// followed by +08:00 or UTC.
-    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    #[arg(long, value_name = "TIME", value_parser = text::parse_time)]
     at: Option<u64>,
     /// Restore the state just before this log entry; `trireme backup changes` lists them.
     #[arg(long, value_name = "INDEX", conflicts_with = "at")]
@@ -149,7 +149,7 @@ fn explain(error: RestoreError, backup: &Backup, target: Target) -> anyhow::Erro
     match error {
         RestoreError::NotCovered => {
             let point = match target {
-                Target::Time(at_ms) => moment::format(at_ms),
+                Target::Time(at_ms) => text::exact_time(at_ms),
                 Target::BeforeEntry(log_index) => format!("the point before entry {log_index}"),
                 Target::End => "its own end".to_owned(),
             };
@@ -170,9 +170,9 @@ fn range(chain: &Chain<'_>) -> String {
     let entries = format!("entries {} to {}", chain.first().log_index, chain.last().log_index);
     match (chain.start_ms(), chain.end_ms()) {
         (Some(start_ms), Some(end_ms)) => {
-            format!("{} to {} ({entries})", moment::format(start_ms), moment::format(end_ms))
+            format!("{} to {} ({entries})", text::exact_time(start_ms), text::exact_time(end_ms))
         }
-        (None, Some(end_ms)) => format!("any time up to {} ({entries})", moment::format(end_ms)),
+        (None, Some(end_ms)) => format!("any time up to {} ({entries})", text::exact_time(end_ms)),
         (_, None) => entries,
     }
 }

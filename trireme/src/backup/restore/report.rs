@@ -8,7 +8,7 @@ use broker::restore::{Outcome, Plan, QueueEnd, Target};
 use serde_json::{Value, json};
 use store::backup::GroupInfo;
 
-use crate::backup::{changes, moment};
+use crate::backup::{changes, text};
 
 /// The text shows this many topics, and this many queues of each.
 const TOPICS_MAX: usize = 10;
@@ -84,9 +84,9 @@ impl Report<'_> {
         }];
         let mut row = |label: &str, value: String| lines.push(format!("  {label:<15} {value}"));
         if let Target::Time(at_ms) = self.target {
-            row("state at", moment::format(at_ms));
+            row("state at", text::exact_time(at_ms));
         }
-        let time = plan.time_ms.map(|ms| format!("; the last time in the log is {}", moment::format(ms)));
+        let time = plan.time_ms.map(|ms| format!("; the last time in the log is {}", text::exact_time(ms)));
         let (last, end) = (plan.last.log_index, plan.last_in_backup.log_index);
         row("cut", format!("after entry {last} of {end}{}", time.unwrap_or_default()));
         row("size", format!("{} of log, about {} on disk", bytes(plan.log_bytes), bytes(plan.space_bytes())));

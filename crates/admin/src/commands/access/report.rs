@@ -15,6 +15,7 @@ use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::terminal::shell_quote;
 use crate::time;
+use crate::usage::UsageError;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -23,9 +24,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct AccessReport {
     #[command(flatten)]
     nodes: NodeSelector,
-    /// Show only requests from this recent period, such as 30m, 12h or 7d
-    #[arg(long = "since", value_name = "TIME", value_parser = parse_duration_ms)]
-    since_ms: Option<u64>,
+    /// Show only requests since this time, or from a recent period such as 30m, 12h or 7d
+    #[arg(long = "since", value_name = "TIME")]
+    since: Option<String>,
     /// Print the commands that would allow these requests
     #[arg(long, conflicts_with = "clear")]
     fix: bool,
@@ -50,8 +51,8 @@ impl AdminCommand for AccessReport {
             }
             return Ok(Report::Done(format!("cleared the recorded denials on {} nodes", nodes.len())));
         }
-        let since = self.since_ms.map_or(0, |since_ms| (context.now_ms() as u64).saturating_sub(since_ms));
-        let status = AccessStatus::query(context, nodes, since).await?;
+        let since_ms = self.since.as_ref().map_or(Ok(0), |text| time::parse(text, context.now_ms()));
+        let status = AccessStatus::query(context, nodes, since_ms.map_err(UsageError::from)? as u64).await?;
         if self.fix {
             return fixes(context, &self.nodes, &status).await;
         }
@@ -90,13 +91,6 @@ impl AdminCommand for AccessReport {
         };
         Ok(Report::WithJson(Box::new(report), summary))
     }
-}
-
-/// Parses a duration such as `7d` into milliseconds.
-fn parse_duration_ms(text: &str) -> anyhow::Result<u64> {
-    let span: jiff::Span = text.parse()?;
-    let span = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours())?;
-    Ok(span.unsigned_abs().as_millis() as u64)
 }
 
 /// Whether a rule for the denied resource would allow more than was requested: a client can name its topic

@@ -156,7 +156,8 @@ impl Selection {
 
     fn times(&self, context: &Context) -> anyhow::Result<TimeRange> {
         let parse = |text: &Option<String>, default| {
-            text.as_ref().map_or(Ok(default), |text| time::parse_or_ago(text, context.now_ms()))
+            text.as_ref()
+                .map_or(Ok(default), |text| time::parse(text, context.now_ms()).map_err(UsageError::from))
         };
         let times = TimeRange { from_ms: parse(&self.since, 0)?, to_ms: parse(&self.until, i64::MAX)? };
         UsageError::check(times.from_ms <= times.to_ms, "--until is before --since")?;

@@ -64,7 +64,7 @@ impl AdminCommand for Tail {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         UsageError::check(!(self.raw && context.is_json()), "--raw cannot be used with --json")?;
         let start = match &self.since {
-            Some(text) => Start::Time(time::parse_or_ago(text, context.now_ms())?),
+            Some(text) => Start::Time(time::parse(text, context.now_ms()).map_err(UsageError::from)?),
             None if self.from_beginning => Start::Beginning,
             None => Start::Last(self.last),
         };

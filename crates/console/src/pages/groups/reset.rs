@@ -92,7 +92,7 @@ fn timestamp(cx: &Context) -> Result<i64, PageError> {
         Some("start") => Ok(0),
         Some("end") => Ok(END),
         Some("time") => {
-            cx.param("time").and_then(format::parse_time).filter(|ms| *ms >= 0).ok_or_else(invalid)
+            cx.param("time").and_then(|text| admin::time::parse(text, cx.now_ms).ok()).ok_or_else(invalid)
         }
         _ => Err(invalid()),
     }

@@ -115,7 +115,7 @@ pub fn times(cx: &Context) -> Result<TimeRange, PageError> {
                 "“{name}”不是有效的时间。"
             ))
         };
-        cx.param(name).map(|text| format::parse_time(text).ok_or_else(invalid)).transpose()
+        cx.param(name).map(|text| admin::time::parse(text, cx.now_ms).map_err(|_| invalid())).transpose()
     };
     // The form has whole seconds, and the end is inclusive.
     let to_ms = time("to")?.map_or(i64::MAX, |ms| if ms % 1_000 == 0 { ms.saturating_add(999) } else { ms });
