@@ -115,6 +115,12 @@ impl Report {
         Self::Classic(Box::new(Self::Done(message)), classic)
     }
 
+    /// The result of `--plan`, where `action` completes "would". It is the same under `mqadmin`.
+    pub(crate) fn planned(action: &str) -> Self {
+        let text = format!("would {action}\nNothing was changed.");
+        Self::done(text.clone(), text)
+    }
+
     /// Renders the report as JSON.
     pub(crate) fn to_json(&self) -> String {
         match self {

@@ -213,6 +213,50 @@ fn message_lookups(admin: &Admin<'_>, leader: &str, (unique, offset_id): &(Strin
     assert_eq!((&trace[0]["group"], &trace[0]["costMs"]), (&json!("some_producers"), &json!(7)));
 }
 
+/// The group has read two of three messages in queue 0, and neither of the two in queue 1.
+fn mistakes_and_plans_change_nothing(admin: &Admin<'_>) {
+    let reset = |time| ["resetOffsetByTime", "-g", GROUP, "-t", TOPIC, "-s", time];
+    for time in ["20261227", "1798389017", "1798389017000000", "-2"] {
+        admin.assert_fails(&reset(time), 1, "invalid time");
+    }
+    for time in ["21001227163017", "2100-01-01", "4102444800000"] {
+        admin.assert_fails(&reset(time), 1, "is in the future");
+    }
+    admin.assert_fails(&["updateTopic", "-c", CLUSTER, "-t", TOPIC, "-r", "1"], 1, "would strand 2 messages");
+    let rewind = admin.json(&[&reset("20200102030405")[..], &["--plan"]].concat());
+    assert_eq!([&rewind[0]["oldOffset"], &rewind[0]["offset"], &rewind[0]["redelivered"]], [2, 0, 2]);
+    let state = || {
+        let progress = admin.json(&["consumerProgress", "-g", GROUP, "-t", TOPIC]);
+        let retention = admin.lines(&["getBrokerConfig", "-c", CLUSTER, "-k", "fileReservedTime"]);
+        (
+            progress["total"]["diffTotal"].clone(),
+            retention[0]["fileReservedTime"].clone(),
+            admin.json(&["topicRoute", "-t", TOPIC]),
+            admin.json(&["getConsumerConfig", "-g", GROUP]),
+        )
+    };
+    let before = state();
+    assert_eq!(before.0, 3);
+    for (line, expected) in [
+        (format!("resetOffsetByTime -g {GROUP} -t {TOPIC} -s 20200102030405"), "to 2020-01-02 03:04:05.000"),
+        (format!("skipAccumulatedMessage -g {GROUP} -t {TOPIC}"), "to the end"),
+        (format!("cloneGroupOffset -s admin_test_copy -d {GROUP} -t {TOPIC}"), "Old offset"),
+        (format!("deleteTopic -c {CLUSTER} -t {TOPIC}"), "(5 messages)"),
+        (format!("deleteSubGroup -c {CLUSTER} -g {GROUP} -r true"), "its offsets"),
+        (format!("updateTopic -c {CLUSTER} -t {TOPIC} -r 1 --force"), ": 4 read queues"),
+        (format!("updateTopicPerm -c {CLUSTER} -t {TOPIC} -p 2"), "from RW- to -W-"),
+        (format!("updateBrokerConfig -c {CLUSTER} -k fileReservedTime -v 0"), "(was 47)"),
+        (format!("deleteExpiredCommitLog -c {CLUSTER}"), "older than 47 hours"),
+        (format!("wipeWritePerm -b {BROKER}"), "stop routing"),
+        (format!("updateOrderConf -t {TOPIC} -m put -v {BROKER}:1"), "(was unset)"),
+        (format!("deleteKvConfig -s ORDER_TOPIC_CONFIG -k {TOPIC}"), "(was unset)"),
+    ] {
+        let plan = admin.text(&line.split(' ').chain(["--plan"]).collect::<Vec<_>>());
+        assert!(plan.contains(expected) && plan.contains("Nothing was changed"), "{line}: {plan}");
+    }
+    assert_eq!(state(), before);
+}
+
 fn groups_and_offsets(admin: &Admin<'_>, leader: &str) {
     admin.text(&["updateSubGroup", "-c", CLUSTER, "-b", leader, "-g", GROUP, "-r", "7"]);
     assert_eq!(admin.json(&["getConsumerConfig", "-g", GROUP])[0]["retryMaxTimes"], 7);
@@ -233,6 +277,7 @@ fn groups_and_offsets(admin: &Admin<'_>, leader: &str) {
     assert_eq!(offsets(&copied), [2, 0, 0, 0]);
     let copy = ["cloneGroupOffset", "-s", "no_such_group", "-d", "admin_test_copy", "-t", TOPIC];
     admin.assert_fails(&copy, 1, "has no offsets for topic");
+    mistakes_and_plans_change_nothing(admin);
     let skipped = admin.json(&["skipAccumulatedMessage", "-g", GROUP, "-t", TOPIC, "-f", "true"]);
     assert_eq!(offsets(&skipped), [3, 2, 0, 0]);
     let mode = ["setConsumeMode", "-c", CLUSTER, "-t", TOPIC, "-g", GROUP, "-m"];

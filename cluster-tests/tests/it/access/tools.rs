@@ -103,6 +103,8 @@ async fn an_import_does_what_its_plan_says_and_widens_nothing() {
     assert!(verb(cluster, &import).await.starts_with("1 users imported\n  second (Super)"));
 
     verb(cluster, "access enforce --force").await;
+    assert!(verb(cluster, &format!("deleteUser -b {addr} -u limited --plan")).await.contains("would delete"));
+    assert!(verb(cluster, &format!("deleteAcl -b {addr} -s User:limited --plan")).await.contains("Topic:payroll"));
     let limited = admin(cluster, Some(("limited", "pw"))).await;
     for (topic, expected) in [(TOPIC, code::SUCCESS), ("payroll", code::NO_PERMISSION)] {
         assert_eq!(limited.ask_at(&addr, send(topic, "", b"oars")).await.unwrap().code, expected, "{topic}");

@@ -1,10 +1,14 @@
 //! `brokerStatus`, and the cleanup commands `cleanExpiredCQ`, `cleanUnusedTopic` and
 //! `deleteExpiredCommitLog`.
 
+use client::Admin;
+use futures_util::future::join_all;
 use serde_json::{Map, Value};
 
+use super::broker_config::current_value;
 use crate::command::AdminCommand;
 use crate::context::{Context, Target};
+use crate::progress;
 use crate::report::Report;
 
 /// Options of `brokerStatus`.
@@ -43,12 +47,8 @@ macro_rules! cleanup_commands {
         #[doc = $doc]
         #[derive(Debug, clap::Args)]
         pub(crate) struct $command {
-            /// Broker address, as host:port; takes precedence over -c. With neither, runs on every node
-            #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
-            broker: Option<String>,
-            /// Cluster name
-            #[arg(short = 'c', long = "cluster", value_name = "CLUSTER")]
-            cluster: Option<String>,
+            #[command(flatten)]
+            target: CleanupTarget,
         }
 
         impl AdminCommand for $command {
@@ -58,7 +58,7 @@ macro_rules! cleanup_commands {
 
             async fn run(self, context: &Context) -> anyhow::Result<Report> {
                 let admin = context.admin().await?;
-                let nodes = all_nodes(context, self.broker, self.cluster).await?;
+                let nodes = all_nodes(context, self.target).await?;
                 context.for_each_node(&nodes, async |addr: &str| Ok(admin.$call(addr).await?)).await?;
                 Ok(Report::Done(format!("done on {}", nodes.join(", "))))
             }
@@ -71,15 +71,66 @@ cleanup_commands! {
     CleanExpiredCq = "cleanExpiredCQ", "Delete expired consume queue files", clean_expired_queues_at;
     #[doc = "Options of `cleanUnusedTopic`."]
     CleanUnusedTopic = "cleanUnusedTopic", "Delete the leftover files of deleted topics", clean_unused_topics_at;
-    #[doc = "Options of `deleteExpiredCommitLog`."]
-    DeleteExpiredCommitLog = "deleteExpiredCommitLog", "Delete expired commitlog segments", delete_expired_commitlog_at;
 }
 
-async fn all_nodes(
-    context: &Context,
+/// Options of `deleteExpiredCommitLog`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DeleteExpiredCommitLog {
+    #[command(flatten)]
+    target: CleanupTarget,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
+}
+
+impl AdminCommand for DeleteExpiredCommitLog {
+    const NAME: &'static str = "deleteExpiredCommitLog";
+    const ABOUT: &'static str = "Delete expired commitlog segments";
+    const EXAMPLES: &'static [&'static str] = &["", "-b 127.0.0.1:30911", "-c RaftCluster --plan"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        let nodes = all_nodes(context, self.target).await?;
+        let (hours, addrs) = (current_value(admin, &nodes, "fileReservedTime").await, nodes.join(", "));
+        let subject = format!("segments older than {hours} hours");
+        if self.plan {
+            return Ok(Report::planned(&format!(
+                "delete the {subject}, read or not, in the groups of {addrs}"
+            )));
+        }
+        let before = summed_log_starts(admin, &nodes).await;
+        context
+            .for_each_node(&nodes, async |addr: &str| Ok(admin.delete_expired_commitlog_at(addr).await?))
+            .await?;
+        let freed = summed_log_starts(admin, &nodes)
+            .await
+            .zip(before)
+            .map(|(after, before)| after.saturating_sub(before));
+        let freed = freed.map_or_else(|| "an unknown amount".to_owned(), progress::bytes);
+        Ok(Report::Done(format!("done on {addrs}; so far, deleted {freed} of {subject}")))
+    }
+}
+
+async fn summed_log_starts(admin: &Admin, nodes: &[String]) -> Option<u64> {
+    let infos = join_all(nodes.iter().map(|addr| admin.runtime_info_at(addr))).await;
+    infos
+        .into_iter()
+        .try_fold(0_u64, |sum, info| sum.checked_add(info.ok()?.get("commitLogMinOffset")?.parse().ok()?))
+}
+
+/// The nodes that a cleanup command applies to.
+#[derive(Debug, clap::Args)]
+struct CleanupTarget {
+    /// Broker address, as host:port; takes precedence over -c. With neither, runs on every node
+    #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
     broker: Option<String>,
+    /// Cluster name
+    #[arg(short = 'c', long = "cluster", value_name = "CLUSTER")]
     cluster: Option<String>,
-) -> anyhow::Result<Vec<String>> {
+}
+
+async fn all_nodes(context: &Context, target: CleanupTarget) -> anyhow::Result<Vec<String>> {
+    let CleanupTarget { broker, cluster } = target;
     if broker.is_some() || cluster.is_some() {
         let cluster = cluster.filter(|_| broker.is_none());
         return context.nodes(&Target { broker, cluster }).await;

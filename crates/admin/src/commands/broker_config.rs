@@ -1,5 +1,9 @@
 //! `getBrokerConfig` and `updateBrokerConfig`.
 
+use std::collections::BTreeSet;
+
+use client::Admin;
+use futures_util::future::join_all;
 use serde_json::{Map, Value};
 
 use crate::command::{AdminCommand, JavaBool};
@@ -71,6 +75,16 @@ pub(super) fn properties(text: &str) -> Map<String, Value> {
     lines.into_iter().map(|(name, value)| (name.trim().to_owned(), value.trim().into())).collect()
 }
 
+/// The value of a property on `nodes`, or their different values.
+pub(super) async fn current_value(admin: &Admin, nodes: &[String], name: &str) -> String {
+    let mut values = BTreeSet::new();
+    for config in join_all(nodes.iter().map(|addr| admin.broker_config_at(addr))).await {
+        let value = config.ok().and_then(|text| properties(&text).get(name).map(plain));
+        values.insert(value.unwrap_or_else(|| "unknown".to_owned()));
+    }
+    values.iter().map(|value| if value.is_empty() { "unset" } else { value }).collect::<Vec<_>>().join(" or ")
+}
+
 /// Options of `updateBrokerConfig`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateBrokerConfig {
@@ -85,6 +99,9 @@ pub(crate) struct UpdateBrokerConfig {
     /// New value
     #[arg(short = 'v', long = "value", value_name = "VALUE")]
     value: String,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for UpdateBrokerConfig {
@@ -99,13 +116,17 @@ impl AdminCommand for UpdateBrokerConfig {
         let admin = context.admin().await?;
         let target = Target::from(self.target);
         let nodes = if self.all.0 { context.nodes(&target).await? } else { context.leaders(&target).await? };
+        let was = current_value(admin, &nodes, &self.key).await;
+        let message = format!("set {}={} on {} (was {was})", self.key, self.value, nodes.join(", "));
+        if self.plan {
+            return Ok(Report::planned(&format!("ask the brokers to {message}")));
+        }
         let line = format!("{}={}\n", self.key, self.value);
         context
             .for_each_node(&nodes, async |addr: &str| Ok(admin.update_broker_config_at(addr, &line).await?))
             .await?;
         let classic: Vec<_> =
             nodes.iter().map(|addr| format!("update broker config success, {addr}")).collect();
-        let message = format!("set {}={} on {}", self.key, self.value, nodes.join(", "));
         Ok(Report::done(message, classic.join("\n")))
     }
 }

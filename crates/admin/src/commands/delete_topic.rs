@@ -1,5 +1,8 @@
 //! `deleteTopic`: deletes a topic and its messages from a cluster.
 
+use client::Admin;
+use client::protocol::ResponseCode;
+
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::Report;
@@ -13,6 +16,9 @@ pub(crate) struct DeleteTopic {
     /// Cluster name
     #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER")]
     cluster: String,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for DeleteTopic {
@@ -21,11 +27,36 @@ impl AdminCommand for DeleteTopic {
     const EXAMPLES: &'static [&'static str] = &["-c RaftCluster -t TopicTest"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        context.admin().await?.delete_topic(&self.cluster, &self.topic).await?;
-        let Self { topic, cluster } = self;
+        let Self { topic, cluster, plan } = self;
+        let admin = context.admin().await?;
+        let addrs: Vec<_> =
+            admin.leaders_of_cluster(&cluster).await?.into_iter().map(|(_, addr)| addr).collect();
+        let subject =
+            format!("topic {topic} from cluster {cluster} ({})", contents(admin, &addrs, &topic).await);
+        if plan {
+            return Ok(Report::planned(&format!("delete {subject}")));
+        }
+        admin.delete_topic(&cluster, &topic).await?;
         let classic = format!(
             "delete topic [{topic}] from cluster [{cluster}] success.\ndelete topic [{topic}] from NameServer success."
         );
-        Ok(Report::done(format!("deleted topic {topic} from cluster {cluster}"), classic))
+        Ok(Report::done(format!("deleted {subject}"), classic))
     }
+}
+
+/// Says how many messages a topic holds on the brokers at `addrs`.
+pub(super) async fn contents(admin: &Admin, addrs: &[String], topic: &str) -> String {
+    let mut total = None;
+    for addr in addrs {
+        match admin.topic_stats_at(addr, topic).await {
+            Ok(stats) => {
+                let counts =
+                    stats.offset_table.values().map(|ends| ends.max_offset.saturating_sub(ends.min_offset));
+                total = Some(counts.fold(total.unwrap_or(0), i64::saturating_add));
+            }
+            Err(error) if error.code() == Some(ResponseCode::TOPIC_NOT_EXIST) => {}
+            Err(error) => return format!("contents unknown: {error}"),
+        }
+    }
+    total.map_or_else(|| "no such topic".to_owned(), |total| format!("{total} messages"))
 }

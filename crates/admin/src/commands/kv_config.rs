@@ -1,6 +1,7 @@
 //! `updateKvConfig`, `deleteKvConfig` and `updateOrderConf`, which manage the name servers' key-value store.
 
 use anyhow::bail;
+use client::Admin;
 use client::protocol::names;
 use serde_json::json;
 
@@ -43,6 +44,9 @@ pub(crate) struct DeleteKvConfig {
     /// Key
     #[arg(short = 'k', long = "key", value_name = "KEY")]
     key: String,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for DeleteKvConfig {
@@ -51,9 +55,22 @@ impl AdminCommand for DeleteKvConfig {
     const EXAMPLES: &'static [&'static str] = &["-s ORDER_TOPIC_CONFIG -k Orders"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        context.admin().await?.delete_kv(&self.namespace, &self.key).await?;
+        let admin = context.admin().await?;
+        let was = previous(admin, &self.namespace, &self.key).await;
+        if self.plan {
+            return Ok(Report::planned(&format!("delete {}/{} {was}", self.namespace, self.key)));
+        }
+        admin.delete_kv(&self.namespace, &self.key).await?;
         let classic = "delete kv config from namespace success.".to_owned();
-        Ok(Report::done(format!("deleted {}/{}", self.namespace, self.key), classic))
+        Ok(Report::done(format!("deleted {}/{} {was}", self.namespace, self.key), classic))
+    }
+}
+
+/// Describes the value that a command is about to replace.
+async fn previous(admin: &Admin, namespace: &str, key: &str) -> String {
+    match admin.get_kv(namespace, key).await {
+        Ok(value) => format!("(was {})", value.as_deref().unwrap_or("unset")),
+        Err(error) => format!("(previous value unknown: {error})"),
     }
 }
 
@@ -69,6 +86,9 @@ pub(crate) struct UpdateOrderConf {
     /// Queue layout as broker:queues, separated by semicolons
     #[arg(short = 'v', long = "orderConf", value_name = "CONF")]
     conf: Option<String>,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for UpdateOrderConf {
@@ -81,16 +101,25 @@ impl AdminCommand for UpdateOrderConf {
         let admin = context.admin().await?;
         match (self.method.as_str(), &self.conf) {
             ("put", Some(conf)) => {
+                let was = previous(admin, names::ORDER_TOPIC_NAMESPACE, &self.topic).await;
+                let action = format!("set the queue layout of {} to {conf} {was}", self.topic);
+                if self.plan {
+                    return Ok(Report::planned(&action));
+                }
                 admin.put_kv(names::ORDER_TOPIC_NAMESPACE, &self.topic, conf).await?;
                 let topic = &self.topic;
                 let classic = format!("update orderConf success. topic=[{topic}], orderConf=[{conf}]");
-                Ok(Report::done(format!("set the queue layout of {topic} to {conf}"), classic))
+                Ok(Report::done(action, classic))
             }
             ("put", None) => bail!("-m put requires -v broker:queues"),
             ("delete", _) => {
+                let was = previous(admin, names::ORDER_TOPIC_NAMESPACE, &self.topic).await;
+                if self.plan {
+                    return Ok(Report::planned(&format!("delete the queue layout of {} {was}", self.topic)));
+                }
                 admin.delete_kv(names::ORDER_TOPIC_NAMESPACE, &self.topic).await?;
                 let classic = format!("delete orderConf success. topic=[{}]", self.topic);
-                Ok(Report::done(format!("deleted the queue layout of {}", self.topic), classic))
+                Ok(Report::done(format!("deleted the queue layout of {} {was}", self.topic), classic))
             }
             _ => {
                 let conf = admin.get_kv(names::ORDER_TOPIC_NAMESPACE, &self.topic).await?;

@@ -24,6 +24,7 @@ mod leader;
 mod log_level;
 mod members;
 mod namesrv_config;
+mod offset_moves;
 mod period;
 mod produce;
 mod query_cq;

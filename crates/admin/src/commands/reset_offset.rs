@@ -1,17 +1,20 @@
 //! `resetOffsetByTime`, `skipAccumulatedMessage` and `cloneGroupOffset`, which move consumer offsets.
 
-use std::collections::BTreeMap;
-
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use client::protocol::ResponseCode;
-use client::{Admin, ClientError, MessageQueue, ResetTo};
-use serde_json::json;
+use client::{Admin, MessageQueue, ResetTo};
 
+use super::offset_moves::{OffsetMoves, Offsets};
 use crate::classic;
 use crate::command::{AdminCommand, JavaBool};
 use crate::context::Context;
-use crate::report::{Report, Table};
+use crate::report::Report;
 use crate::time;
+
+/// How far a target time may be ahead of this machine's clock.
+const CLOCK_SKEW_MS: i64 = 60_000;
+/// The same for milliseconds since 1970, which no time zone can have shifted. Scripts use them to skip a backlog.
+const EPOCH_AHEAD_MS_MAX: i64 = 86_400_000;
 
 /// Options of `resetOffsetByTime`.
 #[derive(Debug, clap::Args)]
@@ -22,7 +25,7 @@ pub(crate) struct ResetOffsetByTime {
     /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Target time: now, -1 for the end, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
+    /// Target time: now, -1 for the end, 15m for that long ago, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
     #[arg(short = 's', long = "timestamp", value_name = "TIME", allow_hyphen_values = true)]
     timestamp: String,
     /// Allow offsets to move forward, on brokers that require this
@@ -40,6 +43,9 @@ pub(crate) struct ResetOffsetByTime {
     /// Accepted for compatibility, and ignored. It takes a value in 5.x but not in 4.9
     #[arg(short = 'c', long = "cluster", alias = "cplus", num_args = 0..=1, hide = true)]
     cluster: Option<String>,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for ResetOffsetByTime {
@@ -47,35 +53,46 @@ impl AdminCommand for ResetOffsetByTime {
     const ABOUT: &'static str = "Reset a consumer group to a point in time";
     const EXAMPLES: &'static [&'static str] = &[
         "-g my_consumers -t TopicTest -s now",
+        "-g my_consumers -t TopicTest -s 2h --plan",
         "-g my_consumers -t TopicTest -s 2026-11-21#08:00:00:000",
         "-g my_consumers -t TopicTest -s -1 -b 127.0.0.1:30911 -q 3 -o 100",
     ];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        let admin = context.admin().await?;
-        let to = match self.timestamp.as_str() {
-            "-1" => ResetTo::End,
-            text => ResetTo::Time(time::parse(text, context.now_ms())?),
+        let Self { group, topic, .. } = &self;
+        let ms = self.target_ms(context.now_ms())?;
+        let to = match self.queue.zip(self.offset) {
+            Some((queue_id, offset)) => ResetTo::Offset { queue_id, offset },
+            None if ms < 0 => ResetTo::End,
+            None => ResetTo::Time(ms),
         };
-        let ms = if let ResetTo::Time(ms) = to { ms } else { -1 };
-        let to = match (self.queue, self.offset) {
-            (Some(queue_id), Some(offset)) => ResetTo::Offset { queue_id, offset },
-            (Some(queue_id), None) => resolve_in_queue(admin, &self.topic, queue_id, to).await?,
-            (None, _) => to,
-        };
-        let offsets = match &self.broker {
-            Some(addr) => admin.reset_offset_at(addr, &self.topic, &self.group, to, self.force.0).await?,
-            None => reset(admin, &self.topic, &self.group, to, self.force.0).await?,
-        };
-        let report = table(&offsets);
-        let classic = self.classic(ms, &offsets, &classic::render(Self::NAME, &report));
-        Ok(Report::Classic(Box::new(report), classic))
+        let (broker, queue_id) = (self.broker.as_deref(), self.queue);
+        let reset = Reset { group, topic, broker, queue_id, to, is_force: self.force.0 };
+        let (moves, offsets) = reset.run(context.admin().await?, self.plan).await?;
+        let classic = |table: &Report| self.classic(ms, &offsets, &classic::render(Self::NAME, table));
+        Ok(moves.report(&reset.describe(), &offsets, classic))
     }
 }
 
 impl ResetOffsetByTime {
+    /// The target time, or -1 for the end.
+    fn target_ms(&self, now_ms: i64) -> anyhow::Result<i64> {
+        if self.timestamp == "-1" {
+            return Ok(-1);
+        }
+        let ms = time::parse(&self.timestamp, now_ms)?;
+        let ahead_ms_max = if self.timestamp == ms.to_string() { EPOCH_AHEAD_MS_MAX } else { CLOCK_SKEW_MS };
+        ensure!(
+            ms <= now_ms + ahead_ms_max || ms == i64::MAX,
+            "{} is in the future, so the whole backlog would be skipped; it is {} now. Check the time zone, or use -s now",
+            time::format_with_offset(ms),
+            time::format_with_offset(now_ms)
+        );
+        Ok(ms)
+    }
+
     /// The `mqadmin` output: a sentence for a single queue, and a table otherwise.
-    fn classic(&self, ms: i64, offsets: &BTreeMap<MessageQueue, i64>, table: &str) -> String {
+    fn classic(&self, ms: i64, offsets: &Offsets, table: &str) -> String {
         let Self { group, topic, timestamp, .. } = self;
         let times = format!("timestamp(string)[{timestamp}], timestamp(long)[{ms}]");
         let header = format!("start reset consumer offset by specified, group[{group}], topic[{topic}]");
@@ -90,52 +107,96 @@ impl ResetOffsetByTime {
     }
 }
 
-/// Resolves a time to an offset in one queue.
-async fn resolve_in_queue(admin: &Admin, topic: &str, queue_id: i32, to: ResetTo) -> anyhow::Result<ResetTo> {
-    let route = client::TopicRoute::new(&admin.topic_route(topic).await?);
-    let queues = route.read_queues(topic);
-    let Some(queue) = queues.iter().find(|queue| queue.queue_id == queue_id) else {
-        bail!("topic {topic} has no queue {queue_id}");
-    };
-    let offset = match to {
-        ResetTo::Time(ms) => admin.offset_at(queue, ms).await?,
-        _ => admin.max_offset(queue).await?,
-    };
-    Ok(ResetTo::Offset { queue_id, offset })
-}
-
-/// Resets the offsets through the brokers. Brokers before 5.2 require a member to be online; if there is
-/// none, the offsets are stored the way a consumer would store them.
-async fn reset(
-    admin: &Admin,
-    topic: &str,
-    group: &str,
+/// A reset of a group's offsets in one topic, optionally limited to one broker group and one of its queues.
+struct Reset<'a> {
+    group: &'a str,
+    topic: &'a str,
+    broker: Option<&'a str>,
+    queue_id: Option<i32>,
     to: ResetTo,
     is_force: bool,
-) -> Result<BTreeMap<MessageQueue, i64>, ClientError> {
-    match admin.reset_offset(topic, group, to, is_force).await {
-        Err(error) if error.code() == Some(ResponseCode::CONSUMER_NOT_ONLINE) => {}
-        other => return other,
-    }
-    let route = client::TopicRoute::new(&admin.topic_route(topic).await?);
-    let mut offsets = BTreeMap::new();
-    for queue in route.read_queues(topic) {
-        let offset = match to {
-            ResetTo::Time(ms) => admin.offset_at(&queue, ms).await?,
-            _ => admin.max_offset(&queue).await?,
-        };
-        admin.store_offset(group, &queue, offset).await?;
-        offsets.insert(queue, offset);
-    }
-    Ok(offsets)
 }
 
-fn table(offsets: &BTreeMap<MessageQueue, i64>) -> Report {
-    let mut table = Table::new(&[("brokerName", "Broker"), ("queueId", "Queue"), ("offset", "Offset")]);
-    for (queue, offset) in offsets {
-        table.push(vec![json!(queue.broker_name), json!(queue.queue_id), json!(offset)]);
+impl Reset<'_> {
+    fn describe(&self) -> String {
+        let target = match self.to {
+            ResetTo::Time(0) => "the oldest message".to_owned(),
+            ResetTo::Time(ms) => time::format_with_offset(ms),
+            ResetTo::Offset { offset, .. } => format!("offset {offset}"),
+            ResetTo::End => "the end".to_owned(),
+        };
+        format!("reset group {} in topic {} to {target}", self.group, self.topic)
     }
-    Report::Table(table)
+
+    /// Returns the old offsets and the new ones.
+    async fn run(&self, admin: &Admin, is_plan: bool) -> anyhow::Result<(OffsetMoves, Offsets)> {
+        let addrs = match self.broker {
+            Some(addr) => vec![addr.to_owned()],
+            None => leaders(admin, self.topic).await?,
+        };
+        let moves = OffsetMoves::read(admin, &addrs, self.group, self.topic, is_plan).await?;
+        let mut offsets = Offsets::new();
+        for addr in &addrs {
+            offsets.extend(if is_plan {
+                self.targets(admin, addr).await?
+            } else {
+                self.apply(admin, addr).await?
+            });
+        }
+        Ok((moves, offsets))
+    }
+
+    /// Computes the new offsets in the broker group at `addr`.
+    async fn targets(&self, admin: &Admin, addr: &str) -> anyhow::Result<Offsets> {
+        let mut offsets = Offsets::new();
+        for (queue, ends) in admin.topic_stats_at(addr, self.topic).await?.offset_table {
+            let (queue, min, max) = (MessageQueue::from(queue), ends.min_offset, ends.max_offset);
+            if self.queue_id.is_some_and(|id| id != queue.queue_id) {
+                continue;
+            }
+            let offset = match self.to {
+                ResetTo::Time(ms) => admin.offset_at(&queue, ms).await?,
+                ResetTo::Offset { offset, .. } if (min..=max).contains(&offset) => offset,
+                ResetTo::Offset { offset, .. } => bail!("offset {offset} is not between {min} and {max}"),
+                ResetTo::End => max,
+            };
+            offsets.insert(queue, offset);
+        }
+        if let Some(id) = self.queue_id {
+            ensure!(!offsets.is_empty(), "topic {} has no queue {id}", self.topic);
+        }
+        Ok(offsets)
+    }
+
+    async fn apply(&self, admin: &Admin, addr: &str) -> anyhow::Result<Offsets> {
+        let mut to = self.to;
+        if self.queue_id.is_some()
+            && !matches!(to, ResetTo::Offset { .. })
+            && let Some((queue, offset)) = self.targets(admin, addr).await?.pop_first()
+        {
+            to = ResetTo::Offset { queue_id: queue.queue_id, offset };
+        }
+        match admin.reset_offset_at(addr, self.topic, self.group, to, self.is_force).await {
+            Err(error) if error.code() == Some(ResponseCode::CONSUMER_NOT_ONLINE) => {}
+            other => return Ok(other?),
+        }
+        // Brokers before 5.2 require a member to be online.
+        let offsets = self.targets(admin, addr).await?;
+        store(admin, self.group, &offsets).await?;
+        Ok(offsets)
+    }
+}
+
+async fn leaders(admin: &Admin, topic: &str) -> anyhow::Result<Vec<String>> {
+    Ok(admin.leaders_of_topic(topic).await?.into_iter().map(|(_, addr)| addr).collect())
+}
+
+/// Stores offsets the way a consumer does.
+async fn store(admin: &Admin, group: &str, offsets: &Offsets) -> anyhow::Result<()> {
+    for (queue, offset) in offsets {
+        admin.store_offset(group, queue, *offset).await?;
+    }
+    Ok(())
 }
 
 /// Options of `skipAccumulatedMessage`.
@@ -153,6 +214,9 @@ pub(crate) struct SkipAccumulatedMessage {
     /// Accepted for compatibility, and ignored
     #[arg(short = 'c', long = "cluster", hide = true)]
     cluster: Option<String>,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for SkipAccumulatedMessage {
@@ -161,8 +225,11 @@ impl AdminCommand for SkipAccumulatedMessage {
     const EXAMPLES: &'static [&'static str] = &["-g my_consumers -t TopicTest"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        let admin = context.admin().await?;
-        Ok(table(&reset(admin, &self.topic, &self.group, ResetTo::End, self.force.0).await?))
+        let Self { group, topic, .. } = &self;
+        let reset =
+            Reset { group, topic, broker: None, queue_id: None, to: ResetTo::End, is_force: self.force.0 };
+        let (moves, offsets) = reset.run(context.admin().await?, self.plan).await?;
+        Ok(moves.report(&reset.describe(), &offsets, |table| classic::render(Self::NAME, table)))
     }
 }
 
@@ -181,6 +248,9 @@ pub(crate) struct CloneGroupOffset {
     /// Accepted for compatibility, and ignored
     #[arg(short = 'o', long = "offline", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false", hide = true)]
     offline: JavaBool,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for CloneGroupOffset {
@@ -190,26 +260,27 @@ impl AdminCommand for CloneGroupOffset {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
-        let mut offsets = BTreeMap::new();
-        for (_, addr) in admin.leaders_of_topic(&self.topic).await? {
+        let Self { source, destination, topic, .. } = &self;
+        let (addrs, mut offsets) = (leaders(admin, topic).await?, Offsets::new());
+        for addr in &addrs {
             // Brokers report 0 for a group that has no offset or does not exist, and that must not be copied.
-            if !admin.topics_of_group_at(&addr, &self.source).await?.contains(&self.topic) {
-                continue;
-            }
-            let stats = admin.consume_stats_at(&addr, &self.source, Some(&self.topic)).await?;
-            for (queue, progress) in stats.offset_table {
-                let queue = MessageQueue::from(queue);
-                admin.store_offset(&self.destination, &queue, progress.consumer_offset).await?;
-                offsets.insert(queue, progress.consumer_offset);
+            if admin.topics_of_group_at(addr, source).await?.contains(topic) {
+                let queues = admin.consume_stats_at(addr, source, Some(topic)).await?.offset_table;
+                offsets.extend(
+                    queues.into_iter().map(|(queue, progress)| (queue.into(), progress.consumer_offset)),
+                );
             }
         }
-        if offsets.is_empty() {
-            bail!("consumer group {} has no offsets for topic {}", self.source, self.topic);
+        ensure!(!offsets.is_empty(), "consumer group {source} has no offsets for topic {topic}");
+        let moves = OffsetMoves::read(admin, &addrs, destination, topic, self.plan).await?;
+        if !self.plan {
+            store(admin, destination, &offsets).await?;
         }
-        let classic = format!(
-            "clone group offset success. srcGroup[{}], destGroup=[{}], topic[{}]",
-            self.source, self.destination, self.topic
-        );
-        Ok(Report::Classic(Box::new(table(&offsets)), classic))
+        let action = format!("set the offsets of group {destination} in topic {topic} to those of {source}");
+        Ok(moves.report(&action, &offsets, |_| {
+            format!(
+                "clone group offset success. srcGroup[{source}], destGroup=[{destination}], topic[{topic}]"
+            )
+        }))
     }
 }

@@ -5,6 +5,7 @@ use client::protocol::command::admin::SubscriptionGroupConfig;
 use client::protocol::names;
 use serde_json::{Value, json};
 
+use super::delete_topic::contents;
 use super::update_topic::attributes;
 use crate::command::{AdminCommand, JavaBool};
 use crate::context::{Context, EitherTarget, Target};
@@ -112,6 +113,9 @@ pub(crate) struct DeleteSubGroup {
     /// Also delete its offsets, so that a new group with this name starts afresh
     #[arg(short = 'r', long = "removeOffset", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
     remove_offset: JavaBool,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for DeleteSubGroup {
@@ -124,11 +128,21 @@ impl AdminCommand for DeleteSubGroup {
         let admin = context.admin().await?;
         let target = Target::from(self.target);
         let addrs = context.leaders(&target).await?;
+        let topics = [names::retry_topic(&self.group), names::dlq_topic(&self.group)];
+        let mut parts = vec![format!("group {} from {}", self.group, addrs.join(", "))];
+        parts.extend(self.remove_offset.0.then(|| "its offsets".to_owned()));
+        for topic in topics.iter().filter(|_| target.cluster.is_some()) {
+            parts.push(format!("{topic} ({})", contents(admin, &addrs, topic).await));
+        }
+        let subject = parts.join(", ");
+        if self.plan {
+            return Ok(Report::planned(&format!("delete {subject}")));
+        }
         for addr in &addrs {
             admin.delete_group_at(addr, &self.group, self.remove_offset.0).await?;
         }
         if let Some(cluster) = &target.cluster {
-            for topic in [names::retry_topic(&self.group), names::dlq_topic(&self.group)] {
+            for topic in topics {
                 admin.delete_topic(cluster, &topic).await?;
             }
         }
@@ -139,7 +153,7 @@ impl AdminCommand for DeleteSubGroup {
             format!("delete subscription group [{group}] from broker [{addr}]{in_cluster} success.")
         };
         let classic: Vec<_> = addrs.iter().map(line).collect();
-        Ok(Report::done(format!("deleted group {group} from {}", addrs.join(", ")), classic.join("\n")))
+        Ok(Report::done(format!("deleted {subject}"), classic.join("\n")))
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
+use client::Admin;
 use client::protocol::names;
 use client::protocol::perm;
 use client::protocol::route::TopicConfig;
@@ -40,6 +41,12 @@ pub(crate) struct UpdateTopic {
     /// Attribute changes, separated by commas: +key=value sets, -key removes
     #[arg(short = 'a', long = "attributes", value_name = "ATTRIBUTES", allow_hyphen_values = true)]
     attributes: Option<String>,
+    /// Remove read queues even if they hold unread messages
+    #[arg(long)]
+    force: bool,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for UpdateTopic {
@@ -64,6 +71,14 @@ impl AdminCommand for UpdateTopic {
             ..TopicConfig::default()
         };
         let addrs = context.leaders(&self.target).await?;
+        let mut lines = vec![format!("{} on {}", layout(&config), addrs.join(", "))];
+        for addr in &addrs {
+            lines.extend(self.check_existing(admin, addr).await?);
+        }
+        let change = lines.join("\n");
+        if self.plan {
+            return Ok(Report::planned(&format!("give topic {} {change}", self.topic)));
+        }
         let mut classic = Vec::new();
         for addr in &addrs {
             admin.create_topic_at(addr, &config).await?;
@@ -80,16 +95,48 @@ impl AdminCommand for UpdateTopic {
             classic.push(format!("set {scope} orderConf. isOrder=true, orderConf=[{conf}]"));
         }
         classic.push(java_string(&config));
-        let message = format!(
-            "topic {} now has {} read queues, {} write queues and permission {} on {}",
-            self.topic,
-            self.read_queues,
-            self.write_queues,
-            perm::text(self.perm),
-            addrs.join(", ")
-        );
-        Ok(Report::done(message, classic.join("\n")))
+        Ok(Report::done(format!("topic {} now has {change}", self.topic), classic.join("\n")))
     }
+}
+
+impl UpdateTopic {
+    /// Describes the topic at `addr`, if it exists.
+    ///
+    /// # Errors
+    /// If the update would strand unread messages in queues that consumers no longer see.
+    async fn check_existing(&self, admin: &Admin, addr: &str) -> anyhow::Result<Option<String>> {
+        let Self { topic, read_queues, .. } = self;
+        let old = match admin.topic_config_at(addr, topic).await {
+            Ok(old) => old,
+            // The topic is new, the broker is RocketMQ 4, or the user may only create topics.
+            Err(error) if error.code().is_some() => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
+        if *read_queues < old.read_queue_nums && !self.force {
+            for group in admin.groups_of_topic(topic).await? {
+                let queues = admin.consume_stats_at(addr, &group, Some(topic)).await?.offset_table;
+                let removed = queues.iter().filter(|(queue, _)| queue.queue_id >= *read_queues);
+                let lags = removed
+                    .map(|(_, offsets)| offsets.broker_offset.saturating_sub(offsets.consumer_offset).max(0));
+                let unread = lags.fold(0, i64::saturating_add);
+                ensure!(
+                    unread == 0,
+                    "going from {old} to {read_queues} read queues would strand {unread} messages that group {group} has \
+                     not read. Pass -r {old} until it has, or use --force",
+                    old = old.read_queue_nums
+                );
+            }
+        }
+        Ok(Some(format!("previously on {addr}: {}", layout(&old))))
+    }
+}
+
+fn layout(config: &TopicConfig) -> String {
+    let TopicConfig { read_queue_nums, write_queue_nums, .. } = config;
+    format!(
+        "{read_queue_nums} read queues, {write_queue_nums} write queues and permission {}",
+        perm::text(config.perm)
+    )
 }
 
 /// A topic's configuration, as RocketMQ's `toString` prints it.
@@ -133,6 +180,9 @@ pub(crate) struct UpdateTopicPerm {
     /// Permission: 2 for write, 4 for read, 6 for both
     #[arg(short = 'p', long = "perm", value_name = "PERM", value_parser = clap::value_parser!(i32).range(0..=i64::from(perm::ALL)))]
     perm: i32,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for UpdateTopicPerm {
@@ -146,6 +196,10 @@ impl AdminCommand for UpdateTopicPerm {
         for addr in context.leaders(&self.target.into()).await? {
             let config = admin.topic_config_at(&addr, &self.topic).await?;
             let before = config.perm;
+            if self.plan {
+                changes.push(format!("from {} to {} on {addr}", perm::text(before), perm::text(self.perm)));
+                continue;
+            }
             classic.push(format!("update topic perm from {before} to {} in {addr} success.", self.perm));
             // An empty map leaves the attributes unchanged.
             let config = TopicConfig { perm: self.perm, attributes: BTreeMap::new(), ..config };
@@ -156,6 +210,13 @@ impl AdminCommand for UpdateTopicPerm {
                 perm::text(self.perm),
                 perm::text(before)
             ));
+        }
+        if self.plan {
+            return Ok(Report::planned(&format!(
+                "change the permission of {} {}",
+                self.topic,
+                changes.join(", ")
+            )));
         }
         Ok(Report::done(changes.join("\n"), classic.join("\n")))
     }

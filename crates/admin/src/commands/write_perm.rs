@@ -1,5 +1,6 @@
 //! `wipeWritePerm` and `addWritePerm`: remove a broker group from producers' routes, and add it back.
 
+use anyhow::ensure;
 use serde_json::json;
 
 use crate::command::AdminCommand;
@@ -12,6 +13,9 @@ pub(crate) struct WipeWritePerm {
     /// Broker group name
     #[arg(short = 'b', long = "brokerName", value_name = "NAME")]
     broker: String,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for WipeWritePerm {
@@ -20,6 +24,13 @@ impl AdminCommand for WipeWritePerm {
     const EXAMPLES: &'static [&'static str] = &["-b RaftNode00"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        if self.plan {
+            let groups = context.admin().await?.cluster_info().await?.broker_addr_table;
+            ensure!(groups.contains_key(&self.broker), "broker group {} is not registered", self.broker);
+            let action =
+                format!("stop routing producers to {}, one of {} broker groups", self.broker, groups.len());
+            return Ok(Report::planned(&action));
+        }
         Ok(table(&self.broker, context.admin().await?.wipe_write_perm(&self.broker).await?))
     }
 }

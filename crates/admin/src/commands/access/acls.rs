@@ -102,6 +102,9 @@ pub(crate) struct DeleteAcl {
     /// Resource, exactly as in the rule; all resources by default
     #[arg(short = 'r', long = "resources", value_name = "RESOURCE")]
     resource: Option<String>,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for DeleteAcl {
@@ -114,6 +117,18 @@ impl AdminCommand for DeleteAcl {
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
         let resource = self.resource.as_deref();
+        if self.plan {
+            for addr in &nodes {
+                let Some(mut acl) = admin.acl_at(addr, &self.subject).await? else { continue };
+                for policy in &mut acl.policies {
+                    policy
+                        .entries
+                        .retain(|entry| resource.is_none() || entry.resource.as_deref() == resource);
+                }
+                return Ok(Report::planned(&format!("delete these rules:\n{}", table(vec![acl]).to_text())));
+            }
+            bail!("{} has no rules", self.subject);
+        }
         // A group deletes the rule on all its nodes at once, so later nodes report that it does not exist.
         let mut is_removed = false;
         let delete = async |addr: &str| admin.delete_acl_at(addr, &self.subject, resource).await;

@@ -107,6 +107,9 @@ pub(crate) struct DeleteUser {
     /// User name
     #[arg(short = 'u', long = "username", value_name = "NAME")]
     name: String,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for DeleteUser {
@@ -117,6 +120,14 @@ impl AdminCommand for DeleteUser {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
+        if self.plan {
+            for addr in &nodes {
+                if admin.user_at(addr, &self.name).await?.is_some() {
+                    return Ok(Report::planned(&format!("delete user {} and its rules", self.name)));
+                }
+            }
+            bail!("user {} does not exist", self.name);
+        }
         context.for_each_node(&nodes, async |addr| Ok(admin.delete_user_at(addr, &self.name).await?)).await?;
         Ok(confirmation("delete user", &format!("deleted user {}", self.name), &nodes))
     }
