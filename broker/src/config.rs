@@ -76,10 +76,11 @@ impl BrokerConfig {
         }
         let mut reader = Reader::new(properties.clone(), vocabulary::VOCABULARY, &machine.home);
         let identity = Identity::read(&mut reader, machine);
-        let quorum = Quorum::read(&mut reader, &identity.broker_name);
+        let mut quorum = Quorum::read(&mut reader, &identity.broker_name);
         identity::check_role(&mut reader, quorum.is_group);
         let failover = Failover::read(&mut reader);
         let network = Network::read(&mut reader, machine, &quorum, &failover);
+        quorum.keep_to(network.listen.ip());
         let storage = Storage::read(&mut reader, machine);
         let messages = Messages::read(&mut reader, storage.segment_bytes);
         let access = Access::read(&mut reader, &quorum);

@@ -138,10 +138,10 @@ fn read_codes(reader: &mut Reader, name: &'static str) -> Vec<i32> {
     reader.list(name, ',').iter().filter_map(|code| code.parse().ok()).collect()
 }
 
-/// Reads a user from the property `name`, or from the first line of the file that `file_name` points to.
+/// Reads a user from the property `name`, or from the first JSON value in the file that `file_name` points to.
 fn read_user(reader: &mut Reader, name: &'static str, file_name: &'static str) -> Option<BootstrapUser> {
     let text = reader.confidential_text(name, file_name)?;
-    let user = serde_json::from_str::<BootstrapUser>(&text).ok();
+    let user = BootstrapUser::deserialize(&mut serde_json::Deserializer::from_str(&text)).ok();
     let user = user.filter(|user| !user.username.trim().is_empty() && !user.password.is_empty());
     if user.is_none() {
         reader.reject(&[], format!(r#"{name} is not of the form {{"username":"admin","password":"…"}}"#));

@@ -27,7 +27,8 @@ pub struct Quorum {
     /// `dLegerPeers`: node id -> peer `host:port`, including this node.
     pub members: BTreeMap<u64, String>,
     /// The peer listen address, from this node's entry in `dLegerPeers`. It is the wildcard address if that
-    /// entry is a host name or peers are authenticated. A standalone node uses a free loopback port.
+    /// entry is a host name, or if peers are authenticated and it is not `bindAddress`. A
+    /// standalone node uses a free loopback port.
     pub listen: SocketAddr,
     /// `peerSecret`, or the first line of `peerSecretFile` (extensions): the shared secret with which peers
     /// authenticate each connection. At least 16 characters, and the same on all nodes. Default none.
@@ -137,6 +138,13 @@ impl Quorum {
         quorum.joins_group = joins_group;
         quorum.copy_bytes_per_second = copy_bytes_per_second;
         quorum
+    }
+
+    /// Listens only on `bind_address` if that is where the peers call this node. Otherwise they use another interface or
+    /// NAT, and it would lock them out.
+    pub(super) fn keep_to(&mut self, bind_address: IpAddr) {
+        let own = self.members.get(&self.node_id).and_then(|addr| addr.parse::<SocketAddr>().ok());
+        self.listen = own.filter(|own| own.ip() == bind_address).unwrap_or(self.listen);
     }
 
     fn new(

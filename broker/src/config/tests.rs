@@ -444,3 +444,28 @@ fn a_file_that_a_dledger_follower_wrote_back_is_accepted_with_one_warning() {
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     assert!(warnings[0].contains("did you mean listenPort? | 300 unknown properties"), "{warnings:?}");
 }
+
+#[test]
+fn a_peer_secret_does_not_widen_an_explicit_bind_address() {
+    let peers = "dLegerPeers=n0-10.0.0.1:40911;n1-10.0.0.2:40911;n2-10.0.0.3:40911";
+    let listen =
+        |bind| read(&group(&format!("{peers}\nbindAddress={bind}"))).unwrap().quorum.listen.to_string();
+    assert_eq!(listen("10.0.0.2"), "10.0.0.2:40911");
+    assert_eq!(listen("192.168.0.2"), "0.0.0.0:40911");
+}
+
+#[test]
+fn secret_files_may_have_a_byte_order_mark_and_indented_json() {
+    let dir = tempfile::tempdir().unwrap();
+    let save = |name, text: &str| {
+        let path = dir.path().join(name);
+        let file = platform::OsDisk.open(&path, platform::OpenMode::Create).unwrap();
+        file.write_all_at(&[std::io::IoSlice::new(format!("\u{feff}{text}\r\n").as_bytes())], 0).unwrap();
+        format!("{name}={}\n", path.display())
+    };
+    let user = "{\r\n  \"username\": \"admin\",\r\n  \"password\": \"pw\"\r\n}";
+    let lines = save("peerSecretFile", SECRET) + &save("initAuthenticationUserFile", user);
+    let config = read(&open_group(&lines)).unwrap();
+    assert_eq!(config.quorum.peer_secret, read(&group("")).unwrap().quorum.peer_secret);
+    assert_eq!(config.access.initial_user.unwrap().username, "admin");
+}

@@ -11,6 +11,7 @@ use crate::state::{Change, GroupConfig, TopicConfig};
 use crate::topics::attributes::{self, AttributeError, GROUP_ATTRIBUTES};
 use crate::topics::create;
 use crate::topics::defaults;
+use crate::topics::retry_policy::{self, RetryPolicyError};
 
 /// The most queues that a topic can have.
 const QUEUES_MAX: i32 = 65_536;
@@ -26,6 +27,10 @@ pub enum GroupError {
     RetryQueues(i32),
     #[error("groupRetryPolicy of {bytes} bytes exceeds the limit of {RETRY_POLICY_BYTES_MAX} bytes")]
     RetryPolicyTooLong { bytes: usize },
+    #[error("invalid groupRetryPolicy: {0}")]
+    RetryPolicy(#[from] RetryPolicyError),
+    #[error("retryMaxTimes {0} would mean no retries, not unlimited ones; use 0 or a large number")]
+    NegativeRetries(i32),
     #[error(transparent)]
     Attributes(#[from] AttributeError),
     /// The group does not exist and cannot be created automatically.
@@ -74,7 +79,10 @@ fn validate(group: &SubscriptionGroupConfig) -> Result<(), GroupError> {
     if bytes > RETRY_POLICY_BYTES_MAX {
         return Err(GroupError::RetryPolicyTooLong { bytes });
     }
-    Ok(())
+    if group.retry_max_times < 0 {
+        return Err(GroupError::NegativeRetries(group.retry_max_times));
+    }
+    Ok(retry_policy::validate(&group.group_retry_policy)?)
 }
 
 /// Returns a group, creating it if necessary as RocketMQ does. Returns `None` if this node has not applied

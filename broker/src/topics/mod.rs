@@ -5,4 +5,5 @@ pub mod create;
 pub mod defaults;
 pub mod group;
 pub mod requests;
+mod retry_policy;
 pub mod topic;

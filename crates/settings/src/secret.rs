@@ -17,7 +17,10 @@ impl Reader {
     /// Reads a secret from the property `name`, or from the first line of the file that the property
     /// `file_name` points to. Returns `None` if neither is set or the secret is invalid.
     pub fn secret(&mut self, name: &'static str, file_name: &'static str) -> Option<String> {
-        let secret = self.confidential_text(name, file_name)?;
+        let mut secret = self.confidential_text(name, file_name)?;
+        if self.is_set(file_name) {
+            secret = secret.lines().next().unwrap_or_default().trim().to_owned();
+        }
         let chars = secret.chars().count();
         if chars < SECRET_CHARS_MIN {
             self.reject(&[], format!("{name} has {chars} characters, but needs at least {SECRET_CHARS_MIN}"));
@@ -26,7 +29,7 @@ impl Reader {
         Some(secret)
     }
 
-    /// Like [`secret`](Self::secret), without a minimum length.
+    /// Like [`secret`](Self::secret), but reads the whole file, and has no minimum length.
     pub fn confidential_text(&mut self, name: &'static str, file_name: &'static str) -> Option<String> {
         let written = self.optional_text(name);
         let file = self.optional_path(file_name);
@@ -54,12 +57,12 @@ impl Reader {
         let mut secrets = self.properties.secrets.lock();
         match secrets.entry(file.display().to_string()) {
             Entry::Occupied(known) => Ok(known.get().clone()),
-            Entry::Vacant(new) => Ok(new.insert(first_line(file)?).clone()),
+            Entry::Vacant(new) => Ok(new.insert(read_text(file)?).clone()),
         }
     }
 }
 
-fn first_line(path: &Path) -> std::io::Result<String> {
+fn read_text(path: &Path) -> std::io::Result<String> {
     let file = OsDisk.open(path, OpenMode::Read)?;
     let bytes = file.len()?;
     if bytes > FILE_BYTES_MAX {
@@ -73,5 +76,5 @@ fn first_line(path: &Path) -> std::io::Result<String> {
         return Err(std::io::Error::other(format!("the file is {}; save it as UTF-8", wide.name())));
     }
     let content = String::from_utf8(content).map_err(std::io::Error::other)?;
-    Ok(content.lines().next().unwrap_or_default().trim().to_owned())
+    Ok(content.trim_start_matches('\u{feff}').to_owned())
 }

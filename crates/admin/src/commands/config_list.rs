@@ -1,18 +1,24 @@
 //! `updateTopicList` and `updateSubGroupList`: create or update topics or groups in bulk, from a file.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use client::protocol::ResponseCode;
 use client::protocol::command::admin::SubscriptionGroupConfig;
 use client::protocol::json::{self, FromJson};
 use client::protocol::route::TopicConfig;
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Map, Value};
 
 use crate::command::AdminCommand;
 use crate::context::{Context, Target};
 use crate::file;
 use crate::report::Report;
+use crate::terminal::print_error;
+
+/// The similarity from which an unknown member counts as a misspelling; 1 means identical.
+const SIMILARITY_MIN: f64 = 0.65;
 
 /// Options of `updateTopicList`.
 #[derive(Debug, clap::Args)]
@@ -97,13 +103,18 @@ fn confirmation(description: &str, kind: &str, addrs: &[String]) -> Report {
 }
 
 /// Reads a file that holds either a JSON array or an object whose `table` key maps names to items.
-fn read<T: FromJson>(context: &Context, path: &Path, table: &str) -> anyhow::Result<Vec<T>> {
+fn read<T: FromJson + Serialize + Default>(
+    context: &Context,
+    path: &Path,
+    table: &str,
+) -> anyhow::Result<Vec<T>> {
     let text = file::read(context.disk(), path)?;
     parse(&text, table).with_context(|| format!("in {}", path.display()))
 }
 
-fn parse<T: FromJson>(text: &[u8], table: &str) -> anyhow::Result<Vec<T>> {
-    let items = match json::parse(text)? {
+fn parse<T: FromJson + Serialize + Default>(text: &[u8], table: &str) -> anyhow::Result<Vec<T>> {
+    ensure!(!text.contains(&0), "the file is UTF-16 or binary; save it as UTF-8");
+    let items = match json::parse(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text))? {
         Value::Array(items) => items,
         Value::Object(mut members) => match members.remove(table) {
             Some(Value::Object(table)) => table.into_iter().map(|(_, item)| item).collect(),
@@ -114,7 +125,25 @@ fn parse<T: FromJson>(text: &[u8], table: &str) -> anyhow::Result<Vec<T>> {
     if items.is_empty() {
         bail!("the list is empty");
     }
+    check_members(&items, &serde_json::to_value(T::default())?)?;
     Ok(items.iter().map(T::from_json).collect::<Result<_, _>>()?)
+}
+
+/// Refuses a misspelled member, whose setting would silently get its default. Other members that `sample` lacks only
+/// cause a warning, because a newer RocketMQ may have exported them.
+fn check_members(items: &[Value], sample: &Value) -> anyhow::Result<()> {
+    let names =
+        |item: &Value| item.as_object().into_iter().flat_map(Map::keys).cloned().collect::<BTreeSet<_>>();
+    let (known, used) = (names(sample), items.iter().flat_map(names).collect::<BTreeSet<_>>());
+    for name in used.difference(&known).filter(|name| *name != "subscriptionDataSet") {
+        let similarity = |known: &String| strsim::sorensen_dice(&known.to_lowercase(), &name.to_lowercase());
+        let nearest = known.iter().max_by(|one, other| similarity(one).total_cmp(&similarity(other)));
+        match nearest.filter(|nearest| similarity(nearest) >= SIMILARITY_MIN) {
+            Some(nearest) => bail!("unknown member {name:?}; did you mean {nearest}?"),
+            None => print_error(&format!("warning: ignoring the unknown member {name:?}")),
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -133,5 +162,19 @@ mod tests {
         for invalid in ["[]", "7", "{}", "nonsense"] {
             assert!(parse::<TopicConfig>(invalid.as_bytes(), "topicConfigTable").is_err(), "{invalid}");
         }
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_dropped_and_a_misspelled_member_is_refused() {
+        let groups = |text: &str| parse::<SubscriptionGroupConfig>(text.as_bytes(), "table");
+        assert_eq!(
+            groups("\u{feff}[{\"groupName\":\"G\",\"liteBindTopic\":null}]").unwrap()[0].group_name,
+            "G"
+        );
+        for typo in ["retryMaxTime", "maxRetryTimes", "retry_max_times"] {
+            let error = groups(&format!("[{{\"{typo}\":3}}]")).unwrap_err().to_string();
+            assert!(error.contains("did you mean retryMaxTimes"), "{error}");
+        }
+        assert!(groups("[\0]\0").unwrap_err().to_string().contains("UTF-16"));
     }
 }
