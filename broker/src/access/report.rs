@@ -4,12 +4,14 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use protocol::signature::ACCESS_KEY;
 use tracing::warn;
 use web::views::{Access, Denial};
 
 use crate::access::authorize::{authorize, enabled_user, printable};
+use crate::config::AccessMode;
 use crate::node::Node;
 use crate::node::clients::ConnectionId;
 use crate::node::services::access::denial_log::Row;
@@ -82,7 +84,17 @@ pub fn record(node: &Node, caller: &Caller<'_>, denials: Vec<(Option<ResourceAcc
 
 /// Removes all rows.
 pub fn clear(node: &Node) {
-    node.services.denials.lock().rows.clear();
+    let mut log = node.services.denials.lock();
+    log.rows.clear();
+    log.recording_since = log.recording_since.map(|_| node.monotonic());
+}
+
+/// Notes whether denials are being recorded, and returns the period that the report covers.
+pub fn update_coverage(node: &Node) -> Duration {
+    let (mut log, now) = (node.services.denials.lock(), node.monotonic());
+    let is_recording = node.live().access.mode != AccessMode::Off;
+    log.recording_since = is_recording.then(|| log.recording_since.unwrap_or(now));
+    now.saturating_sub(log.recording_since.unwrap_or(now))
 }
 
 /// The denials that still apply, merged into one row per client and access.
@@ -141,6 +153,7 @@ pub fn view(node: &Node) -> Access {
         super_users: super_users as u64,
         clients: node.clients().addresses.ids().map(str::to_owned).collect(),
         since_ms: node.started_ms,
+        covered_ms: Some(update_coverage(node).as_millis() as u64),
         certificate_ends_ms: node.services.tls_server.not_after_ms(),
         denials,
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use platform::watch;
 use tracing::warn;
 
+use crate::access::report;
 use crate::clients::heartbeat;
 use crate::config::AccessMode;
 use crate::node::Node;
@@ -17,7 +18,9 @@ const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(200);
 /// Completes held pulls and pops whenever users or permissions change, so that clients retry and are
 /// authorized again. Consumers that lost their permission are evicted from their groups.
 pub async fn reauthorize_clients(node: Arc<Node>, mut access: watch::Receiver<u64>) {
+    report::update_coverage(&node);
     while access.changed().await.is_ok() {
+        report::update_coverage(&node);
         if node.live().access.mode == AccessMode::Enforce {
             for held in node.services.held_pulls.drain() {
                 pull::finish(&node, held);

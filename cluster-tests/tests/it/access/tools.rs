@@ -228,3 +228,20 @@ async fn bench_and_chaos_attach_take_their_user_and_tls_from_tools_yml() {
     shell(&cluster, "$TRIREME chaos attach signed.toml --namesrv $NAMESRV_ADDR --clean").await;
     cluster.finish().await.unwrap();
 }
+
+#[tokio::test]
+async fn enforce_waits_for_evidence_after_the_report_was_cleared() {
+    let (group, _, _) = start_guarded(ClusterOptions::new("access-cleared"), "observe").await;
+    let cluster = &group.cluster;
+    write_tools_yml(cluster, ROOT).await;
+    verb(cluster, "accessReport --clear").await;
+    // The unsigned client sends only once the command has printed its first line.
+    let script = format!(
+        "$TRIREME admin access enforce 2>&1 | {{ read -r first; echo \"$first\"; \
+         HOME=/nonexistent $TRIREME admin sendMessage -t {TOPIC} -p oars; cat; }}"
+    );
+    let output = shell(cluster, &format!("export NAMESRV_ADDR={}; {script}", cluster.namesrv_addr())).await;
+    assert!(output.contains("watching for denied clients") && output.contains("use --force"), "{output}");
+    assert!(verb(cluster, "access").await.starts_with("mode observe"));
+    group.cluster.finish().await.unwrap();
+}

@@ -24,6 +24,8 @@ pub struct Access {
     pub clients: Vec<String>,
     /// When the node started recording denials, in milliseconds since the epoch.
     pub since_ms: u64,
+    /// How long denials have been recorded without a gap or a clear, in milliseconds. Older builds omit it.
+    pub covered_ms: Option<u64>,
     /// When the node's TLS certificate expires, in milliseconds since the epoch. `None` for a generated
     /// certificate.
     pub certificate_ends_ms: Option<u64>,

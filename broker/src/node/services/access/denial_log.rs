@@ -30,6 +30,8 @@ pub struct Row {
 pub struct DenialLog {
     /// Keyed by client address, user, and the requested access if the request named one.
     pub rows: BTreeMap<(SocketAddr, String, Option<ResourceAccess>), Row>,
+    /// The monotonic time since which every denial is in `rows`. `None` while access control is off.
+    pub recording_since: Option<Duration>,
     /// The (user, reason) pairs logged since `logged_since` (monotonic time).
     logged: BTreeSet<(String, &'static str)>,
     logged_since: Duration,

@@ -10,10 +10,14 @@ use crate::command::AdminCommand;
 use crate::commands::leader::NodeSelector;
 use crate::context::Context;
 use crate::report::Report;
+use crate::terminal::print_error;
 
 /// How long to wait for every node to apply a new mode.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The period that a clean report must cover. Every connected client sends a heartbeat in this time.
+const COVERAGE_MIN: Duration = Duration::from_secs(30);
+const COVERAGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How brokers treat unauthorized requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -52,17 +56,9 @@ impl AdminCommand for AccessMode {
                 status.super_users > 0,
                 "there is no super user, so everyone would be locked out; create one with createUser -t Super"
             );
-            ensure!(
-                self.force || status.denials.is_empty(),
-                "{}; run accessReport for details, or use --force to enforce anyway",
-                status.summary()
-            );
-            // A node in mode `off` records nothing, so an empty report proves nothing.
-            ensure!(
-                self.force || status.modes.iter().all(|mode| mode != "off"),
-                "it is not yet known which clients would be denied; run access observe and check \
-                 accessReport later, or use --force"
-            );
+            if !self.force {
+                self.check_no_client_is_denied(context, status).await?;
+            }
         }
         let name = format!("{mode:?}").to_lowercase();
         let admin = context.admin().await?;
@@ -85,6 +81,43 @@ impl AdminCommand for AccessMode {
                 bail!("the mode was set, but not all nodes have applied it yet: {}", status.summary());
             }
             sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl AccessMode {
+    /// Waits until the report covers [`COVERAGE_MIN`], and fails as soon as it shows a denial.
+    async fn check_no_client_is_denied(
+        &self,
+        context: &Context,
+        mut status: AccessStatus,
+    ) -> anyhow::Result<()> {
+        let (started, mut waited) = (context.monotonic(), Duration::ZERO);
+        loop {
+            ensure!(
+                status.denials.is_empty(),
+                "{}; run accessReport for details, or use --force to enforce anyway",
+                status.summary()
+            );
+            // A node in mode `off` records nothing, so an empty report proves nothing.
+            ensure!(
+                !status.modes.contains("off") && waited < 2 * COVERAGE_MIN,
+                "it is not yet known which clients would be denied; run access observe and check accessReport later, \
+                 or use --force"
+            );
+            let missing = COVERAGE_MIN.saturating_sub(status.covered.unwrap_or(waited));
+            if missing.is_zero() || status.modes.iter().all(|mode| mode == "enforce") {
+                return Ok(());
+            }
+            if waited.is_zero() {
+                print_error(&format!(
+                    "watching for denied clients for another {:.0} s",
+                    missing.as_secs_f64()
+                ));
+            }
+            sleep(COVERAGE_POLL_INTERVAL).await;
+            waited = context.monotonic().saturating_sub(started);
+            status = AccessStatus::query(context, self.nodes.find(context).await?, 0).await?;
         }
     }
 }

@@ -122,6 +122,8 @@ pub(super) struct AccessStatus {
     pub(super) modes: BTreeSet<String>,
     pub(super) super_users: u64,
     users: u64,
+    /// The period that the reports of all nodes cover, unless one of them does not say.
+    pub(super) covered: Option<Duration>,
     /// When the first node certificate expires, in milliseconds since the epoch.
     certificate_expires_at_ms: Option<u64>,
     clients: BTreeSet<String>,
@@ -142,12 +144,14 @@ impl AccessStatus {
             modes: BTreeSet::new(),
             super_users: u64::MAX,
             users: 0,
+            covered: Some(Duration::MAX),
             certificate_expires_at_ms: None,
             clients: BTreeSet::new(),
             denials: Vec::new(),
         };
         for (addr, _, response) in responses.await {
             let access = response.map_err(|error| error.context(format!("failed to query {addr}")))?;
+            status.covered = status.covered.min(access.covered_ms.map(Duration::from_millis));
             status.modes.insert(access.mode);
             status.super_users = status.super_users.min(access.super_users);
             status.users = status.users.max(access.users);
@@ -316,7 +320,7 @@ mod tests {
     #[test]
     fn a_duration_needs_a_unit() {
         assert_eq!(
-            ["30m", "7d", "7"].map(|text| parse_duration_ms(text).ok()),
+            ["30m", "7d", "7"].map(|text| time::parse_duration(text).map(|period| period.as_millis()).ok()),
             [Some(1_800_000), Some(604_800_000), None]
         );
     }
