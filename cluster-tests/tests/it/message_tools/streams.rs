@@ -214,3 +214,19 @@ async fn tail_reports_retention_and_disabled_sql() {
     assert_eq!(1 + tail.lines.len() + deleted.sum::<usize>(), 800);
     tools.finish().await;
 }
+
+#[tokio::test]
+async fn a_copy_keeps_its_queues_or_warns() {
+    let tools = Tools::start(ClusterOptions { nodes: 1, ..ClusterOptions::new("produce-copy") }).await;
+    tools.set_topic("copy", 4, 6).await;
+    let line =
+        |number: usize| format!(r#"{{"body":"{number}","brokerName":"elsewhere","queueId":{}}}"#, number % 4);
+    let input = (0..40).map(line).collect::<Vec<_>>().join("\n");
+    let copy = "produce -t copy --input json --keep-queues --json";
+    let sent = tools.feed(copy, input.clone()).await.assert(0, "40 sent");
+    assert_eq!(sent.column("queueId"), (0..40).map(|number| number % 4).collect::<Vec<_>>());
+    assert_eq!(sent.column("queueOffset"), (0..40).map(|number| number / 4).collect::<Vec<_>>());
+    tools.feed(copy, "{\"body\":\"a\",\"queueId\":4}\n{\"body\":\"b\"}").await.assert(1, "0 sent, 2 failed");
+    tools.feed("produce -t copy --input json", input).await.assert(0, "see --keep-queues");
+    tools.finish().await;
+}

@@ -1,6 +1,7 @@
 //! `produce`: sends a message for each line of standard input.
 
 mod input;
+mod queues;
 mod send;
 
 use std::io::IsTerminal as _;
@@ -9,11 +10,12 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use client::protocol::message::properties;
 use client::protocol::names;
-use client::{BODY_BYTES_MAX, Message, MessageQueue, Producer, RetryPolicy};
+use client::{BODY_BYTES_MAX, Message, Producer, RetryPolicy};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::input::Line;
+use self::queues::{SourceQueue, WritableQueues};
 use self::send::LineResult;
 use super::send_message::GROUP;
 use crate::command::AdminCommand;
@@ -57,6 +59,9 @@ pub(crate) struct Produce {
     /// The broker group of that queue, if the topic has several
     #[arg(short = 'b', long = "brokerName", value_name = "NAME", requires = "queue")]
     broker: Option<String>,
+    /// Send each JSON line, in order, to the queue that its queueId names
+    #[arg(long, conflicts_with_all = ["queue", "sharding_key"])]
+    keep_queues: bool,
     /// Largest body, in bytes; brokers also apply their maxMessageSize
     #[arg(long, value_name = "BYTES", default_value_t = BODY_BYTES_MAX as u32, value_parser = clap::value_parser!(u32).range(1..=16 << 20))]
     max_bytes: u32,
@@ -109,6 +114,10 @@ impl AdminCommand for Produce {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let invalid = |error| UsageError(format!("invalid topic {:?}: {error}", self.topic));
         names::validate_topic(&self.topic).map_err(invalid)?;
+        UsageError::check(
+            !self.keep_queues || self.input == Input::Json,
+            "--keep-queues requires --input json",
+        )?;
         // A slow leader gets all of the time, because a retry would store the message twice.
         let deadline = context.config().call_timeout;
         let producer = Producer::builder(GROUP, context.config())
@@ -130,7 +139,10 @@ impl AdminCommand for Produce {
 
 impl Produce {
     async fn produce(&self, context: &Context, producer: &Producer) -> anyhow::Result<Tally> {
-        let queue = self.find_queue(producer).await?;
+        let queues = WritableQueues::of(producer, &self.topic).await?;
+        let queue = self.queue.map(|id| queues.find(id.into(), self.broker.as_deref())).transpose()?;
+        let mut may_scatter =
+            self.input == Input::Json && !self.keep_queues && queue.is_none() && self.sharding_key.is_none();
         if std::io::stdin().is_terminal() {
             terminal::print_error("Reading messages from the terminal; end with Ctrl-D.");
         }
@@ -153,13 +165,26 @@ impl Produce {
             let (mut messages, mut results) = (Vec::new(), Vec::new());
             for line in lines {
                 let number = line.number;
-                match self.to_message(line) {
-                    Ok(Some(message)) => messages.push((number, message)),
-                    Ok(None) => tally.blank += 1,
-                    Err(error) => results.push((number, LineResult::Invalid(error.to_string()))),
+                let source = line
+                    .content
+                    .as_deref()
+                    .filter(|_| self.keep_queues || may_scatter)
+                    .and_then(SourceQueue::of);
+                if source.is_some() && std::mem::take(&mut may_scatter) {
+                    terminal::print_error(
+                        "warning: the messages will not keep their queues and order; see --keep-queues",
+                    );
+                }
+                let queue = if self.keep_queues { queues.matching(source).map(Some) } else { Ok(queue) };
+                match (self.to_message(line), queue) {
+                    (Ok(None), _) => tally.blank += 1,
+                    (Ok(Some(message)), Ok(queue)) => messages.push((queue, (number, message))),
+                    (Err(error), _) | (_, Err(error)) => {
+                        results.push((number, LineResult::Invalid(error.to_string())));
+                    }
                 }
             }
-            results.extend(send::send_all(producer, queue.as_ref(), messages).await);
+            results.extend(send::send_all(producer, messages).await);
             results.sort_by_key(|(number, _)| *number);
             let stopped = match self.report(context, &results, &mut tally) {
                 // Unlike in other commands, a closed output is a failure, because work remains.
@@ -169,22 +194,6 @@ impl Produce {
             };
             bail!("{tally}; stopped after line {last}{stopped}");
         }
-    }
-
-    /// Checks that the topic can be sent to, and returns the queue that the options name, if any.
-    async fn find_queue(&self, producer: &Producer) -> anyhow::Result<Option<MessageQueue>> {
-        let (topic, mut queues) = (&self.topic, producer.queues(&self.topic).await?);
-        ensure!(!queues.is_empty(), "topic {topic} has no writable queue");
-        let Some(id) = self.queue else { return Ok(None) };
-        queues.retain(|queue| {
-            let is_first_name = names::first_name(&queue.broker_name).is_none();
-            queue.queue_id == i32::from(id)
-                && self.broker.as_ref().map_or(is_first_name, |name| queue.broker_name == *name)
-        });
-        ensure!(queues.len() < 2, "several broker groups have a queue {id} of {topic}; choose one with -b");
-        let missing =
-            || format!("topic {topic} has no such writable queue; run topicRoute to list its queues");
-        queues.pop().map(Some).with_context(missing)
     }
 
     fn line_bytes_max(&self) -> usize {

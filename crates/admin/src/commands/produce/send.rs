@@ -44,18 +44,19 @@ impl LineResult {
 /// A message and its line number.
 pub(super) type Numbered = (u64, Message);
 
-/// Sends the messages, and returns a result for each. Those for `queue`, or with the same sharding key, are
-/// stored in order.
+/// Sends the messages, each to its queue if it has one, and returns a result for each. Those for the same queue, or
+/// with the same sharding key, are stored in order.
 pub(super) async fn send_all(
     producer: &Producer,
-    queue: Option<&MessageQueue>,
-    messages: Vec<Numbered>,
+    messages: Vec<(Option<&MessageQueue>, Numbered)>,
 ) -> Vec<(u64, LineResult)> {
-    if let Some(queue) = queue {
-        return send_in_order(producer, QueueChoice::Queue(queue.clone()), messages).await;
-    }
     let (mut sequences, mut small, mut by_key) = (Vec::new(), Vec::new(), BTreeMap::<_, Vec<_>>::new());
-    for numbered in messages {
+    let mut by_queue = BTreeMap::<_, Vec<_>>::new();
+    for (queue, numbered) in messages {
+        if let Some(queue) = queue {
+            by_queue.entry(queue).or_default().push(numbered);
+            continue;
+        }
         match numbered.1.property(properties::SHARDING_KEY) {
             Some(key) => by_key.entry(key.to_owned()).or_default().push(numbered),
             None if is_worth_batching(&numbered.1) => small.push(numbered),
@@ -65,6 +66,8 @@ pub(super) async fn send_all(
     let batches = small.chunks(small.len().div_ceil(BATCHES).max(1));
     sequences.extend(batches.map(|batch| (QueueChoice::RoundRobin, batch.to_vec())));
     sequences.extend(by_key.into_iter().map(|(key, messages)| (QueueChoice::Key(key), messages)));
+    sequences
+        .extend(by_queue.into_iter().map(|(queue, messages)| (QueueChoice::Queue(queue.clone()), messages)));
     let sends = sequences.into_iter().map(|(queue, messages)| send_in_order(producer, queue, messages));
     join_all(sends).await.into_iter().flatten().collect()
 }
