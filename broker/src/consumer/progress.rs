@@ -37,20 +37,30 @@ fn requested_topics(node: &Node, header: &GetConsumeStats) -> BTreeSet<String> {
 }
 
 /// Returns the topics for which a group has offsets. While the group is online, only the ones it subscribes
-/// to count.
+/// to count. Unread retries always count.
 pub fn consumed_topics(node: &Node, group: &str) -> BTreeSet<String> {
-    let topics = node.group.tables().topics_consumed_by(group).map(str::to_owned).collect();
+    let mut topics: BTreeSet<_> = node.group.tables().topics_consumed_by(group).map(str::to_owned).collect();
+    topics.extend(unread_retry_topic(node, group));
     subscribed(node, group, topics)
+}
+
+/// The group's remoting retry topic, if it holds unread messages. gRPC consumers do not subscribe to it, so after a
+/// move to them nothing else would show those.
+fn unread_retry_topic(node: &Node, group: &str) -> Option<String> {
+    let topic = names::retry_topic(group);
+    let queues = node.group.tables().topic(&topic)?.read_queue_nums;
+    (0..queues).any(|queue_id| Position::of(node, group, &topic, queue_id).remaining() > 0).then_some(topic)
 }
 
 /// Keeps the `topics` that a group subscribes to, or all of them if the group is offline.
 fn subscribed(node: &Node, group: &str, mut topics: BTreeSet<String>) -> BTreeSet<String> {
     let view = node.clients().consumers.view(group);
     if let Some(view) = view {
+        let retries = unread_retry_topic(node, group);
         topics.retain(|topic| {
             // A pop retry topic counts as its original topic.
             let subscribed = names::parts_of_pop_retry_topic(topic).map_or(&**topic, |(_, topic)| topic);
-            view.subscriptions.contains_key(subscribed)
+            view.subscriptions.contains_key(subscribed) || retries.as_ref() == Some(topic)
         });
     }
     topics

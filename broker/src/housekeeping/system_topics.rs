@@ -1,6 +1,7 @@
 //! RocketMQ's built-in topics and groups.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use platform::watch;
 use protocol::{names, perm};
@@ -8,6 +9,8 @@ use tracing::warn;
 
 use crate::node::Node;
 use crate::state::{Change, GroupConfig, TopicConfig};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Creates the missing built-in topics and groups each time this node becomes leader.
 pub async fn create(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
@@ -28,10 +31,11 @@ pub async fn create(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             created = node.group.submit(Change::PutGroups { groups, only_new: true, now_ms }).await.map(drop);
         }
         if let Err(error) = created {
-            warn!(%error, "failed to create the system topics and groups");
-        } else {
-            node.registrar.trigger();
+            warn!(%error, "failed to create the system topics and groups; retrying");
+            tokio::time::sleep(RETRY_INTERVAL).await;
+            continue;
         }
+        node.registrar.trigger();
         tokio::select! {
             biased;
             lost = views.wait_for(|view| !view.is_ready()) => if lost.is_err() { return },

@@ -129,6 +129,8 @@ impl From<GroupError> for RequestError {
             GroupError::Attributes(_) => code::SYSTEM_ERROR,
             GroupError::InvalidName(_)
             | GroupError::RetryQueues(_)
+            | GroupError::RetryPolicy(_)
+            | GroupError::NegativeRetries(_)
             | GroupError::RetryPolicyTooLong { .. } => code::INVALID_PARAMETER,
         };
         Self::rejected(code, error)

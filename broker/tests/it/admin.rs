@@ -339,3 +339,26 @@ async fn unknown_requests_are_rejected_without_closing_the_connection() {
     assert!(["statsDay", "statsHour", "statsMinute"].iter().all(|name| response[*name]["sum"].is_number()));
     node.stop().await;
 }
+
+#[tokio::test]
+async fn retry_settings_that_would_not_work_as_written_are_refused() {
+    let node = Node::start("").await;
+    let peer = node.connect().await;
+    let update = |members: &str| {
+        let request = Command::request(code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP);
+        request.with_body(format!(r#"{{"groupName":"G",{members}}}"#))
+    };
+    for (members, reason) in [
+        (r#""retryMaxTimes":-1"#, "no retries"),
+        (r#""groupRetryPolicy":{"customizedRetryPolicy":{"next":["1s"]}}"#, "milliseconds"),
+        (r#""groupRetryPolicy":{"customizedRetryPolicy":{"next":[]}}"#, "empty"),
+        (r#""groupRetryPolicy":{"next":[1000]}"#, "unknown field"),
+        (r#""groupRetryPolicy":{"exponentialRetryPolicy":{"initial":10}}"#, "needs the type"),
+        (r#""groupRetryPolicy":{"type":"EXPONENTIAL","exponentialRetryPolicy":{"multiplier":0}}"#, "below 1"),
+    ] {
+        let remark = peer.call(update(members)).await.remark.unwrap_or_default();
+        assert!(remark.contains(reason), "{members}: {remark}");
+    }
+    peer.ok(update(r#""groupRetryPolicy":{"type":"CUSTOMIZED","exponentialRetryPolicy":null}"#)).await;
+    node.stop().await;
+}

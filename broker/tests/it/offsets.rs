@@ -1,5 +1,6 @@
 //! Consumer offsets, queue offsets, search by time, and resets.
 
+use protocol::command::admin::ConsumeStats;
 use protocol::command::offset::ResetOffsetBody;
 use protocol::{Command, RequestCode as code, ResponseCode};
 
@@ -195,5 +196,42 @@ async fn a_recreated_topic_is_read_from_its_first_message() {
         Command::request(code::GET_CONSUME_STATS).with("consumerGroup", "CG").with("topicList", "T");
     let stats = String::from_utf8(peer.ok(request).await.body.to_vec()).unwrap();
     assert!(stats.contains(r#""brokerOffset":22"#) && stats.contains(r#""consumerOffset":10"#), "{stats}");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_reset_to_a_number_that_is_not_in_milliseconds_is_refused() {
+    let node = Node::start("").await;
+    let peer = node.connect().await;
+    peer.create_topic("T", 1, 6).await;
+    peer.heartbeat(&consumer_heartbeat("c", "G", "T", "*", 1)).await;
+    for body in ["read", "unread"] {
+        peer.send("T", 0, "", body).await;
+    }
+    peer.store_offset("G", "T", 0, 1).await;
+    let reset = |timestamp: i64| {
+        let request = Command::request(code::INVOKE_BROKER_TO_RESET_OFFSET).with("isForce", true);
+        request.with("topic", "T").with("group", "G").with("timestamp", timestamp)
+    };
+    for timestamp in [20_261_227_163_017, 20_261_227, 1_798_389_017, 202_612_271_630, -15] {
+        assert_eq!(peer.call(reset(timestamp)).await.code, ResponseCode::INVALID_PARAMETER, "{timestamp}");
+    }
+    assert_eq!(peer.consumer_offset("G", "T", 0).await, (0, Some(1)));
+    // 1970-01-01 in Shanghai.
+    peer.ok(reset(-28_800_000)).await;
+    assert_eq!(peer.consumer_offset("G", "T", 0).await, (0, Some(0)));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn retries_count_as_lag_although_no_member_subscribes_to_them() {
+    let node = Node::start("").await;
+    let peer = node.connect().await;
+    peer.create_topic("T", 1, 6).await;
+    peer.heartbeat(&consumer_heartbeat("c", "G", "T", "*", 1)).await;
+    peer.send("%RETRY%G", 0, "", "failed once").await;
+    let response = peer.ok(Command::request(code::GET_CONSUME_STATS).with("consumerGroup", "G")).await;
+    let queues = ConsumeStats::read(&response.body).unwrap().offset_table;
+    assert_eq!(queues.values().map(|queue| queue.broker_offset - queue.consumer_offset).sum::<i64>(), 1);
     node.stop().await;
 }

@@ -104,7 +104,9 @@ async fn an_import_does_what_its_plan_says_and_widens_nothing() {
 
     verb(cluster, "access enforce --force").await;
     assert!(verb(cluster, &format!("deleteUser -b {addr} -u limited --plan")).await.contains("would delete"));
-    assert!(verb(cluster, &format!("deleteAcl -b {addr} -s User:limited --plan")).await.contains("Topic:payroll"));
+    assert!(
+        verb(cluster, &format!("deleteAcl -b {addr} -s User:limited --plan")).await.contains("Topic:payroll")
+    );
     let limited = admin(cluster, Some(("limited", "pw"))).await;
     for (topic, expected) in [(TOPIC, code::SUCCESS), ("payroll", code::NO_PERMISSION)] {
         assert_eq!(limited.ask_at(&addr, send(topic, "", b"oars")).await.unwrap().code, expected, "{topic}");
@@ -238,9 +240,9 @@ async fn enforce_waits_for_evidence_after_the_report_was_cleared() {
     // The unsigned client sends only once the command has printed its first line.
     let script = format!(
         "$TRIREME admin access enforce 2>&1 | {{ read -r first; echo \"$first\"; \
-         HOME=/nonexistent $TRIREME admin sendMessage -t {TOPIC} -p oars; cat; }}"
+         HOME=/nonexistent ROCKETMQ_HOME=/nonexistent $TRIREME admin sendMessage -t {TOPIC} -p oars; cat; }}"
     );
-    let output = shell(cluster, &format!("export NAMESRV_ADDR={}; {script}", cluster.namesrv_addr())).await;
+    let output = shell(cluster, &script).await;
     assert!(output.contains("watching for denied clients") && output.contains("use --force"), "{output}");
     assert!(verb(cluster, "access").await.starts_with("mode observe"));
     group.cluster.finish().await.unwrap();
