@@ -25,6 +25,7 @@ use tracing::{debug, info, warn};
 
 use crate::housekeeping::drain;
 use crate::node::Node;
+use crate::node::registrar::Rival;
 use crate::node::standing::belongs_in_routes;
 use crate::state::data_version;
 
@@ -38,6 +39,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a node that has just started waits for a peer before it registers anyway.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a refused group leaves a restarted name server to the group that had the route.
+const RIVAL_HEAD_START: Duration = Duration::from_secs(5);
+/// The request field with the id of the Raft group, in hexadecimal.
+const GROUP_ID_FIELD: &str = "groupId";
+/// The response field with the address of a [`Rival`].
+const RIVAL_FIELD: &str = "rivalAddr";
 
 /// Keeps the node registered until shutdown, then unregisters it.
 pub async fn run(node: Arc<Node>, client: Arc<Client>, shutdown: watch::Receiver<bool>) {
@@ -72,6 +79,7 @@ async fn follow_views(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             (
                 view.is_ready(),
                 view.term,
+                view.group_id,
                 view.leader.is_some(),
                 view.voters.clone(),
                 belongs_in_routes(&node.config.quorum, &view),
@@ -263,6 +271,10 @@ pub async fn register(
     let group_address = group_address.as_deref().unwrap_or(RegisterBroker::NO_GROUP_ADDRESS);
     let grpc = String::from_utf8_lossy(&grpc_node(node).to_bytes()).into_owned();
     let connection = client.connection(addr).await?;
+    if node.registrar.was_refused_before(addr, connection.id()) {
+        tokio::time::sleep(RIVAL_HEAD_START).await;
+    }
+    let group_id = node.group.views.borrow().group_id;
     let slices = slices(topics, SLICE_BYTES);
     // A slice implies nothing about the topics that it omits.
     let is_complete = slices.len() == 1;
@@ -299,7 +311,16 @@ pub async fn register(
             Some(address) => request.with(RegisterBroker::DRAIN_ADDRESS, address),
             None => request,
         };
+        let request = match group_id {
+            Some(id) => request.with(GROUP_ID_FIELD, format!("{:032x}", id.0)),
+            None => request,
+        };
         let reply = call(node, &connection, request).await?;
+        if !registration.is_second {
+            let (has_route, connection) = (reply.code != code::SUCCESS, connection.id());
+            let rival = reply.ext.get(RIVAL_FIELD).map(|addr| Rival { addr: addr.to_owned(), has_route, connection });
+            node.registrar.record_rival(addr, rival);
+        }
         if reply.code != code::SUCCESS {
             let remark = reply.remark.unwrap_or_default();
             return Err(RegisterError::Rejected { code: reply.code, remark });

@@ -1,6 +1,7 @@
 //! Triggers name server registrations and tracks their results. `housekeeping/registration.rs` performs them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -27,6 +28,20 @@ pub struct Registrar {
     unregistered: Mutex<BTreeMap<String, Unregistered>>,
     /// Name servers that do not support `groupAddress`.
     ignoring_address: Mutex<BTreeSet<String>>,
+    /// The other groups with this group's name, by name server.
+    rivals: Mutex<BTreeMap<String, Rival>>,
+    /// Whether one of `rivals` has the route. Sends read this without the lock.
+    is_refused: AtomicBool,
+}
+
+/// Another group with the same broker name.
+pub struct Rival {
+    /// The address of one of its nodes.
+    pub addr: String,
+    /// Whether the name server routes to it, and refuses this node.
+    pub has_route: bool,
+    /// The connection on which the name server said so.
+    pub connection: u64,
 }
 
 /// A name server at which registration is failing.
@@ -47,6 +62,8 @@ impl Registrar {
             challenges: Mutex::default(),
             unregistered: Mutex::default(),
             ignoring_address: Mutex::default(),
+            rivals: Mutex::default(),
+            is_refused: AtomicBool::new(false),
         }
     }
 
@@ -84,8 +101,38 @@ impl Registrar {
         self.completed.get(index).is_some_and(|completed| !matches!(*completed.borrow(), 0 | u64::MAX))
     }
 
-    /// Returns an alarm for each name server at which registration has failed for longer than a restart would
-    /// take.
+    /// Whether any name server has accepted the latest registration.
+    pub fn is_registered_anywhere(&self) -> bool {
+        (0..self.completed.len()).any(|index| self.is_registered(index))
+    }
+
+    /// Whether no name server has accepted this node for longer than a restart would take.
+    pub fn is_failing_everywhere(&self, now: Duration) -> bool {
+        let is_overdue = |missing: &Unregistered| now.saturating_sub(missing.since) >= ALARM_DELAY;
+        let failing = self.unregistered.lock();
+        !self.is_registered_anywhere() && (self.completed.is_empty() || failing.values().any(is_overdue))
+    }
+
+    /// Records whether the name server at `addr` has reported a rival.
+    pub fn record_rival(&self, addr: &str, rival: Option<Rival>) {
+        let mut rivals = self.rivals.lock();
+        rivals.remove(addr);
+        rivals.extend(rival.map(|rival| (addr.to_owned(), rival)));
+        self.is_refused.store(rivals.values().any(|rival| rival.has_route), Ordering::Relaxed);
+    }
+
+    /// Whether the name server at `addr` preferred a rival on an earlier connection. It may have restarted since.
+    pub fn was_refused_before(&self, addr: &str, connection: u64) -> bool {
+        self.rivals.lock().get(addr).is_some_and(|rival| rival.has_route && rival.connection != connection)
+    }
+
+    /// Whether consumers are routed only to another group, so that none would find a message that this one stores.
+    pub fn has_lost_name(&self) -> bool {
+        self.is_refused.load(Ordering::Relaxed) && !self.is_registered_anywhere()
+    }
+
+    /// Returns an alarm for each rival, and for each name server at which registration has failed for longer than a
+    /// restart would take.
     pub fn alarms(&self, now: Duration) -> Vec<String> {
         let all = self.unregistered.lock();
         let overdue = all.iter().filter(|(_, missing)| now.saturating_sub(missing.since) >= ALARM_DELAY);
@@ -96,7 +143,13 @@ impl Registrar {
                 missing.reason
             )
         };
-        overdue.map(describe).collect()
+        let describe_rival = |(namesrv, Rival { addr, has_route, .. }): (&String, &Rival)| {
+            let refused = if *has_route { "this" } else { "that" };
+            format!(
+                "another group, at {addr}, has the same brokerName; name server {namesrv} refuses {refused} group"
+            )
+        };
+        overdue.map(describe).chain(self.rivals.lock().iter().map(describe_rival)).collect()
     }
 
     /// Records whether the name server at `addr` supports `groupAddress`.

@@ -12,7 +12,7 @@ use protocol::route::{DataVersion, KvTable, TopicConfig};
 use super::result::{HandlerResult, RequestError, read, success};
 use super::shared::{Shared, log_removed};
 use crate::kv_config::ORDER_TOPIC_CONFIG;
-use crate::route_table::{Queues, RegisterOutcome, Registration};
+use crate::route_table::{Queues, RegisterError, RegisterOutcome, Registration};
 
 /// First byte of a zlib stream with the usual window. No JSON text starts with it.
 const ZLIB: u8 = 0x78;
@@ -20,6 +20,10 @@ const ZLIB: u8 = 0x78;
 const MESSAGE_TYPES: [&str; 7] = ["NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "LITE", "MIXED"];
 /// Far more than a group's gRPC addresses take.
 const GRPC_BYTES_MAX: usize = 16 << 10;
+/// The request field with the id of the broker's Raft group, in hexadecimal.
+const GROUP_ID_FIELD: &str = "groupId";
+/// The response field with the address of another group's broker that has or wants the same name.
+const RIVAL_FIELD: &str = "rivalAddr";
 
 pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> HandlerResult {
     let mut header: RegisterBroker = read(command)?;
@@ -41,24 +45,41 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
         RegisterBodyError::Crc { .. } => RequestError::system(format!("crc32 not match: {error}")),
         _ => RequestError::system(format!("register broker failed: {error}")),
     })?;
-    let registration =
-        registration(header, body, group_address, drain_address, grpc_node(command)?, connection);
+    let registration = registration(
+        header,
+        body,
+        group_address,
+        drain_address,
+        grpc_node(command)?,
+        group_id(command)?,
+        connection,
+    );
     let (group, addr, broker_id) = (registration.group.clone(), registration.addr.clone(), registration.id);
     let switches = shared.live.switches();
     let is_complete = switches.delete_topic_with_broker_registration
         || command.ext.get(RegisterBroker::TOPICS_ARE_COMPLETE) == Some("true");
-    let registered =
-        shared.table_mut().register(registration, is_complete, shared.now()).map_err(|error| {
+    let result = shared.table_mut().register(registration, is_complete, shared.now());
+    let registered = match result {
+        Ok(registered) => registered,
+        Err(error) => {
             if let Some(suppressed) = shared.rejection_log.admit() {
                 tracing::warn!(group, broker_id, addr, %error, suppressed, "registration rejected");
             }
-            RequestError::system(format!("register broker failed: {error}"))
-        })?;
+            let rejection = RequestError::system(format!("register broker failed: {error}"));
+            let RegisterError::OtherGroup { addr, .. } = error else { return Err(rejection) };
+            return Ok(Command::response_to(command, rejection.code)
+                .with_remark(rejection.remark)
+                .with(RIVAL_FIELD, addr));
+        }
+    };
     log(&registered, &group, broker_id, &addr);
     let (master_addr, ha_server_addr) = registered.master.map(|master| (master.addr, master.ha_addr)).unzip();
     let mut response = success(command).with_header(&RegisterBrokerResponse { ha_server_addr, master_addr });
     if let Some(address) = address_field {
         response = response.with(RegisterBroker::GROUP_ADDRESS, address);
+    }
+    if let Some(rival) = registered.rival {
+        response = response.with(RIVAL_FIELD, rival);
     }
     if switches.return_order_topic_config_to_broker
         && let Some(table) = shared.kv.list(ORDER_TOPIC_CONFIG)
@@ -74,6 +95,7 @@ fn registration(
     group_address: Option<&str>,
     drain_address: Option<&str>,
     grpc: GrpcNode,
+    group_id: Option<u128>,
     connection: u64,
 ) -> Registration {
     let wrapper = body.topic_config_serialize_wrapper;
@@ -81,6 +103,7 @@ fn registration(
     Registration {
         cluster: header.cluster_name,
         group: header.broker_name,
+        group_id,
         id: header.broker_id,
         addr: header.broker_addr,
         group_address: group_address.map(str::to_owned),
@@ -99,6 +122,13 @@ fn registration(
         filter_servers: body.filter_server_list,
         connection,
     }
+}
+
+fn group_id(command: &Command) -> Result<Option<u128>, RequestError> {
+    let id = command.ext.get(GROUP_ID_FIELD).map(|id| u128::from_str_radix(id, 16)).transpose();
+    id.map_err(|error| {
+        RequestError::system(format!("register broker failed: {GROUP_ID_FIELD} is malformed: {error}"))
+    })
 }
 
 fn grpc_node(command: &Command) -> Result<GrpcNode, RequestError> {

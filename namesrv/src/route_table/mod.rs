@@ -8,6 +8,7 @@
 //!   term outlives the leader's entry.
 //! - An implausibly high term is rejected, and a term without a leader is forgotten after 30 s, so that one
 //!   bad registration cannot lock out the real leader.
+//! - A broker of another Raft group is rejected while a member of the current one is registered.
 //! - A follower updates the group's topics only while there is no leader, and never with older data.
 //!
 //! A RocketMQ broker always has state version 0, and is treated as RocketMQ's own name server would treat it.
@@ -24,8 +25,10 @@ use std::time::Duration;
 use protocol::route::DataVersion;
 use protocol::{names, perm};
 
-pub(crate) use types::{Group, LEADER_ID, Queues, RegisterOutcome, Registration, RemovedBroker};
-use types::{Master, Member, RegisterError};
+pub(crate) use types::{
+    Group, LEADER_ID, Queues, RegisterError, RegisterOutcome, Registration, RemovedBroker,
+};
+use types::{Master, Member};
 
 /// The routing state. Maps are sorted, so equal tables produce identical responses.
 #[derive(Debug, Default)]
@@ -50,7 +53,7 @@ impl RouteTable {
     ///
     /// # Errors
     /// Rejects the registration if a new broker id arrives with a single topic (an increment to a full
-    /// registration that this name server never saw), if another cluster already uses the group name, or if
+    /// registration that this name server never saw), if another cluster or group already uses the name, or if
     /// the term is implausibly high.
     pub fn register(
         &mut self,
@@ -60,7 +63,8 @@ impl RouteTable {
     ) -> Result<RegisterOutcome, RegisterError> {
         if let Some(existing) = self.groups.get_mut(&registration.group) {
             existing.forget_term_without_leader(now);
-            if let Some(error) = existing.check_term(&registration, now) {
+            let other_group = existing.check_group_id(&registration, now);
+            if let Some(error) = other_group.or_else(|| existing.check_term(&registration, now)) {
                 return Err(error);
             }
         }
@@ -89,6 +93,7 @@ impl RouteTable {
         let mut registered = RegisterOutcome {
             is_new: group.members.get(&registration.id).is_none_or(|member| member.addr != registration.addr),
             leader_change: group.leader_change(&registration),
+            rival: group.rival(now),
             ..RegisterOutcome::default()
         };
         group.insert(&registration, now);

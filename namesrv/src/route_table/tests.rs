@@ -20,6 +20,7 @@ fn broker(id: i64, port: u16, version: DataVersion) -> Registration {
     Registration {
         cluster: "c".into(),
         group: "g".into(),
+        group_id: None,
         id,
         addr: format!("h:{port}"),
         group_address: None,
@@ -487,4 +488,23 @@ fn forgets_a_term_without_a_leader() {
         |seconds| fixture.0.register(broker(0, 1, version(7, 1)), false, at(seconds)).unwrap().is_stale;
     assert_eq!((late(0), late(30), late(31)), (true, true, false));
     assert_eq!(fixture.members(), "0=h:1 2=h:2");
+}
+
+#[test]
+fn a_second_group_gets_a_name_only_after_the_first_has_left() {
+    let of = |group_id, registration| Registration { group_id: Some(group_id), ..registration };
+    let (follower, rival) = (of(1, broker(2, 20, version(3, 1))), of(2, broker(0, 30, version(9, 1))));
+    let mut table = Fixture::default();
+    table.register(of(1, broker(0, 10, version(3, 1))));
+    assert_eq!(table.register(follower.clone()).rival, None);
+    table.register(broker(1, 30, version(0, 0)));
+    assert!(matches!(table.register_err(rival.clone()), RegisterError::OtherGroup { known: 1, .. }));
+    assert_eq!(table.close(30), 0, "its entry from before it had an id is gone");
+    assert_eq!(table.register(follower).rival.as_deref(), Some("h:30"));
+    table.close(10);
+    table.register_err(rival.clone());
+    assert!(table.register(broker(0, 40, version(4, 1))).leader_change.is_some(), "an older build has no id");
+    table.close(40);
+    table.close(20);
+    assert!(table.register(rival).leader_change.is_some());
 }

@@ -18,6 +18,8 @@ const TERMS_PER_SECOND: i64 = 10;
 /// How long the recorded term is kept without a leader. This is much longer than any packet delay, and a live
 /// leader registers every 30 s.
 const TERM_RETENTION: Duration = Duration::from_secs(30);
+/// How long a refused group counts as a rival. It retries much more often.
+const RIVAL_RETENTION: Duration = Duration::from_secs(5);
 
 /// A topic's queues on one broker group. Mirrors RocketMQ's `QueueData`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +40,8 @@ pub(crate) struct Registration {
     pub cluster: String,
     /// `brokerName`.
     pub group: String,
+    /// The id of its Raft group. `None` from RocketMQ, older builds, and nodes with an empty store.
+    pub group_id: Option<u128>,
     /// The broker id; 0 for the leader.
     pub id: i64,
     /// Its client address, as `host:port`.
@@ -74,6 +78,8 @@ pub(crate) struct RegisterOutcome {
     pub master: Option<Master>,
     /// Set if the group's leader changed.
     pub leader_change: Option<LeaderChange>,
+    /// The address of a broker of another group that is trying to register under this name.
+    pub rival: Option<String>,
 }
 
 /// The leader's addresses, as returned to a follower.
@@ -113,6 +119,12 @@ pub(crate) enum RegisterError {
          {cluster}, or stop the brokers of {known} first"
     )]
     OtherCluster { group: String, cluster: String, known: String, addr: String },
+    /// The broker name belongs to another Raft group, which has other messages.
+    #[error(
+        "brokerName {group} is in use by another group, with the id {known:032x}, at {addr}; give this group its own \
+         name servers, or stop all nodes of that one to replace it"
+    )]
+    OtherGroup { group: String, known: u128, addr: String },
     /// The group cannot have held this many elections.
     #[error(
         "term {term} of {group} is implausible: the highest on record is {known}, so it cannot exceed \
@@ -149,11 +161,14 @@ pub(crate) struct Group {
     leader_version: Option<DataVersion>,
     /// When a leader was last heard from.
     pub(super) led_at: Duration,
+    /// When a broker of another group was last refused, and its address.
+    rival: Option<(Duration, String)>,
 }
 
 /// One broker of a group.
 #[derive(Debug)]
 pub(crate) struct Member {
+    group_id: Option<u128>,
     pub addr: String,
     /// While it is draining: since when, on the caller's clock, and its `drainAddress`.
     pub drain: Option<(Duration, String)>,
@@ -180,7 +195,26 @@ impl Group {
             members: BTreeMap::new(),
             leader_version: None,
             led_at: Duration::ZERO,
+            rival: None,
         }
+    }
+
+    /// Refuses `new` if a member belongs to another Raft group.
+    pub(super) fn check_group_id(&mut self, new: &Registration, now: Duration) -> Option<RegisterError> {
+        let id = new.group_id.filter(|_| new.cluster == self.cluster)?;
+        let other =
+            |member: &Member| Some((member.group_id.filter(|known| *known != id)?, member.addr.clone()));
+        let (known, addr) = self.members.values().find_map(other)?;
+        // It may have registered before its group had an id.
+        self.members.retain(|_, member| member.group_id.is_some() || member.addr != new.addr);
+        self.rival = Some((now, new.addr.clone()));
+        Some(RegisterError::OtherGroup { group: self.name.clone(), known, addr })
+    }
+
+    /// See [`RegisterOutcome::rival`].
+    pub(super) fn rival(&self, now: Duration) -> Option<String> {
+        let (refused_at, addr) = self.rival.as_ref()?;
+        (now.saturating_sub(*refused_at) <= RIVAL_RETENTION).then(|| addr.clone())
     }
 
     /// Returns an error if the term of `new` is implausibly high.
@@ -324,6 +358,7 @@ impl Group {
         let draining_since =
             previous.and_then(|member| member.drain.as_ref()).map_or(now, |(since, _)| *since);
         let member = Member {
+            group_id: new.group_id,
             addr: new.addr.clone(),
             drain: new.drain_address.clone().map(|address| (draining_since, address)),
             grpc: new.grpc.clone(),

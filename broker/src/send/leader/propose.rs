@@ -86,6 +86,10 @@ impl ProposalBuilder {
         if node.group.is_disk_full() {
             return Err(disk_full());
         }
+        if node.registrar.has_lost_name() {
+            let remark = "the name servers route this brokerName to another group, so no consumer would get the message";
+            return Err(Rejection::new(protocol::ResponseCode::SERVICE_NOT_AVAILABLE, remark));
+        }
         let destination =
             check::validate(&send.header, &node.live(), &node.group.tables(), || node.lock_ms())?;
         let Destination { new_topics, new_groups, .. } = &destination;
