@@ -14,6 +14,7 @@ pub(crate) mod machine;
 pub(crate) mod messages;
 pub(crate) mod network;
 pub(crate) mod quorum;
+pub(crate) mod safety;
 pub(crate) mod storage;
 mod vocabulary;
 

@@ -44,6 +44,7 @@ const fn any_node(permissions: RequiredPermissions, handler: HandlerFn) -> Handl
         served_by: ServedBy::AnyNode,
         permissions,
         reads_disk: false,
+        needs_whole_log: false,
         forwards_client_id: false,
         retry: RetryPolicy::Never,
         is_replayable: true,
@@ -68,6 +69,11 @@ const fn batched(permissions: RequiredPermissions, handler: BatchHandler) -> Han
 /// Marks a handler that may read cold data from disk.
 const fn reads_disk(spec: HandlerSpec) -> HandlerSpec {
     HandlerSpec { reads_disk: true, ..spec }
+}
+
+/// Marks a handler that a partial copy must not run.
+const fn needs_whole_log(spec: HandlerSpec) -> HandlerSpec {
+    HandlerSpec { needs_whole_log: true, ..spec }
 }
 
 /// A read-only request that may go through whole tables, and therefore stays off the broker's runtime.
@@ -200,34 +206,36 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
             sync_handler!(consumer::requests::max_offset),
         ),
         code::GET_MIN_OFFSET => {
-            leader_only(Idempotent, GET_TOPIC, sync_handler!(consumer::requests::min_offset))
+            needs_whole_log(leader_only(Idempotent, GET_TOPIC, sync_handler!(consumer::requests::min_offset)))
         }
-        code::SEARCH_OFFSET_BY_TIMESTAMP => {
-            reads_disk(leader_only(Idempotent, GET_TOPIC, sync_handler!(consumer::requests::search_by_time)))
-        }
-        code::GET_EARLIEST_MSG_STORETIME => reads_disk(leader_only(
+        code::SEARCH_OFFSET_BY_TIMESTAMP => needs_whole_log(reads_disk(leader_only(
+            Idempotent,
+            GET_TOPIC,
+            sync_handler!(consumer::requests::search_by_time),
+        ))),
+        code::GET_EARLIEST_MSG_STORETIME => needs_whole_log(reads_disk(leader_only(
             Idempotent,
             GET_TOPIC,
             sync_handler!(consumer::requests::earliest_store_time),
-        )),
+        ))),
         code::GET_ALL_DELAY_OFFSET => {
             any_node(GET_CLUSTER, infallible_handler!(consumer::requests::all_delay_offsets))
         }
         code::GET_ALL_CONSUMER_OFFSET => {
             any_node(GET_CLUSTER, infallible_handler!(consumer::requests::all_consumer_offsets))
         }
-        code::INVOKE_BROKER_TO_RESET_OFFSET => reads_disk(leader_only(
+        code::INVOKE_BROKER_TO_RESET_OFFSET => needs_whole_log(reads_disk(leader_only(
             Never,
             UPDATE_TOPIC_AND_GROUP,
             async_handler!(consumer::requests::reset_offsets),
-        )),
+        ))),
         code::VIEW_MESSAGE_BY_ID => {
-            reads_disk(any_node(GET_TOPIC, sync_handler!(lookup::requests::message_by_id)))
+            needs_whole_log(reads_disk(any_node(GET_TOPIC, sync_handler!(lookup::requests::message_by_id))))
         }
-        code::QUERY_MESSAGE => reads_disk(any_node(
+        code::QUERY_MESSAGE => needs_whole_log(reads_disk(any_node(
             &[Permission(Topic, &[Sub, Get])],
             sync_handler!(lookup::requests::messages_by_key),
-        )),
+        ))),
         code::QUERY_CONSUME_QUEUE => {
             reads_disk(any_node(GET_TOPIC_AND_GROUP, sync_handler!(lookup::requests::consume_queue)))
         }
@@ -261,9 +269,11 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
             any_node(&[Permission(Topics, &[List])], infallible_handler!(topics::requests::all_topics))
         }
         code::GET_TOPIC_CONFIG => any_node(GET_TOPIC, sync_handler!(topics::requests::topic)),
-        code::GET_TOPIC_STATS_INFO => {
-            reads_disk(leader_only(Idempotent, GET_TOPIC, sync_handler!(topics::requests::topic_stats)))
-        }
+        code::GET_TOPIC_STATS_INFO => needs_whole_log(reads_disk(leader_only(
+            Idempotent,
+            GET_TOPIC,
+            sync_handler!(topics::requests::topic_stats),
+        ))),
         code::GET_SYSTEM_TOPIC_LIST_FROM_BROKER => {
             any_node(&[Permission(Topics, &[List])], infallible_handler!(topics::requests::system_topics))
         }
@@ -389,10 +399,14 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::LIST_CLIENTS => listing(NO_PERMISSIONS, sync_handler!(catalog::requests::list_clients)),
         code::DESCRIBE_TOPIC => listing(GET_TOPIC, async_handler!(catalog::requests::describe_topic)),
         code::DESCRIBE_GROUP => listing(GET_GROUP, async_handler!(catalog::requests::describe_group)),
-        code::PREVIEW_RESET => listing(GET_TOPIC_AND_GROUP, sync_handler!(catalog::requests::preview_reset)),
-        code::RESET_QUEUE_OFFSETS => {
-            leader_only(Never, UPDATE_TOPIC_AND_GROUP, async_handler!(catalog::requests::reset_queue_offsets))
+        code::PREVIEW_RESET => {
+            needs_whole_log(listing(GET_TOPIC_AND_GROUP, sync_handler!(catalog::requests::preview_reset)))
         }
+        code::RESET_QUEUE_OFFSETS => needs_whole_log(leader_only(
+            Never,
+            UPDATE_TOPIC_AND_GROUP,
+            async_handler!(catalog::requests::reset_queue_offsets),
+        )),
         code::CREATE_NEW_TOPIC => leader_only(
             RETRY_CHANGE,
             &[Permission(Topic, &[Create])],

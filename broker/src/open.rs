@@ -67,6 +67,9 @@ const HELD_PULLS_MAX: usize = 100_000;
 /// The reason a broker failed to start or stopped on its own.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
+    /// The node has discarded its partial log. Run it again, and it copies the whole one.
+    #[error("the node must be restarted to copy the log")]
+    Refill,
     /// A directory or file of the store cannot be used.
     #[error("cannot use {path}")]
     Store {
@@ -302,6 +305,8 @@ fn open_store(
         user_changes: tokio::sync::Mutex::default(),
         resends: tokio::sync::Mutex::default(),
         denials: Mutex::default(),
+        profiles: Mutex::default(),
+        is_refilling: false.into(),
     };
     let peers = Arc::new(PeerService::new(Spawner::current()));
     let mut name_server_platform = platform.clone();

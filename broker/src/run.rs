@@ -1,6 +1,7 @@
 //! The life cycle of a node: starts its tasks and servers, and stops them in the right order.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, OptionFuture};
@@ -25,8 +26,8 @@ use crate::frontend::{self, http};
 use crate::handlers;
 use crate::housekeeping::watchdog::{Watchdog, is_available, successor};
 use crate::housekeeping::{
-    access_changes, disk, drain, grpc_gossip, log_start, member_change, pause_detector, periodic,
-    queue_flush, rates, registration, repair, scrub, second_name, step_down, system_topics,
+    access_changes, disk, drain, grpc_gossip, log_start, member_change, pause_detector, periodic, profiles,
+    queue_flush, rates, registration, repair, scrub, second_name, shortage, step_down, system_topics,
 };
 use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
@@ -121,6 +122,8 @@ async fn run_until_shutdown(
     tasks.spawn(platform::in_current_group(pause_detector::watch(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(clients::sync::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(disk::watch(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(profiles::run(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(shortage::refill(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(step_down::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(member_change::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(repair::run(Arc::clone(&node), stopping.clone())));
@@ -191,6 +194,9 @@ async fn run_until_shutdown(
     }
     node.events.record_exit(fatal.as_deref().unwrap_or("clean shutdown"));
     info!(group = node.group.name(), node = node_name(node.group.node_id()), "stopped");
+    if node.services.is_refilling.load(Ordering::Relaxed) {
+        return if *shutdown.borrow() { Ok(()) } else { Err(RunError::Refill) };
+    }
     fatal.map_or(Ok(()), |reason| Err(RunError::Fatal(reason)))
 }
 

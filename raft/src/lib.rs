@@ -62,7 +62,7 @@ pub use membership::identity::GroupId;
 pub use membership::member::Member;
 pub use membership::roster::{PeerAddress, PendingChange, Roster, Stage};
 pub use node::{Node, ReadIndex};
-pub use peer_handler::PeerHandler;
+pub use peer_handler::{Candidate, PeerHandler};
 pub use proposal::{Priority, Proposal, Receipt};
 pub use restored_log::{RebuildError, RestoredLog};
 pub use state::apply::{Apply, ApplyError, Halt, ReadSeal, Reply, WriteSections};

@@ -445,6 +445,42 @@ impl Node {
         self.shared.changes.begin(change, is_confirmed).await
     }
 
+    /// Calls [`PeerHandler::probe`] of the node at `addr`, which need not be a member.
+    ///
+    /// # Errors
+    /// If it does not respond within five seconds. Older builds close the connection.
+    pub async fn probe(&self, node: NodeId, addr: &str, request: Bytes) -> Result<Bytes, CallError> {
+        let response = self.shared.network.send_probe(node, addr, request).await;
+        response.map_err(|error| CallError::NoResponse { node, reason: error.to_string() })
+    }
+
+    /// Returns why this node cannot complete a handshake with `node`, neither at `addr` nor where it knows it.
+    pub async fn link_error(&self, node: NodeId, addr: &str) -> Option<String> {
+        let network = &self.shared.network;
+        let known = network.peer(node).map(|peer| peer.addr()).filter(|known| known != addr);
+        let attempts =
+            known.as_deref().into_iter().chain([addr]).map(|addr| Box::pin(network.inspect(node, addr)));
+        futures_util::future::select_ok(attempts).await.err().map(|error| error.to_string())
+    }
+
+    /// While `is_required`, flushes each entry before acknowledging it, whatever the configuration says.
+    pub fn require_sync_flush(&self, is_required: bool) {
+        if let Some(files) = self.shared.files.upgrade() {
+            files.require_sync_flush(is_required);
+        }
+    }
+
+    /// Stops this node with the fatal error `reason`. It then starts fenced and with an empty log, and copies the
+    /// leader's. Every other voter must be healthy.
+    ///
+    /// # Errors
+    /// If the disk fails. Nothing has changed then.
+    pub async fn discard_log(&self, reason: String) -> Result<(), ChangeError> {
+        let files = self.shared.files.upgrade().ok_or(ChangeError::Stopped)?;
+        let result = crate::housekeeping::refill::discard_log(&files, &self.shared.network, reason).await;
+        result.map_err(|error| ChangeError::Rejected(error.to_string()))
+    }
+
     /// Reports whether this node has handed over its clients since [`View::is_leaving`] became true. The leader
     /// waits up to two minutes for that.
     pub fn set_ready_to_leave(&self, is_ready: bool) {

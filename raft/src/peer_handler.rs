@@ -22,4 +22,27 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn has_readers(&self) -> bool {
         true
     }
+
+    /// Answers [`crate::Node::probe`]. The caller knows the group's name and secret, but need not be a member. This runs
+    /// on the Raft thread.
+    fn probe(&self, _request: Bytes) -> BoxFuture<'static, Bytes> {
+        Box::pin(std::future::ready(Bytes::new()))
+    }
+
+    /// Returns why `candidate` must not vote, if there is a reason. The leader asks before a change begins, and again
+    /// before the promotion. This runs on the Raft thread, and must finish within a few seconds.
+    fn check_candidate(&self, _candidate: Candidate) -> BoxFuture<'static, Option<String>> {
+        Box::pin(std::future::ready(None))
+    }
+}
+
+/// A node that is joining the group, or moving to another address.
+#[derive(Clone, Debug)]
+pub struct Candidate {
+    /// Its id.
+    pub id: NodeId,
+    /// `host:port` of its peer listener.
+    pub addr: String,
+    /// The voters once the change is complete.
+    pub voters: Vec<NodeId>,
 }

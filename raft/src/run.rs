@@ -223,14 +223,14 @@ async fn start(
         node.raft.clone(),
         node.files.reader().clone(),
         node.files.checkpoints().dir(),
-        handler,
+        Arc::clone(&handler),
         Arc::clone(&detector) as Arc<dyn LeaderMonitor>,
     ));
     spawn(proposer::run(queue, node.raft.clone(), node.views.clone(), node.files.reader().clone()));
     node.spawn_observer(views_tx, detector);
     spawn(poll_peers::run(Arc::clone(&node.network), node.views.clone()));
     node.spawn_damage_handlers();
-    let changes = node.start_membership(&startup).await?;
+    let changes = node.start_membership(&startup, handler).await?;
 
     let NodeContext { config, files, network, raft, views, halted, .. } = node;
     let (stop_tx, stop) = mpsc::unbounded_channel();
@@ -402,7 +402,11 @@ impl NodeContext {
 
     /// Bootstraps a single-node group, and spawns the tasks that manage the fence, the peer records and the
     /// membership.
-    async fn start_membership(&self, startup: &StartupState) -> Result<MemberChanges, StartError> {
+    async fn start_membership(
+        &self,
+        startup: &StartupState,
+        handler: Arc<dyn PeerHandler>,
+    ) -> Result<MemberChanges, StartError> {
         let (group, node) = (&self.config.group, self.config.node_id);
         let members: BTreeSet<_> = self.config.members.keys().copied().collect();
         let may_bootstrap = startup.is_new && self.config.bootstrap;
@@ -433,7 +437,8 @@ impl NodeContext {
         };
         spawn(fence_task.run());
         let (network, has_peers) = (|| Arc::clone(&self.network), self.config.has_peers());
-        let changes = MemberChanges::new(network(), self.raft.clone(), self.views.clone(), has_peers);
+        let changes =
+            MemberChanges::new(network(), self.raft.clone(), self.views.clone(), handler, has_peers);
         spawn(ChangeDriver::new(changes.clone(), self.warnings.clone()).run());
         spawn(spread_roster(network()));
         let membership_sync = MembershipSync {

@@ -1,6 +1,7 @@
 //! Runs a name server, a broker or a proxy in this process until it receives a signal.
 
 use std::collections::BTreeSet;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -58,8 +59,19 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
         SHUTDOWN_TIMEOUT
     };
     let console = console::mount(platform.clone());
-    let run = async |platform, shutdown| Ok(broker::run(config, platform, Some(console), shutdown).await?);
+    let program = std::env::current_exe();
+    let run = async |platform, shutdown| match broker::run(config, platform, Some(console), shutdown).await {
+        Err(error @ broker::RunError::Refill) => Err(restart(&program?)).context(error),
+        result => Ok(result?),
+    };
     serve(platform, shutdown_timeout, run)
+}
+
+/// Runs `program` in place of this process, which keeps its id and so needs no supervisor. Returns only on failure.
+fn restart(program: &Path) -> std::io::Error {
+    log::flush();
+    let mut args = std::env::args_os();
+    std::process::Command::new(program).arg0(args.next().unwrap_or_default()).args(args).exec()
 }
 
 /// `trireme namesrv`, `mqnamesrv`.

@@ -69,6 +69,9 @@ pub async fn status(node: &Node) -> Result<SourceStatus, ServeError> {
     read_barrier(node).await?;
     let (view, log) = (node.group.raft.view(), &node.group.log);
     let unavailable = |reason: &str| ServeError::Unavailable(reason.to_owned());
+    if node.group.lacks_retained_messages() {
+        return Err(unavailable("it lacks old messages that the group retains"));
+    }
     let group_id = view.group_id.ok_or_else(|| unavailable("it has not joined a group yet"))?;
     let (mut checkpoints, ends) = (boundaries(node), log.ends());
     checkpoints.retain(|info| info.last.log_index <= view.applied_index);

@@ -29,6 +29,7 @@ const SPEC: HandlerSpec = HandlerSpec {
     served_by: ServedBy::Leader,
     permissions: &[],
     reads_disk: false,
+    needs_whole_log: false,
     forwards_client_id: false,
     is_replayable: false,
     retry: RetryPolicy::SearchLog(send_search::resolve),

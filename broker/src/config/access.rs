@@ -1,12 +1,13 @@
 //! Authentication and authorization settings.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use settings::Reader;
 
 use super::Quorum;
 
-/// How the broker treats unauthorized requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How the broker treats unauthorized requests. Later variants are stricter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum AccessMode {
     /// Requests are not checked.
     Off,
@@ -31,8 +32,9 @@ impl AccessMode {
     }
 }
 
-/// Who may make changes over HTTP, in addition to users with permission to update the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Who may make changes over HTTP, in addition to users with permission to update the cluster. Later variants are stricter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum HttpAccess {
     /// Local clients, and also remote ones unless `accessMode` is `enforce`.
     Auto,

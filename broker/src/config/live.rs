@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
 use settings::{Notice, Place};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
+use super::safety::{self, SafetySettings};
 use super::{AccessMode, BrokerConfig};
 
 /// The properties that may be set at runtime. Code must read them from the live configuration on every use.
@@ -130,7 +131,7 @@ impl LiveConfig {
     pub fn refresh(&self, properties: &BTreeMap<String, String>) {
         let mut config = self.base.clone();
         let (mut applied, mut conflicts) = (BTreeMap::new(), Vec::new());
-        for (name, value) in properties {
+        for (name, value) in properties.iter().filter(|(name, _)| *name != safety::PROPERTY) {
             applied.insert(name.clone(), value.clone());
             match with_overrides(&self.base, &applied) {
                 Ok(updated) => {
@@ -154,6 +155,14 @@ impl LiveConfig {
             config.access.mode = AccessMode::from_name(value.trim()).unwrap_or(AccessMode::Enforce);
             for listed in config.effective.iter_mut().filter(|entry| entry.name == ACCESS_MODE) {
                 config.access.mode.name().clone_into(&mut listed.value);
+            }
+        }
+        if let Some(group) = SafetySettings::recorded(properties).filter(|_| self.base.quorum.is_group) {
+            group.impose(&mut config, properties);
+            for difference in SafetySettings::of(&self.base).differences(&group, properties) {
+                let alarm = format!("this node's file amounts to {difference}; the stricter value applies here");
+                warn!("{alarm}");
+                conflicts.push(alarm);
             }
         }
         self.current.store(Arc::new(config));

@@ -13,7 +13,7 @@ use tracing::{error, info, warn};
 use web::views::Change;
 
 use super::failover::{self, FailoverTimer};
-use crate::housekeeping::drain;
+use crate::housekeeping::{drain, profiles, shortage};
 use crate::node::Node;
 use crate::node::events::peers::{self, Outage};
 use crate::node::leader::role_name;
@@ -359,6 +359,8 @@ pub fn alarms(node: &Node, view: &View) -> Vec<String> {
     } else if node.group.is_disk_full() {
         alarms.push("the quorum depends on a follower whose disk is full; rejecting sends".to_owned());
     }
+    alarms.extend(shortage::alarm(node, view));
+    alarms.extend(profiles::clock_alarm(node));
     let kept_for = node.group.retention_pins.lock().clone();
     alarms.extend(kept_for.iter().map(|description| format!("old segments are kept for {description}")));
     let backlog = node.group.backlog();

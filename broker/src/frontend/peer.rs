@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use platform::Spawner;
-use raft::{NodeId, PeerHandler};
+use raft::{Candidate, NodeId, PeerHandler};
 use store::CommitlogOffset;
 use store::codec::{self, Record};
 use tokio::sync::oneshot;
@@ -18,7 +18,7 @@ use crate::admin::members;
 use crate::clients::{push, sync};
 use crate::frontend::dispatch::unsupported;
 use crate::housekeeping::pause_detector;
-use crate::housekeeping::{backup_hold, grpc_gossip, repair, retention, second_name};
+use crate::housekeeping::{backup_hold, grpc_gossip, profiles, repair, retention, second_name};
 use crate::node::Node;
 use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
@@ -77,6 +77,20 @@ impl PeerHandler for PeerService {
         })
     }
 
+    fn probe(&self, request: Bytes) -> BoxFuture<'static, Bytes> {
+        let node = self.node.get().and_then(|(node, _)| node.upgrade());
+        let task = self.spawner.spawn(async move { members::answer_probe(&*node?, &request).await });
+        Box::pin(async move { task.await.ok().flatten().unwrap_or_default() })
+    }
+
+    fn check_candidate(&self, candidate: Candidate) -> BoxFuture<'static, Option<String>> {
+        let node = self.node.get().and_then(|(node, _)| node.upgrade());
+        let task =
+            self.spawner.spawn(async move { Some(members::check_candidate(&*node?, &candidate).await) });
+        let unchecked = || Some("the leader is starting or stopping".to_owned());
+        Box::pin(async move { task.await.ok().flatten().unwrap_or_else(unchecked) })
+    }
+
     fn has_readers(&self) -> bool {
         self.node.get().and_then(|(node, _)| node.upgrade()).is_none_or(|node| {
             let last_request = Duration::from_millis(node.services.last_request_ms.load(Ordering::Relaxed));
@@ -131,6 +145,9 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         Ok(PeerRequest::BackupLimit { wanted }) => PeerResponse::BackupLimit(
             backup_hold::local_limit(&node, CommitlogOffset(wanted)).map(|limit| limit.0),
         ),
+        Ok(PeerRequest::Profile) => {
+            PeerResponse::Profile(serde_json::json!(profiles::own(&node)).to_string())
+        }
         Ok(PeerRequest::Status) => {
             let uptime = node.services.peer_status.uncorrected(node.monotonic());
             PeerResponse::Status {
@@ -140,7 +157,7 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         }
         Err(error) => {
             warn!(from, %error, "failed to decode a call from a peer");
-            PeerResponse::Failed(format!("failed to decode the call: {error}"))
+            PeerResponse::Failed(format!("{}: {error}", PeerResponse::UNDECODABLE))
         }
     }
 }

@@ -9,13 +9,12 @@ use store::{CommitlogOffset, codec};
 
 use crate::housekeeping::disk::used_percent;
 use crate::housekeeping::log_start::first_served;
+use crate::housekeeping::shortage::SHORT_PERCENT;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::{Node, serving_peers};
 
 /// A node that takes longer to respond holds nothing back.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Above this disk usage, no backup delays a deletion.
-const USED_PERCENT_MAX: u64 = 85;
 
 /// Lowers the log start `wanted` to what the backups on all nodes have yet to read, unless a disk is full.
 pub async fn group_limit(node: &Node, wanted: CommitlogOffset) -> CommitlogOffset {
@@ -38,7 +37,7 @@ pub async fn group_limit(node: &Node, wanted: CommitlogOffset) -> CommitlogOffse
 /// space.
 pub fn local_limit(node: &Node, wanted: CommitlogOffset) -> Option<CommitlogOffset> {
     let space = node.platform.disk.space(&node.config.storage.root).ok()?;
-    if node.group.is_disk_full() || used_percent(space) > USED_PERCENT_MAX {
+    if node.group.is_disk_full() || used_percent(space) > SHORT_PERCENT {
         return None;
     }
     let limit = node.services.backups.limit(wanted, first_served(node), node.monotonic());

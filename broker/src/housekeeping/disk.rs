@@ -15,6 +15,7 @@ use tracing::{error, info, warn};
 
 use crate::housekeeping::relocate;
 use crate::housekeeping::retention_pins::backlogs;
+use crate::housekeeping::shortage::SHORT_PERCENT;
 use crate::node::Node;
 use crate::node::reserve::DiskCheck;
 use crate::node::ticks::Ticks;
@@ -25,8 +26,6 @@ const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const FOLLOWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Disk usage above which sends may be rejected. From RocketMQ's `diskSpaceWarningLevelRatio`.
 const FULL_PERCENT: u64 = 90;
-/// Disk usage above which space counts as short, even if `diskMaxUsedSpaceRatio` is higher.
-const SHORT_PERCENT: u64 = 85;
 /// Segments' worth of space to keep free: one to preallocate, and one for the files outside the log.
 const SEGMENTS_AHEAD: u64 = 2;
 /// More than the log can grow between two checks.

@@ -16,6 +16,7 @@ use raft::node_name;
 use tokio::time::sleep;
 use tracing::info;
 
+use crate::housekeeping::shortage;
 use crate::housekeeping::step_down;
 use crate::housekeeping::watchdog::is_available;
 use crate::node::Node;
@@ -58,13 +59,19 @@ pub async fn quorum_risk(node: &Node) -> Option<String> {
         .collect();
     let query_health = |&id| {
         let raft = node.group.raft.clone();
-        (node_name(id), platform::spawn(async move { raft.health_of(id).await }))
+        (id, platform::spawn(async move { raft.health_of(id).await }))
     };
     let mut unavailable = Vec::new();
-    for (name, health) in peers.iter().map(query_health).collect::<Vec<_>>() {
+    let healths: Vec<_> = peers.iter().map(query_health).collect();
+    let partial = shortage::partial_copies(node).await;
+    for (id, health) in healths {
+        let name = node_name(id);
         unavailable.extend(match health.await.ok().flatten() {
             None => Some(format!("{name} is not responding")),
             Some(health) if !health.is_caught_up => Some(format!("{name} is not caught up")),
+            Some(_) if partial.contains(&id) && !partial.contains(&local_id) => {
+                Some(shortage::describe_partial(id))
+            }
             Some(health) => health.unfit,
         });
     }

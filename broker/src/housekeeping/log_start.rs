@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use platform::watch;
 use raft::{ChangeError, Priority, Proposal, View};
 use store::{CommitlogOffset, codec};
@@ -13,14 +14,13 @@ use tracing::{info, warn};
 use crate::node::Node;
 use crate::node::deleted_unread;
 use crate::node::group::SUBMIT_TIMEOUT;
+use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::submit::{self, SubmitError, Ticket};
 use crate::state::AdvanceLogStart;
 
 /// How soon a failed or incomplete step is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a leader that is missing retained messages has to transfer leadership before the group gives up
-/// on those messages.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Follows the log start until shutdown.
 pub async fn follow(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
@@ -86,7 +86,11 @@ async fn trim(node: &Node) {
         Ok((deleted_unread::count(&tables, &before, &queues.list()), result))
     });
     let result = trimming.await.and_then(|(lost, result)| {
-        node.services.deleted_unread.record(&node.events, &lost, node.monotonic());
+        let is_held_elsewhere = node.group.lacks_retained_messages()
+            && node.services.profiles.lock().latest.values().any(|profile| profile.log_min < start.0);
+        if !is_held_elsewhere {
+            node.services.deleted_unread.record(&node.events, &lost, node.monotonic());
+        }
         result
     });
     match result {
@@ -123,28 +127,36 @@ async fn keep_purged(node: &Node) {
     }
 }
 
-/// Raises the log start to this node's first entry if the node is missing retained messages and is still the
-/// leader after [`TRANSFER_TIMEOUT`]: no node that has them can take over, and consumers must not wait for
-/// them forever.
+/// Raises the log start past the messages that every voter lacks, so that consumers do not wait for them forever.
 async fn reconcile_log_start(node: &Node) {
-    let mut since = None;
     loop {
-        let (now, first) = (node.monotonic(), node.group.log.ends().min);
-        let term = node.group.serving_term().filter(|_| node.group.lacks_retained_messages());
-        since = term.map(|_| since.unwrap_or(now));
-        let is_alone = node.group.views.borrow().voters.len() == 1;
-        if let Some((term, since)) = term.zip(since)
-            && (is_alone || now.saturating_sub(since) >= TRANSFER_TIMEOUT)
+        if let Some(term) = node.group.serving_term().filter(|_| node.group.lacks_retained_messages())
+            && let Some(first) = first_held(node).await.filter(|first| *first > node.group.log_start())
         {
             match commit(node, term, first).await {
-                Ok(()) => info!(log_start = first.0, "advanced the log start to the leader's first entry"),
-                Err(error) => {
-                    warn!(%error, "failed to advance the log start to the leader's first entry; retrying");
+                Ok(()) => {
+                    info!(log_start = first.0, "advanced the log start to the first entry that a voter has");
                 }
+                Err(error) => warn!(%error, "failed to advance the log start past missing entries; retrying"),
             }
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// The first offset that any voter has, or `None` unless all of them respond.
+async fn first_held(node: &Node) -> Option<CommitlogOffset> {
+    let ask = async |peer| {
+        let request = codec::encode(&PeerRequest::Status).ok()?.into();
+        match codec::decode(&node.group.raft.call_peer(peer, request, STATUS_TIMEOUT).await.ok()?).ok()? {
+            PeerResponse::Status { log_min, .. } => Some(CommitlogOffset(log_min)),
+            _ => None,
+        }
+    };
+    let mut others = node.group.views.borrow().voters.clone();
+    others.retain(|id| *id != node.group.node_id());
+    let mut firsts = join_all(others.into_iter().map(ask)).await.into_iter();
+    firsts.try_fold(node.group.log.ends().min, |lowest, first| Some(lowest.min(first?)))
 }
 
 /// Returns when `has_changed` holds, or after [`RETRY_INTERVAL`].

@@ -15,6 +15,7 @@
 //! | `peer_clocks.rs` | corrects the monotonic clock after a suspension |
 //! | `periodic.rs` | runs the ten-second tasks, in order |
 //! | `prefer_leader.rs` | transfers leadership to the preferred node |
+//! | `profiles.rs` | compares the voters' settings, disks and clocks |
 //! | `queue_flush.rs` | writes the consume queues and the key index to disk |
 //! | `rates.rs` | samples traffic, latency and consumer lag every second |
 //! | `registration.rs` | registers with the name servers |
@@ -24,6 +25,7 @@
 //! | `retention_pins.rs` | finds the messages that keep old segments alive |
 //! | `scrub.rs` | reads the whole log in the background to find damage |
 //! | `second_name.rs` | assigns and registers the group's second name |
+//! | `shortage.rs` | handles a node that is short of space while the others have room |
 //! | `step_down.rs` | transfers leadership away from a node that cannot serve |
 //! | `system_topics.rs` | creates RocketMQ's built-in topics and groups |
 //! | `watchdog.rs` | transfers leadership when the broker runtime hangs |
@@ -42,6 +44,7 @@ pub mod pause_detector;
 pub mod peer_clocks;
 pub mod periodic;
 pub mod prefer_leader;
+pub mod profiles;
 pub mod queue_flush;
 pub mod rates;
 pub mod registration;
@@ -51,6 +54,7 @@ pub mod retention;
 mod retention_pins;
 pub mod scrub;
 pub mod second_name;
+pub mod shortage;
 pub mod step_down;
 pub mod system_topics;
 pub mod watchdog;

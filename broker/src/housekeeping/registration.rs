@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use platform::watch;
 use protocol::command::route::{
-    DataVersion, GRPC_FIELD, GrpcNode, RegisterBroker, RegisterBrokerBody, TopicConfig, TopicConfigWrapper,
-    UnregisterBroker,
+    ClusterInfo, DataVersion, GRPC_FIELD, GrpcNode, RegisterBroker, RegisterBrokerBody, TopicConfig,
+    TopicConfigWrapper, UnregisterBroker,
 };
 use protocol::proof::CHALLENGE;
 use protocol::{Command, RequestCode, ResponseCode as code, names, perm};
@@ -242,6 +242,10 @@ pub enum RegisterError {
     Call(#[from] CallError),
     #[error("code {code}: {remark}")]
     Rejected { code: i32, remark: String },
+    #[error("it does not list the group's leader")]
+    UnknownLeader,
+    #[error("no response within {RESPONSE_TIMEOUT:?}")]
+    Timeout,
 }
 
 /// Registers this node and the group's topics with one name server, and returns the connection used.
@@ -318,7 +322,8 @@ pub async fn register(
         let reply = call(node, &connection, request).await?;
         if !registration.is_second {
             let (has_route, connection) = (reply.code != code::SUCCESS, connection.id());
-            let rival = reply.ext.get(RIVAL_FIELD).map(|addr| Rival { addr: addr.to_owned(), has_route, connection });
+            let rival =
+                reply.ext.get(RIVAL_FIELD).map(|addr| Rival { addr: addr.to_owned(), has_route, connection });
             node.registrar.record_rival(addr, rival);
         }
         if reply.code != code::SUCCESS {
@@ -335,6 +340,40 @@ pub async fn register(
         "registration accepted"
     );
     Ok(connection)
+}
+
+/// Checks that the name server at `addr` lists `leader_addr` and would accept this node, without changing its routes.
+///
+/// # Errors
+/// See [`RegisterError`].
+pub async fn rehearse(node: &Node, addr: &str, leader_addr: &str) -> Result<(), RegisterError> {
+    let rehearsal = async {
+        let connection = node.client.connection(addr).await?;
+        // Unregistering an unknown broker needs the same secret as registering, and has no effect.
+        let header = UnregisterBroker {
+            broker_name: "trireme-admission-check".to_owned(),
+            broker_addr: "0.0.0.0:0".to_owned(),
+            cluster_name: node.config.identity.cluster.clone(),
+            broker_id: 1,
+        };
+        let request = Command::request_of_broker(RequestCode::UNREGISTER_BROKER).with_header(&header);
+        let reply = call(node, &connection, request).await?;
+        if reply.code != code::SUCCESS {
+            return Err(RegisterError::Rejected {
+                code: reply.code,
+                remark: reply.remark.unwrap_or_default(),
+            });
+        }
+        let reply =
+            connection.call(Command::request(RequestCode::GET_BROKER_CLUSTER_INFO), RESPONSE_TIMEOUT).await?;
+        let group = ClusterInfo::read(&reply.body)
+            .ok()
+            .and_then(|mut info| info.broker_addr_table.remove(node.group.name()));
+        let is_listed =
+            group.is_some_and(|group| group.broker_addrs.values().any(|addr| addr == leader_addr));
+        is_listed.then_some(()).ok_or(RegisterError::UnknownLeader)
+    };
+    tokio::time::timeout(RESPONSE_TIMEOUT, rehearsal).await.unwrap_or(Err(RegisterError::Timeout))
 }
 
 fn grpc_node(node: &Node) -> GrpcNode {

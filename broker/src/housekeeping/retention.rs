@@ -1,12 +1,11 @@
 //! Retention: decides when old segments are deleted, either by age or because a disk is filling up.
 //!
-//! The group has one log start, which only the leader advances, through the log. Any node may ask it to, so
-//! the fullest disk of a voter bounds what the whole group retains. `log_start.rs` deletes everything below
-//! the start.
+//! The group has one log start, which only the leader advances, through the log. Any node may ask it to, but it
+//! deletes unexpired segments only while no majority has room. `log_start.rs` deletes everything below the start.
 //!
-//! A node deletes above the start in only one case: it has no room to append, and the leader reports that it
-//! cannot commit. The new start could then be stuck behind entries that a majority has no room for. A node
-//! that is cut off deletes nothing.
+//! A node deletes above the start in two cases. It is full while a majority has room; see `shortage.rs`. Or it has no
+//! room to append, and the leader reports that it cannot commit: the new start could then be stuck behind entries that
+//! a majority has no room for. A node that is cut off deletes nothing.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -20,17 +19,15 @@ use tracing::{info, warn};
 
 use crate::housekeeping::backup_hold;
 use crate::housekeeping::disk::used_percent;
-use crate::housekeeping::log_start;
 use crate::housekeeping::retention_pins::{RetentionPin, pins_below};
+use crate::housekeeping::shortage::{self, SHORT_PERCENT};
+use crate::housekeeping::{log_start, profiles};
 use crate::node::Node;
 use crate::node::leader::{LEADER_TIMEOUT, LeaderLocation, locate_leader};
 use crate::node::local_time;
 use crate::node::peer_call::{DeletionCause, DeletionRequest, DeletionResponse, PeerRequest, PeerResponse};
 use crate::timer;
 
-/// Disk usage above which segments are deleted regardless of age. From RocketMQ's
-/// `diskSpaceCleanForciblyRatio`.
-const FORCED_PERCENT: u64 = 85;
 /// Segments that are always kept: the active one and the one before it.
 const SEGMENTS_MIN: usize = 2;
 /// How long a node waits for the leader's decision. Longer than the leader's own commit timeout.
@@ -67,7 +64,7 @@ pub enum ExpireError {
 /// See [`ExpireError`].
 pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
     let storage = node.live().storage.clone();
-    let space = node.platform.disk.space(&storage.root)?;
+    let space = node.platform.disk.space(&storage.commitlog)?;
     let is_hour = by_operator
         || backup_hold::has_delayed_deletion(node)
         || storage.delete_when_hours.contains(&local_time::hour(node.now_ms()));
@@ -89,7 +86,11 @@ pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
         return Ok(log_start::purge(node, limit.unwrap_or(unpinned)).await?);
     }
     // An operator's request applies to the whole group, regardless of this node's own copy of the log.
-    let before = if cause == DeletionCause::Operator { u64::MAX } else { wanted.0 };
+    let (before, cause) = match cause {
+        _ if by_operator => (u64::MAX, DeletionCause::Operator),
+        // What a partial copy lacks may have expired, and then it need not be copied again.
+        _ => (wanted.max(node.group.log.ends().min).0, cause),
+    };
     // A node with a full disk may be unable to append the entry with the latest start, so it always asks.
     let is_full = node.group.is_disk_full();
     if before <= node.group.log_start().0 && !is_full {
@@ -109,6 +110,14 @@ pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
             Ok(log_start::purge(node, unpinned).await?)
         }
         Some(reason) => Err(ExpireError::Advance(reason)),
+        None if expiry == Expiry::Forced
+            && unpinned > node.group.log.ends().min.max(start)
+            && node.group.is_own_disk_full()
+            && shortage::may_drop_alone(node).await =>
+        {
+            warn!("this disk is full, but others have room; dropping this node's copy of its oldest segment");
+            Ok(log_start::purge(node, unpinned).await?)
+        }
         None => Ok(()),
     }
 }
@@ -155,12 +164,17 @@ async fn decide(
         }
         return Ok(respond(Some("a majority has not confirmed the leader".to_owned())));
     };
-    // A new machine whose disk is too small must not cost the group its messages.
-    let is_voter = node.group.views.borrow().voters.contains(&from);
+    let before = CommitlogOffset(request.before);
+    let short = match request.cause {
+        DeletionCause::DiskPressure => short_majority(node, from, before).await,
+        _ => None,
+    };
     let (cause, allowed) = match request.cause {
-        DeletionCause::DiskPressure if is_voter && node.live().storage.clean_forcibly => {
+        // One segment at a time, since a partial copy asks for more than the group needs to delete.
+        _ if short.is_some() => {
             let segments = node.group.log.segments();
-            (request.cause, segments.iter().nth_back(SEGMENTS_MIN - 1).map(|segment| segment.base))
+            let next = CommitlogOffset(node.group.log_start().0 + node.group.log.segment_bytes());
+            (request.cause, segments.iter().nth_back(SEGMENTS_MIN - 1).map(|segment| segment.base.min(next)))
         }
         DeletionCause::Operator => (request.cause, expired_bound(node, request.cause).await?),
         _ => {
@@ -169,10 +183,7 @@ async fn decide(
             (DeletionCause::Age, expired.map(|expired| needed.map_or(expired, |needed| needed.min(expired))))
         }
     };
-    let wanted = allowed.unwrap_or_default().min(CommitlogOffset(request.before));
-    if cause == DeletionCause::DiskPressure {
-        node.group.reserve.need_start(wanted);
-    }
+    let wanted = allowed.unwrap_or_default().min(before);
     let start = match unpinned_bound(node, wanted)? {
         (start, _) if cause == DeletionCause::DiskPressure => start,
         (start, _) => backup_hold::group_limit(node, start).await,
@@ -187,12 +198,31 @@ async fn decide(
     let reason = match cause {
         DeletionCause::Age => "they are older than fileReservedTime".to_owned(),
         DeletionCause::Operator => format!("deleteExpiredCommitLog was run at {from}"),
-        DeletionCause::DiskPressure => format!("the disk of {from} is more than {FORCED_PERCENT} % full"),
+        DeletionCause::DiskPressure => {
+            let short: Vec<_> = short.into_iter().flatten().map(node_name).collect();
+            format!("the disk of {} is more than {SHORT_PERCENT} % full", short.join(" and of "))
+        }
     };
     info!(log_start = start.0, reason, "advanced the log start");
     let text = format!("deleted the segments below commitlog offset {} on all nodes: {reason}", start.0);
     node.events.record("retention", text, json!({"logStart": start.0, "requestedBy": from}));
     Ok(respond(None))
+}
+
+/// Records that `from` needs the segments below `before` dropped. Returns the voters that are short of space, if the
+/// whole group must delete for them.
+async fn short_majority(node: &Node, from: NodeId, before: CommitlogOffset) -> Option<Vec<NodeId>> {
+    // A new machine whose disk is too small must not cost the group its messages.
+    let is_voter = node.group.views.borrow().voters.contains(&from);
+    if !is_voter || !node.live().storage.clean_forcibly {
+        return None;
+    }
+    node.services.profiles.lock().short_at.insert(from, node.monotonic());
+    // Pending messages must be relocated even if only that node drops the segments.
+    let before = before.min(node.group.applied_end());
+    node.group.reserve.need_start(before);
+    node.group.reserve.want_start(before);
+    shortage::short_majority(node, &profiles::survey(node).await)
 }
 
 /// The first offset that a learner has yet to copy. Deleting it would force that learner to start over.
@@ -253,7 +283,7 @@ fn report_pins(node: &Node, pins: Vec<RetentionPin>) {
 }
 
 fn expiry(used_percent: u64, is_hour: bool, used_percent_max: u64, clean_forcibly: bool) -> Expiry {
-    if used_percent > FORCED_PERCENT && clean_forcibly {
+    if used_percent > SHORT_PERCENT && clean_forcibly {
         Expiry::Forced
     } else if is_hour || used_percent > used_percent_max {
         Expiry::Old

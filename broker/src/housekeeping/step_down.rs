@@ -12,9 +12,9 @@ use std::time::Duration;
 use platform::watch;
 use tracing::{info, warn};
 
-use crate::housekeeping::disk;
 use crate::housekeeping::displace::Displacer;
 use crate::housekeeping::watchdog::is_available;
+use crate::housekeeping::{disk, shortage};
 use crate::node::Node;
 use crate::pull;
 use raft::node_name;
@@ -61,10 +61,16 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
 pub fn publish(node: &Node) -> Option<String> {
     let reason = unfit_reason(node);
     node.group.raft.set_unfit(reason.clone());
-    let missing = || format!("{} lacks old messages that the group retains", node_name(node.group.node_id()));
-    let missing = node.group.lacks_retained_messages().then(missing);
-    node.group.raft.set_prefers_to_follow(missing.clone());
-    reason.or(missing)
+    let handicap = shortage::partial_reason(node).or_else(|| unregistered_reason(node));
+    node.group.raft.set_prefers_to_follow(handicap.clone());
+    reason.or(handicap)
+}
+
+/// Clients cannot find a leader that no name server lists. That is only a reason to step down if another node is listed.
+fn unregistered_reason(node: &Node) -> Option<String> {
+    let is_alone = node.registrar.is_failing_everywhere(node.monotonic())
+        && node.services.profiles.lock().latest.values().any(|profile| profile.is_registered);
+    is_alone.then(|| format!("{} cannot register with any name server", node_name(node.group.node_id())))
 }
 
 /// Returns why the group cannot rely on this node at the moment.

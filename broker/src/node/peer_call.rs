@@ -71,6 +71,8 @@ pub enum PeerRequest {
     /// Asks how far the log start may advance towards the commitlog offset `wanted` without disturbing a
     /// backup. Requires feature level 9.
     BackupLimit { wanted: u64 },
+    /// Requests a [`PeerResponse::Profile`]. Builds up to 0.2.0 respond with `Failed`.
+    Profile,
 }
 
 /// A node's request to advance the log start.
@@ -147,6 +149,8 @@ pub enum PeerResponse {
     Members(MemberResponse),
     /// The offset that the called node's backups allow, or `None` if its disk is too full to wait for any.
     BackupLimit(Option<u64>),
+    /// The called node's profile, as JSON.
+    Profile(String),
 }
 
 impl Record for PeerResponse {
@@ -156,6 +160,9 @@ impl Record for PeerResponse {
 }
 
 impl PeerResponse {
+    /// The start of the `Failed` response to a request that a build does not know. Released builds send this text.
+    pub const UNDECODABLE: &str = "failed to decode the call";
+
     /// Encodes the response. One that is too large is replaced by `Failed`.
     pub fn to_bytes(&self) -> Bytes {
         let encoded = codec::encode(self).or_else(|error| codec::encode(&Self::Failed(error.to_string())));

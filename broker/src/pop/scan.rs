@@ -10,7 +10,7 @@ use crate::node::services::pull::read_result::{ReadResult, ReadStatus};
 use crate::node::services::pull::types::Filter;
 use crate::pop::check::PopParams;
 use crate::pop::error::PopError;
-use crate::pop::start::position;
+use crate::pop::start::{position, require_whole_log};
 use crate::pull::read::{ReadLimits, ReadPlan, plan};
 use crate::state::{PoppedQueue, QueuePop};
 
@@ -50,8 +50,8 @@ pub async fn scan_queue(
     // Messages in the retry topic have already matched the filter once.
     let filter = if queue.topic == params.topic { params.filter.clone() } else { Filter::All };
     let mut result = read_from(node, &filter, queue, from, count).await?;
-    if result.status == ReadStatus::OffsetTooSmall && node.group.lacks_retained_messages() {
-        return Err(PopError::NotProposed("the leader lacks old messages that the group retains".to_owned()));
+    if result.status == ReadStatus::OffsetTooSmall || (known.is_none() && from > 0) {
+        require_whole_log(node)?;
     }
     if matches!(result.status, ReadStatus::OffsetTooSmall | ReadStatus::OffsetOverflowBadly) {
         result = read_from(node, &filter, queue, result.next, count).await?;

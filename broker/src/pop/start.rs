@@ -44,6 +44,17 @@ pub fn position(node: &Node, params: &PopParams, queue: &PoppedQueue) -> (Option
     (stored, stored.filter(|offset| *offset >= 0).unwrap_or_else(start))
 }
 
+/// Keeps a group from starting or continuing at this node's oldest message while another node has older ones.
+///
+/// # Errors
+/// If this node is a partial copy.
+pub fn require_whole_log(node: &Node) -> Result<(), PopError> {
+    if node.group.lacks_retained_messages() {
+        return Err(PopError::NotProposed("the leader lacks old messages that the group retains".to_owned()));
+    }
+    Ok(())
+}
+
 /// Stores a new group's start offsets ahead of its first pop, even while the group is disabled or the topic is
 /// unreadable. That pauses consumption, and must not make the group skip messages.
 ///
@@ -69,6 +80,7 @@ pub async fn store_offsets(node: &Node, term: u64, params: &PopParams) -> Result
     if !is_new_group(&node.group.tables(), group, topic) {
         return Ok(!claims.is_claimed(&queue_of(ANY_QUEUE)));
     }
+    require_whole_log(node)?;
     let Some(_claim) = claims.try_claim(queue_of(ANY_QUEUE), topic) else { return Ok(false) };
     let count = node.group.tables().topic(topic).map_or(0, |topic| topic.read_queue_nums);
     // Choose all offsets first, because the group is no longer new after the first entry.

@@ -31,7 +31,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Executes a request and sends its response to `sink`.
 pub fn execute(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
-    let (spec, request) = assign_sequence(node, spec, request);
+    let (mut spec, request) = assign_sequence(node, spec, request);
+    if spec.needs_whole_log && node.group.lacks_retained_messages() {
+        if node.group.is_ready() {
+            let remark = "the leader lacks old messages that the group retains";
+            return sink.send(error_response(&request, code::SERVICE_NOT_AVAILABLE, remark));
+        }
+        spec.served_by = ServedBy::Leader;
+    }
     let is_local = spec.served_by == ServedBy::AnyNode || node.group.is_ready();
     if is_local && request.is_pinned && request.term != Some(node.group.views.borrow().term) {
         return respond_with_error(spec, &request, RequestError::NotLeader, sink);

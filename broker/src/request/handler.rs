@@ -100,6 +100,7 @@ pub struct BatchHandler {
 
 /// One row of the handler table.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a column of the handler table")]
 pub struct HandlerSpec {
     pub served_by: ServedBy,
     /// The permissions that the caller must have.
@@ -107,6 +108,8 @@ pub struct HandlerSpec {
     /// Whether the handler may read cold data. If so, it runs on the reader pool instead of blocking its
     /// connection.
     pub reads_disk: bool,
+    /// Whether the response would be wrong at a node that lacks old messages. Such a follower forwards the request.
+    pub needs_whole_log: bool,
     /// Whether to attach the consumer's client id when forwarding, since the leader cannot see the client's
     /// connection.
     pub forwards_client_id: bool,

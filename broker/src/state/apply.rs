@@ -349,6 +349,10 @@ impl BrokerApply {
 
     fn set_tables(&self, tables: Tables) {
         let _ = self.signals.leased.send(tables.leased().collect());
+        if let Some(expires_ms) = tables.last_lock_expiry_ms() {
+            let lease_ms = self.signals.live.current().messages.lock_lease_ms;
+            self.signals.lock_clock.observe(expires_ms.saturating_sub(lease_ms));
+        }
         *self.tables.write() = tables;
         self.refresh_properties();
     }

@@ -108,6 +108,11 @@ impl Locks {
         self.0.get(group).is_some_and(|locks| locks.values().any(|lock| now_ms < lock.expires_ms))
     }
 
+    /// Returns when the newest lock expires.
+    pub(super) fn last_expiry_ms(&self) -> Option<u64> {
+        self.0.values().flat_map(BTreeMap::values).map(|lock| lock.expires_ms).max()
+    }
+
     /// Returns the estimated size in bytes.
     fn bytes(&self) -> u64 {
         let lock_bytes = |(queue, lock): (&LockedQueue, &Lock)| {

@@ -4,12 +4,16 @@
 //! step would expire locks that were just renewed, and two clients would consume one ordered queue. So this
 //! clock starts from the last lock in the log, advances with the monotonic clock on whichever node leads, and
 //! slews toward the wall clock.
+//!
+//! A node that replays a lock or loads it from a checkpoint cannot tell how old it is. It counts the lock as new, which is
+//! safe, until a peer reports its age.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use platform::Clock;
+use serde::{Deserialize, Serialize};
 
 /// The clock slews by at most a tenth of the elapsed time, so a lock lasts at least nine tenths of its lease.
 const SLEW_DIVISOR: i64 = 10;
@@ -17,8 +21,16 @@ const SLEW_DIVISOR: i64 = 10;
 /// This node's lock clock.
 pub struct LockClock {
     clock: Arc<dyn Clock>,
-    /// Timestamp of the last applied lock, and the monotonic time when it was applied.
-    last: Mutex<Option<(u64, Duration)>>,
+    /// The last applied lock, and the monotonic time at which it had that age.
+    last: Mutex<Option<(LastLock, Duration)>>,
+}
+
+/// The last lock that a node has applied.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct LastLock {
+    timestamp_ms: u64,
+    /// A lower bound on the time since it was granted.
+    age_ms: u64,
 }
 
 impl LockClock {
@@ -29,18 +41,33 @@ impl LockClock {
 
     /// Records the timestamp of an applied lock.
     pub fn observe(&self, now_ms: u64) {
-        let now = Some((now_ms, self.clock.monotonic()));
-        *self.last.lock() = now;
+        *self.last.lock() = Some((LastLock { timestamp_ms: now_ms, age_ms: 0 }, self.clock.monotonic()));
+    }
+
+    /// The last applied lock, with its current age.
+    pub fn last(&self) -> Option<LastLock> {
+        self.last.lock().map(|last| self.aged(last))
+    }
+
+    fn aged(&self, (lock, as_of): (LastLock, Duration)) -> LastLock {
+        let elapsed_ms = self.clock.monotonic().saturating_sub(as_of).as_millis() as u64;
+        LastLock { age_ms: lock.age_ms.saturating_add(elapsed_ms), ..lock }
+    }
+
+    /// Adopts the age that a peer reports for the same lock, if it is greater.
+    pub fn learn(&self, theirs: LastLock) {
+        let mut last = self.last.lock();
+        let ours = last.map(|last| self.aged(last));
+        if ours.is_some_and(|ours| ours.timestamp_ms == theirs.timestamp_ms && ours.age_ms < theirs.age_ms) {
+            *last = Some((theirs, self.clock.monotonic()));
+        }
     }
 
     /// Returns the current lock time, which is close to Unix time in milliseconds.
     pub fn now_ms(&self) -> u64 {
-        let last = *self.last.lock();
         let wall_ms = self.clock.wall_ms();
-        last.map_or(wall_ms, |(last_ms, applied_at)| {
-            let elapsed_ms = self.clock.monotonic().saturating_sub(applied_at).as_millis() as u64;
-            slew(last_ms.saturating_add(elapsed_ms), elapsed_ms, wall_ms)
-        })
+        self.last()
+            .map_or(wall_ms, |last| slew(last.timestamp_ms.saturating_add(last.age_ms), last.age_ms, wall_ms))
     }
 }
 

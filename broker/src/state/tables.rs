@@ -368,6 +368,11 @@ impl Tables {
         self.locks.locks.is_any_held(group, now_ms)
     }
 
+    /// When the newest queue lock expires, by the lock clock.
+    pub fn last_lock_expiry_ms(&self) -> Option<u64> {
+        self.locks.locks.last_expiry_ms()
+    }
+
     /// Whether `group` may read `topic`.
     pub fn may_read(&self, group: &str, topic: &str) -> bool {
         self.forbidden.groups.get(group).is_none_or(|topics| !topics.contains(topic))

@@ -28,6 +28,13 @@ pub async fn permit() -> SemaphorePermit<'static> {
     PERMITS.acquire().await.unwrap()
 }
 
+/// Waits until node `id` has an alarm that contains `text`.
+pub async fn wait_for_alarm(cluster: &Cluster, id: usize, text: &str) {
+    let is_raised =
+        |view: &ClusterView| view.status(id)?.alarms.iter().any(|alarm| alarm.contains(text)).then_some(());
+    cluster.wait_for(&format!("the alarm {text:?}"), is_raised).await;
+}
+
 /// A running group under test.
 pub struct TestGroup {
     pub cluster: Cluster,

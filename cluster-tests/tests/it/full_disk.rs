@@ -6,7 +6,7 @@ use harness::outcome::Outcome;
 use harness::{ClusterOptions, ClusterView, StoreDisk, body, eventually};
 use protocol::{Command, RequestCode};
 
-use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup, wait_for_alarm};
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -39,6 +39,15 @@ async fn a_group_frees_its_disks_although_waiting_messages_pin_the_oldest_segmen
         (cluster.view().await.statuses().filter(|(_, status)| status.disk_full).count() == 3).then_some(())
     })
     .await;
+    eventually("the leader's replacement to be refused", RECOVERY_TIMEOUT, async || {
+        let leader = harness::node_name(group.leader().await);
+        let output =
+            cluster.admin(&["replaceMember", &leader, "--with", "n3=127.0.0.1:1", "--plan"]).output().await;
+        String::from_utf8_lossy(&output.ok()?.stderr)
+            .contains("First replace the nodes that are short")
+            .then_some(())
+    })
+    .await;
     // Another program fills the remaining space completely.
     (0..3).for_each(|id| cluster.fill_disk(id).unwrap());
     let force = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body("cleanFileForciblyEnable=true");
@@ -63,5 +72,44 @@ async fn a_group_frees_its_disks_although_waiting_messages_pin_the_oldest_segmen
     .await;
     values.sort();
     assert_eq!(values, ["30s", "half"]);
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "mounts a tmpfs, which needs root"]
+async fn one_full_disk_costs_no_message_and_its_node_refills_without_a_supervisor() {
+    let options = ClusterOptions { disk: StoreDisk::Tmpfs(32), ..ClusterOptions::new("one-full-disk") }
+        .with("mappedFileSizeCommitLog", 1 << 20)
+        .with("maxMessageSize", 128 << 10)
+        .with("cleanFileForciblyEnable", true);
+    let group = TestGroup::start_with(options).await;
+    let (cluster, client, queue) = (&group.cluster, &group.client, TestGroup::queues().remove(0));
+    let leader = cluster.wait_for("the feature level to rise", ClusterView::at_newest_level).await;
+    for _ in 0..60 {
+        let body = body::encode("load", "load", 100_000);
+        assert_eq!(
+            client.send(&cluster.broker_addr(leader), &queue, body, REQUEST_TIMEOUT).await.0,
+            Outcome::Acked
+        );
+    }
+    let full = cluster.wait_until_idle().await;
+    let pid = cluster.pid(full);
+    cluster.fill_disk(full).unwrap();
+    wait_for_alarm(cluster, full, "lacks old messages").await;
+    for addr in cluster.broker_addrs() {
+        assert_eq!(
+            client.pull(&addr, &queue, 0, 1, REQUEST_TIMEOUT).await.unwrap().messages.len(),
+            1,
+            "{addr}"
+        );
+    }
+    cluster.unfill_disk(full).unwrap();
+    let is_whole = |view: &ClusterView| {
+        view.idle().filter(|_| {
+            view.statuses().all(|(_, status)| status.commitlog.min == 0 && status.alarms.is_empty())
+        })
+    };
+    cluster.try_wait_for("the refill", RECOVERY_TIMEOUT, is_whole).await.unwrap();
+    assert_eq!(cluster.pid(full), pid);
     group.cluster.finish().await.unwrap();
 }

@@ -19,9 +19,6 @@ pub struct ConsoleSettings {
     pub allows_changes: bool,
     /// `consoleBodies`: whether remote visitors see messages while access control is off.
     pub shows_bodies: bool,
-    /// Whether a loopback address proves that the caller is on this machine. It does not if
-    /// `httpAccess=users`, which declares a local reverse proxy.
-    pub trusts_loopback: bool,
     /// The node's name servers.
     pub namesrv_addrs: Vec<String>,
 }
@@ -45,6 +42,10 @@ pub struct Denied(pub String);
 pub trait Host: Send + Sync + 'static {
     /// The console's settings.
     fn settings(&self) -> &ConsoleSettings;
+
+    /// Whether a loopback address proves that the caller is on this machine. It does not if
+    /// `httpAccess=users`, which declares a local reverse proxy.
+    fn trusts_loopback(&self) -> bool;
 
     /// The node's `/status`.
     fn status(&self) -> Status;

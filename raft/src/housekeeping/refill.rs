@@ -48,14 +48,23 @@ pub(crate) async fn refill(
             "entry {log_index} is damaged in this node's log, and the other nodes have purged it; after a \
              restart, this node starts with an empty log and copies the data from the leader"
         );
-        let owned = Arc::clone(&files);
-        let result =
-            files.tasks().spawn_blocking(move || owned.with_log(|log| log.stop_and_reset(&reason))).await;
-        match result {
-            Ok(()) => return network.invalidate_view(),
+        match discard_log(&files, &network, reason).await {
+            Ok(()) => return,
             Err(error) => error!(%error, log_index, "failed to discard the unrepairable log; retrying"),
         }
     }
+}
+
+/// See [`crate::Node::discard_log`].
+pub(crate) async fn discard_log(
+    files: &Arc<Files>,
+    network: &Network,
+    reason: String,
+) -> std::io::Result<()> {
+    let owned = Arc::clone(files);
+    files.tasks().spawn_blocking(move || owned.with_log(|log| log.stop_and_reset(&reason))).await?;
+    network.invalidate_view();
+    Ok(())
 }
 
 /// Whether every other voter can apply committed entries and could become the leader.

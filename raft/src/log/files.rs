@@ -320,7 +320,16 @@ impl Files {
 
     /// Whether an append completes before it is flushed.
     pub(crate) fn is_async(&self) -> bool {
-        matches!(self.flush, FlushMode::Async { .. })
+        lock(&self.log).as_ref().map_or(self.flush, CommitLog::flush_mode) != FlushMode::Sync
+    }
+
+    /// See [`crate::Node::require_sync_flush`].
+    pub(crate) fn require_sync_flush(&self, is_required: bool) {
+        if self.flush != FlushMode::Sync
+            && let Some(log) = &mut *lock(&self.log)
+        {
+            log.set_flush_mode(if is_required { FlushMode::Sync } else { self.flush });
+        }
     }
 
     /// Runs `work` on the log.

@@ -87,7 +87,8 @@ pub struct ChangePlan {
     pub tolerance_after: usize,
     /// Whether the group survives a failure now, but would not afterward.
     pub needs_confirmation: bool,
-    /// Why the new address does not respond as the expected node. The change cannot begin until it does.
+    /// Why the new address does not respond as the expected node, or why the application refuses that node.
+    /// The change cannot begin until that is fixed.
     pub newcomer_error: Option<String>,
 }
 
@@ -164,6 +165,9 @@ pub enum Refusal {
         /// Its old address.
         addr: String,
     },
+    /// The leader already runs at the new address, and cannot check that its old one is vacant.
+    #[error("{} is the leader, and only another node can record its new address", node_name(*.0))]
+    MovesLeader(NodeId),
     /// The roster would exceed its size limit.
     #[error("the group's list of addresses and removed names is full")]
     RosterFull,

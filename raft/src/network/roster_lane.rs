@@ -1,4 +1,4 @@
-//! The roster lane: a short connection that checks who is listening, and passes on the roster.
+//! The roster lane: a short connection that checks who is listening, and passes on the roster or a probe.
 //!
 //! It is the only lane that accepts a caller that the listener has never heard of, because a node learns of
 //! new members this way. Neither side records anything about the other.
@@ -17,9 +17,12 @@ use super::messages::{Hello, Lane, Response};
 use super::state::Network;
 use crate::NodeId;
 use crate::membership::roster::Roster;
+use crate::peer_handler::PeerHandler;
 
 /// Timeout for a whole exchange.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for a probe, during which the other node makes calls of its own.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Network {
     /// Checks that a compatible node `id` listens at `addr`, and returns its handshake.
@@ -54,6 +57,21 @@ impl Network {
         timeout(EXCHANGE_TIMEOUT, sending).await.unwrap_or(Err(PeerError::ConnectTimeout(EXCHANGE_TIMEOUT)))
     }
 
+    /// See [`crate::Node::probe`].
+    pub(crate) async fn send_probe(
+        &self,
+        id: NodeId,
+        addr: &str,
+        request: Bytes,
+    ) -> Result<Bytes, PeerError> {
+        let probing = async {
+            let (Link { mut reader, mut writer, .. }, _) = self.open_roster_lane(id, addr).await?;
+            OutboundFrames::new(FrameKind::AppCall, 1, [request]).write_to(&mut *writer).await?;
+            Ok(reader.next(&[FrameKind::AppResponse]).await?.body)
+        };
+        timeout(PROBE_TIMEOUT, probing).await.unwrap_or(Err(PeerError::ConnectTimeout(PROBE_TIMEOUT)))
+    }
+
     async fn open_roster_lane(&self, id: NodeId, addr: &str) -> Result<(Link, Hello), PeerError> {
         let connection = self.platform.net.connect(addr).await?;
         let ours = self.hello(id, Lane::Roster);
@@ -64,6 +82,7 @@ impl Network {
     pub(super) async fn serve_roster_lane(
         &self,
         (hello, ours): (&Hello, &Hello),
+        handler: &dyn PeerHandler,
         mut reader: FrameReader,
         writer: &mut (dyn AsyncWrite + Send + Unpin),
     ) {
@@ -71,15 +90,18 @@ impl Network {
             OutboundFrames::new(FrameKind::Welcome, 0, [Bytes::from(codec::encode(ours)?)])
                 .write_to(writer)
                 .await?;
-            let frame = reader.next(&[FrameKind::Call]).await?;
-            let response = self.receive_roster(hello, &codec::decode(&frame.body)?);
-            OutboundFrames::new(FrameKind::Response, frame.id, [response.to_bytes()])
-                .write_to(writer)
-                .await?;
+            let frame = reader.next(&[FrameKind::Call, FrameKind::AppCall]).await?;
+            let (kind, response) = match frame.kind {
+                FrameKind::AppCall => (FrameKind::AppResponse, handler.probe(frame.body).await),
+                _ => {
+                    (FrameKind::Response, self.receive_roster(hello, &codec::decode(&frame.body)?).to_bytes())
+                }
+            };
+            OutboundFrames::new(kind, frame.id, [response]).write_to(writer).await?;
             Ok::<(), FrameError>(())
         };
         // A caller that only inspects this node closes the connection after the handshake.
-        let _ = timeout(EXCHANGE_TIMEOUT, serving).await;
+        let _ = timeout(PROBE_TIMEOUT, serving).await;
     }
 
     fn receive_roster(&self, hello: &Hello, roster: &Roster) -> Response {

@@ -181,7 +181,7 @@ impl Server {
             return reject(&mut *writer, &mismatch).await;
         }
         if hello.lane == Lane::Roster {
-            return network.serve_roster_lane((&hello, &ours), reader, &mut *writer).await;
+            return network.serve_roster_lane((&hello, &ours), &*self.handler, reader, &mut *writer).await;
         }
         let peer = match network.identify(&hello) {
             Ok(peer) => peer,

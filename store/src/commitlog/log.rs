@@ -17,6 +17,7 @@ use super::records::{self, EndsRecord, PurgeRecord, RunRecord};
 use super::seal::Sealer;
 use super::shared::Shared;
 use super::zero_fill::ZeroFill;
+use crate::FlushMode;
 use crate::LogPoint;
 use crate::checkpoint::{Checkpoint, SealState};
 use crate::lock::DirLock;
@@ -121,6 +122,17 @@ impl CommitLog {
         records::write_purge(&mut self.purge_slot, &record, true)?;
         self.shared.fail(reason);
         Ok(())
+    }
+
+    /// The flush mode of the next append.
+    pub fn flush_mode(&self) -> FlushMode {
+        self.options.flush
+    }
+
+    /// Switches a log that was opened for asynchronous flushes to `Sync`, or back. Recovery goes by the mode in which
+    /// it was opened. After a switch back, an append may complete before earlier ones.
+    pub fn set_flush_mode(&mut self, mode: FlushMode) {
+        self.options.flush = mode;
     }
 
     /// Calls `done` once everything appended so far is durable, in either flush mode and in order with

@@ -7,7 +7,9 @@ use serde_json::json;
 use tracing::info;
 use web::views::{ChangePlan, PlanStatus};
 
+use super::admission;
 use super::call::{MEMBERS_SINCE, fetch, is_too_old};
+use crate::housekeeping::{disk, shortage};
 use crate::node::Node;
 use crate::node::member_call::{ChangeRequest, MemberError, MemberRequest};
 use crate::node::standing;
@@ -46,6 +48,7 @@ pub(super) async fn change_as_leader(
     request: &ChangeRequest,
 ) -> Result<ChangePlan, MemberError> {
     let (raft, change) = (&node.group.raft, MemberChange::from(request));
+    check_departure(node, &change).await?;
     let result = if request.is_plan {
         raft.plan_change(&change).await
     } else {
@@ -60,7 +63,40 @@ pub(super) async fn change_as_leader(
     if !request.is_plan && plan.status == raft::PlanStatus::New {
         record(node, request);
     }
-    Ok(to_view(node, plan))
+    let is_checked =
+        request.add.is_some() && plan.status == raft::PlanStatus::New && plan.newcomer_error.is_none();
+    let passed_checks = if is_checked { admission::CHECKS.map(str::to_owned).into() } else { Vec::new() };
+    Ok(ChangePlan { passed_checks, ..to_view(node, plan) })
+}
+
+/// Refuses to let a voter go whose disk the group depends on.
+async fn check_departure(node: &Node, change: &MemberChange) -> Result<(), MemberError> {
+    let (old, is_replaced) = match *change {
+        MemberChange::Remove { node } => (node, false),
+        MemberChange::Replace { old, new, .. } if old != new => (old, true),
+        _ => return Ok(()),
+    };
+    let view = node.group.raft.view();
+    if view.roster.change.is_some() || !view.voters.contains(&old) {
+        return Ok(());
+    }
+    let others: Vec<_> = view.voters.iter().copied().filter(|id| *id != old).collect();
+    let partial = shortage::partial_copies(node).await;
+    let is_short = |id: &NodeId| {
+        let health = view.peers.iter().find(|peer| peer.id == *id).and_then(|peer| peer.health.as_ref());
+        partial.contains(id) || health.is_some_and(|health| health.unfit == Some(disk::full_reason(*id)))
+    };
+    let is_down = view.peers.iter().any(|peer| peer.id == old && peer.health.is_none());
+    let reason = if old == node.group.node_id() && !others.is_empty() && others.iter().all(is_short) {
+        "is the leader, and no follower has the disk space to take over"
+    } else if !is_replaced && !is_down && !partial.contains(&old) && 2 * partial.len() >= others.len().max(1)
+    {
+        "holds old messages that too few of the other nodes have"
+    } else {
+        return Ok(());
+    };
+    let hint = "First replace the nodes that are short of space, or free their disks.".to_owned();
+    Err(MemberError::Refused { reason: format!("{} {reason}", node_name(old)), hint: Some(hint) })
 }
 
 fn record(node: &Node, request: &ChangeRequest) {
@@ -91,6 +127,7 @@ fn to_view(node: &Node, plan: raft::ChangePlan) -> ChangePlan {
         tolerance_after: plan.tolerance_after as u64,
         needs_confirmation: plan.needs_confirmation,
         newcomer_error: plan.newcomer_error,
+        passed_checks: Vec::new(),
         log_bytes: ends.committed.0.saturating_sub(ends.min.0),
     }
 }
@@ -123,6 +160,9 @@ fn hint(refusal: &Refusal) -> Option<String> {
                 .to_owned()
         }
         Refusal::StillRunning { .. } => "Stop that process, and run the command again.".to_owned(),
+        Refusal::MovesLeader(_) => {
+            "Run `trireme admin transferLeader`, and then this command again.".to_owned()
+        }
         Refusal::SingleNode | Refusal::RosterFull => return None,
     })
 }

@@ -8,7 +8,7 @@ use raft::{NodeId, PeerView, View, node_name};
 use web::views::{Change, GroupMember, Members, Role};
 
 use super::call::{call, fetch, is_too_old};
-use crate::housekeeping::step_down;
+use crate::housekeeping::{shortage, step_down};
 use crate::node::Node;
 use crate::node::member_call::{MemberReport, MemberRequest, MemberResponse};
 use crate::node::standing;
@@ -32,7 +32,10 @@ pub(super) fn own_report(node: &Node) -> MemberReport {
     let view = node.group.raft.view();
     MemberReport {
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        problem: view.behind_reason().or_else(|| step_down::unfit_reason(node)),
+        problem: view
+            .behind_reason()
+            .or_else(|| step_down::unfit_reason(node))
+            .or_else(|| shortage::partial_reason(node)),
         last_log_index: view.last_log_index,
         log_end: node.group.log.ends().appended.0,
     }

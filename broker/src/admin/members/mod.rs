@@ -1,9 +1,11 @@
 //! Lists and changes the group's members. Any node accepts a request, and the leader answers it.
 
+mod admission;
 mod call;
 mod change;
 mod list;
 
+pub use admission::{answer_probe, check_candidate};
 pub use change::change;
 pub use list::list;
 

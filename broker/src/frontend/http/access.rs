@@ -74,7 +74,7 @@ pub async fn require_permission_for_members(
     // A node that is behind may not know the users yet.
     let may_have_users = !node.group.is_caught_up() || node.group.tables().users().next().is_some();
     let group_mode = if may_have_users { AccessMode::Enforce } else { node.live().access.mode };
-    let mode = mode_for(node.config.access.http, group_mode, is_loopback(caller.addr));
+    let mode = mode_for(node.live().access.http, group_mode, is_loopback(caller.addr));
     let (name, user) = authenticate(&node, caller, &request);
     let user = user.and_then(|user| {
         if user.is_super { Ok(user) } else { Err(AccessDenied::NotSuperUser(user.name.clone())) }
@@ -169,7 +169,7 @@ pub(super) fn is_loopback(addr: SocketAddr) -> bool {
 
 /// The access mode that applies to an HTTP caller.
 pub(super) fn mode_of(node: &Node, from: SocketAddr) -> AccessMode {
-    mode_for(node.config.access.http, node.live().access.mode, is_loopback(from))
+    mode_for(node.live().access.http, node.live().access.mode, is_loopback(from))
 }
 
 fn mode_for(http: HttpAccess, group_mode: AccessMode, is_loopback: bool) -> AccessMode {

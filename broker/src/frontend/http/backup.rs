@@ -56,7 +56,7 @@ pub async fn require_super_user(
         format!(
             "refused: {denied} A backup requires a super user; put its accessKey and secretKey in tools.yml"
         )
-    } else if admits_without_users(node.config.access.http, caller.addr) {
+    } else if admits_without_users(node.live().access.http, caller.addr) {
         return admit(request, None).await;
     } else {
         "refused: the group has no users, so only the node's own machine may read a backup, with -a \

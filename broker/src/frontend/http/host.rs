@@ -37,7 +37,6 @@ impl NodeHost {
         let settings = ConsoleSettings {
             allows_changes: config.console.mode == ConsoleMode::Write,
             shows_bodies: config.console.shows_bodies,
-            trusts_loopback: config.access.http != HttpAccess::Users,
             namesrv_addrs: config.network.namesrv_addrs.clone(),
         };
         Ok(Self { node: Arc::clone(node), settings, net: Arc::new(ConsoleNet::new(node)?), connections })
@@ -47,6 +46,10 @@ impl NodeHost {
 impl Host for NodeHost {
     fn settings(&self) -> &ConsoleSettings {
         &self.settings
+    }
+
+    fn trusts_loopback(&self) -> bool {
+        self.node.live().access.http != HttpAccess::Users
     }
 
     fn status(&self) -> Status {

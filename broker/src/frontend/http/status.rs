@@ -135,7 +135,7 @@ fn ends(node: &Node) -> CommitlogOffsets {
 }
 
 fn flush_name(node: &Node) -> &'static str {
-    match node.config.storage.flush {
+    match node.live().storage.flush {
         FlushDiskType::Sync => "SYNC_FLUSH",
         FlushDiskType::Async => "ASYNC_FLUSH",
     }

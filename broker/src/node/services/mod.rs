@@ -8,6 +8,7 @@ pub mod access;
 pub mod backups;
 pub mod lag_cache;
 pub mod pop;
+pub mod profiles;
 pub mod pull;
 pub mod recent_removals;
 pub mod route_cache;
@@ -26,6 +27,7 @@ use self::backups::Backups;
 use self::lag_cache::LagCache;
 use self::pop::claims::QueueClaims;
 use self::pop::waiters::PopWaiters;
+use self::profiles::Profiles;
 use self::pull::throttle::Throttle;
 use self::pull::types::HeldPulls;
 use self::recent_removals::RecentRemovals;
@@ -85,6 +87,10 @@ pub struct Services {
     pub second_name: SecondName,
     /// What the other nodes last reported.
     pub peer_status: PeerStatus,
+    /// The settings, disks and clocks of the other voters.
+    pub profiles: Mutex<Profiles>,
+    /// Set once this node has discarded its partial log, and must start again to copy the whole one.
+    pub is_refilling: AtomicBool,
     /// Set while this node remains leader despite being unfit, because no peer can take over.
     pub keeps_leadership: AtomicBool,
     /// Monotonic time of the last client request other than a heartbeat, or 0 before the first one.

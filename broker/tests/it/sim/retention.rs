@@ -1,5 +1,7 @@
 //! Retention under disk pressure: the group keeps one log start, whichever disks fill up.
 
+mod members;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -134,6 +136,21 @@ impl Fixture {
         self.client.call(&addr(id), pull, CALL_TIMEOUT).await.expect("a pull is answered at once")
     }
 
+    async fn restart(&mut self, id: u64) {
+        self.cluster.stop(id, Stop::Kill).await;
+        self.cluster.start(id).await;
+    }
+
+    fn has_alarm(&self, id: u64, text: &str) -> bool {
+        alarms(self.node(id), &self.node(id).group.raft.view()).iter().any(|alarm| alarm.contains(text))
+    }
+
+    async fn assert_every_node_serves_the_first_message(&self) {
+        for id in NODES {
+            assert_eq!(self.pull_first(id).await.code, ResponseCode::SUCCESS, "node {id}");
+        }
+    }
+
     async fn assert_every_node_moves_consumers_to(&self, min: i64) {
         for id in NODES {
             let response = self.pull_first(id).await;
@@ -170,12 +187,13 @@ async fn a_pull_of_a_deleted_message_is_answered_at_once_when_all_disks_fill() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_small_disk_advances_the_start_on_all_nodes_and_a_restart_does_not_move_it() {
+async fn two_small_disks_advance_the_start_on_all_nodes_and_a_restart_does_not_move_it() {
     let mut fixture = Fixture::start().await;
-    let [leader, small, _] = fixture.roles().await;
+    let [leader, small, other] = fixture.roles().await;
     fixture.fill(small, 88);
+    fixture.fill(other, 88);
     let min = fixture.wait_for_common_start().await;
-    assert!((1..MESSAGES / 4).contains(&min), "deleted {min} messages to free 3 % of one disk");
+    assert!((1..MESSAGES / 4).contains(&min), "deleted {min} messages to free 3 %");
     fixture.cluster.stop(small, Stop::Kill).await;
     fixture.cluster.start(small).await;
     while fixture.node(leader).group.transfer_leadership(small, CALL_TIMEOUT).await.is_err() {
@@ -190,20 +208,21 @@ async fn one_small_disk_advances_the_start_on_all_nodes_and_a_restart_does_not_m
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_cut_off_deletes_nothing() {
     let fixture = Fixture::start().await;
-    let [_, isolated, _] = fixture.roles().await;
+    let [_, isolated, other] = fixture.roles().await;
     fixture.cluster.isolate(isolated);
     fixture.fill(isolated, 88);
+    fixture.fill(other, 88);
     sleep(Duration::from_secs(35)).await;
-    assert_eq!(fixture.node(isolated).group.log.ends().min, CommitlogOffset(0));
+    assert!(fixture.running().all(|node| node.group.log.ends().min.0 == 0), "a silent node is not short");
     fixture.cluster.heal();
     fixture.wait_for_common_start().await;
     fixture.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_too_full_to_append_the_new_start_still_frees_its_disk() {
-    let fixture = Fixture::start().await;
-    let [_, full, _] = fixture.roles().await;
+async fn a_follower_too_full_to_append_frees_only_its_own_disk_and_refills_later() {
+    let mut fixture = Fixture::start().await;
+    let [leader, full, _] = fixture.roles().await;
     fixture.fill(full, 99);
     let mut sent = MESSAGES;
     while sent - ends(fixture.node(full)).1 < 3 {
@@ -211,8 +230,60 @@ async fn a_follower_too_full_to_append_the_new_start_still_frees_its_disk() {
         sent += 1;
         assert!(sent < MESSAGES + 30, "the follower had room after all");
     }
-    fixture.wait_for_common_start().await;
-    assert_eq!(ends(fixture.node(full)).1, sent);
+    wait("the follower catches up", || ends(fixture.node(full)).1 == sent).await;
+    sleep(Duration::from_secs(60)).await;
+    fixture.assert_every_node_serves_the_first_message().await;
+    assert!(fixture.has_alarm(full, "lacks old messages"));
+    let removal = quorum_risk(fixture.node(leader)).await;
+    assert!(removal.is_some_and(|risk| risk.contains("lacks old messages")));
+
+    fixture.cluster.machine(full).free_space();
+    wait("the follower discards its log", || fixture.node(full).group.raft.view().fatal.is_some()).await;
+    fixture.restart(full).await;
+    fixture.wait_until("all have the whole log", |node| ends(node) == (0, sent)).await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_short_disk_only_raises_an_alarm() {
+    let fixture = Fixture::start().await;
+    let [leader, ..] = fixture.roles().await;
+    fixture.fill(leader, 88);
+    sleep(Duration::from_secs(60)).await;
+    assert!(fixture.running().all(|node| node.group.log.ends().min.0 == 0));
+    assert!(fixture.has_alarm(leader, "more than 85 % full"));
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_group_deletes_only_until_a_majority_has_room() {
+    let fixture = Fixture::start().await;
+    let [leader, tiny, small] = fixture.roles().await;
+    fixture.node(tiny).group.raft.purge_before(CommitlogOffset(10 * SEGMENT_BYTES)).await.unwrap();
+    fixture.fill(tiny, 88);
+    fixture.fill(small, 87);
+    sleep(Duration::from_secs(120)).await;
+    assert_eq!(fixture.node(leader).group.log_start().0, SEGMENT_BYTES);
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_only_a_stopped_node_has_are_not_given_up() {
+    let mut fixture = Fixture::start().await;
+    let [leader, other, holder] = fixture.roles().await;
+    fixture.cluster.stop(holder, Stop::Kill).await;
+    for id in [other, leader] {
+        fixture.node(id).group.raft.purge_before(CommitlogOffset(4 * SEGMENT_BYTES)).await.unwrap();
+    }
+    sleep(Duration::from_secs(60)).await;
+    assert!(fixture.send().await);
+    assert!(fixture.has_alarm(leader, &format!("unreadable until {} takes over", raft::node_name(holder))));
+    let min = Command::request(RequestCode::GET_MIN_OFFSET).with("topic", TOPIC).with("queueId", 0);
+    let response = fixture.client.call(&addr(leader), min, CALL_TIMEOUT).await.unwrap();
+    assert_eq!(response.code, ResponseCode::SERVICE_NOT_AVAILABLE);
+    fixture.cluster.start(holder).await;
+    wait("the full copy leads", || fixture.node(holder).group.is_ready()).await;
+    fixture.assert_every_node_serves_the_first_message().await;
     fixture.stop().await;
 }
 
@@ -248,11 +319,10 @@ async fn a_leader_that_lacks_retained_messages_moves_no_consumer_past_them() {
         assert!(fixture.started.elapsed() < WAIT_TIMEOUT, "{response:?}");
     }
     assert!(fixture.running().all(|node| node.group.log_start().0 == 0));
-    // Otherwise a rolling restart could not go on until retention has caught up.
     let [leader, ..] = fixture.roles().await;
-    assert_eq!(quorum_risk(fixture.node(leader)).await, None);
-    let node = fixture.node(short);
-    assert!(!alarms(node, &node.group.raft.view()).iter().any(|alarm| alarm.contains("lacks")));
+    assert!(quorum_risk(fixture.node(leader)).await.is_some(), "it would leave one full copy");
+    assert_eq!(quorum_risk(fixture.node(short)).await, None);
+    assert!(fixture.has_alarm(short, "lacks old messages"));
     fixture.stop().await;
 }
 
@@ -277,8 +347,9 @@ async fn deleted_unread_messages_are_reported_and_no_longer_count_as_lag() {
     };
     fixture.submit(store("slow", 2)).await;
     fixture.submit(store("fast", MESSAGES)).await;
-    let [leader, small, _] = fixture.roles().await;
+    let [leader, small, other] = fixture.roles().await;
     fixture.fill(small, 88);
+    fixture.fill(other, 88);
     let min = fixture.wait_for_common_start().await;
 
     let node = fixture.node(leader);

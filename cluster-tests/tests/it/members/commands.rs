@@ -15,7 +15,7 @@ const BASIC_ADMIN: &str = "Basic YWRtaW46YWRtaW4tcGFzc3dvcmQ=";
 
 /// Runs `trireme admin`, checks its exit status and that it prints each of `expected`, and returns its standard
 /// output.
-async fn admin(cluster: &Cluster, line: &str, status: i32, expected: &[&str]) -> String {
+pub(super) async fn admin(cluster: &Cluster, line: &str, status: i32, expected: &[&str]) -> String {
     let output = cluster.admin(&line.split(' ').collect::<Vec<_>>()).output().await.unwrap();
     let stdout = String::from_utf8(output.stdout).unwrap();
     let text = format!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
@@ -33,7 +33,7 @@ async fn get(cluster: &Cluster, node: usize, path: &str) -> HttpResponse {
     client::get(&TokioNet, &cluster.http_addr(node), path, HTTP_TIMEOUT).await.unwrap()
 }
 
-fn sign_in(cluster: &Cluster, user: &str) {
+pub(super) fn sign_in(cluster: &Cluster, user: &str) {
     let dir = cluster.dir().join(".config/trireme");
     OsDisk.create_dir_all(&dir).unwrap();
     files::write(&dir.join("tools.yml"), &format!("accessKey: {user}\nsecretKey: {user}-password\n"))

@@ -110,7 +110,7 @@ impl Console {
         let requires_user = host.requires_user();
         let visitor = Visitor {
             addr: caller.addr,
-            is_local: is_loopback && host.settings().trusts_loopback && !is_proxied,
+            is_local: is_loopback && host.trusts_loopback() && !is_proxied,
             requires_user,
             user: requires_user.then(|| self.sign_in.user(host, &parts.headers, *caller, now_ms)).flatten(),
         };

@@ -99,6 +99,17 @@ impl Cluster {
         }
     }
 
+    /// Kills a node, appends `lines` to its file, and starts it again.
+    ///
+    /// # Errors
+    /// If it cannot be killed or started.
+    pub async fn restart_with(&self, id: usize, lines: &str) -> Result<()> {
+        self.kill(id).await?;
+        let path = &self.nodes[id].config;
+        files::write(path, &format!("{}{lines}\n", files::read(path)?))?;
+        self.start_node(id).await
+    }
+
     /// `host:port` where the node listens for its peers.
     pub fn raft_addr(&self, id: usize) -> String {
         self.node_addr(id, Port::Raft)

@@ -84,6 +84,9 @@ pub struct ChangePlan {
     pub needs_confirmation: bool,
     /// Why the joining node cannot be added now.
     pub newcomer_error: Option<String>,
+    /// The parts of the admission check, if the joining node has just passed it.
+    #[serde(default)]
+    pub passed_checks: Vec<String>,
     /// The size of the leader's log, which a node with an empty store has to copy.
     pub log_bytes: u64,
 }

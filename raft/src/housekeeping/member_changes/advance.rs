@@ -13,11 +13,14 @@ use crate::error::ChangeError;
 use crate::membership::change::{reasons, target_voters, tolerance};
 use crate::membership::member::Member;
 use crate::membership::roster::{PendingChange, Roster, Stage};
+use crate::peer_handler::Candidate;
 use crate::warnings::Warnings;
 use crate::{NodeId, node_name, node_names};
 
 /// Interval between attempts at a step that has to wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval between admission checks of a learner, each of which opens several connections.
+const ADMISSION_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for a request to a peer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// A member that is leaving has no clients to hand over once it has been silent for this long.
@@ -40,11 +43,13 @@ pub(crate) struct ChangeDriver {
     warnings: Warnings,
     /// The change whose drain this node has waited for, and since when.
     draining: Option<(PendingChange, Instant)>,
+    /// The learner that the application checked last, when, and why it was refused.
+    admission: Option<(NodeId, Instant, Option<String>)>,
 }
 
 impl ChangeDriver {
     pub(crate) fn new(changes: MemberChanges, warnings: Warnings) -> Self {
-        Self { changes, warnings, draining: None }
+        Self { changes, warnings, draining: None, admission: None }
     }
 
     /// Runs until the node stops.
@@ -110,6 +115,8 @@ impl ChangeDriver {
     ) -> Result<(), Waiting> {
         if let Some(id) = change.add {
             self.check_caught_up(id).await?;
+            let addr = roster.members.get(&id).map(|member| member.current.clone()).unwrap_or_default();
+            self.check_admitted(Candidate { id, addr, voters: target.iter().copied().collect() }).await?;
         }
         let unavailable = self.changes.unavailable(&target).await;
         if tolerance(&target, &unavailable).is_none() {
@@ -140,6 +147,20 @@ impl ChangeDriver {
             None => Err(Waiting(format!("{name}, which does not respond"))),
             Some(health) if !health.is_caught_up => Err(Waiting(format!("{name} to copy the log"))),
             Some(health) => health.unfit.map_or(Ok(()), |reason| Err(Waiting(format!("{name}: {reason}")))),
+        }
+    }
+
+    async fn check_admitted(&mut self, candidate: Candidate) -> Result<(), Waiting> {
+        let id = candidate.id;
+        self.admission
+            .take_if(|(known, checked_at, _)| *known != id || checked_at.elapsed() >= ADMISSION_INTERVAL);
+        if self.admission.is_none() && !is_active("promote-unchecked") {
+            let refusal = self.changes.handler.check_candidate(candidate).await;
+            self.admission = Some((id, Instant::now(), refusal));
+        }
+        match &self.admission {
+            Some((.., Some(refusal))) => Err(Waiting(format!("{}: {refusal}", node_name(id)))),
+            _ => Ok(()),
         }
     }
 

@@ -11,6 +11,7 @@ use crate::membership::member::Member;
 use crate::membership::roster::{PeerAddress, ROSTER_SINCE, Roster};
 use crate::network::messages::Hello;
 use crate::network::{PeerError, confirm_leadership};
+use crate::peer_handler::Candidate;
 use crate::{NodeId, node_name};
 
 impl MemberChanges {
@@ -86,6 +87,9 @@ impl MemberChanges {
         let Some((node, addr)) = request.newcomer().filter(|_| plan.status == PlanStatus::New) else {
             return Ok((plan, next));
         };
+        if node == self.network.node && addr == self.network.member.raft {
+            return Err(Refusal::MovesLeader(node));
+        }
         let found = self.network.inspect_newcomer(node, addr).await;
         if let Some((old, moved)) = group.roster.members.get(&node).zip(next.members.get_mut(&node)) {
             let left = self.check_vacated(node, &old.current, found.as_ref().ok()).await?;
@@ -98,6 +102,10 @@ impl MemberChanges {
             PeerError::Rejected(reason) => format!("it rejects the leader: \"{reason}\""),
             error => error.to_string(),
         });
+        if plan.newcomer_error.is_none() {
+            let candidate = Candidate { id: node, addr: addr.to_owned(), voters: plan.voters_after.clone() };
+            plan.newcomer_error = self.handler.check_candidate(candidate).await;
+        }
         Ok((plan, next))
     }
 

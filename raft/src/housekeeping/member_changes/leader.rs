@@ -19,6 +19,7 @@ use crate::membership::change::Refusal;
 use crate::membership::level::GroupChange;
 use crate::membership::roster::Roster;
 use crate::network::Network;
+use crate::peer_handler::PeerHandler;
 use crate::state::state_machine::RaftHandle;
 use crate::types::{CommittedLeaderId, Membership, Proposed};
 use crate::view::{PeerHealth, View};
@@ -32,6 +33,7 @@ pub(crate) struct MemberChanges {
     pub(super) network: Arc<Network>,
     pub(super) raft: RaftHandle,
     pub(super) views: watch::Receiver<View>,
+    pub(super) handler: Arc<dyn PeerHandler>,
     /// Whether this node is configured with peers; see `NodeConfig::has_peers`.
     pub(super) has_peers: bool,
     /// Held from reading the roster or the membership until the step that follows from it is written.
@@ -43,9 +45,10 @@ impl MemberChanges {
         network: Arc<Network>,
         raft: RaftHandle,
         views: watch::Receiver<View>,
+        handler: Arc<dyn PeerHandler>,
         has_peers: bool,
     ) -> Self {
-        Self { network, raft, views, has_peers, turn: Arc::default() }
+        Self { network, raft, views, handler, has_peers, turn: Arc::default() }
     }
 
     /// The latest membership in the log, which may not be committed yet.

@@ -61,6 +61,10 @@ pub(super) async fn run(
             new.addr
         );
     }
+    let moved = request.joining().filter(|_| matches!(request, Request::Move(_)) && options.wait != Some(0));
+    if let Some(moved) = moved.filter(|_| is_done && !options.plan) {
+        watch::check_moved(context, &mut group, &moved.name).await?;
+    }
     if options.plan || is_done {
         let outcome = if is_done { Outcome::AlreadyDone } else { Outcome::Planned };
         return Ok(report::outcome(&group.name, request, &plan, &outcome));
@@ -80,6 +84,9 @@ pub(super) async fn run(
     } else {
         Outcome::Done(watch::until_complete(context, &mut group, request, deadline).await?.into())
     };
+    if let Some(moved) = moved {
+        watch::check_moved(context, &mut group, &moved.name).await?;
+    }
     Ok(report::outcome(&group.name, request, &plan, &outcome))
 }
 

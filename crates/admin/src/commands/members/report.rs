@@ -97,6 +97,9 @@ pub(super) fn plan(group: &str, request: &Request, plan: &ChangePlan) -> String 
     lines.extend((1..).zip(steps(request, plan)).map(|(number, step)| format!("  {number}. {step}")));
     lines
         .extend(plan.unavailable.iter().map(|(node, reason)| format!("{node} is unavailable now: {reason}")));
+    if let Some(new) = request.joining().filter(|_| !plan.passed_checks.is_empty()) {
+        lines.push(format!("{} passes the admission check: {}.", new.name, plan.passed_checks.join(", ")));
+    }
     lines.push(match plan.tolerance_during {
         0 => "If another voter fails meanwhile, the group serves nothing until that node is back. Messages that \
               the remaining nodes have not copied yet would be lost with its disk."

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use tokio::time::sleep;
-use web::views::{Members, PlanStatus};
+use web::views::{Members, PlanStatus, Role};
 
 use super::group::{Group, PostError};
 use super::report;
@@ -13,6 +13,8 @@ use crate::context::Context;
 use crate::progress::Progress;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a moved member that is not fenced takes to rejoin.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Without `--wait`, the command gives up once the group has had no leader for this long.
 const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -44,6 +46,25 @@ pub(super) async fn until_complete(
         ensure!(
             deadline.is_none_or(|deadline| context.monotonic() < deadline),
             "timed out; run the command again"
+        );
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Fails if the moved member `name` stays unavailable while another member is down, which keeps it fenced.
+pub(super) async fn check_moved(context: &Context, group: &mut Group, name: &str) -> anyhow::Result<()> {
+    let deadline = context.monotonic() + REJOIN_TIMEOUT;
+    loop {
+        let members = group.members(context).await?;
+        let down = members.members.iter().find(|member| member.id != name && member.role == Role::Unknown);
+        let Some(down) = down.filter(|_| members.get(name).is_some_and(|moved| !moved.healthy)) else {
+            return Ok(());
+        };
+        ensure!(
+            context.monotonic() < deadline,
+            "the new address of {name} is recorded, but it has not rejoined. With a copied or empty store, it must first \
+             reach {}, which is down. Start that node, or see \"A member is lost for good\" in docs/members.md.",
+            down.id
         );
         sleep(POLL_INTERVAL).await;
     }

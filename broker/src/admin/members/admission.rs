@@ -1,0 +1,173 @@
+//! The admission check that a node must pass before it joins or moves, and again before it votes.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use raft::{Candidate, NodeId, node_name};
+use serde::{Deserialize, Serialize};
+
+use crate::config::safety::SafetySettings;
+use crate::housekeeping::shortage::SHORT_PERCENT;
+use crate::housekeeping::{profiles, registration};
+use crate::node::services::profiles::Profile;
+use crate::node::{Node, standing};
+
+/// What a plan lists as checked.
+pub(super) const CHECKS: [&str; 8] =
+    ["access control", "flush mode", "retention", "disk", "name servers", "client address", "clock", "links"];
+/// Disks of the same size differ by this many percentage points.
+const DISK_TOLERANCE_PERCENT: u64 = 2;
+/// More than a group has members.
+const LINKS_MAX: usize = 16;
+
+/// The leader's request to a candidate or a voter.
+#[derive(Serialize, Deserialize)]
+struct Probe {
+    /// The peers to connect to.
+    links: BTreeMap<NodeId, String>,
+    /// The leader's client address, if the node is to look for it at its name servers.
+    leader_addr: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ProbeResult {
+    profile: Profile,
+    client_addr: String,
+    broken_links: Vec<String>,
+    name_servers: NameServerErrors,
+}
+
+/// Each name server of a node, and why the node could not register there beside the leader.
+type NameServerErrors = BTreeMap<String, Option<String>>;
+
+/// Serves the leader's probe. Returns `None` if it is malformed.
+pub async fn answer_probe(node: &Node, request: &[u8]) -> Option<Bytes> {
+    let Probe { links, leader_addr } = serde_json::from_slice(request).ok()?;
+    let links = join_all(links.into_iter().take(LINKS_MAX).map(|(id, addr)| async move {
+        let error = node.group.raft.link_error(id, &addr).await?;
+        Some(format!(
+            "{} cannot reach {} at {addr} ({error})",
+            node_name(node.group.node_id()),
+            node_name(id)
+        ))
+    }));
+    let (links, name_servers) = tokio::join!(links, try_name_servers(node, leader_addr.as_deref()));
+    let result = ProbeResult {
+        profile: profiles::own(node),
+        client_addr: node.config.network.advertised_addr(),
+        broken_links: links.into_iter().flatten().collect(),
+        name_servers,
+    };
+    serde_json::to_vec(&result).ok().map(Bytes::from)
+}
+
+async fn try_name_servers(node: &Node, leader_addr: Option<&str>) -> NameServerErrors {
+    let Some(leader_addr) = leader_addr else { return NameServerErrors::new() };
+    let addrs = &node.config.network.namesrv_addrs;
+    let results = join_all(addrs.iter().map(|addr| registration::rehearse(node, addr, leader_addr))).await;
+    addrs
+        .iter()
+        .cloned()
+        .zip(results.into_iter().map(|result| result.err().map(|error| error.to_string())))
+        .collect()
+}
+
+async fn probe(node: &Node, id: NodeId, addr: &str, probe: &Probe) -> Result<ProbeResult, String> {
+    let (request, before_ms) = (serde_json::json!(probe).to_string(), node.now_ms());
+    let unchecked = |cause| {
+        format!("{} cannot be checked ({cause}); it must run this release or a later one", node_name(id))
+    };
+    let response = node
+        .group
+        .raft
+        .probe(id, addr, request.into())
+        .await
+        .map_err(|error| unchecked(error.to_string()))?;
+    let result: ProbeResult =
+        serde_json::from_slice(&response).map_err(|_| format!("{} is starting", node_name(id)))?;
+    Ok(ProbeResult { profile: result.profile.received(before_ms, node.now_ms()), ..result })
+}
+
+/// Returns everything that is wrong with `candidate`, or `None` if it may vote. Only the leader calls this.
+pub async fn check_candidate(node: &Node, candidate: &Candidate) -> Option<String> {
+    let mut members = profiles::survey(node).await;
+    members.remove(&candidate.id);
+    let (own_id, own_addr, view) =
+        (node.group.node_id(), node.config.network.advertised_addr(), node.group.raft.view());
+    // A voter that is down or leaving must not prevent a replacement.
+    let is_up =
+        |id: NodeId| id == own_id || view.peers.iter().any(|peer| peer.id == id && peer.health.is_some());
+    let mut links = standing::peer_addrs(&node.config.quorum, &view);
+    links.retain(|id, _| *id != candidate.id && candidate.voters.contains(id) && is_up(*id));
+    let inward = Probe { links: [(candidate.id, candidate.addr.clone())].into(), leader_addr: None };
+    let outward = Probe { links, leader_addr: Some(own_addr.clone()) };
+    let followers = outward.links.iter().filter(|(id, _)| **id != own_id && members.contains_key(id));
+    let followers = join_all(followers.map(|(id, addr)| probe(node, *id, addr, &inward)));
+    let (result, followers, own_name_servers) = tokio::join!(
+        probe(node, candidate.id, &candidate.addr, &outward),
+        followers,
+        try_name_servers(node, Some(&own_addr))
+    );
+    let ProbeResult { profile, client_addr, broken_links, name_servers } = match result {
+        Ok(result) => result,
+        Err(error) => return Some(error),
+    };
+    let mut problems = weaker_settings(node, &profile.settings);
+    problems.extend(disk_problem(node, &profile, &members));
+    problems.extend(name_server_problem(&name_servers, &own_name_servers));
+    let others = candidate.voters.iter().filter(|id| **id != candidate.id);
+    for owner in others.filter(|id| node.remoting_addr_of(**id).as_ref() == Some(&client_addr)) {
+        problems.push(format!(
+            "its client address {client_addr} is that of {}; correct brokerIP1",
+            node_name(*owner)
+        ));
+    }
+    if profile.has_clock_skew() {
+        problems
+            .push(format!("its clock differs from the leader's by {:+} s", profile.clock_skew_ms / 1_000));
+    }
+    problems.extend(broken_links);
+    for follower in followers {
+        problems.extend(follower.map_or_else(|error| vec![error], |result| result.broken_links));
+    }
+    (!problems.is_empty()).then(|| format!("it fails the admission check: {}", problems.join("; ")))
+}
+
+fn weaker_settings(node: &Node, file: &SafetySettings) -> Vec<String> {
+    let tables = node.group.tables();
+    let group =
+        SafetySettings::recorded(tables.properties()).unwrap_or_else(|| SafetySettings::of(&node.config));
+    let differences = file.differences(&file.tightened(&group), tables.properties());
+    differences.iter().map(|difference| format!("its file amounts to {difference}")).collect()
+}
+
+/// A group whose disks are all at the limit can still replace a node with an equal one.
+fn disk_problem(node: &Node, candidate: &Profile, members: &BTreeMap<NodeId, Profile>) -> Option<String> {
+    let ends = node.group.log.ends();
+    let log_bytes = ends.appended.0.saturating_sub(ends.min.0);
+    let emptiest = members.values().filter_map(|member| member.used_percent_with(log_bytes)).min();
+    let limit = SHORT_PERCENT.max(emptiest.unwrap_or(0).saturating_add(DISK_TOLERANCE_PERCENT));
+    match candidate.used_percent_with(log_bytes) {
+        None => Some("it cannot read its disk's usage".to_owned()),
+        Some(used) => {
+            (used > limit).then(|| format!("with the log, its disk is {used} % full; the limit is {limit} %"))
+        }
+    }
+}
+
+/// Nodes may know a name server under different addresses, so this compares how many of them work.
+fn name_server_problem(candidate: &NameServerErrors, leader: &NameServerErrors) -> Option<String> {
+    let working = |errors: &NameServerErrors| errors.values().filter(|error| error.is_none()).count();
+    let needed = working(leader).max(usize::from(!leader.is_empty() && !candidate.keys().eq(leader.keys())));
+    (working(candidate) < needed).then(|| {
+        let errors =
+            candidate.iter().filter_map(|(addr, error)| Some(format!("{addr}: {}", error.as_ref()?)));
+        let details: Vec<_> = errors.chain(["check namesrvAddr and registerSecret".to_owned()]).collect();
+        format!(
+            "it can register with {} of the group's {needed} name servers ({})",
+            working(candidate),
+            details.join(", ")
+        )
+    })
+}

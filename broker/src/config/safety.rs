@@ -1,0 +1,196 @@
+//! Safety settings: the properties that decide who has access and when messages can be lost.
+//!
+//! They come from the nodes' files, but belong to the group. The leader replicates the group's values, and each node
+//! uses the stricter of those and its own. A majority of the files tightens a value; only all of them relax it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{AccessMode, BrokerConfig, FlushDiskType, HttpAccess};
+
+/// The replicated property that holds the group's values as JSON. Older builds ignore it.
+pub const PROPERTY: &str = "groupSafetySettings";
+
+/// The safety settings of a file or a group. A greater value is stricter, and so is a shorter list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SafetySettings {
+    access_mode: AccessMode,
+    http_access: HttpAccess,
+    checks_permissions: bool,
+    authentication_whitelist: BTreeSet<i32>,
+    authorization_whitelist: BTreeSet<i32>,
+    is_sync_flush: bool,
+    file_reserved_hours: u64,
+    keeps_unexpired: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Pick {
+    Stricter,
+    Weaker,
+}
+
+impl Pick {
+    fn value<T: Ord>(self, one: T, other: T) -> T {
+        match self {
+            Self::Stricter => one.max(other),
+            Self::Weaker => one.min(other),
+        }
+    }
+
+    fn list(self, one: &BTreeSet<i32>, other: &BTreeSet<i32>) -> BTreeSet<i32> {
+        match self {
+            Self::Stricter => one & other,
+            Self::Weaker => one | other,
+        }
+    }
+
+    fn settings(self, one: &SafetySettings, other: &SafetySettings) -> SafetySettings {
+        SafetySettings {
+            access_mode: self.value(one.access_mode, other.access_mode),
+            http_access: self.value(one.http_access, other.http_access),
+            checks_permissions: self.value(one.checks_permissions, other.checks_permissions),
+            authentication_whitelist: self
+                .list(&one.authentication_whitelist, &other.authentication_whitelist),
+            authorization_whitelist: self.list(&one.authorization_whitelist, &other.authorization_whitelist),
+            is_sync_flush: self.value(one.is_sync_flush, other.is_sync_flush),
+            file_reserved_hours: self.value(one.file_reserved_hours, other.file_reserved_hours),
+            keeps_unexpired: self.value(one.keeps_unexpired, other.keeps_unexpired),
+        }
+    }
+
+    fn among(self, all: impl Iterator<Item = SafetySettings>) -> Option<SafetySettings> {
+        all.reduce(|one, other| self.settings(&one, &other))
+    }
+}
+
+impl SafetySettings {
+    pub fn of(config: &BrokerConfig) -> Self {
+        let BrokerConfig { access, storage, .. } = config;
+        Self {
+            access_mode: access.mode,
+            http_access: access.http,
+            checks_permissions: access.checks_permissions,
+            authentication_whitelist: access.authentication_whitelist.iter().copied().collect(),
+            authorization_whitelist: access.authorization_whitelist.iter().copied().collect(),
+            is_sync_flush: storage.flush == FlushDiskType::Sync,
+            file_reserved_hours: storage.file_reserved_hours,
+            keeps_unexpired: !storage.clean_forcibly,
+        }
+    }
+
+    /// The group's values among the replicated `properties`.
+    pub fn recorded(properties: &BTreeMap<String, String>) -> Option<Self> {
+        serde_json::from_str(properties.get(PROPERTY)?).ok()
+    }
+
+    /// The next values of a group of `voters` nodes, of which those that responded have `files`.
+    pub fn next(current: Option<Self>, files: &[Self], voters: usize) -> Option<Self> {
+        // `floors[k]` is the strictest that `k + 1` of the files reach, setting by setting: an insertion sort.
+        let mut floors: Vec<Self> = Vec::new();
+        for file in files {
+            let mut carried = file.clone();
+            for floor in &mut floors {
+                (*floor, carried) = (floor.tightened(&carried), Pick::Weaker.settings(floor, &carried));
+            }
+            floors.push(carried);
+        }
+        let tightened = Pick::Stricter.among(current.into_iter().chain(floors.get(voters / 2).cloned()))?;
+        let ceiling = floors.into_iter().next().filter(|_| files.len() == voters);
+        Pick::Weaker.among(ceiling.into_iter().chain([tightened]))
+    }
+
+    /// The stricter of the two values of each setting.
+    #[must_use]
+    pub fn tightened(&self, other: &Self) -> Self {
+        Pick::Stricter.settings(self, other)
+    }
+
+    /// Describes how these values differ from the `group`'s, except in the `properties` that were set at runtime.
+    pub fn differences(&self, group: &Self, properties: &BTreeMap<String, String>) -> Vec<String> {
+        let pairs = self.listing().into_iter().zip(group.listing());
+        pairs
+            .filter(|(own, shared)| own != shared && !properties.contains_key(own.0))
+            .map(|((name, own), (_, shared))| format!("{name}={own}, but the group has {name}={shared}"))
+            .collect()
+    }
+
+    /// Makes `config` at least as strict as these values, except in the `properties` that were set at runtime.
+    pub(super) fn impose(&self, config: &mut BrokerConfig, properties: &BTreeMap<String, String>) {
+        let before = Self::of(config);
+        let (strict, BrokerConfig { access, storage, .. }) = (before.tightened(self), &mut *config);
+        access.http = strict.http_access;
+        access.checks_permissions = strict.checks_permissions;
+        access.authentication_whitelist = strict.authentication_whitelist.into_iter().collect();
+        access.authorization_whitelist = strict.authorization_whitelist.into_iter().collect();
+        if strict.is_sync_flush {
+            storage.flush = FlushDiskType::Sync;
+        }
+        if !properties.contains_key("accessMode") {
+            access.mode = strict.access_mode;
+        }
+        if !properties.contains_key("fileReservedTime") {
+            storage.file_reserved_hours = strict.file_reserved_hours;
+        }
+        if !properties.contains_key("cleanFileForciblyEnable") {
+            storage.clean_forcibly = !strict.keeps_unexpired;
+        }
+        for ((name, new), (_, old)) in Self::of(config).listing().into_iter().zip(before.listing()) {
+            if let Some(listed) = config.effective.iter_mut().find(|listed| listed.name == name && new != old)
+            {
+                listed.value = new;
+            }
+        }
+    }
+
+    /// The values as properties.
+    fn listing(&self) -> [(&'static str, String); 8] {
+        let list = |codes: &BTreeSet<i32>| codes.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
+        [
+            ("accessMode", self.access_mode.name().to_owned()),
+            ("httpAccess", format!("{:?}", self.http_access).to_lowercase()),
+            ("authorizationEnabled", self.checks_permissions.to_string()),
+            ("authenticationWhitelist", list(&self.authentication_whitelist)),
+            ("authorizationWhitelist", list(&self.authorization_whitelist)),
+            ("flushDiskType", if self.is_sync_flush { "SYNC_FLUSH" } else { "ASYNC_FLUSH" }.to_owned()),
+            ("fileReservedTime", self.file_reserved_hours.to_string()),
+            ("cleanFileForciblyEnable", (!self.keeps_unexpired).to_string()),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Stored in logs, so later builds must go on reading it.
+    const RECORDED: &str = r#"{"accessMode":"enforce","httpAccess":"auto","checksPermissions":true,
+        "authenticationWhitelist":[34],"authorizationWhitelist":[],"isSyncFlush":true,"fileReservedHours":72,
+        "keepsUnexpired":false}"#;
+
+    #[test]
+    fn a_majority_of_the_files_tightens_a_setting_and_only_all_of_them_relax_it() {
+        let with = |file_reserved_hours| SafetySettings {
+            file_reserved_hours,
+            ..serde_json::from_str(RECORDED).unwrap()
+        };
+        for (current, files, expected) in [
+            (None, &[72][..], None),
+            (None, &[1, 72, 72], Some(72)),
+            (Some(72), &[72, 99, 72], Some(72)),
+            (Some(72), &[99, 72, 80], Some(80)),
+            (Some(72), &[1, 1, 72], Some(72)),
+            (Some(72), &[1, 1], Some(72)),
+            (Some(72), &[1, 2, 1], Some(2)),
+        ] {
+            let settings: Vec<_> = files.iter().copied().map(with).collect();
+            assert_eq!(
+                SafetySettings::next(current.map(with), &settings, 3),
+                expected.map(with),
+                "{files:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Collects the voters' profiles, and keeps the group's safety settings in line with them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use platform::watch;
+use raft::{NodeId, PeerView};
+use store::codec;
+use tracing::{info, warn};
+
+use crate::config::FlushDiskType;
+use crate::config::safety::{self, SafetySettings};
+use crate::node::Node;
+use crate::node::peer_call::{PeerRequest, PeerResponse};
+use crate::node::services::profiles::Profile;
+use crate::node::submit::Ticket;
+use crate::node::ticks::Ticks;
+use crate::state::Change;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// No build below this feature level has a profile.
+const LEVEL_MIN: u16 = 9;
+/// How long to leave alone a build that has none, since it logs each request.
+const UNSUPPORTED_BACKOFF: Duration = Duration::from_secs(60);
+
+/// Surveys the voters regularly, and whenever this node has caught up or become the leader, until shutdown.
+pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
+    let mut ticks = Ticks::new(node.timer, POLL_INTERVAL, shutdown);
+    let (mut last_role, mut due) = (None, Duration::ZERO);
+    while node.config.quorum.is_group && ticks.next().await {
+        node.group.raft.require_sync_flush(node.live().storage.flush == FlushDiskType::Sync);
+        let role = node.group.is_caught_up().then(|| node.group.serving_term());
+        let has_changed = std::mem::replace(&mut last_role, role) != role;
+        let Some(term) = role.filter(|_| has_changed || node.monotonic() >= due) else { continue };
+        due = node.monotonic() + SURVEY_INTERVAL;
+        let profiles = survey(&node).await;
+        if let Some(term) = term {
+            record_settings(&node, term, profiles).await;
+        }
+    }
+}
+
+pub fn own(node: &Node) -> Profile {
+    let (space, ends) = (node.platform.disk.space(&node.config.storage.commitlog).ok(), node.group.log.ends());
+    Profile {
+        settings: SafetySettings::of(&node.config),
+        disk_bytes: space.map(|space| (space.total_bytes.saturating_sub(space.available_bytes), space.total_bytes)),
+        log_min: ends.min.0,
+        log_end: ends.appended.0,
+        is_registered: node.registrar.is_registered_anywhere(),
+        last_lock: node.services.lock_clock.last(),
+        wall_ms: node.now_ms(),
+        clock_skew_ms: 0,
+    }
+}
+
+/// Returns the profiles of this node and of the other voters that respond within a second.
+pub async fn survey(node: &Node) -> BTreeMap<NodeId, Profile> {
+    let view = node.group.raft.view();
+    let voters = view.peers.iter().filter(|peer| view.voters.contains(&peer.id));
+    let responses = join_all(voters.map(|peer| query(node, peer))).await;
+    let mut profiles: BTreeMap<_, _> = responses.into_iter().flatten().collect();
+    for lock in profiles.values().filter_map(|profile| profile.last_lock) {
+        node.services.lock_clock.learn(lock);
+    }
+    node.services.profiles.lock().latest.clone_from(&profiles);
+    profiles.insert(node.group.node_id(), own(node));
+    profiles
+}
+
+async fn query(node: &Node, peer: &PeerView) -> Option<(NodeId, Profile)> {
+    let rejected_at = node.services.profiles.lock().unsupported_at.get(&peer.id).copied();
+    if peer.feature_level < LEVEL_MIN || rejected_at.is_some_and(|at| node.monotonic() < at + UNSUPPORTED_BACKOFF) {
+        return None;
+    }
+    let (request, before_ms) = (codec::encode(&PeerRequest::Profile).ok()?, node.now_ms());
+    let response = node.group.raft.call_peer(peer.id, request.into(), RESPONSE_TIMEOUT).await.ok()?;
+    match codec::decode(&response).ok()? {
+        PeerResponse::Profile(json) => {
+            Some((peer.id, serde_json::from_str::<Profile>(&json).ok()?.received(before_ms, node.now_ms())))
+        }
+        PeerResponse::Failed(reason) if reason.starts_with(PeerResponse::UNDECODABLE) => {
+            node.services.profiles.lock().unsupported_at.insert(peer.id, node.monotonic());
+            None
+        }
+        _ => None,
+    }
+}
+
+async fn record_settings(node: &Node, term: u64, mut profiles: BTreeMap<NodeId, Profile>) {
+    let voters = node.group.views.borrow().voters.clone();
+    let files: Vec<_> = voters.iter().filter_map(|id| Some(profiles.remove(id)?.settings)).collect();
+    let current = SafetySettings::recorded(node.group.tables().properties());
+    let next = SafetySettings::next(current.clone(), &files, voters.len());
+    if next == current {
+        return;
+    }
+    let settings = serde_json::json!(next).to_string();
+    let properties = [(safety::PROPERTY.to_owned(), settings.clone())].into();
+    let change = Change::SetProperties { properties, now_ms: node.now_ms() };
+    match node.group.submit_with(Ticket::in_term(term), vec![change]).await {
+        Ok(_) => info!(settings, "recorded the group's safety settings"),
+        Err(error) => warn!(%error, "failed to record the group's safety settings; retrying"),
+    }
+}
+
+/// An alarm if this node's wall clock disagrees with that of every other voter that responds.
+pub fn clock_alarm(node: &Node) -> Option<String> {
+    let profiles = node.services.profiles.lock();
+    let nearest = profiles.latest.values().min_by_key(|profile| profile.clock_skew_ms.unsigned_abs())?;
+    nearest.has_clock_skew().then(|| {
+        let side = if nearest.clock_skew_ms < 0 { "ahead of" } else { "behind" };
+        format!("this node's wall clock is more than 10 s {side} the other members'")
+    })
+}

@@ -1,0 +1,67 @@
+//! Profiles: the settings, disk and clocks that each voter reports. `housekeeping/profiles.rs` collects them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft::NodeId;
+use serde::{Deserialize, Serialize};
+
+use crate::config::safety::SafetySettings;
+use crate::state::lock_clock::LastLock;
+
+/// How far the wall clocks of two members may differ. Timers, invisible times and retention depend on them.
+const CLOCK_SKEW_MS_MAX: u64 = 10_000;
+
+/// A node's report on itself. It travels as JSON, so later builds can add to it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Profile {
+    /// The values in its file.
+    pub settings: SafetySettings,
+    /// The used and the total bytes of the disk under its log, unless it failed to read them.
+    pub disk_bytes: Option<(u64, u64)>,
+    /// The commitlog offset at which its copy of the log starts.
+    pub log_min: u64,
+    pub log_end: u64,
+    pub is_registered: bool,
+    pub last_lock: Option<LastLock>,
+    pub wall_ms: u64,
+    /// How far its wall clock is at least ahead of the reader's, or behind it if negative.
+    #[serde(skip)]
+    pub clock_skew_ms: i64,
+}
+
+impl Profile {
+    /// Sets the skew from the reader's wall clock before the request and after the response.
+    #[must_use]
+    pub fn received(self, before_ms: u64, after_ms: u64) -> Self {
+        let nearest_ms = self.wall_ms.min(after_ms).max(before_ms);
+        Self { clock_skew_ms: (self.wall_ms as i64).saturating_sub(nearest_ms as i64), ..self }
+    }
+
+    pub fn has_clock_skew(&self) -> bool {
+        self.clock_skew_ms.unsigned_abs() > CLOCK_SKEW_MS_MAX
+    }
+
+    /// How full the disk would be, in percent, with a log of `log_bytes` instead of its own.
+    pub fn used_percent_with(&self, log_bytes: u64) -> Option<u64> {
+        let (used, total) = self.disk_bytes?;
+        let used = used.saturating_add(log_bytes).saturating_sub(self.log_end.saturating_sub(self.log_min));
+        Some(used.saturating_mul(100).div_ceil(total.max(1)))
+    }
+
+    /// How full the disk would be if the node held everything from `log_start` on.
+    pub fn used_percent_from(&self, log_start: u64) -> Option<u64> {
+        self.used_percent_with(self.log_end.saturating_sub(log_start))
+    }
+}
+
+/// This node's knowledge of the other voters.
+#[derive(Default)]
+pub struct Profiles {
+    /// Those that responded to the last survey.
+    pub latest: BTreeMap<NodeId, Profile>,
+    /// When each older build last rejected the request, in monotonic time.
+    pub unsupported_at: BTreeMap<NodeId, Duration>,
+    /// When each voter last asked for a deletion because of its disk. Older builds report nothing else.
+    pub short_at: BTreeMap<NodeId, Duration>,
+}

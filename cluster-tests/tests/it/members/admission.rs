@@ -1,0 +1,159 @@
+//! The admission check, and the settings that one node's file cannot weaken.
+
+use harness::outcome::Outcome;
+use harness::{Cluster, ClusterOptions, ClusterView, MovedDisk, PeerNetwork, WAIT_TIMEOUT, eventually};
+use protocol::{Command, RequestCode};
+
+use super::commands::{admin, sign_in};
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup, permit, wait_for_alarm};
+
+const WEAK: &str =
+    "authenticationEnabled=false\nauthorizationEnabled=false\nflushDiskType=ASYNC_FLUSH\nfileReservedTime=1";
+const STRICT: &str =
+    "authenticationEnabled=true\nauthorizationEnabled=true\nflushDiskType=SYNC_FLUSH\nfileReservedTime=72";
+
+fn direct(name: &str) -> ClusterOptions {
+    ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new(name) }
+}
+
+/// Starts a group that enforces access through its files, once it has recorded that.
+async fn start_enforcing(name: &str) -> Cluster {
+    let options = ClusterOptions { has_clock_shim: true, ..direct(name) }
+        .with("authenticationEnabled", true)
+        .with("authorizationEnabled", true)
+        .with("initAuthenticationUser", r#"{"username":"admin","password":"admin-password"}"#);
+    let cluster = Cluster::start(options).await.unwrap();
+    sign_in(&cluster, "admin");
+    eventually("the safety settings", WAIT_TIMEOUT, async || {
+        (0..3)
+            .any(|id| cluster.log(id).unwrap().contains("recorded the group's safety settings"))
+            .then_some(())
+    })
+    .await;
+    cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    admin(&cluster, "health --wait 60", 0, &[]).await;
+    cluster
+}
+
+async fn restart_with(cluster: &Cluster, id: usize, lines: &str) {
+    cluster.restart_with(id, lines).await.unwrap();
+    eventually("the node to start", WAIT_TIMEOUT, async || cluster.status(id).await.ok()).await;
+}
+
+#[tokio::test]
+async fn a_node_joins_only_once_it_passes_the_admission_check() {
+    let _permit = permit().await;
+    let cluster = start_enforcing("admission").await;
+    cluster.add_node(3).await.unwrap();
+    cluster.shift_clock(3, 60_000).unwrap();
+    restart_with(&cluster, 3, &format!("{WEAK}\nnamesrvAddr=127.0.0.1:1")).await;
+    let add = format!("addMember {}", cluster.member_spec(3));
+    let problems =
+        ["accessMode=off", "flushDiskType=ASYNC_FLUSH", "fileReservedTime=1", "namesrvAddr", "clock differs"];
+    admin(&cluster, &format!("{add} --plan"), 1, &problems).await;
+    admin(&cluster, &format!("{add} --wait 0"), 1, &problems).await;
+
+    cluster.shift_clock(3, 0).unwrap();
+    restart_with(&cluster, 3, &format!("{STRICT}\nnamesrvAddr={}", cluster.namesrv_addr())).await;
+    admin(&cluster, &format!("{add} --plan"), 0, &["n3 passes the admission check"]).await;
+    admin(&cluster, &format!("{add} --wait 60"), 0, &["added n3"]).await;
+    cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn one_file_cannot_weaken_the_group_but_all_of_them_can() {
+    let _permit = permit().await;
+    let (cluster, client) =
+        (start_enforcing("weak-file").await, harness::raw_client::RawClient::new("unsigned"));
+    let unsigned = async || {
+        client
+            .call_ok(
+                &cluster.broker_addr(0),
+                Command::request(RequestCode::GET_BROKER_CONFIG),
+                REQUEST_TIMEOUT,
+            )
+            .await
+    };
+    for id in 0..2 {
+        restart_with(&cluster, id, WEAK).await;
+        wait_for_alarm(&cluster, id, "accessMode=off, but the group has accessMode=enforce").await;
+        cluster.wait_until_idle().await;
+    }
+    let refusal = unsigned().await.unwrap_err().to_string();
+    assert!(refusal.contains("16"), "{refusal}");
+    let config = format!("getBrokerConfig -b {} --json", cluster.broker_addr(0));
+    admin(&cluster, &config, 0, &[r#""flushDiskType":"SYNC_FLUSH""#, r#""fileReservedTime":"72""#]).await;
+
+    restart_with(&cluster, 2, WEAK).await;
+    eventually("an unsigned request to succeed", WAIT_TIMEOUT, async || unsigned().await.ok()).await;
+    admin(&cluster, "health --wait 60", 0, &[]).await;
+    cluster.shift_clock(1, 60_000).unwrap();
+    wait_for_alarm(&cluster, 1, "wall clock is more than 10 s ahead").await;
+    cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_leader_that_cannot_register_hands_over() {
+    let group = TestGroup::start_with(direct("unregistered-leader")).await;
+    let cluster = &group.cluster;
+    let [stray, _] = group.followers(group.wait_for_convergence().await);
+    restart_with(cluster, stray, "namesrvAddr=127.0.0.1:1").await;
+    cluster.transfer_leader(cluster.wait_until_idle().await, stray).await.unwrap();
+    eventually("the handover", WAIT_TIMEOUT, async || {
+        cluster.log(stray).unwrap().contains("cannot register with any name server").then_some(())
+    })
+    .await;
+    group.wait_for_new_leader(stray).await;
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_move_fails_while_a_missing_member_keeps_the_node_fenced() {
+    let group = TestGroup::start_with(ClusterOptions { nodes: 5, ..direct("fenced-move") }).await;
+    let cluster = &group.cluster;
+    cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    let [moved, down] = group.followers(cluster.wait_until_idle().await);
+    cluster.kill_together(&[moved, down]).await.unwrap();
+    cluster.move_node(moved, MovedDisk::Empty).await.unwrap();
+    cluster.start_node(moved).await.unwrap();
+    let line = format!("replaceMember n{moved} --with {}", cluster.member_spec(moved));
+    admin(cluster, &line, 1, &["has not rejoined", &format!("reach n{down}")]).await;
+    cluster.start_node(down).await.unwrap();
+    admin(cluster, &line, 0, &[]).await;
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_second_group_gets_the_route_only_after_the_first_has_stopped() {
+    let single = |name| ClusterOptions { nodes: 1, ..direct(name) };
+    let group = TestGroup::start_with(single("name-owner").with("registerNameServerPeriod", 10_000)).await;
+    let (owner, client, queue) = (&group.cluster, &group.client, TestGroup::queues().remove(0));
+    let is_routed = async |cluster: &Cluster| {
+        let route = client.route(&owner.namesrv_addr(), &queue.topic, REQUEST_TIMEOUT).await.ok()?;
+        Some(route.to_string().contains(&cluster.broker_addr(0)))
+    };
+    let rival =
+        Cluster::prepare(single("name-rival").with("namesrvAddr", owner.namesrv_addr())).await.unwrap();
+    rival.start_node(0).await.unwrap();
+    wait_for_alarm(&rival, 0, "refuses this group").await;
+    wait_for_alarm(owner, 0, "refuses that group").await;
+    rival.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    client.create_topic(&rival.broker_addr(0), &queue.topic, 1, REQUEST_TIMEOUT).await.unwrap();
+    let send = async || client.send(&rival.broker_addr(0), &queue, b"oars".into(), REQUEST_TIMEOUT).await.0;
+    assert_ne!(send().await, Outcome::Acked);
+
+    owner.kill_namesrv().await.unwrap();
+    owner.start_namesrv().await.unwrap();
+    assert!(eventually("a route", WAIT_TIMEOUT, async || is_routed(owner).await).await);
+    owner.kill(0).await.unwrap();
+    eventually("the replacement", WAIT_TIMEOUT, async || {
+        (is_routed(&rival).await? && send().await == Outcome::Acked).then_some(())
+    })
+    .await;
+    rival.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
+}
