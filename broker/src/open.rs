@@ -79,6 +79,15 @@ pub enum RunError {
         #[source]
         source: std::io::Error,
     },
+    /// The store was restored without the node's configuration, so its log is not where the node looks for it.
+    #[error(
+        "{path} holds a restored log, but storePathCommitLog names another directory; empty the store and restore \
+         again with -c"
+    )]
+    UnusedRestore {
+        /// The restored log.
+        path: String,
+    },
     /// The directory holds files of RocketMQ or of another program.
     #[error(transparent)]
     Foreign(#[from] foreign::ForeignStore),
@@ -229,6 +238,11 @@ fn open_store(
         let path = path.display().to_string();
         move |source| RunError::Store { path, source }
     };
+    let default_log = storage.root.join("commitlog");
+    let is_restored = |dir| matches!(raft::RestoreMark::read(&**disk, dir), Ok(Some(_)));
+    if is_restored(&default_log) && !is_restored(&storage.commitlog) {
+        return Err(RunError::UnusedRestore { path: default_log.display().to_string() });
+    }
     foreign::check_store(&**disk, &storage.root, &storage.commitlog)?;
     disk.create_dir_all(&storage.root).map_err(store_error(&storage.root))?;
     let lock = disk.lock(&storage.root.join(LOCK_FILE)).map_err(store_error(&storage.root))?;

@@ -7,6 +7,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use openraft::entry::RaftEntry;
 use platform::Platform;
 use store::{
     AppendError, Checkpoint, CheckpointError, CheckpointKind, Checkpoints, CommitLog, CommitlogOffset,
@@ -16,7 +17,9 @@ use store::{
 use crate::membership::level::{self, GroupChange};
 use crate::state::apply::{Apply, ApplyError, Halt};
 use crate::state::checkpoints::{RaftState, check_all_read, raft_state_of, roster_of};
-use crate::types::{StoredMembership, StoredMembershipRecord, decode_membership, log_id};
+use crate::types::{
+    Entry, Payload, Proposed, StoredMembership, StoredMembershipRecord, decode_membership, log_id,
+};
 
 /// Nothing is acknowledged, so background syncs only limit the amount of unwritten data.
 const FLUSH_INTERVAL_MS: u64 = 1_000;
@@ -105,9 +108,29 @@ impl RestoredLog {
     /// # Errors
     /// If the disk fails, or an entry is corrupt, out of place or cannot be applied.
     pub fn append(&mut self, entries: &[StoredEntry]) -> Result<(), RebuildError> {
-        let Some(last) = entries.last() else { return Ok(()) };
+        if entries.is_empty() {
+            return Ok(());
+        }
         // The next append, or closing the log, reports a failed flush.
         self.log.append(entries.iter().cloned().map(PendingEntry::Sealed).collect(), Box::new(drop))?;
+        self.commit(entries)
+    }
+
+    /// Appends and applies a command of the application that the backup does not have, in the last entry's term.
+    ///
+    /// # Errors
+    /// If the disk fails, or the command cannot be applied.
+    pub fn append_command(&mut self, command: Vec<u8>) -> Result<(), RebuildError> {
+        let last = self.applied.ok_or_else(|| io::Error::other("the log is empty"))?;
+        let next = LogPoint { log_index: last.log_index + 1, ..last };
+        let entry = Entry::new(log_id(next), Payload::Proposed(Proposed::Command(command.into())));
+        self.log.append(vec![entry.into_pending(self.feature_level)], Box::new(drop))?;
+        let stored = self.reader().entries(next.log_index..next.log_index + 1, u64::MAX);
+        self.commit(&stored.map_err(io::Error::other)?)
+    }
+
+    fn commit(&mut self, entries: &[StoredEntry]) -> Result<(), RebuildError> {
+        let Some(last) = entries.last() else { return Ok(()) };
         self.log.set_committed(last.header.log_index)?;
         let segment_bytes = self.log.reader().segment_bytes();
         for entry in entries {

@@ -10,6 +10,7 @@ use store::backup::{BATCH_BYTES, SourceStatus};
 use store::{CheckpointInfo, CheckpointKind, CommitlogOffset};
 use tokio::time::{sleep, timeout};
 
+use crate::housekeeping::profiles;
 use crate::node::Node;
 use crate::node::confirm::{confirm_local, confirm_remote};
 use crate::node::leader::LeaderLocation;
@@ -104,7 +105,14 @@ pub async fn status(node: &Node) -> Result<SourceStatus, ServeError> {
         as_of_ms,
         checkpoints: checkpoints.iter().map(|info| info.last.log_index).collect(),
         peers: others.map(|(_, member)| member.http.clone()).collect(),
+        guarded_disks: if node.live().storage.clean_forcibly { voter_disks(node) } else { Vec::new() },
     })
+}
+
+fn voter_disks(node: &Node) -> Vec<String> {
+    let own = profiles::own(node);
+    let others = node.services.profiles.lock();
+    others.latest.values().chain([&own]).filter_map(|profile| profile.disk_id.clone()).collect()
 }
 
 /// Waits until this node has applied everything that the group had committed before the call.

@@ -42,6 +42,14 @@ pub const CHANGEABLE: [&str; 24] = [
     "transactionTimeOut",
 ];
 
+/// The replicated property with the time of the last restore that found open transactions, in milliseconds.
+pub const RESTORED_AT: &str = "restoredAtMs";
+
+/// Whether a replicated property is the broker's own record, rather than an operator's setting.
+pub fn is_internal(name: &str) -> bool {
+    [safety::PROPERTY, RESTORED_AT].contains(&name)
+}
+
 const ACCESS_MODE: &str = "accessMode";
 
 /// The source that errors cite for a property set at runtime.
@@ -131,7 +139,7 @@ impl LiveConfig {
     pub fn refresh(&self, properties: &BTreeMap<String, String>) {
         let mut config = self.base.clone();
         let (mut applied, mut conflicts) = (BTreeMap::new(), Vec::new());
-        for (name, value) in properties.iter().filter(|(name, _)| *name != safety::PROPERTY) {
+        for (name, value) in properties.iter().filter(|(name, _)| !is_internal(name)) {
             applied.insert(name.clone(), value.clone());
             match with_overrides(&self.base, &applied) {
                 Ok(updated) => {
@@ -160,7 +168,8 @@ impl LiveConfig {
         if let Some(group) = SafetySettings::recorded(properties).filter(|_| self.base.quorum.is_group) {
             group.impose(&mut config, properties);
             for difference in SafetySettings::of(&self.base).differences(&group, properties) {
-                let alarm = format!("this node's file amounts to {difference}; the stricter value applies here");
+                let alarm =
+                    format!("this node's file amounts to {difference}; the stricter value applies here");
                 warn!("{alarm}");
                 conflicts.push(alarm);
             }

@@ -45,10 +45,13 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
 }
 
 pub fn own(node: &Node) -> Profile {
-    let (space, ends) = (node.platform.disk.space(&node.config.storage.commitlog).ok(), node.group.log.ends());
+    let (space, ends) =
+        (node.platform.disk.space(&node.config.storage.commitlog).ok(), node.group.log.ends());
     Profile {
         settings: SafetySettings::of(&node.config),
-        disk_bytes: space.map(|space| (space.total_bytes.saturating_sub(space.available_bytes), space.total_bytes)),
+        disk_bytes: space
+            .map(|space| (space.total_bytes.saturating_sub(space.available_bytes), space.total_bytes)),
+        disk_id: space.map(|space| store::backup::disk_id(&*node.platform.disk, space)),
         log_min: ends.min.0,
         log_end: ends.appended.0,
         is_registered: node.registrar.is_registered_anywhere(),
@@ -74,7 +77,9 @@ pub async fn survey(node: &Node) -> BTreeMap<NodeId, Profile> {
 
 async fn query(node: &Node, peer: &PeerView) -> Option<(NodeId, Profile)> {
     let rejected_at = node.services.profiles.lock().unsupported_at.get(&peer.id).copied();
-    if peer.feature_level < LEVEL_MIN || rejected_at.is_some_and(|at| node.monotonic() < at + UNSUPPORTED_BACKOFF) {
+    if peer.feature_level < LEVEL_MIN
+        || rejected_at.is_some_and(|at| node.monotonic() < at + UNSUPPORTED_BACKOFF)
+    {
         return None;
     }
     let (request, before_ms) = (codec::encode(&PeerRequest::Profile).ok()?, node.now_ms());
@@ -103,7 +108,7 @@ async fn record_settings(node: &Node, term: u64, mut profiles: BTreeMap<NodeId, 
     let properties = [(safety::PROPERTY.to_owned(), settings.clone())].into();
     let change = Change::SetProperties { properties, now_ms: node.now_ms() };
     match node.group.submit_with(Ticket::in_term(term), vec![change]).await {
-        Ok(_) => info!(settings, "recorded the group's safety settings"),
+        Ok(()) => info!(settings, "recorded the group's safety settings"),
         Err(error) => warn!(%error, "failed to record the group's safety settings; retrying"),
     }
 }

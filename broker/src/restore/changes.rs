@@ -8,6 +8,7 @@ use store::StoredEntry;
 use store::backup::{Backup, stored_times};
 
 use super::error::RestoreError;
+use crate::config::live::is_internal;
 use crate::state::{Change, Effect, GiveBack};
 
 /// A description lists at most this many names.
@@ -150,7 +151,7 @@ fn describe_change(change: &Change) -> Option<String> {
         Change::SetRequestMode { topic, group, .. } => {
             format!("set the consume mode of group {group} on {topic}")
         }
-        Change::SetProperties { properties, .. } => {
+        Change::SetProperties { properties, .. } if !properties.keys().all(|name| is_internal(name)) => {
             format!("set {}", names(properties.iter().map(|(name, value)| format!("{name}={value}"))))
         }
         _ => return None,

@@ -4,13 +4,17 @@ use std::collections::BTreeMap;
 
 use protocol::names;
 use serde::Serialize;
-use store::backup::{Backup, CheckpointCopy, SegmentCopy};
+use store::backup::{Backup, CheckpointCopy, Manifest, SegmentCopy};
+use store::codec::Record as _;
 use store::{Checkpoint, CommitlogOffset, LogPoint, UNIT_BYTES, codec};
 
 use super::changes::ChangeEntry;
 use super::cut::{self, Target};
 use super::error::RestoreError;
 use super::survey::{Survey, newest_checkpoint};
+use crate::config::live::is_internal;
+use crate::config::network::GROUP_ADDRESS;
+use crate::state::AdvanceLogStart;
 
 /// The topics in which messages wait until they are delivered or committed.
 const PENDING_TOPICS: [&str; 3] = [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC];
@@ -58,6 +62,10 @@ pub struct Plan {
     pub changes_after: Vec<ChangeEntry>,
     /// The properties that were set at runtime, and so override the new group's files.
     pub properties: BTreeMap<String, String>,
+    /// The old group's `groupAddress`, if the restore clears it.
+    pub cleared_address: Option<String>,
+    /// The time from which open transactions age, instead of from their sends.
+    pub restored_at_ms: Option<u64>,
     /// The faults of the damaged files that the restore can do without.
     pub skipped: Vec<String>,
     /// The state that the restored log starts from, unless it starts with the group's first entry.
@@ -93,6 +101,7 @@ impl Plan {
             return Err(RestoreError::NotCovered);
         }
         // Skip what retention had deleted by then.
+        let log_start = log_start(backup.manifest(), &survey, target);
         let starts_a_file = |copy: &CheckpointCopy| {
             chain
                 .segments
@@ -100,7 +109,7 @@ impl Plan {
                 .is_ok()
         };
         let is_usable = |copy: &CheckpointCopy| {
-            copy.next_offset <= survey.log_start && copy.last.log_index <= cut && starts_a_file(copy)
+            copy.next_offset <= log_start && copy.last.log_index <= cut && starts_a_file(copy)
         };
         let base = newest_checkpoint(backup, chain, is_usable, &mut skipped)?;
         let (first_index, start) = base
@@ -130,13 +139,15 @@ impl Plan {
             time_ms: survey.time_ms,
             last_in_backup,
             log_bytes: segments.iter().map(|copy| copy.end().min(end).0.saturating_sub(copy.offset.0)).sum(),
-            missing_log_bytes: start.0.saturating_sub(survey.log_start.0),
+            missing_log_bytes: start.0.saturating_sub(log_start.0),
             messages_behind_cut: at_end.map(|_| count_behind_cut(&queues)),
             pending_behind_cut: at_end.map(|_| count_behind_cut(&pending)),
             queues,
             changes_before: survey.changes_before.into(),
             changes_after: survey.changes_after,
-            properties: survey.properties,
+            properties: survey.properties.into_iter().filter(|(name, _)| !is_internal(name)).collect(),
+            cleared_address: None,
+            restored_at_ms: None,
             skipped,
             log_space_bytes: checkpoint_bytes.fold(segment_bytes, u64::saturating_add),
             derived_space_bytes: messages.saturating_mul(DERIVED_BYTES_PER_MESSAGE),
@@ -145,10 +156,30 @@ impl Plan {
         })
     }
 
+    /// Keeps the new group's routes from leading to the old group.
+    pub fn clear_group_address(&mut self) {
+        self.cleared_address =
+            self.properties.get_mut(GROUP_ADDRESS).map(std::mem::take).filter(|old| !old.is_empty());
+    }
+
     /// An estimate of the disk space that the restored node needs.
     pub fn space_bytes(&self) -> u64 {
         self.log_space_bytes.saturating_add(self.derived_space_bytes)
     }
+}
+
+/// The group's log start at the cut. Below feature level 9 it is not in the log, but the backup has seen it.
+fn log_start(manifest: &Manifest, survey: &Survey, target: Target) -> CommitlogOffset {
+    let at_ms = match target {
+        _ if survey.log_start.0 > 0 => return survey.log_start,
+        Target::End => u64::MAX,
+        Target::Time(at_ms) => at_ms,
+        Target::BeforeEntry(_) => survey.time_ms.unwrap_or(0),
+    };
+    // At higher levels, the cut may have been placed before a deletion on purpose.
+    let is_unrecorded = manifest.group.feature_level < AdvanceLogStart::SINCE;
+    let seen = manifest.log_starts.iter().rfind(|seen| is_unrecorded && seen.at_ms <= at_ms);
+    seen.map(|seen| seen.offset).unwrap_or_default()
 }
 
 /// Returns the backup's last entry and, if that is after `cut` and the files are intact, the state there.

@@ -1,5 +1,6 @@
 //! Carries out a plan: replays the log into the store through the broker's own state machine.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,10 +18,12 @@ use tokio::sync::mpsc;
 use super::destination::{Destination, Found};
 use super::error::{RestoreError, io_at};
 use super::plan::Plan;
+use crate::config::live::RESTORED_AT;
+use crate::config::network::GROUP_ADDRESS;
 use crate::config::{BrokerConfig, LiveConfig};
-use crate::state::Tables;
 use crate::state::apply::{AppliedRequests, BrokerApply, Listener, Signals};
 use crate::state::lock_clock::LockClock;
+use crate::state::{Change, Tables};
 
 /// Bytes of entries that are written at a time.
 const BATCH_BYTES: u64 = 2 << 20;
@@ -142,6 +145,7 @@ impl<'a> Replay<'a> {
             overdue_messages: self.count_overdue(&self.log.reader()).map_err(io_at(&storage.root))?,
             open_transactions: self.tables.read().half_messages().count() as u64,
         };
+        self.amend(outcome)?;
         let end = self.log.reader().ends().appended;
         self.log.close().map_err(io_at(&storage.commitlog))?;
         self.queues.advance_covered(end);
@@ -149,6 +153,21 @@ impl<'a> Replay<'a> {
         self.queues.flush().map_err(io_at(&storage.consume_queues))?;
         self.index.flush().map_err(io_at(&storage.key_index))?;
         Ok(outcome)
+    }
+
+    /// Appends the properties in which the new group differs from the old one.
+    fn amend(&mut self, outcome: Outcome) -> Result<(), RestoreError> {
+        let address = self.plan.cleared_address.as_ref().map(|_| (GROUP_ADDRESS.to_owned(), String::new()));
+        let time = self.plan.restored_at_ms.filter(|_| outcome.open_transactions > 0);
+        let properties: BTreeMap<_, _> =
+            address.into_iter().chain(time.map(|ms| (RESTORED_AT.to_owned(), ms.to_string()))).collect();
+        if properties.is_empty() {
+            return Ok(());
+        }
+        let (dir, now_ms) = (&self.config.storage.commitlog, self.platform.clock.wall_ms());
+        let command =
+            store::codec::encode(&Change::SetProperties { properties, now_ms }).map_err(io_at(dir))?;
+        self.log.append_command(command).map_err(io_at(dir))
     }
 
     /// Copies the entries of one file up to the cut. It reads on to the end, where the file's checksum is verified.

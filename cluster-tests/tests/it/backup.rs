@@ -1,5 +1,7 @@
 //! `trireme backup to`, `list` and `verify` against a running group.
 
+mod guards;
+
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 use std::time::Duration;
@@ -102,8 +104,8 @@ async fn a_backup_follows_the_group_through_failures_damage_and_retention() {
     damage_is_named_and_copied_again(cluster).await;
     a_reader_holds_retention_back(&group).await;
 
-    let (_, out, err) = run(cluster, "to late").await;
-    assert!(err.contains("starting a new chain") && out.contains("gap "), "{out}{err}");
+    let (is_ok, out, err) = run(cluster, "to late").await;
+    assert!(!is_ok && err.contains("starting a new chain") && out.contains("gap "), "{out}{err}");
     let late = chains(&json(cluster, "list late").await);
     assert_eq!(late.len(), 2);
     json(cluster, "to b").await;

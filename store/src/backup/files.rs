@@ -129,6 +129,17 @@ pub(super) fn write_record<R: Record>(
     write().map_err(io_at(&path))
 }
 
+/// Allocates the file that [`write_record`] overwrites, with room for twice `record`.
+pub(super) fn reserve_record<R: Record>(disk: &dyn Disk, dir: &Path, record: &R) -> Result<(), BackupError> {
+    let path = dir.join(PARTIAL_RECORD);
+    let write = || -> io::Result<()> {
+        // Zeros would take no space on a compressing file system.
+        let bytes = codec::encode(record)?;
+        disk.open(&path, OpenMode::Create)?.write_all_at(&[IoSlice::new(&bytes); 2], 0)
+    };
+    write().map_err(io_at(&path))
+}
+
 /// Makes the directory match `manifest`, which must be durable: deletes the files that it does not list, and
 /// cuts the others to their listed length.
 pub(super) fn remove_leftovers(disk: &dyn Disk, dir: &Path, manifest: &Manifest) -> Result<(), BackupError> {

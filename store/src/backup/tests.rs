@@ -317,6 +317,18 @@ fn pruning_keeps_what_the_group_retained_at_the_horizon() {
 }
 
 #[test]
+fn pruning_frees_a_full_disk() {
+    let disk = Node::new(1).backup(1, ENTRIES);
+    let mut writer = open(&disk).unwrap();
+    writer.mark_caught_up(100, CommitlogOffset(16_384));
+    writer.commit().unwrap();
+    drop(writer);
+    disk.set_capacity(Some(disk.used_bytes()));
+    assert!(open(&disk).unwrap().prune(100).unwrap() > 0);
+    assert_eq!(audit(&disk).findings, []);
+}
+
+#[test]
 fn files_that_are_pruned_during_a_verification_are_not_missing() {
     let disk = Node::new(1).backup(1, ENTRIES);
     let mut writer = open(&disk).unwrap();

@@ -1,5 +1,6 @@
 //! The HTTP messages between a node and a backup.
 
+use platform::{Disk, Space};
 use serde::{Deserialize, Serialize};
 
 use super::manifest::GroupInfo;
@@ -43,6 +44,14 @@ pub struct SourceStatus {
     pub checkpoints: Vec<u64>,
     /// The HTTP addresses of the other members.
     pub peers: Vec<String>,
+    /// The [`disk_id`] of each voter's disk, if the group deletes unexpired messages when they fill up.
+    #[serde(default)]
+    pub guarded_disks: Vec<String>,
+}
+
+/// Identifies a file system by its machine and its capacity. Unlike a path, those are the same in every container.
+pub fn disk_id(disk: &dyn Disk, space: Space) -> String {
+    format!("{}/{}", disk.boot_id(), space.total_bytes)
 }
 
 impl SourceStatus {

@@ -29,6 +29,8 @@ pub struct BackupWriter {
     manifest: Manifest,
     unsynced: BTreeMap<PathBuf, Arc<dyn DiskFile>>,
     has_new_files: bool,
+    /// Whether the file for the next manifest is allocated.
+    has_reserve: bool,
     _lock: DirLock,
 }
 
@@ -89,7 +91,15 @@ impl BackupWriter {
             }
         }
         let (dir, manifest) = (dir.to_path_buf(), manifest.unwrap_or(empty));
-        Ok(Self { disk, dir, manifest, unsynced: BTreeMap::new(), has_new_files: false, _lock: lock })
+        Ok(Self {
+            disk,
+            dir,
+            manifest,
+            unsynced: BTreeMap::new(),
+            has_new_files: false,
+            has_reserve: false,
+            _lock: lock,
+        })
     }
 
     /// What the backup will hold after the next commit.
@@ -106,6 +116,7 @@ impl BackupWriter {
             return Ok(());
         }
         self.manifest.group.feature_level = level;
+        self.has_reserve = false;
         files::write_record(&*self.disk, &self.dir, GROUP, &self.manifest.group)
     }
 
@@ -130,6 +141,7 @@ impl BackupWriter {
         if !copy.is_valid(segment_bytes) || !next.is_none_or(precedes) {
             return Err(BackupError::Diverged { log_index: copy.last.log_index });
         }
+        self.reserve()?;
         let path = copy.path_in(&self.dir);
         self.write(&path, entries, copy.bytes - entries.len() as u64).map_err(io_at(&path))?;
         self.has_new_files |= is_new;
@@ -181,6 +193,7 @@ impl BackupWriter {
     /// # Errors
     /// If the disk fails.
     pub fn receive_checkpoint(&mut self) -> Result<PartialCheckpoint, BackupError> {
+        self.reserve()?;
         let path = self.dir.join(PARTIAL_CHECKPOINT);
         let file = self.disk.open(&path, OpenMode::Create).map_err(io_at(&path))?;
         file.set_len(0).map_err(io_at(&path))?;
@@ -236,7 +249,19 @@ impl BackupWriter {
                 self.disk.sync_dir(&dir).map_err(io_at(&dir))?;
             }
         }
-        files::write_record(&*self.disk, &self.dir, MANIFEST, &self.manifest)
+        self.has_reserve = false;
+        files::write_record(&*self.disk, &self.dir, MANIFEST, &self.manifest)?;
+        let _ = self.reserve(); // the next write tries again, and reports the error
+        Ok(())
+    }
+
+    /// Sets room aside for the next manifest. Pruning has to write one before it can free a full disk.
+    fn reserve(&mut self) -> Result<(), BackupError> {
+        if !self.has_reserve {
+            files::reserve_record(&*self.disk, &self.dir, &self.manifest)?;
+            self.has_reserve = true;
+        }
+        Ok(())
     }
 
     fn sync_files(&mut self) -> Result<(), BackupError> {
@@ -257,6 +282,7 @@ impl BackupWriter {
         self.manifest = pruned;
         self.commit()?;
         files::remove_leftovers(&*self.disk, &self.dir, &self.manifest)?;
+        self.has_reserve = false;
         Ok(freed)
     }
 }

@@ -1,12 +1,13 @@
 //! Copying from one node whatever a backup lacks. It runs on the main thread and blocks on the disk, while the
 //! runtime downloads the next batch.
 
+use std::path::Path;
 use std::time::Duration;
 
 use admin::progress::Progress;
 use bytes::Bytes;
-use platform::Platform;
-use store::backup::{BackupError, BackupWriter, Manifest, SourceStatus};
+use platform::{Platform, Space};
+use store::backup::{BackupError, BackupWriter, Manifest, SourceStatus, disk_id};
 use store::{CommitlogOffset, StoredEntry};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -17,6 +18,8 @@ use super::source::{Source, SourceError};
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 /// How often the manifest of an idle group is rewritten, only to record that nothing has happened.
 const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(60);
+/// How full a backup may make a node's disk. The node counts as short of space from 85 % on.
+const SHARED_PERCENT_MAX: u64 = 80;
 
 /// Why copying has stopped.
 #[derive(Debug, thiserror::Error)]
@@ -31,6 +34,11 @@ pub(super) enum CopyError {
          since they were copied; keep this backup, which still has them, and continue in a new directory"
     )]
     Diverged { log_index: u64 },
+    #[error(
+        "the backup shares a disk with a node, and would fill it to {percent} %, beyond the limit of \
+         {SHARED_PERCENT_MAX} %; the node would soon drop messages, so back up to another disk"
+    )]
+    SharedDisk { percent: u64 },
     #[error("interrupted; run the command again to continue")]
     Interrupted,
 }
@@ -114,11 +122,13 @@ impl Copier {
         Err(CopyError::Diverged { log_index })
     }
 
-    /// Copies everything that `status` offers and the backup lacks, in log order, and commits it.
+    /// Copies everything that `status` offers and the backup lacks, in log order, and commits it. `trusted_ms` is the
+    /// time of the status, unless the clocks disagree.
     pub(super) fn catch_up(
         &mut self,
         source: &Source,
         status: &SourceStatus,
+        trusted_ms: Option<u64>,
         mut progress: Option<&mut Progress>,
     ) -> Result<(), CopyError> {
         self.writer.raise_level(status.feature_level)?;
@@ -149,7 +159,9 @@ impl Copier {
                 self.commit()?;
             }
         }
-        self.writer.mark_caught_up(status.as_of_ms, CommitlogOffset(status.log_start));
+        if let Some(at_ms) = trusted_ms {
+            self.writer.mark_caught_up(at_ms, CommitlogOffset(status.log_start));
+        }
         let is_due = self.copied_bytes > before || self.is_commit_due(IDLE_COMMIT_INTERVAL);
         if is_due { self.commit() } else { self.commit_new_data() }
     }
@@ -203,6 +215,25 @@ fn missing_checkpoints(manifest: &Manifest, status: &SourceStatus) -> Vec<u64> {
         log_index.saturating_add(1) >= manifest.pruned_below && manifest.checkpoint_at(*log_index).is_none()
     };
     status.checkpoints.iter().copied().filter(is_missing).collect()
+}
+
+/// The space of the disk that holds `dir`, or will.
+pub(super) fn space_at(platform: &Platform, dir: &Path) -> Option<Space> {
+    std::path::absolute(dir).ok()?.ancestors().find_map(|dir| platform.disk.space(dir).ok())
+}
+
+/// Checks that adding `bytes` to `dir` does not make a node run short of space.
+pub(super) fn check_shared_disk(
+    platform: &Platform,
+    dir: &Path,
+    status: &SourceStatus,
+    bytes: u64,
+) -> Result<(), CopyError> {
+    let is_shared = |space: &Space| status.guarded_disks.contains(&disk_id(&*platform.disk, *space));
+    let Some(space) = space_at(platform, dir).filter(is_shared) else { return Ok(()) };
+    let used = space.total_bytes.saturating_sub(space.available_bytes).saturating_add(bytes);
+    let percent = used.saturating_mul(100).div_ceil(space.total_bytes.max(1));
+    if bytes > 0 && percent > SHARED_PERCENT_MAX { Err(CopyError::SharedDisk { percent }) } else { Ok(()) }
 }
 
 /// About how much of the node's log the backup lacks.

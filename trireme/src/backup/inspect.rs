@@ -10,6 +10,7 @@ use platform::Platform;
 use serde_json::json;
 use store::backup::{Audit, Backup, BackupError, Fault, Finding};
 
+use super::source::CLOCK_SKEW_MS_MAX;
 use super::text;
 use crate::help::with_examples;
 
@@ -67,8 +68,15 @@ pub(super) fn list(args: &ListArgs) -> anyhow::Result<ExitCode> {
     let platform = Platform::os();
     let backup = Backup::open(platform.disk, &args.dir).map_err(|error| with_advice(error, &args.dir))?;
     let manifest = backup.manifest();
-    let end_ms = manifest.chains().last().and_then(store::backup::Chain::end_ms);
-    let age_ms = end_ms.map(|end_ms| platform.clock.wall_ms().saturating_sub(end_ms));
+    let now_ms = platform.clock.wall_ms();
+    let age_ms = manifest.chains().last().and_then(|chain| {
+        let times =
+            chain.segments.iter().flat_map(|copy| [copy.caught_up_ms, copy.stored_ms.map(|(_, last)| last)]);
+        // A time in the future comes from a wrong clock, and would hide a backup that has stopped.
+        let end_ms =
+            times.chain([chain.start_ms()]).flatten().filter(|ms| *ms <= now_ms + CLOCK_SKEW_MS_MAX).max()?;
+        Some(now_ms.saturating_sub(end_ms))
+    });
     let age = age_ms.map(|ms| format!(", complete up to {} ago", duration(Duration::from_millis(ms))));
     let mut lines =
         vec![format!("{}: {}{}", manifest.group, bytes(manifest.bytes()), age.unwrap_or_default())];

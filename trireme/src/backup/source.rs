@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use admin::{GroupArgs, GroupClient};
 use bytes::Bytes;
+use platform::{Clock, OsClock};
 use store::backup::{GroupInfo, Manifest, RESPONSE_BYTES_MAX, SourceStatus};
 use tokio::task::JoinSet;
 use web::views::ErrorBody;
@@ -14,6 +15,14 @@ use web::views::ErrorBody;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Allows for the node's rate limit, and for a slow link.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+/// How far a node's clock may be from this machine's.
+pub(super) const CLOCK_SKEW_MS_MAX: u64 = 60_000;
+
+/// The time of a status that has just arrived, unless the node's clock disagrees with this machine's. A wrong time
+/// would prune the wrong files, in this run or a later one.
+pub(super) fn trusted_ms(status: &SourceStatus) -> Option<u64> {
+    (OsClock::new().wall_ms().abs_diff(status.as_of_ms) <= CLOCK_SKEW_MS_MAX).then_some(status.as_of_ms)
+}
 
 /// A request that a node did not serve.
 #[derive(Debug, thiserror::Error)]
@@ -149,7 +158,14 @@ impl<'a> Finder<'a> {
             let first_index = offer.status.first_index;
             let start = backup.map_or(first_index, |manifest| manifest.first_missing(first_index).start);
             let addr = &offer.source.addr;
-            (self.failures.get(addr).copied(), start, offer.status.is_leader, !listed.contains(addr))
+            let is_skewed = trusted_ms(&offer.status).is_none();
+            (
+                self.failures.get(addr).copied(),
+                start,
+                is_skewed,
+                offer.status.is_leader,
+                !listed.contains(addr),
+            )
         };
         let Some(best) = offers.into_iter().min_by_key(rank) else { return Err(NoSource(errors)) };
         self.members = [std::slice::from_ref(&best.source.addr), &best.status.peers].concat();

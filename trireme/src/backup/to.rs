@@ -13,9 +13,9 @@ use rand::Rng as _;
 use serde_json::json;
 use store::backup::{Backup, BackupError, BackupWriter, Manifest, SourceStatus};
 
-use super::copy::{Copier, CopyError, Waiter, missing_bytes};
+use super::copy::{Copier, CopyError, Waiter, check_shared_disk, missing_bytes, space_at};
 use super::inspect::with_advice;
-use super::source::{Finder, NoSource, Offer, Source, SourceError};
+use super::source::{Finder, NoSource, Offer, Source, SourceError, trusted_ms};
 use super::text;
 use crate::help::with_examples;
 
@@ -66,7 +66,7 @@ pub(super) struct ToArgs {
 impl ToArgs {
     /// The earliest time that must stay restorable. It goes by the node's clock, like the times in the backup.
     fn horizon_ms(&self, status: &SourceStatus) -> Option<u64> {
-        status.as_of_ms.checked_sub(u64::try_from(self.keep?.as_millis()).ok()?)
+        trusted_ms(status)?.checked_sub(u64::try_from(self.keep?.as_millis()).ok()?)
     }
 
     fn patience(&self) -> Duration {
@@ -100,7 +100,7 @@ pub(super) fn run(args: &ToArgs) -> anyhow::Result<ExitCode> {
             &manifest.unwrap_or_else(|| Manifest::empty(offer.group.clone())),
             &offer,
             &platform,
-        );
+        )?;
         return Ok(ExitCode::SUCCESS);
     }
     let writer = BackupWriter::open(Arc::clone(&platform.disk), &args.dir, &offer.group).map_err(advise)?;
@@ -116,6 +116,7 @@ pub(super) fn run(args: &ToArgs) -> anyhow::Result<ExitCode> {
         source: None,
         pruned_bytes: 0,
         has_caught_up: false,
+        gap_at: None,
     };
     session.run(offer)
 }
@@ -130,13 +131,16 @@ fn describe(offer: &Offer) -> String {
     format!("{} ({role}) at {}", offer.status.node, offer.source.addr)
 }
 
-fn print_plan(args: &ToArgs, manifest: &Manifest, offer: &Offer, platform: &Platform) {
+fn print_plan(
+    args: &ToArgs,
+    manifest: &Manifest,
+    offer: &Offer,
+    platform: &Platform,
+) -> Result<(), CopyError> {
     let (status, copy_bytes) = (&offer.status, missing_bytes(manifest, &offer.status));
     let pruned = args.horizon_ms(status).and_then(|horizon_ms| manifest.pruned(horizon_ms));
     let prune_bytes = pruned.map_or(0, |pruned| manifest.bytes() - pruned.bytes());
-    let absolute = std::path::absolute(&args.dir).unwrap_or_default();
-    let free =
-        absolute.ancestors().find_map(|dir| platform.disk.space(dir).ok()).map(|space| space.available_bytes);
+    let free = space_at(platform, &args.dir).map(|space| space.available_bytes);
     let lost = first_lost(manifest, status);
     let mut lines =
         vec![format!("would copy about {} of {} from {}", bytes(copy_bytes), offer.group, describe(offer))];
@@ -154,6 +158,7 @@ fn print_plan(args: &ToArgs, manifest: &Manifest, offer: &Offer, platform: &Plat
         "availableBytes": free,
     });
     text::print(args.json, &json, &lines);
+    check_shared_disk(platform, &args.dir, status, copy_bytes.saturating_sub(prune_bytes))
 }
 
 /// One run of the command.
@@ -172,6 +177,8 @@ struct Session<'a> {
     source: Option<(String, bool)>,
     pruned_bytes: u64,
     has_caught_up: bool,
+    /// The first entry of a gap that this run has opened.
+    gap_at: Option<u64>,
 }
 
 impl Session<'_> {
@@ -192,6 +199,11 @@ impl Session<'_> {
         if !self.args.follow && restorable != manifest.segments.last().map(|segment| segment.last) {
             bail!(
                 "the newest entries cannot be restored yet: no node had a checkpoint for them to start from"
+            );
+        }
+        if let Some(index) = self.gap_at.filter(|_| !self.args.follow) {
+            bail!(
+                "the backup is up to date, but has a new gap from entry {index} on; back up more often, or use --follow"
             );
         }
         Ok(ExitCode::SUCCESS)
@@ -255,6 +267,7 @@ impl Session<'_> {
                         SourceError::Gone(format!("{} no longer has entry {index}", source.addr)).into()
                     );
                 }
+                self.gap_at = Some(index);
                 self.notify(format!(
                     "the group no longer has entry {index}; starting a new chain after a gap"
                 ));
@@ -272,13 +285,21 @@ impl Session<'_> {
     }
 
     fn copy_round(&mut self, source: &Source, status: &SourceStatus) -> Result<(), CopyError> {
+        let trusted_ms = trusted_ms(status);
+        if trusted_ms.is_none() {
+            self.notify(format!(
+                "the clocks of {} and this machine differ by over a minute; nothing is pruned",
+                status.node
+            ));
+        }
         // Prune first, since the disk may need the room.
         if let Some(horizon_ms) = self.args.horizon_ms(status) {
             self.pruned_bytes += self.copier.writer.prune(horizon_ms)?;
         }
-        let is_shown =
-            !self.has_caught_up || missing_bytes(self.copier.writer.manifest(), status) > BACKLOG_BYTES;
-        self.copier.catch_up(source, status, is_shown.then_some(&mut self.progress))?;
+        let missing = missing_bytes(self.copier.writer.manifest(), status);
+        check_shared_disk(&self.platform, &self.args.dir, status, missing)?;
+        let is_shown = !self.has_caught_up || missing > BACKLOG_BYTES;
+        self.copier.catch_up(source, status, trusted_ms, is_shown.then_some(&mut self.progress))?;
         self.served_at = self.platform.clock.monotonic();
         self.finder.failures.clear();
         if is_shown {

@@ -19,6 +19,8 @@ pub struct Profile {
     pub settings: SafetySettings,
     /// The used and the total bytes of the disk under its log, unless it failed to read them.
     pub disk_bytes: Option<(u64, u64)>,
+    /// See [`store::backup::disk_id`].
+    pub disk_id: Option<String>,
     /// The commitlog offset at which its copy of the log starts.
     pub log_min: u64,
     pub log_end: u64,

@@ -15,9 +15,10 @@ use broker::restore::{self, Destination, Found, Outcome, Plan, RestoreError, Tar
 use clap::{ArgGroup, Args};
 use platform::Platform;
 use settings::Place;
-use store::backup::{Backup, BackupError, Chain};
+use store::backup::{Backup, BackupError, Chain, Manifest};
 
 use super::inspect::with_advice;
+use super::source::CLOCK_SKEW_MS_MAX;
 use super::text;
 use crate::up::signals::StopSignals;
 use crate::{machine, property_file, volume};
@@ -42,6 +43,9 @@ pub(super) struct RestoreArgs {
     /// The new node's configuration file. Needed if it sets storePathCommitLog or mappedFileSizeConsumeQueue.
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Keep the groupAddress that was set at runtime, because the new nodes are behind the same address.
+    #[arg(long)]
+    keep_group_address: bool,
     /// Print what would be restored, and write nothing.
     #[arg(long)]
     plan: bool,
@@ -57,7 +61,11 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     let config = read_config(&platform, args, &backup)?;
     let target =
         args.at.map(Target::Time).or(args.before_entry.map(Target::BeforeEntry)).unwrap_or(Target::End);
-    let plan = Plan::new(&backup, target).map_err(|error| explain(error, &backup, target))?;
+    let mut plan = Plan::new(&backup, target).map_err(|error| explain(error, &backup, target))?;
+    plan.restored_at_ms = Some(platform.clock.wall_ms());
+    if !args.keep_group_address {
+        plan.clear_group_address();
+    }
     let destination = Destination::new(&*platform.disk, &config.storage);
     let found = destination.inspect(backup.manifest().group.id, plan.last)?;
     // The remains of a killed restore hold space that the new one gets back.
@@ -70,9 +78,22 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
             .map_or(Status::AlreadyRestored, Status::Restored),
     };
     let group = &backup.manifest().group;
-    let report = Report { group, store: &config.storage.root, target, plan: &plan, status, used_percent };
+    let future_ms = future_store_time(backup.manifest(), platform.clock.wall_ms());
+    let report =
+        Report { group, store: &config.storage.root, target, plan: &plan, status, used_percent, future_ms };
     text::print(args.json, &report.json(), &report.lines());
     Ok(ExitCode::SUCCESS)
+}
+
+/// The latest store time that was still in the future when its message was copied, or is now.
+fn future_store_time(manifest: &Manifest, now_ms: u64) -> Option<u64> {
+    let mut copied_by_ms = now_ms;
+    manifest.segments.iter().rev().find_map(|copy| {
+        // A file may have grown after the backup last caught up in it, so that time only bounds the earlier files.
+        let bound_ms = copied_by_ms.saturating_add(CLOCK_SKEW_MS_MAX);
+        copied_by_ms = copied_by_ms.min(copy.caught_up_ms.unwrap_or(u64::MAX));
+        copy.stored_ms.map(|(_, last_ms)| last_ms).filter(|last_ms| *last_ms > bound_ms)
+    })
 }
 
 /// The configuration of the node that will start on the store.

@@ -33,6 +33,8 @@ pub(super) struct Report<'a> {
     pub(super) status: Status,
     /// How full the store's disk is with the restored files, if that is known.
     pub(super) used_percent: Option<u64>,
+    /// A store time that shows that a leader's clock was ahead.
+    pub(super) future_ms: Option<u64>,
 }
 
 impl Report<'_> {
@@ -189,9 +191,18 @@ impl Report<'_> {
                 bytes(plan.missing_log_bytes)
             ));
         }
-        if let Some(address) = plan.properties.get("groupAddress").filter(|address| !address.is_empty()) {
+        if let Some(future_ms) =
+            self.future_ms.filter(|ms| matches!(self.target, Target::Time(at_ms) if at_ms < *ms))
+        {
             warnings.push(format!(
-                "routes will send clients to the old groupAddress, {}, until you change it with updateBrokerConfig",
+                "a leader's clock was ahead, and stamped messages with times in the future, up to {}; the cut may leave \
+                 out messages that were sent before --at, so use --before-entry",
+                text::exact_time(future_ms)
+            ));
+        }
+        if let Some(address) = &plan.cleared_address {
+            warnings.push(format!(
+                "the old group's groupAddress, {}, is cleared; --keep-group-address keeps it",
                 address.escape_debug()
             ));
         }
@@ -215,7 +226,7 @@ impl Report<'_> {
                 self.group.segment_bytes
             ),
             format!(
-                "  2. If the old {} is still running, use other name servers, or its clients will find this one.",
+                "  2. If the old {} is still running, give this one name servers of its own.",
                 self.group.broker_name
             ),
             "  3. Start one node on this store. Its first start fixes the members, so check dLegerPeers."
