@@ -41,10 +41,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a refused group leaves a restarted name server to the group that had the route.
 const RIVAL_HEAD_START: Duration = Duration::from_secs(5);
-/// The request field with the id of the Raft group, in hexadecimal.
-const GROUP_ID_FIELD: &str = "groupId";
-/// The response field with the address of a [`Rival`].
-const RIVAL_FIELD: &str = "rivalAddr";
 
 /// Keeps the node registered until shutdown, then unregisters it.
 pub async fn run(node: Arc<Node>, client: Arc<Client>, shutdown: watch::Receiver<bool>) {
@@ -316,14 +312,17 @@ pub async fn register(
             None => request,
         };
         let request = match group_id {
-            Some(id) => request.with(GROUP_ID_FIELD, format!("{:032x}", id.0)),
+            Some(id) => request.with(RegisterBroker::GROUP_ID, format!("{:032x}", id.0)),
             None => request,
         };
         let reply = call(node, &connection, request).await?;
         if !registration.is_second {
             let (has_route, connection) = (reply.code != code::SUCCESS, connection.id());
-            let rival =
-                reply.ext.get(RIVAL_FIELD).map(|addr| Rival { addr: addr.to_owned(), has_route, connection });
+            let rival = reply.ext.get(RegisterBroker::RIVAL_ADDR).map(|addr| Rival {
+                addr: addr.to_owned(),
+                has_route,
+                connection,
+            });
             node.registrar.record_rival(addr, rival);
         }
         if reply.code != code::SUCCESS {

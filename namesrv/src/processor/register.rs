@@ -20,10 +20,6 @@ const ZLIB: u8 = 0x78;
 const MESSAGE_TYPES: [&str; 7] = ["NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "LITE", "MIXED"];
 /// Far more than a group's gRPC addresses take.
 const GRPC_BYTES_MAX: usize = 16 << 10;
-/// The request field with the id of the broker's Raft group, in hexadecimal.
-const GROUP_ID_FIELD: &str = "groupId";
-/// The response field with the address of another group's broker that has or wants the same name.
-const RIVAL_FIELD: &str = "rivalAddr";
 
 pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> HandlerResult {
     let mut header: RegisterBroker = read(command)?;
@@ -69,7 +65,7 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
             let RegisterError::OtherGroup { addr, .. } = error else { return Err(rejection) };
             return Ok(Command::response_to(command, rejection.code)
                 .with_remark(rejection.remark)
-                .with(RIVAL_FIELD, addr));
+                .with(RegisterBroker::RIVAL_ADDR, addr));
         }
     };
     log(&registered, &group, broker_id, &addr);
@@ -79,7 +75,7 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
         response = response.with(RegisterBroker::GROUP_ADDRESS, address);
     }
     if let Some(rival) = registered.rival {
-        response = response.with(RIVAL_FIELD, rival);
+        response = response.with(RegisterBroker::RIVAL_ADDR, rival);
     }
     if switches.return_order_topic_config_to_broker
         && let Some(table) = shared.kv.list(ORDER_TOPIC_CONFIG)
@@ -125,9 +121,9 @@ fn registration(
 }
 
 fn group_id(command: &Command) -> Result<Option<u128>, RequestError> {
-    let id = command.ext.get(GROUP_ID_FIELD).map(|id| u128::from_str_radix(id, 16)).transpose();
+    let id = command.ext.get(RegisterBroker::GROUP_ID).map(|id| u128::from_str_radix(id, 16)).transpose();
     id.map_err(|error| {
-        RequestError::system(format!("register broker failed: {GROUP_ID_FIELD} is malformed: {error}"))
+        RequestError::system(format!("register broker failed: the group id is malformed: {error}"))
     })
 }
 

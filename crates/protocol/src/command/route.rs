@@ -200,6 +200,10 @@ impl RegisterBroker {
     /// delete the group's other topics. RocketMQ's name servers use their own
     /// `deleteTopicWithBrokerRegistration` setting instead.
     pub const TOPICS_ARE_COMPLETE: &str = "topicsAreComplete";
+    /// Trireme extension: the id of the broker's Raft group, in hexadecimal.
+    pub const GROUP_ID: &str = "groupId";
+    /// Trireme extension, in the response: the address of another group's broker that has or wants the same name.
+    pub const RIVAL_ADDR: &str = "rivalAddr";
     /// Trireme extension: the `host:port` that topic routes show instead of the group's nodes, or
     /// [`NO_GROUP_ADDRESS`](Self::NO_GROUP_ADDRESS). A name server that supports the field echoes it in its
     /// response.
