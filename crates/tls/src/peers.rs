@@ -14,7 +14,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use platform::{Connection, Disk};
 use rustls::client::Resumption;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::{NoClientAuth, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
@@ -52,6 +52,7 @@ pub struct Peers {
 struct Loaded {
     /// The contents of the files it was built from.
     files: Vec<Vec<u8>>,
+    not_after_ms: Option<u64>,
     acceptor: TlsAcceptor,
     connector: TlsConnector,
     /// The error that kept the newest files from loading.
@@ -59,6 +60,18 @@ struct Loaded {
 }
 
 impl Loaded {
+    fn renewed(&self, settings: &PeerSettings, files: Vec<Vec<u8>>) -> Result<Self, TlsError> {
+        let newer = Self::new(settings, files)?;
+        // This is the clock by which rustls verifies the peers' certificates.
+        let now_ms = UnixTime::now().as_secs() * 1_000;
+        certificate::check_renewal(
+            settings.identity.as_ref(),
+            [self.not_after_ms, newer.not_after_ms],
+            now_ms,
+        )?;
+        Ok(newer)
+    }
+
     fn new(settings: &PeerSettings, files: Vec<Vec<u8>>) -> Result<Self, TlsError> {
         let versions = &[&rustls::version::TLS13];
         let certified = match &settings.identity {
@@ -85,6 +98,7 @@ impl Loaded {
         client.resumption = Resumption::disabled();
         Ok(Self {
             files,
+            not_after_ms: certified.not_after_ms,
             acceptor: TlsAcceptor::from(Arc::new(server)),
             connector: TlsConnector::from(Arc::new(client)),
             error: None,
@@ -115,7 +129,7 @@ impl Peers {
         let mut loaded = self.loaded.lock();
         let newer = match files {
             Ok(files) if files == loaded.files => None,
-            Ok(files) => Some(Loaded::new(&self.settings, files)),
+            Ok(files) => Some(loaded.renewed(&self.settings, files)),
             Err(error) => Some(Err(error)),
         };
         match newer {
@@ -225,11 +239,16 @@ mod tests {
             Self { issuer: Issuer::new(params, key), pem }
         }
 
-        #[expect(clippy::disallowed_methods, reason = "a test writes its own files")]
         fn issue(&self, dir: &Path) -> PeerSettings {
+            self.issue_until(dir, 4_000)
+        }
+
+        #[expect(clippy::disallowed_methods, reason = "a test writes its own files")]
+        fn issue_until(&self, dir: &Path, year: i32) -> PeerSettings {
             let key = KeyPair::generate().unwrap();
-            let certificate =
-                CertificateParams::new(["n0".to_owned()]).unwrap().signed_by(&key, &self.issuer).unwrap();
+            let mut params = CertificateParams::new(["n0".to_owned()]).unwrap();
+            params.not_after = rcgen::date_time_ymd(year, 1, 1);
+            let certificate = params.signed_by(&key, &self.issuer).unwrap();
             let file = |name: &str, text: String| {
                 std::fs::write(dir.join(name), text).unwrap();
                 dir.join(name)
@@ -266,5 +285,7 @@ mod tests {
         // The next connection picks up the changed files.
         let newer = ours.issue(dirs[1].path());
         assert!(handshake(&checks, &stranger).await.is_ok() && newer.identity.is_some());
+        ours.issue_until(dirs[1].path(), 2_001);
+        assert!(handshake(&checks, &stranger).await.is_ok(), "an expired certificate replaces no valid one");
     }
 }
