@@ -8,6 +8,7 @@ use protocol::command::dead_letter::{DELIVERY_PROPERTIES, original_topic};
 use protocol::message::properties;
 use protocol::names;
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use crate::message::Message;
@@ -86,7 +87,7 @@ struct JsonLine {
     #[serde(alias = "key")]
     keys: Option<Keys>,
     flag: Option<i32>,
-    properties: Option<BTreeMap<String, Value>>,
+    properties: Option<BTreeMap<String, Box<RawValue>>>,
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
@@ -164,11 +165,12 @@ impl Message {
             if DELIVERY_PROPERTIES.contains(&name.as_str()) || SEND_PROPERTIES.contains(&name.as_str()) {
                 continue;
             }
-            message = match value {
-                Value::Null => message,
-                Value::String(text) => message.with_property(name, text),
-                Value::Number(_) | Value::Bool(_) => message.with_property(name, value.to_string()),
-                Value::Array(_) | Value::Object(_) => return Err(JsonLineError::Property(name)),
+            // A number keeps its text, which a float would round or reformat.
+            message = match value.get().as_bytes() {
+                b"null" => message,
+                [b'"', ..] => message.with_property(name, serde_json::from_str::<String>(value.get())?),
+                [b'[' | b'{', ..] => return Err(JsonLineError::Property(name)),
+                _ => message.with_property(name, value.get()),
             };
         }
         if let Some(tags) = line.tags {
@@ -217,6 +219,14 @@ mod tests {
         ] {
             let error = Message::from_json_line("T", line.as_bytes()).unwrap_err().to_string();
             assert!(error.contains(reason), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn numbers_keep_their_text() {
+        for number in ["202612270815001234567", "19.90", "1e3", "-0"] {
+            let line = format!(r#"{{"body":"x","properties":{{"n": {number} }}}}"#);
+            assert_eq!(Message::from_json_line("T", line.as_bytes()).unwrap().property("n"), Some(number));
         }
     }
 }
