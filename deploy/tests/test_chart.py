@@ -177,6 +177,14 @@ class ChartTest(unittest.TestCase):
         for name in (f"trireme-{group}-{index}.trireme-{group}-headless" for group, count in (("a", 3), ("b", 5)) for index in range(count)):
             self.assertIn(f"- {name}.default.svc.cluster.local:10913", pod)
 
+    def test_a_group_with_users_does_not_trust_loopback(self):
+        def render(values):
+            return run("helm", "template", "trireme", CHART, "--values", values_file(values))
+
+        self.assertNotIn("httpAccess", render({}))
+        self.assertRegex(render({"auth": {"enabled": True}}), r"httpAccess ?= ?users")
+        self.assertRegex(render({"auth": {"enabled": True}, "broker": {"properties": {"httpAccess": "auto"}}}), r"httpAccess ?= ?auto")
+
     def test_properties_reach_the_node_as_written(self):
         namespace = self.namespace("properties")
         text = r"C:\users\n $(POD_NAME) {{ .Values }} '订单'"

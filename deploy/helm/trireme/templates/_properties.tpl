@@ -92,6 +92,10 @@ not part of the checksum, so that a change of members restarts no pod.
 {{- end -}}
 {{- $extra := deepCopy ($values.broker.properties | default dict) -}}
 {{- range $key, $value := .group.properties }}{{ $_ := set $extra $key $value }}{{ end -}}
+{{- if and $values.auth.enabled (not (hasKey $extra "httpAccess")) -}}
+{{- /* Behind a service mesh's sidecar, every caller has a loopback address. */ -}}
+{{- $_ := set $extra "httpAccess" "users" -}}
+{{- end -}}
 {{- $reserved := "brokerIP1|drainAddress|joinGroup|mappedFileSizeCommitLog|storePath.*|dLed?ger.*|enableDLedgerCommitLog|accessMode|auth(entic|oriz)ationEnabled" -}}
 {{- include "trireme.propertyFile" (dict "own" $own "extra" $extra "reserved" $reserved) -}}
 {{- end -}}
