@@ -100,7 +100,7 @@ pub fn alarm(node: &Node, view: &View) -> Option<String> {
             format!("{reason}; it copies them again once they leave its disk at most {REFILL_PERCENT} % full")
         });
     }
-    // Equal disks pass the limit within seconds of each other, which is no cause for an alarm.
+    // Equal disks pass the limit within seconds of each other, which should not raise an alarm.
     let is_roomy =
         |other: &Profile| other.used_percent_from(node.group.log_start().0) < Some(SHORT_PERCENT - 1);
     profiles.retain(|_, other| is_roomy(other));

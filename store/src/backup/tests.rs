@@ -152,7 +152,10 @@ fn a_crash_at_any_step_keeps_what_was_committed() {
 #[test]
 fn a_full_disk_keeps_what_was_committed() {
     let node = Node::new(1);
-    for capacity in (0..node.backup(1, ENTRIES).used_bytes()).step_by(251) {
+    // A run succeeds even if it cannot leave a reserve for the next manifest.
+    let whole = node.backup(1, ENTRIES);
+    whole.remove_file(&Path::new(DIR).join(super::files::PARTIAL_RECORD)).unwrap();
+    for capacity in (0..whole.used_bytes()).step_by(251) {
         let (disk, mut committed) = (SimDisk::new(), 0);
         disk.set_capacity(Some(capacity));
         let error = node.copy(&disk, 1, ENTRIES, &mut committed).unwrap_err();

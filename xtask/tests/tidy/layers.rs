@@ -38,7 +38,7 @@ pub const LAYERS: &[(&str, &[&str])] = &[
     ("client", &["platform", "protocol", "remoting", "tls"]),
     ("client/alias", &["protocol", "trireme_client"]),
     ("crates/admin", &["client", "platform", "protocol", "web"]),
-    ("crates/console", &["client", "platform", "protocol", "web"]),
+    ("crates/console", &["admin", "client", "platform", "protocol", "web"]),
     ("crates/harness", &["platform", "protocol", "remoting", "web"]),
     ("crates/bench", &["admin", "harness", "platform", "protocol"]),
     ("jepsen", &["admin", "harness", "platform", "protocol"]),

@@ -73,19 +73,19 @@ async fn try_name_servers(node: &Node, leader_addr: Option<&str>) -> NameServerE
         .collect()
 }
 
-async fn probe(node: &Node, id: NodeId, addr: &str, probe: &Probe) -> Result<ProbeResult, String> {
+#[derive(Debug, thiserror::Error)]
+enum ProbeError {
+    #[error("{} cannot be checked ({cause}); it must run this release or a later one", node_name(*.id))]
+    NoResponse { id: NodeId, cause: String },
+    #[error("{} is starting", node_name(*.0))]
+    Starting(NodeId),
+}
+
+async fn probe(node: &Node, id: NodeId, addr: &str, probe: &Probe) -> Result<ProbeResult, ProbeError> {
     let (request, before_ms) = (serde_json::json!(probe).to_string(), node.now_ms());
-    let unchecked = |cause| {
-        format!("{} cannot be checked ({cause}); it must run this release or a later one", node_name(id))
-    };
-    let response = node
-        .group
-        .raft
-        .probe(id, addr, request.into())
-        .await
-        .map_err(|error| unchecked(error.to_string()))?;
-    let result: ProbeResult =
-        serde_json::from_slice(&response).map_err(|_| format!("{} is starting", node_name(id)))?;
+    let response = node.group.raft.probe(id, addr, request.into()).await;
+    let response = response.map_err(|error| ProbeError::NoResponse { id, cause: error.to_string() })?;
+    let result: ProbeResult = serde_json::from_slice(&response).map_err(|_| ProbeError::Starting(id))?;
     Ok(ProbeResult { profile: result.profile.received(before_ms, node.now_ms()), ..result })
 }
 
@@ -111,7 +111,7 @@ pub async fn check_candidate(node: &Node, candidate: &Candidate) -> Option<Strin
     );
     let ProbeResult { profile, client_addr, broken_links, name_servers } = match result {
         Ok(result) => result,
-        Err(error) => return Some(error),
+        Err(error) => return Some(error.to_string()),
     };
     let mut problems = weaker_settings(node, &profile.settings);
     problems.extend(disk_problem(node, &profile, &members));
@@ -129,7 +129,7 @@ pub async fn check_candidate(node: &Node, candidate: &Candidate) -> Option<Strin
     }
     problems.extend(broken_links);
     for follower in followers {
-        problems.extend(follower.map_or_else(|error| vec![error], |result| result.broken_links));
+        problems.extend(follower.map_or_else(|error| vec![error.to_string()], |result| result.broken_links));
     }
     (!problems.is_empty()).then(|| format!("it fails the admission check: {}", problems.join("; ")))
 }

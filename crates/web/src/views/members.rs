@@ -156,7 +156,7 @@ mod tests {
         let text = concat!(
             r#"{"status":"inProgress","leader":"n0","votersBefore":["n0"],"votersAfter":["n1"],"#,
             r#""unavailable":{"n2":"u"},"toleranceDuring":1,"toleranceAfter":2,"needsConfirmation":true,"#,
-            r#""newcomerError":"e","logBytes":3}"#,
+            r#""newcomerError":"e","passedChecks":["c"],"logBytes":3}"#,
         );
         assert_eq!(serde_json::to_string(&serde_json::from_str::<ChangePlan>(text).unwrap()).unwrap(), text);
     }

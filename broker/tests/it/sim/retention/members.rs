@@ -1,4 +1,4 @@
-//! What members depend on in each other: the disk and links of a new one, and the lock clock after a restart.
+//! The admission check of a new member's disk and links, and the lock clock after restarts.
 
 use std::time::Duration;
 
