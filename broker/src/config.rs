@@ -67,6 +67,22 @@ pub struct BrokerConfig {
 }
 
 impl BrokerConfig {
+    /// The file that sets the property `name`, unless something else overrides it.
+    pub(crate) fn file_of(&self, name: &str) -> Option<&str> {
+        match &self.properties.get(name)?.place {
+            settings::Place::Line { file, .. } => Some(file),
+            _ => None,
+        }
+    }
+
+    /// This configuration with the `dLegerPeers` of a newer version of its file, unless that is invalid.
+    pub(crate) fn with_peers_of(&self, file: &[u8]) -> Option<Self> {
+        let (newer, mut properties) = (Properties::parse(file, "").ok()?, self.properties.clone());
+        let peers = newer.get("dLegerPeers")?;
+        properties.set(&peers.key, &peers.value, peers.place.clone());
+        Self::read(properties, &self.machine).ok()
+    }
+
     /// Builds the configuration from `properties`, with defaults from `machine`.
     ///
     /// # Errors

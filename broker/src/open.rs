@@ -321,6 +321,7 @@ fn open_store(
         denials: Mutex::default(),
         profiles: Mutex::default(),
         is_refilling: false.into(),
+        members_in_file: Mutex::default(),
     };
     let peers = Arc::new(PeerService::new(Spawner::current()));
     let mut name_server_platform = platform.clone();

@@ -454,6 +454,11 @@ impl Node {
         response.map_err(|error| CallError::NoResponse { node, reason: error.to_string() })
     }
 
+    /// An alarm if the files of the peer port's certificate are unusable, or it expires soon.
+    pub fn certificate_alarm(&self) -> Option<String> {
+        self.shared.network.tls.as_ref()?.alarm()
+    }
+
     /// Returns why this node cannot complete a handshake with `node`, neither at `addr` nor where it knows it.
     pub async fn link_error(&self, node: NodeId, addr: &str) -> Option<String> {
         let network = &self.shared.network;

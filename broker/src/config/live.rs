@@ -167,15 +167,22 @@ impl LiveConfig {
         }
         if let Some(group) = SafetySettings::recorded(properties).filter(|_| self.base.quorum.is_group) {
             group.impose(&mut config, properties);
-            for difference in SafetySettings::of(&self.base).differences(&group, properties) {
-                let alarm =
-                    format!("this node's file amounts to {difference}; the stricter value applies here");
-                warn!("{alarm}");
-                conflicts.push(alarm);
-            }
+        }
+        for alarm in self.safety_differences(properties) {
+            warn!("{alarm}");
         }
         self.current.store(Arc::new(config));
         self.conflicts.store(Arc::new(conflicts));
+    }
+
+    /// Alarms for the safety settings in which this node's file differs from the group.
+    pub fn safety_differences(&self, properties: &BTreeMap<String, String>) -> Vec<String> {
+        let group = SafetySettings::recorded(properties).filter(|_| self.base.quorum.is_group);
+        let differences =
+            group.iter().flat_map(|group| SafetySettings::of(&self.base).differences(group, properties));
+        differences
+            .map(|text| format!("this node's file amounts to {text}; the stricter value applies here"))
+            .collect()
     }
 
     /// Alarms for the replicated properties that conflict with this node's file.

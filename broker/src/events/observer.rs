@@ -13,7 +13,7 @@ use tracing::{error, info, warn};
 use web::views::Change;
 
 use super::failover::{self, FailoverTimer};
-use crate::housekeeping::{drain, profiles, shortage};
+use crate::housekeeping::{drain, profiles, shortage, stale_peers};
 use crate::node::Node;
 use crate::node::events::peers::{self, Outage};
 use crate::node::leader::role_name;
@@ -348,6 +348,10 @@ pub fn alarms(node: &Node, view: &View) -> Vec<String> {
     }
     alarms.extend(node.services.tls_server.alarm());
     alarms.extend(node.services.tls_client.as_ref().and_then(|client| client.alarm()));
+    // Otherwise, the server has reported on the same files.
+    if node.config.tls.mode == tls::Mode::Disabled {
+        alarms.extend(node.group.raft.certificate_alarm());
+    }
     alarms.extend(node.live.conflicts());
     if node.group.is_own_disk_full() {
         let root = &node.config.storage.root;
@@ -388,7 +392,15 @@ pub fn alarms(node: &Node, view: &View) -> Vec<String> {
     alarms.extend(members_mismatch(node, view));
     alarms.extend(node.events.member_alarm.lock().clone());
     alarms.extend(drain::alarm(node));
+    alarms.extend(warnings(node, view));
     alarms
+}
+
+/// The alarms that only ask for an edit of this node's file. They are expected in the middle of a rolling change.
+pub fn warnings(node: &Node, view: &View) -> Vec<String> {
+    let mut warnings = node.live.safety_differences(node.group.tables().properties());
+    warnings.extend(stale_peers::alarm(node, view));
+    warnings
 }
 
 #[cfg(test)]

@@ -55,6 +55,7 @@ mod retention_pins;
 pub mod scrub;
 pub mod second_name;
 pub mod shortage;
+pub mod stale_peers;
 pub mod step_down;
 pub mod system_topics;
 pub mod watchdog;

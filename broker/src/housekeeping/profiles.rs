@@ -12,6 +12,7 @@ use tracing::{info, warn};
 
 use crate::config::FlushDiskType;
 use crate::config::safety::{self, SafetySettings};
+use crate::housekeeping::stale_peers;
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::services::profiles::Profile;
@@ -41,6 +42,7 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         if let Some(term) = term {
             record_settings(&node, term, profiles).await;
         }
+        stale_peers::refresh(&node).await;
     }
 }
 

@@ -63,20 +63,17 @@ pub fn peer_list(addrs: &BTreeMap<NodeId, String>) -> String {
     addrs.iter().map(|(id, addr)| format!("{}-{addr}", node_name(*id))).collect::<Vec<_>>().join(";")
 }
 
-/// The line that this node's file should have, if the members were changed on purpose and it has another.
+/// The members after a completed change, if there has been one and this node votes.
+pub fn settled_peers(config: &Quorum, view: &View) -> Option<BTreeMap<NodeId, String>> {
+    let is_settled = view.roster.version > 0 && view.roster.change.is_none();
+    (is_settled && Standing::of(config, view) == Standing::Voter).then(|| peer_addrs(config, view))
+}
+
+/// The line that this node's file should have, if the members were changed on purpose and it started with another.
 pub fn outdated_peers(config: &Quorum, view: &View) -> Option<String> {
-    if view.roster.version == 0
-        || view.roster.change.is_some()
-        || Standing::of(config, view) != Standing::Voter
-    {
-        return None;
-    }
-    let addrs = peer_addrs(config, view);
+    let addrs = settled_peers(config, view)?;
     (addrs != config.members).then(|| {
-        format!(
-            "the members have changed; when convenient, set dLegerPeers = {} in this node's file",
-            peer_list(&addrs)
-        )
+        format!("the members have changed; set dLegerPeers = {} in this node's file", peer_list(&addrs))
     })
 }
 

@@ -149,6 +149,15 @@ impl Peers {
         (loaded.acceptor.clone(), loaded.connector.clone())
     }
 
+    /// Reloads changed files, and returns an alarm if they are unusable or the certificate expires soon.
+    pub fn alarm(&self) -> Option<String> {
+        drop(self.endpoints());
+        let (loaded, now_ms) = (self.loaded.lock(), UnixTime::now().as_secs() * 1_000);
+        let error =
+            loaded.error.as_ref().map(|error| format!("the peer port keeps its old certificate: {error}"));
+        error.or_else(|| certificate::expiry_alarm("the peer certificate", loaded.not_after_ms, now_ms))
+    }
+
     /// Runs the client side of the handshake.
     ///
     /// # Errors
@@ -285,7 +294,9 @@ mod tests {
         // The next connection picks up the changed files.
         let newer = ours.issue(dirs[1].path());
         assert!(handshake(&checks, &stranger).await.is_ok() && newer.identity.is_some());
+        assert_eq!(stranger.alarm(), None);
         ours.issue_until(dirs[1].path(), 2_001);
+        assert!(stranger.alarm().is_some_and(|alarm| alarm.contains("expired")));
         assert!(handshake(&checks, &stranger).await.is_ok(), "an expired certificate replaces no valid one");
     }
 }

@@ -278,6 +278,9 @@ pub struct Status {
     pub drained_in_ms: Option<u64>,
     /// The current problems, one sentence each.
     pub alarms: Vec<String>,
+    /// The alarms that only ask for an edit of the node's file, and do not make it unsafe to restart another node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// Space on the log's disk.
     pub disk: Option<DiskSpace>,
     /// The other nodes, as seen from this one.

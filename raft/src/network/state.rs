@@ -50,7 +50,7 @@ pub(crate) struct Network {
     /// Whether peers without the secret are accepted.
     pub(super) secret_is_optional: bool,
     /// Encrypts the connections, if a secret is configured.
-    pub(super) tls: Option<tls::Peers>,
+    pub(crate) tls: Option<tls::Peers>,
     pub(crate) member: Member,
     /// The members according to the configuration.
     pub(super) configured: BTreeMap<NodeId, String>,

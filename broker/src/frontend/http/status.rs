@@ -74,6 +74,7 @@ pub(super) fn build_status(node: &Node) -> Status {
         second_name: node.services.second_name.is_held().then(|| names::second_name(node.group.name())),
         drained_in_ms: drain::time_remaining(node).map(|left| left.as_millis() as u64),
         alarms: observer::alarms(node, &view),
+        warnings: observer::warnings(node, &view),
         disk: disk(node),
         peers: view.peers.iter().map(|peer_view| peer(node, &view, peer_view)).collect(),
         topics: count("topics"),

@@ -91,6 +91,8 @@ pub struct Services {
     pub profiles: Mutex<Profiles>,
     /// Set once this node has discarded its partial log, and must start again to copy the whole one.
     pub is_refilling: AtomicBool,
+    /// `dLegerPeers` as this node's file has it now, if that was read again.
+    pub members_in_file: Mutex<Option<std::collections::BTreeMap<raft::NodeId, String>>>,
     /// Set while this node remains leader despite being unfit, because no peer can take over.
     pub keeps_leadership: AtomicBool,
     /// Monotonic time of the last client request other than a heartbeat, or 0 before the first one.

@@ -78,7 +78,7 @@ async fn one_file_cannot_weaken_the_group_but_all_of_them_can() {
     for id in 0..2 {
         restart_with(&cluster, id, WEAK).await;
         wait_for_alarm(&cluster, id, "accessMode=off, but the group has accessMode=enforce").await;
-        cluster.wait_until_idle().await;
+        admin(&cluster, "health --wait 60", 0, &["warning: n0: this node's file"]).await;
     }
     let refusal = unsigned().await.unwrap_err().to_string();
     assert!(refusal.contains("16"), "{refusal}");
@@ -155,5 +155,32 @@ async fn a_second_group_gets_the_route_only_after_the_first_has_stopped() {
     })
     .await;
     rival.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_leader_at_a_new_address_is_told_to_hand_over() {
+    let group = TestGroup::start_with(direct("moved-leader")).await;
+    let cluster = &group.cluster;
+    cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    cluster.wait_until_idle().await;
+    // Until the first change, the log takes the addresses from the files.
+    cluster.kill(1).await.unwrap();
+    cluster.move_node(1, MovedDisk::Same).await.unwrap();
+    cluster.start_node(1).await.unwrap();
+    admin(cluster, &format!("replaceMember n1 --with {}", cluster.member_spec(1)), 0, &["moved n1"]).await;
+    cluster.wait_until_idle().await;
+    cluster.kill_together(&[0, 1, 2]).await.unwrap();
+    cluster.move_node(0, MovedDisk::Same).await.unwrap();
+    cluster.start_node(0).await.unwrap();
+    let peers = [0, 1, 2].map(|id| format!("n{id}-{}", cluster.raft_addr(id))).join(";");
+    for id in [1, 2] {
+        cluster.start_node(id).await.unwrap();
+        restart_with(cluster, id, &format!("dLegerPeers={peers}")).await;
+    }
+    cluster.transfer_leader(cluster.wait_until_idle().await, 0).await.unwrap();
+    let line = format!("replaceMember n0 --with {}", cluster.member_spec(0));
+    admin(cluster, &line, 1, &["n0 is the leader", "transferLeader"]).await;
     group.cluster.finish().await.unwrap();
 }

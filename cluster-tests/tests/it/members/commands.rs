@@ -156,6 +156,16 @@ async fn a_dead_node_is_replaced(cluster: &Cluster, leader: usize, [dead, other]
     assert_eq!(members["members"][2]["version"], env!("CARGO_PKG_VERSION"));
     let advice = cluster.status(leader).await.unwrap().configuration_differs.unwrap();
     assert!(advice.contains(members["dLegerPeers"].as_str().unwrap()), "{advice}");
+    admin(cluster, "health", 1, &["lists outdated members"]).await;
+    for id in [leader, other, 3] {
+        let (path, peers) =
+            (cluster.dir().join(format!("broker-n{id}.conf")), members["dLegerPeers"].as_str());
+        files::write(&path, &format!("{}dLegerPeers={}\n", files::read(&path).unwrap(), peers.unwrap()))
+            .unwrap();
+    }
+    let is_healthy =
+        async || cluster.admin(&["health"]).output().await.unwrap().status.success().then_some(());
+    eventually("the nodes to notice the edits", WAIT_TIMEOUT, is_healthy).await;
     let metrics = get(cluster, leader, "/metrics").await.body;
     assert!(String::from_utf8_lossy(&metrics).contains("\nrocketmq_raft_voters"));
     admin(cluster, &format!("addMember {}", cluster.member_spec(dead)), 1, &["dLegerSelfId=n4"]).await;

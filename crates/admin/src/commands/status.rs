@@ -89,7 +89,7 @@ pub(crate) struct Health {
     /// Check every second and print each change, until interrupted
     #[arg(long, conflicts_with = "wait")]
     watch: bool,
-    /// Wait up to SECONDS for the cluster to become healthy
+    /// Wait up to SECONDS for the cluster to become healthy, apart from files that need an edit
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "60")]
     wait: Option<u64>,
 }
@@ -105,7 +105,10 @@ impl AdminCommand for Health {
         loop {
             // An unreachable name server is a problem too.
             let (rows, problems) = match collect_rows(context, &self.nodes).await {
-                Ok(rows) => {
+                Ok(mut rows) => {
+                    if self.wait.is_some() {
+                        rows.iter_mut().for_each(NodeRow::ignore_warnings);
+                    }
                     let problems = problems(&rows);
                     (rows, problems)
                 }
@@ -131,7 +134,12 @@ impl AdminCommand for Health {
 }
 
 fn health(rows: &[NodeRow], problems: &[String]) -> Report {
-    let value = json!({"healthy": problems.is_empty(), "wrong": problems, "nodes": rows.len()});
+    let warnings: Vec<_> = rows
+        .iter()
+        .flat_map(|row| row.warnings().iter().map(|text| format!("{}: {text}", row.node)))
+        .collect();
+    let value =
+        json!({"healthy": problems.is_empty(), "wrong": problems, "warnings": warnings, "nodes": rows.len()});
     let text = if problems.is_empty() {
         let describe_leader = |row: &NodeRow| {
             let status = row.status.as_ref().filter(|status| status.role == Role::Leader)?;
@@ -140,7 +148,8 @@ fn health(rows: &[NodeRow], problems: &[String]) -> Report {
         };
         let leaders: Vec<_> = rows.iter().filter_map(describe_leader).collect();
         let nodes = if rows.len() == 1 { "node" } else { "nodes" };
-        format!("healthy: {} {nodes}; {}", rows.len(), leaders.join("; "))
+        let summary = format!("healthy: {} {nodes}; {}", rows.len(), leaders.join("; "));
+        [vec![summary], warnings].concat().join("\n  warning: ")
     } else {
         format!("unhealthy:\n  {}", problems.join("\n  "))
     };
@@ -161,6 +170,17 @@ pub(super) struct NodeRow {
     lag: Option<u64>,
     contact_ms: Option<u64>,
     pub(super) problems: Vec<String>,
+}
+
+impl NodeRow {
+    fn warnings(&self) -> &[String] {
+        self.status.as_ref().map_or(&[], |status| &status.warnings)
+    }
+
+    fn ignore_warnings(&mut self) {
+        let warnings = self.warnings().to_vec();
+        self.problems.retain(|problem| !warnings.contains(problem));
+    }
 }
 
 /// Queries the selected nodes, and then any other nodes that they mention.
