@@ -79,9 +79,9 @@ pub enum RunError {
         #[source]
         source: std::io::Error,
     },
-    /// The store was restored without the node's configuration, so its log is not where the node looks for it.
+    /// The store was restored with another configuration, so its log is not where the node looks for it.
     #[error(
-        "{path} holds a restored log, but storePathCommitLog names another directory; empty the store and restore \
+        "{path} holds a restored log, but this node keeps its log elsewhere; correct storePathCommitLog, or restore \
          again with -c"
     )]
     UnusedRestore {
@@ -238,10 +238,8 @@ fn open_store(
         let path = path.display().to_string();
         move |source| RunError::Store { path, source }
     };
-    let default_log = storage.root.join("commitlog");
-    let is_restored = |dir| matches!(raft::RestoreMark::read(&**disk, dir), Ok(Some(_)));
-    if is_restored(&default_log) && !is_restored(&storage.commitlog) {
-        return Err(RunError::UnusedRestore { path: default_log.display().to_string() });
+    if let Some(log) = crate::restore::Destination::new(&**disk, storage).unused_restore() {
+        return Err(RunError::UnusedRestore { path: log.display().to_string() });
     }
     foreign::check_store(&**disk, &storage.root, &storage.commitlog)?;
     disk.create_dir_all(&storage.root).map_err(store_error(&storage.root))?;

@@ -6,7 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use platform::{Disk, DiskLock};
+use platform::{Disk, DiskLock, OpenMode};
 use raft::RestoreMark;
 use store::{LogPoint, SlotFile};
 
@@ -16,6 +16,10 @@ use crate::config::Storage;
 
 /// The file that a running node has locked.
 const LOCK_FILE: &str = "lock";
+
+/// Holds the path of a restored log that is not in its default directory.
+const LOG_PATH_FILE: &str = "restored-log";
+const PATH_BYTES_MAX: u64 = 4_096;
 
 /// What a destination holds before a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +87,30 @@ impl<'a> Destination<'a> {
         Ok(used_percent)
     }
 
+    /// The directory of this store's restored log, if no node has started on it and this configuration would miss it.
+    pub(crate) fn unused_restore(&self) -> Option<PathBuf> {
+        let Storage { root, commitlog, .. } = self.storage;
+        let recorded = self.disk.open(&root.join(LOG_PATH_FILE), OpenMode::Read).and_then(|file| {
+            let mut path = vec![0; file.len()?.min(PATH_BYTES_MAX) as usize];
+            file.read_exact_at(&mut path, 0)?;
+            Ok(PathBuf::from(&*String::from_utf8_lossy(&path)))
+        });
+        let is_restored = |dir: &PathBuf| matches!(RestoreMark::read(self.disk, dir), Ok(Some(_)));
+        let mut dirs = recorded.into_iter().chain([root.join("commitlog")]);
+        dirs.find(is_restored).filter(|_| !is_restored(commitlog))
+    }
+
+    fn record_log_path(&self) -> io::Result<()> {
+        let Storage { root, commitlog, .. } = self.storage;
+        if *commitlog == root.join("commitlog") {
+            return Ok(());
+        }
+        let (file, path) =
+            (self.disk.open(&root.join(LOG_PATH_FILE), OpenMode::Create)?, std::path::absolute(commitlog)?);
+        file.write_all_at(&[io::IoSlice::new(path.as_os_str().as_encoded_bytes())], 0)?;
+        file.sync_data()
+    }
+
     /// Creates and locks the store.
     pub(super) fn claim(&self) -> Result<Claim, RestoreError> {
         let Storage { root, commitlog, .. } = self.storage;
@@ -105,7 +133,7 @@ impl<'a> Destination<'a> {
     pub(super) fn finish(&self, claim: &Claim, mark: RestoreMark) -> Result<(), RestoreError> {
         let Storage { root, commitlog, .. } = self.storage;
         claim.created.iter().try_for_each(|dir| self.sync_parent(dir).map_err(io_at(dir)))?;
-        self.disk.sync_dir(root).map_err(io_at(root))?;
+        self.record_log_path().and_then(|()| self.disk.sync_dir(root)).map_err(io_at(root))?;
         mark.write(self.disk, commitlog).map_err(io_at(commitlog))
     }
 
@@ -115,6 +143,9 @@ impl<'a> Destination<'a> {
         let log_dirs = ["commitlog", "checkpoints"].map(|name| commitlog.join(name));
         let derived = [consume_queues.clone(), consume_queues.with_extension("removed"), key_index.clone()];
         log_dirs.iter().chain(&derived).try_for_each(|dir| self.remove_dir(dir))?;
+        if self.disk.exists(&root.join(LOG_PATH_FILE)) {
+            self.disk.remove_file(&root.join(LOG_PATH_FILE)).map_err(io_at(root))?;
+        }
         let mut parents = [root, commitlog].into_iter().filter(|dir| self.disk.exists(dir));
         parents.try_for_each(|dir| self.disk.sync_dir(dir).map_err(io_at(dir)))
     }

@@ -97,7 +97,11 @@ async fn a_restored_group_keeps_old_transactions_open_and_drops_the_old_address(
     let kept = json(&cluster, "restore b --into trial --keep-group-address --plan").await;
     assert_eq!(kept["properties"]["groupAddress"], "production.invalid:10911");
     assert_eq!(restore_in_place(&cluster).await["openTransactions"], 2);
-    assert_no_start_with_another_log_directory(&cluster).await;
+    assert_no_start_with(&cluster, "storePathCommitLog=other-log").await;
+    let split = "storePathCommitLog=split-log\nmappedFileSizeCommitLog=131072\nmaxMessageSize=4096";
+    harness::files::write(&cluster.dir().join("split.conf"), split).unwrap();
+    json(&cluster, "restore b --into split -c split.conf").await;
+    assert_no_start_with(&cluster, "storePathRootDir=split").await;
 
     cluster.shift_clock(0, 0).unwrap();
     cluster.start_node(0).await.unwrap();
@@ -117,9 +121,9 @@ async fn a_restored_group_keeps_old_transactions_open_and_drops_the_old_address(
     cluster.finish().await.unwrap();
 }
 
-async fn assert_no_start_with_another_log_directory(cluster: &Cluster) {
+async fn assert_no_start_with(cluster: &Cluster, setting: &str) {
     let mut command = tokio::process::Command::new(harness::binary::built().unwrap());
-    command.args(["broker", "-c", "broker-n0.conf", "--set", "storePathCommitLog=other-log"]);
+    command.args(["broker", "-c", "broker-n0.conf", "--set", setting]);
     let output = command.current_dir(cluster.dir()).kill_on_drop(true).output();
     let output = tokio::time::timeout(WAIT_TIMEOUT, output).await.unwrap().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("holds a restored log"), "{output:?}");
