@@ -7,19 +7,18 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use openraft::entry::RaftEntry;
+use bytes::{Bytes, BytesMut};
 use platform::Platform;
 use store::{
     AppendError, Checkpoint, CheckpointError, CheckpointKind, Checkpoints, CommitLog, CommitlogOffset,
-    EntryKind, FlushMode, LogOptions, LogPoint, LogReader, OpenError, PendingEntry, StoredEntry, codec,
+    DraftEntry, EffectList, EntryKind, FlushMode, LogOptions, LogPoint, LogReader, OpenError, PendingEntry,
+    StoredEntry, codec,
 };
 
 use crate::membership::level::{self, GroupChange};
 use crate::state::apply::{Apply, ApplyError, Halt};
 use crate::state::checkpoints::{RaftState, check_all_read, raft_state_of, roster_of};
-use crate::types::{
-    Entry, Payload, Proposed, StoredMembership, StoredMembershipRecord, decode_membership, log_id,
-};
+use crate::types::{StoredMembership, StoredMembershipRecord, decode_membership, log_id};
 
 /// Nothing is acknowledged, so background syncs only limit the amount of unwritten data.
 const FLUSH_INTERVAL_MS: u64 = 1_000;
@@ -103,6 +102,23 @@ impl RestoredLog {
         Ok(self.log.reset_to(&checkpoint)?)
     }
 
+    /// Like [`Self::start_after`], for a checkpoint whose position and queue ends were moved back from those in its
+    /// file. The entries up to its true position must change nothing but the queues.
+    ///
+    /// # Errors
+    /// If the disk fails, or this build cannot read the checkpoint.
+    pub fn start_early(&mut self, base: &Checkpoint) -> Result<(), RebuildError> {
+        let (membership, feature_level) = raft_state_of(base)?;
+        self.membership = StoredMembership::new(Some(log_id(base.last)), membership.membership().clone());
+        roster_of(base)?;
+        self.apply.install(base)?;
+        check_all_read(base)?;
+        (self.applied, self.next_offset, self.feature_level) =
+            (Some(base.last), base.next_offset, feature_level);
+        self.checkpoint(base.next_offset, CheckpointKind::Installed)?;
+        Ok(self.log.reset_to(base)?)
+    }
+
     /// Appends and applies the next entries.
     ///
     /// # Errors
@@ -121,11 +137,37 @@ impl RestoredLog {
     /// # Errors
     /// If the disk fails, or the command cannot be applied.
     pub fn append_command(&mut self, command: Vec<u8>) -> Result<(), RebuildError> {
+        self.append_draft(EntryKind::Command, 0, BytesMut::from(Bytes::from(command)))
+    }
+
+    /// Appends and applies `count` message units, which get new offsets but keep the store time `stored_ms`.
+    ///
+    /// # Errors
+    /// If the disk fails, or the units are invalid.
+    pub fn append_units(&mut self, units: BytesMut, count: u32, stored_ms: u64) -> Result<(), RebuildError> {
+        self.log.backdate(stored_ms);
+        self.append_draft(EntryKind::Units, count, units)
+    }
+
+    /// Appends a blank entry that only takes up space.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn append_padding(&mut self, payload_bytes: usize) -> Result<(), RebuildError> {
+        self.append_draft(EntryKind::Blank, 0, BytesMut::zeroed(payload_bytes))
+    }
+
+    fn append_draft(
+        &mut self,
+        kind: EntryKind,
+        unit_count: u32,
+        payload: BytesMut,
+    ) -> Result<(), RebuildError> {
         let last = self.applied.ok_or_else(|| io::Error::other("the log is empty"))?;
-        let next = LogPoint { log_index: last.log_index + 1, ..last };
-        let entry = Entry::new(log_id(next), Payload::Proposed(Proposed::Command(command.into())));
-        self.log.append(vec![entry.into_pending(self.feature_level)], Box::new(drop))?;
-        let stored = self.reader().entries(next.log_index..next.log_index + 1, u64::MAX);
+        let (log_index, term, effects) = (last.log_index + 1, last.term, EffectList::default());
+        let draft = DraftEntry { log_index, term, kind, unit_count, payload: vec![payload], effects };
+        self.log.append(vec![PendingEntry::Draft(draft)], Box::new(drop))?;
+        let stored = self.reader().entries(log_index..log_index + 1, u64::MAX);
         self.commit(&stored.map_err(io::Error::other)?)
     }
 
@@ -144,6 +186,11 @@ impl RestoredLog {
             (self.applied, self.next_offset) = (Some(header.point()), header.end());
         }
         Ok(())
+    }
+
+    /// The group's feature level after the entries so far.
+    pub fn feature_level(&self) -> u16 {
+        self.feature_level
     }
 
     /// Reads the entries that were appended so far.

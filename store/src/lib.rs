@@ -34,7 +34,8 @@ pub use commitlog::{
     AppendError, BadEntry, CommitLog, Damage, Digest, DraftEntry, EFFECT_OVERHEAD_BYTES, ENTRY_HEADER_BYTES,
     Effect, EffectList, EncodedEntries, EntryError, EntryHeader, EntryKind, EntryPosition, FlushCallback,
     FlushMode, LAYOUT_VERSION, LogEnds, LogOptions, LogRange, LogRangeError, LogReader, OpenError,
-    PendingEntry, ReadError, Recovery, RepairError, SealError, SegmentInfo, StoredEntry, WorkerMode,
+    PendingEntry, PrefixLayout, ReadError, Recovery, RepairError, SealError, SegmentInfo, StoredEntry,
+    WorkerMode,
 };
 pub use consume_queue::{ConsumeQueue, QueueEnds, QueueInfo, QueueOptions, QueueUnit, Queues, UNIT_BYTES};
 pub use dispatch::{DispatchError, dispatch_units, has_valid_positions, payload_offset};

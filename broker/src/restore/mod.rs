@@ -7,8 +7,10 @@ mod changes;
 mod cut;
 mod destination;
 mod error;
+mod new_store;
 mod plan;
 mod replay;
+mod salvage;
 mod survey;
 
 pub use changes::{ChangeEntry, list_changes};

@@ -1,6 +1,7 @@
 //! The plan of a restore: which files it needs, and what the restored group will and will not have.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use protocol::names;
 use serde::Serialize;
@@ -17,7 +18,7 @@ use crate::config::network::GROUP_ADDRESS;
 use crate::state::AdvanceLogStart;
 
 /// The topics in which messages wait until they are delivered or committed.
-const PENDING_TOPICS: [&str; 3] = [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC];
+pub(super) const PENDING_TOPICS: [&str; 3] = [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC];
 /// A node preallocates the next segment, and accepts sends only while another one fits.
 const SPARE_SEGMENTS: u64 = 2;
 /// What a message typically needs outside the log: a queue unit, and index entries for its id and one key.
@@ -48,8 +49,12 @@ pub struct Plan {
     pub last_in_backup: LogPoint,
     /// The length of the restored log.
     pub log_bytes: u64,
-    /// Bytes of log that the group retained at the cut, but had deleted by the time it was backed up.
+    /// Bytes of log that the group retained at the cut, but that the backup lacks.
     pub missing_log_bytes: u64,
+    /// The files before a gap, whose messages are salvaged because the group retained them at the cut.
+    pub before_gap: Vec<SegmentCopy>,
+    /// The files after a gap that no checkpoint follows, whose messages and changes are salvaged.
+    pub after_gap: Vec<SegmentCopy>,
     /// The ends of the queues that consumers read, by topic and queue id.
     pub queues: Vec<QueueEnd>,
     /// The number of messages that those queues received after the cut, unless the files there are damaged.
@@ -118,12 +123,15 @@ impl Plan {
         let segments =
             chain.segments.iter().filter(|copy| (first_index..=cut).contains(&copy.first.log_index));
         let segments: Vec<_> = segments.cloned().collect();
+        let [before_gap, after_gap] = salvageable(backup.manifest(), log_start..start, target, end);
+        let salvaged_bytes: u64 = before_gap.iter().chain(&after_gap).map(|copy| copy.bytes).sum();
+        let files: Vec<_> = before_gap.iter().chain(&segments).chain(&after_gap).collect();
         // Opening a file shows whether it is missing or torn.
-        segments.iter().try_for_each(|copy| backup.entries(copy).map(drop))?;
+        files.iter().try_for_each(|copy| backup.entries(copy).map(drop))?;
         let checkpoints =
             chain.checkpoints.iter().filter(|copy| (first_index..=cut).contains(&copy.last.log_index));
         let checkpoint_bytes = checkpoints.chain(base.as_ref().map(|(copy, _)| *copy)).map(|copy| copy.bytes);
-        let segment_bytes = (segments.len() as u64 + SPARE_SEGMENTS) * backup.manifest().group.segment_bytes;
+        let segment_bytes = (files.len() as u64 + SPARE_SEGMENTS) * backup.manifest().group.segment_bytes;
         let base_ends = base.iter().flat_map(|(_, checkpoint)| &checkpoint.seal.queue_ends);
         let messages =
             base_ends.fold(survey.message_count(), |count, (_, _, end)| count.saturating_sub(*end));
@@ -138,8 +146,15 @@ impl Plan {
             last,
             time_ms: survey.time_ms,
             last_in_backup,
-            log_bytes: segments.iter().map(|copy| copy.end().min(end).0.saturating_sub(copy.offset.0)).sum(),
-            missing_log_bytes: start.0.saturating_sub(log_start.0),
+            log_bytes: segments
+                .iter()
+                .map(|copy| copy.end().min(end).0.saturating_sub(copy.offset.0))
+                .sum::<u64>()
+                + salvaged_bytes,
+            missing_log_bytes: files.first().map_or(start, |copy| copy.offset).0.saturating_sub(log_start.0)
+                + gap_bytes(&files),
+            before_gap,
+            after_gap,
             messages_behind_cut: at_end.map(|_| count_behind_cut(&queues)),
             pending_behind_cut: at_end.map(|_| count_behind_cut(&pending)),
             queues,
@@ -166,6 +181,30 @@ impl Plan {
     pub fn space_bytes(&self) -> u64 {
         self.log_space_bytes.saturating_add(self.derived_space_bytes)
     }
+}
+
+/// The files outside the restored chain: those in the range `retained` before it, and those after its `end`.
+fn salvageable(
+    manifest: &Manifest,
+    retained: Range<CommitlogOffset>,
+    target: Target,
+    end: CommitlogOffset,
+) -> [Vec<SegmentCopy>; 2] {
+    // A chain that starts within a segment follows a deletion, not damage.
+    let is_aligned = retained.end.0.is_multiple_of(manifest.group.segment_bytes);
+    let files = manifest.segments.iter();
+    let before =
+        files.clone().filter(|copy| is_aligned && copy.end() > retained.start && copy.offset < retained.end);
+    [
+        before.cloned().collect(),
+        files.filter(|copy| target == Target::End && copy.offset >= end).cloned().collect(),
+    ]
+}
+
+/// The length of the gaps between `files`.
+fn gap_bytes(files: &[&SegmentCopy]) -> u64 {
+    let gaps = files.windows(2).filter(|pair| pair[0].last.log_index + 1 < pair[1].first.log_index);
+    gaps.map(|pair| pair[1].offset.0 - pair[0].end().0).sum()
 }
 
 /// The group's log start at the cut. Below feature level 9 it is not in the log, but the backup has seen it.

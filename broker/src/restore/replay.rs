@@ -1,34 +1,29 @@
-//! Carries out a plan: replays the log into the store through the broker's own state machine.
+//! Carries out a plan: replays the log into a new store.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use parking_lot::RwLock;
-use platform::{Platform, watch};
-use protocol::message::{MessageView, Timing};
+use platform::Platform;
+use protocol::message::Timing;
 use protocol::names;
-use raft::{RebuildError, RestoreMark, RestoredLog};
+use raft::{RebuildError, RestoreMark};
 use serde::Serialize;
 use store::backup::{Backup, SegmentCopy};
-use store::{Boundary, KeyIndex, LogReader, QueueOffset, QueueOptions, Queues, SearchError, StoredEntry};
-use tokio::sync::mpsc;
+use store::{Boundary, LogReader, QueueOffset, SearchError};
 
 use super::destination::{Destination, Found};
 use super::error::{RestoreError, io_at};
+use super::new_store::NewStore;
 use super::plan::Plan;
+use super::salvage::{after_gap, before_gap};
+use crate::config::BrokerConfig;
 use crate::config::live::RESTORED_AT;
 use crate::config::network::GROUP_ADDRESS;
-use crate::config::{BrokerConfig, LiveConfig};
-use crate::state::apply::{AppliedRequests, BrokerApply, Listener, Signals};
-use crate::state::lock_clock::LockClock;
-use crate::state::{Change, Tables};
+use crate::state::{AdvanceLogStart, Change, LOG_START_SINCE};
 
 /// Bytes of entries that are written at a time.
 const BATCH_BYTES: u64 = 2 << 20;
-/// Buffered bytes at which the consume queues and the key index are written out.
-const WRITE_OUT_BYTES: u64 = 8 << 20;
 /// Timer records that are read at a time.
 const TIMER_BATCH: usize = 4_096;
 
@@ -40,6 +35,8 @@ pub struct Outcome {
     pub overdue_messages: u64,
     /// The transactions that were neither committed nor rolled back at the cut.
     pub open_transactions: u64,
+    /// Further such transactions, which are abandoned because the backup lacks their half messages.
+    pub lost_transactions: u64,
 }
 
 /// Restores `plan` into the store that `config` names, and returns `None` if it is already there. `on_progress`
@@ -67,7 +64,7 @@ pub fn run(
     let mut restore = || {
         destination.check_space(plan)?;
         destination.start()?;
-        let outcome = Replay::open(platform, config, backup, plan)?.run(on_progress)?;
+        let outcome = NewStore::open(platform, config, backup, plan, on_progress)?.fill()?;
         let term = plan.last_in_backup.term.saturating_add(1);
         Ok((outcome, RestoreMark::Finished { source, last: plan.last, term }))
     };
@@ -77,71 +74,20 @@ pub fn run(
     Ok(Some(outcome))
 }
 
-/// Nobody waits for the messages of a restore.
-struct NoListener;
-
-impl Listener for NoListener {
-    fn on_message(&self, _: &MessageView<'_>, _: QueueOffset) {}
-}
-
-/// A store that is being filled.
-struct Replay<'a> {
-    platform: &'a Platform,
-    config: &'a BrokerConfig,
-    backup: &'a Backup,
-    plan: &'a Plan,
-    log: RestoredLog,
-    queues: Arc<Queues>,
-    index: Arc<KeyIndex>,
-    tables: Arc<RwLock<Tables>>,
-    done_bytes: u64,
-}
-
-impl<'a> Replay<'a> {
-    fn open(
-        platform: &'a Platform,
-        config: &'a BrokerConfig,
-        backup: &'a Backup,
-        plan: &'a Plan,
-    ) -> Result<Self, RestoreError> {
-        let (disk, storage) = (&platform.disk, &config.storage);
-        let options = QueueOptions { units_per_file: storage.units_per_file, ..QueueOptions::default() };
-        let queues = Queues::open(Arc::clone(disk), &storage.consume_queues, options);
-        let queues = Arc::new(queues.map_err(io_at(&storage.consume_queues))?);
-        let index = Arc::new(
-            KeyIndex::open(Arc::clone(disk), &storage.key_index).map_err(io_at(&storage.key_index))?,
-        );
-        let tables = Arc::<RwLock<Tables>>::default();
-        let signals = Signals {
-            leased: mpsc::unbounded_channel().0,
-            topics_changed: watch::channel(0).0,
-            access_changed: watch::channel(0).0,
-            live: Arc::new(LiveConfig::new(config.clone())),
-            lock_clock: Arc::new(LockClock::new(Arc::clone(&platform.clock))),
-        };
-        let apply = BrokerApply::new(
-            Arc::clone(&queues),
-            Arc::clone(&index),
-            Arc::clone(&tables),
-            Box::new(NoListener),
-            AppliedRequests::new(0),
-            signals,
-        );
-        let segment_bytes = backup.manifest().group.segment_bytes;
-        let log = RestoredLog::create(platform, &storage.commitlog, segment_bytes, Box::new(apply));
-        let log = log.map_err(io_at(&storage.commitlog))?;
-        Ok(Self { platform, config, backup, plan, log, queues, index, tables, done_bytes: 0 })
-    }
-
-    fn run(mut self, on_progress: &mut dyn FnMut(u64) -> ControlFlow<()>) -> Result<Outcome, RestoreError> {
+impl NewStore<'_> {
+    fn fill(mut self) -> Result<Outcome, RestoreError> {
         let (plan, storage) = (self.plan, &self.config.storage);
-        if let Some((copy, checkpoint)) = &plan.base {
+        if let Some((copy, checkpoint)) = &plan.base
+            && !before_gap::prepend(&mut self, checkpoint)?
+        {
             self.log.start_after(checkpoint).map_err(replay_error(copy.path_in(self.backup.dir())))?;
         }
         for segment in &plan.segments {
-            self.copy(segment, on_progress)?;
+            self.copy(segment)?;
         }
+        after_gap::append(&mut self)?;
         let outcome = Outcome {
+            lost_transactions: before_gap::append_pending(&mut self)?,
             overdue_messages: self.count_overdue(&self.log.reader()).map_err(io_at(&storage.root))?,
             open_transactions: self.tables.read().half_messages().count() as u64,
         };
@@ -155,8 +101,12 @@ impl<'a> Replay<'a> {
         Ok(outcome)
     }
 
-    /// Appends the properties in which the new group differs from the old one.
+    /// Appends the log start and the properties in which the new group differs from the old one.
     fn amend(&mut self, outcome: Outcome) -> Result<(), RestoreError> {
+        let first = self.log.reader().ends().min;
+        if first > self.tables.read().log_start() && self.log.feature_level() >= LOG_START_SINCE {
+            self.append_effect(&AdvanceLogStart { offset: first.0 })?;
+        }
         let address = self.plan.cleared_address.as_ref().map(|_| (GROUP_ADDRESS.to_owned(), String::new()));
         let time = self.plan.restored_at_ms.filter(|_| outcome.open_transactions > 0);
         let properties: BTreeMap<_, _> =
@@ -164,18 +114,11 @@ impl<'a> Replay<'a> {
         if properties.is_empty() {
             return Ok(());
         }
-        let (dir, now_ms) = (&self.config.storage.commitlog, self.platform.clock.wall_ms());
-        let command =
-            store::codec::encode(&Change::SetProperties { properties, now_ms }).map_err(io_at(dir))?;
-        self.log.append_command(command).map_err(io_at(dir))
+        self.append_effect(&Change::SetProperties { properties, now_ms: self.platform.clock.wall_ms() })
     }
 
     /// Copies the entries of one file up to the cut. It reads on to the end, where the file's checksum is verified.
-    fn copy(
-        &mut self,
-        segment: &SegmentCopy,
-        on_progress: &mut dyn FnMut(u64) -> ControlFlow<()>,
-    ) -> Result<(), RestoreError> {
+    fn copy(&mut self, segment: &SegmentCopy) -> Result<(), RestoreError> {
         let (mut batch, mut batch_bytes) = (Vec::new(), 0);
         let mut entries = self.backup.entries(segment)?.peekable();
         while let Some(entry) = entries.next().transpose()? {
@@ -184,23 +127,10 @@ impl<'a> Replay<'a> {
                 batch.push(entry);
             }
             if batch_bytes >= BATCH_BYTES || entries.peek().is_none() {
-                self.append(segment, &batch)?;
+                self.log.append(&batch).map_err(replay_error(segment.path_in(self.backup.dir())))?;
                 batch.clear();
-                self.done_bytes += std::mem::take(&mut batch_bytes);
-                if on_progress(self.done_bytes).is_break() {
-                    return Err(RestoreError::Interrupted);
-                }
+                self.advance(std::mem::take(&mut batch_bytes))?;
             }
-        }
-        Ok(())
-    }
-
-    fn append(&mut self, segment: &SegmentCopy, entries: &[StoredEntry]) -> Result<(), RestoreError> {
-        let storage = &self.config.storage;
-        self.log.append(entries).map_err(replay_error(segment.path_in(self.backup.dir())))?;
-        if self.queues.backlog().bytes + self.index.backlog().bytes >= WRITE_OUT_BYTES {
-            self.queues.write_out().map_err(io_at(&storage.consume_queues))?;
-            self.index.write_out().map_err(io_at(&storage.key_index))?;
         }
         Ok(())
     }

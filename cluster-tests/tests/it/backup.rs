@@ -1,6 +1,7 @@
 //! `trireme backup to`, `list` and `verify` against a running group.
 
 mod guards;
+mod salvage;
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;

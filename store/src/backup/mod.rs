@@ -8,6 +8,7 @@ mod adopt;
 mod chain;
 mod error;
 mod files;
+mod fragments;
 mod manifest;
 mod read;
 mod repair;

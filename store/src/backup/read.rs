@@ -151,7 +151,7 @@ pub struct EntryReader {
     path: PathBuf,
     segment_bytes: u64,
     /// The file position after `buffer`, and the position at which to stop.
-    position: u64,
+    pub(super) position: u64,
     end: u64,
     buffer: Bytes,
     /// The entries returned so far.

@@ -8,6 +8,7 @@ use platform::Disk;
 use super::adopt::adopt_unlisted;
 use super::error::{BackupError, Fault};
 use super::files::{self, GROUP, Listing, MANIFEST};
+use super::fragments::{self, Fragment};
 use super::manifest::{GroupInfo, Manifest, SegmentCopy};
 use super::read::{EntryReader, load_checkpoint, load_listed};
 use crate::DirLock;
@@ -28,6 +29,8 @@ pub struct Audit {
     pub findings: Vec<Finding>,
     /// The manifest of what is intact. `None` if both `manifest` and `group` are damaged.
     pub intact: Option<Manifest>,
+    /// The log files in that manifest that are still parts of damaged ones.
+    fragments: Vec<Fragment>,
 }
 
 impl Audit {
@@ -37,8 +40,15 @@ impl Audit {
     /// # Errors
     /// If there is no backup, it is too new, or the disk fails. Damage is a finding, not an error.
     pub fn of(disk: &dyn Disk, dir: &Path, progress: &mut dyn FnMut(u64, u64)) -> Result<Self, BackupError> {
-        let mut auditor =
-            Auditor { disk, dir, findings: Vec::new(), progress, read_bytes: 0, total_bytes: 0 };
+        let mut auditor = Auditor {
+            disk,
+            dir,
+            findings: Vec::new(),
+            fragments: Vec::new(),
+            progress,
+            read_bytes: 0,
+            total_bytes: 0,
+        };
         let manifest = auditor.note(files::read_manifest(disk, dir))?;
         let group = auditor.note(read_group(disk, dir, manifest.as_ref()))?;
         let intact = match (manifest, group) {
@@ -46,7 +56,7 @@ impl Audit {
             (None, Some(group)) => Some(auditor.rebuild(group)?),
             (None, None) => None,
         };
-        Ok(Self { findings: auditor.findings, intact })
+        Ok(Self { findings: auditor.findings, intact, fragments: auditor.fragments })
     }
 
     /// Like [`Audit::of`], but then replaces the manifest with that of the intact part, and deletes the rest.
@@ -74,6 +84,7 @@ impl Audit {
         let mut audit = Self::of(disk, dir, progress)?;
         let Some(intact) = &mut audit.intact else { return Ok(audit) };
         let damaged: BTreeSet<_> = audit.findings.iter().map(|finding| finding.path.as_path()).collect();
+        audit.fragments.iter().try_for_each(|fragment| fragment.extract(disk, dir))?;
         adopt_unlisted(disk, dir, intact, |path| damaged.contains(path))?;
         if !damaged.is_empty() {
             files::write_record(disk, dir, GROUP, &intact.group)?;
@@ -98,6 +109,7 @@ struct Auditor<'a> {
     disk: &'a dyn Disk,
     dir: &'a Path,
     findings: Vec<Finding>,
+    fragments: Vec<Fragment>,
     progress: &'a mut dyn FnMut(u64, u64),
     read_bytes: u64,
     total_bytes: u64,
@@ -149,14 +161,14 @@ impl Auditor<'_> {
         self.findings.retain(|finding| !pruned.contains(&finding.path));
     }
 
-    /// Returns the intact start of a listed log file.
+    /// Returns the intact parts of a listed log file.
     fn check_segment(
         &mut self,
         manifest: &Manifest,
         segment: &SegmentCopy,
-    ) -> Result<Option<SegmentCopy>, BackupError> {
+    ) -> Result<Vec<SegmentCopy>, BackupError> {
         let (path, expected) = (segment.path_in(self.dir), segment.bytes);
-        let Some((file, found)) = self.note(files::open(self.disk, &path))? else { return Ok(None) };
+        let Some((file, found)) = self.note(files::open(self.disk, &path))? else { return Ok(Vec::new()) };
         // Only a file that the next one does not continue can have been extended since the manifest.
         let next_index = segment.last.log_index + 1;
         if found < expected {
@@ -165,11 +177,21 @@ impl Auditor<'_> {
             let fault = Fault::altered(&format_args!("it has {found} bytes instead of {expected}"));
             self.note::<()>(Err(fault.at(&path)))?;
         }
-        let mut reader = EntryReader::new(file, path, found.min(expected), manifest.group.segment_bytes);
+        let (end, segment_bytes) = (found.min(expected), manifest.group.segment_bytes);
+        let mut reader = EntryReader::new(file, path.clone(), end, segment_bytes);
         reader.expected = (found >= expected).then(|| segment.clone());
         let seen =
             self.read_to_end(reader)?.filter(|seen| seen.first == segment.first && seen.last <= segment.last);
-        Ok(seen.map(|seen| if seen.bytes == expected { segment.clone() } else { seen }))
+        if seen.as_ref().is_some_and(|seen| seen.bytes == expected) {
+            return Ok(vec![segment.clone()]);
+        }
+        let mut found = fragments::find(self.disk, &path, seen.as_ref(), end, segment_bytes)?;
+        found.retain(|Fragment { copy, .. }| {
+            segment.first.log_index < copy.first.log_index && copy.last.log_index <= segment.last.log_index
+        });
+        let parts = seen.into_iter().chain(found.iter().map(|fragment| fragment.copy.clone())).collect();
+        self.fragments.extend(found);
+        Ok(parts)
     }
 
     fn read_to_end(&mut self, mut reader: EntryReader) -> Result<Option<SegmentCopy>, BackupError> {
@@ -191,11 +213,15 @@ impl Auditor<'_> {
         for path in listing.segments {
             let (file, bytes) = files::open(self.disk, &path)?;
             let reader = EntryReader::new(file, path.clone(), bytes, intact.group.segment_bytes);
-            let Some(seen) = self.read_to_end(reader)? else { continue };
-            if seen.is_valid(intact.group.segment_bytes)
-                && intact.segments.last().is_none_or(|last| last.precedes(&seen))
+            let (seen, segment_bytes) = (self.read_to_end(reader)?, intact.group.segment_bytes);
+            let found = fragments::find(self.disk, &path, seen.as_ref(), bytes, segment_bytes)?;
+            let parts: Vec<_> =
+                seen.into_iter().chain(found.iter().map(|fragment| fragment.copy.clone())).collect();
+            let Some(first) = parts.first() else { continue };
+            if first.is_valid(segment_bytes) && intact.segments.last().is_none_or(|last| last.precedes(first))
             {
-                intact.segments.push(seen);
+                intact.segments.extend(parts);
+                self.fragments.extend(found);
             } else {
                 self.note::<()>(Err(Fault::altered(&"it does not follow the file before it").at(&path)))?;
             }

@@ -192,6 +192,9 @@ fn every_damaged_file_is_named_and_can_be_copied_again() {
         assert!(is_right, "{kind} at {at}: {found:?}");
         Audit::repair(&disk, dir, &mut |_, _| {}).unwrap();
         assert_eq!(audit(&disk).findings, []);
+        let kept = read(&disk).unwrap().manifest().segments.clone();
+        let entries: u64 = kept.iter().map(|copy| copy.last.log_index + 1 - copy.first.log_index).sum();
+        assert!(kind < 4 || entries >= ENTRIES - 1, "a damaged byte costs one entry: {kept:?}");
         node.complete(&disk);
     }
 }

@@ -29,6 +29,8 @@ pub struct CommitLog {
     pub(super) shared: Arc<Shared>,
     pub(super) options: LogOptions,
     pub(super) clock: Arc<dyn Clock>,
+    /// Replaces the clock as the store time of drafts.
+    pub(super) backdated_ms: Option<u64>,
     pub(super) sealer: Sealer,
     /// Set while a hole prevents rebuilding the queue offsets. `sealer` must not be used until then.
     pub(super) offset_rebuild: Option<OffsetRebuild>,
@@ -122,6 +124,11 @@ impl CommitLog {
         records::write_purge(&mut self.purge_slot, &record, true)?;
         self.shared.fail(reason);
         Ok(())
+    }
+
+    /// Gives all further drafts this store time, or that of the previous message if it is later. Only for restores.
+    pub fn backdate(&mut self, stored_ms: u64) {
+        self.backdated_ms = Some(stored_ms);
     }
 
     /// The flush mode of the next append.

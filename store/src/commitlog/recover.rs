@@ -131,6 +131,7 @@ fn open(
         shared,
         options,
         clock,
+        backdated_ms: None,
         sealer,
         offset_rebuild,
         flusher,

@@ -45,7 +45,7 @@ pub(super) struct VerifyArgs {
     /// The backup's directory
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// Delete each damaged file from the damage on, and rewrite the manifest; this cannot be undone
+    /// Delete the damaged entries, and rewrite the manifest; this cannot be undone
     #[arg(long)]
     repair: bool,
     /// Show what the repair would leave, and change nothing
@@ -134,7 +134,7 @@ fn audit_lines(audit: &Audit, dir: &Path, is_repaired: bool) -> Vec<String> {
     } else {
         let advice = format!(
             "if you have another copy of this backup, take the named files from it. Otherwise run `trireme backup \
-             verify {dir} --repair`, which deletes each damaged file from the damage on, for good. `trireme backup to \
+             verify {dir} --repair`, which deletes the damaged entries for good. `trireme backup to \
              {dir}` then copies again only what the group still has"
         );
         ("a repair would leave:".to_owned(), Some(advice))

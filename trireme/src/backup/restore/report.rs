@@ -61,6 +61,7 @@ impl Report<'_> {
             "pendingBehindCut": plan.pending_behind_cut,
             "overdueMessages": outcome.map(|outcome| outcome.overdue_messages),
             "openTransactions": outcome.map(|outcome| outcome.open_transactions),
+            "lostTransactions": outcome.map(|outcome| outcome.lost_transactions),
             "changesBefore": plan.changes_before,
             "changesAfter": plan.changes_after,
             "properties": plan.properties,
@@ -104,7 +105,7 @@ impl Report<'_> {
                 None => "unknown, because the end of the backup is damaged".to_owned(),
             },
         );
-        if let Status::Restored(Outcome { overdue_messages, open_transactions }) = self.status {
+        if let Status::Restored(Outcome { overdue_messages, open_transactions, .. }) = self.status {
             row(
                 "overdue",
                 format!("{overdue_messages} delayed messages, which are delivered once the group starts"),
@@ -186,9 +187,28 @@ impl Report<'_> {
         }
         if plan.missing_log_bytes > 0 {
             warnings.push(format!(
-                "the group still had {} of older log at the cut, which this chain of the backup lacks; the \
+                "the group still had {} of log that the backup lacks; the \
                  messages in it are missing, including any delayed, timer and half messages that were pending",
                 bytes(plan.missing_log_bytes)
+            ));
+        }
+        if !plan.before_gap.is_empty() {
+            warnings.push(
+                "the messages before the gap are restored, but their queue offsets move up to close it, so consumers \
+                 that were still there get some messages again"
+                    .to_owned(),
+            );
+        }
+        if let Some(first) = plan.after_gap.first() {
+            warnings.push(format!(
+                "the entries from {} on are restored too, and extend the queues beyond the ends above. Their queue \
+                 offsets move down to close the gap, and any change in it is lost: check the topics and users",
+                first.first.log_index
+            ));
+        }
+        if let Status::Restored(Outcome { lost_transactions: lost @ 1.., .. }) = self.status {
+            warnings.push(format!(
+                "{lost} open transactions are lost, because the backup lacks their half messages"
             ));
         }
         if let Some(future_ms) =

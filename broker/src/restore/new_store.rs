@@ -1,0 +1,99 @@
+//! The store that a restore fills, through the broker's own state machine.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use platform::{Platform, watch};
+use protocol::message::MessageView;
+use raft::RestoredLog;
+use store::backup::Backup;
+use store::codec::{self, Record};
+use store::{KeyIndex, QueueOffset, QueueOptions, Queues};
+use tokio::sync::mpsc;
+
+use super::error::{RestoreError, io_at};
+use super::plan::Plan;
+use crate::config::{BrokerConfig, LiveConfig};
+use crate::state::Tables;
+use crate::state::apply::{AppliedRequests, BrokerApply, Listener, Signals};
+use crate::state::lock_clock::LockClock;
+
+/// Buffered bytes at which the consume queues and the key index are written out.
+const WRITE_OUT_BYTES: u64 = 8 << 20;
+
+/// Nobody waits for the messages of a restore.
+struct NoListener;
+
+impl Listener for NoListener {
+    fn on_message(&self, _: &MessageView<'_>, _: QueueOffset) {}
+}
+
+/// A store that is being filled.
+pub(super) struct NewStore<'a> {
+    pub(super) platform: &'a Platform,
+    pub(super) config: &'a BrokerConfig,
+    pub(super) backup: &'a Backup,
+    pub(super) plan: &'a Plan,
+    pub(super) log: RestoredLog,
+    pub(super) queues: Arc<Queues>,
+    pub(super) index: Arc<KeyIndex>,
+    pub(super) tables: Arc<RwLock<Tables>>,
+    done_bytes: u64,
+    on_progress: &'a mut dyn FnMut(u64) -> ControlFlow<()>,
+}
+
+impl<'a> NewStore<'a> {
+    pub(super) fn open(
+        platform: &'a Platform,
+        config: &'a BrokerConfig,
+        backup: &'a Backup,
+        plan: &'a Plan,
+        on_progress: &'a mut dyn FnMut(u64) -> ControlFlow<()>,
+    ) -> Result<Self, RestoreError> {
+        let (disk, storage) = (&platform.disk, &config.storage);
+        let options = QueueOptions { units_per_file: storage.units_per_file, ..QueueOptions::default() };
+        let queues = Queues::open(Arc::clone(disk), &storage.consume_queues, options);
+        let queues = Arc::new(queues.map_err(io_at(&storage.consume_queues))?);
+        let index = Arc::new(
+            KeyIndex::open(Arc::clone(disk), &storage.key_index).map_err(io_at(&storage.key_index))?,
+        );
+        let tables = Arc::<RwLock<Tables>>::default();
+        let signals = Signals {
+            leased: mpsc::unbounded_channel().0,
+            topics_changed: watch::channel(0).0,
+            access_changed: watch::channel(0).0,
+            live: Arc::new(LiveConfig::new(config.clone())),
+            lock_clock: Arc::new(LockClock::new(Arc::clone(&platform.clock))),
+        };
+        let apply = BrokerApply::new(
+            Arc::clone(&queues),
+            Arc::clone(&index),
+            Arc::clone(&tables),
+            Box::new(NoListener),
+            AppliedRequests::new(0),
+            signals,
+        );
+        let segment_bytes = backup.manifest().group.segment_bytes;
+        let log = RestoredLog::create(platform, &storage.commitlog, segment_bytes, Box::new(apply));
+        let log = log.map_err(io_at(&storage.commitlog))?;
+        Ok(Self { platform, config, backup, plan, log, queues, index, tables, done_bytes: 0, on_progress })
+    }
+
+    /// Appends and applies an effect that the backup does not have in this form.
+    pub(super) fn append_effect(&mut self, effect: &impl Record) -> Result<(), RestoreError> {
+        let dir = &self.config.storage.commitlog;
+        self.log.append_command(codec::encode(effect).map_err(io_at(dir))?).map_err(io_at(dir))
+    }
+
+    /// Reports that `bytes` more of the backup are restored, and bounds the buffers.
+    pub(super) fn advance(&mut self, bytes: u64) -> Result<(), RestoreError> {
+        let storage = &self.config.storage;
+        if self.queues.backlog().bytes + self.index.backlog().bytes >= WRITE_OUT_BYTES {
+            self.queues.write_out().map_err(io_at(&storage.consume_queues))?;
+            self.index.write_out().map_err(io_at(&storage.key_index))?;
+        }
+        self.done_bytes += bytes;
+        (self.on_progress)(self.done_bytes).continue_value().ok_or(RestoreError::Interrupted)
+    }
+}

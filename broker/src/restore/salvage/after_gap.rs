@@ -1,0 +1,123 @@
+//! Salvages the entries after a gap that no checkpoint follows.
+//!
+//! Their messages are appended to the chain, where their queue offsets move down to meet it, and their effects are
+//! translated to those offsets. Pops and locks are left out, so popped messages are delivered again.
+
+use std::collections::BTreeMap;
+
+use protocol::message::MessageView;
+use protocol::names;
+use store::Queues;
+
+use super::units;
+use crate::config::network::GROUP_ADDRESS;
+use crate::restore::error::{RestoreError, io_at};
+use crate::restore::new_store::NewStore;
+use crate::state::{COPY_QUEUE, Change, Effect, HalfEnded, HalfState, TimersCompleted, TransactionEnd};
+
+/// The ranges of queue offsets that were lost, in ascending order, by topic and queue id.
+#[derive(Default)]
+struct Losses(BTreeMap<(String, i32), Vec<std::ops::Range<i64>>>);
+
+impl Losses {
+    /// Notes what is missing before a message that is about to be appended.
+    fn observe(&mut self, queues: &Queues, view: &MessageView<'_>) {
+        let lost = self.0.entry((view.topic.to_owned(), view.queue_id)).or_default();
+        let end = queues.next_offset(view.topic, view.queue_id as u32).0 as i64;
+        let expected = end + lost.iter().map(|range| range.end - range.start).sum::<i64>();
+        lost.extend((expected < view.queue_offset).then_some(expected..view.queue_offset));
+    }
+
+    /// The new offset of the first intact message at or after `offset`, or else the end of the queue.
+    fn position(&self, queues: &Queues, topic: &str, queue_id: i32, offset: i64) -> i64 {
+        let lost = self.0.get(&(topic.to_owned(), queue_id)).into_iter().flatten();
+        let below: i64 = lost.map(|range| offset.clamp(range.start, range.end) - range.start).sum();
+        (offset - below).min(queues.next_offset(topic, queue_id as u32).0 as i64)
+    }
+
+    /// The new offset of a timer or half message, unless it is lost.
+    fn find(&self, queues: &Queues, topic: &str, offset: i64) -> Option<i64> {
+        let position = self.position(queues, topic, 0, offset);
+        (position < self.position(queues, topic, 0, offset.saturating_add(1))).then_some(position)
+    }
+}
+
+/// Appends the entries after the chain.
+pub fn append(store: &mut NewStore<'_>) -> Result<(), RestoreError> {
+    let (mut losses, plan, dir) = (Losses::default(), store.plan, store.backup.dir());
+    units::for_each_entry(store, &plan.after_gap, |store, entry, messages| {
+        let mut effects = entry.effects().map_err(io_at(dir))?.into_iter().peekable();
+        for index in 0..=messages.len() {
+            let view = messages.get(index);
+            while let Some(effect) =
+                effects.next_if(|effect| view.is_none() || effect.first_unit as usize <= index)
+            {
+                translate(store, &losses, Effect::decode(&effect.record).map_err(io_at(dir))?)?;
+            }
+            // The original of a relocated message is still in the restored log.
+            if let Some(view) =
+                view.filter(|view| (view.topic, view.queue_id) != (names::TIMER_TOPIC, COPY_QUEUE as i32))
+            {
+                losses.observe(&store.queues, view);
+                units::append(store, std::slice::from_ref(view))?;
+            }
+        }
+        store.advance(entry.bytes.len() as u64)
+    })
+}
+
+/// Appends the equivalent of `effect` without its units, if it has one.
+fn translate(store: &mut NewStore<'_>, losses: &Losses, effect: Effect) -> Result<(), RestoreError> {
+    let queues = &*store.queues;
+    match effect {
+        Effect::Change(mut change) => {
+            match &mut change {
+                Change::StoreOffsets { rows, .. } | Change::ResetOffsets { rows, .. } => {
+                    for row in rows {
+                        row.queue_offset =
+                            losses.position(queues, &row.topic, row.queue_id, row.queue_offset);
+                    }
+                }
+                Change::SetProperties { properties, .. } => drop(properties.remove(GROUP_ADDRESS)),
+                Change::Lock { .. } | Change::Unlock { .. } | Change::SkipDelayed { .. } => return Ok(()),
+                _ => {}
+            }
+            store.append_effect(&change)
+        }
+        Effect::LevelDelivered(delivered) => {
+            let end = losses.position(queues, names::SCHEDULE_TOPIC, delivered.level - 1, delivered.end());
+            store.append_effect(&Change::SkipDelayed { level: delivered.level, offset: end - 1 })
+        }
+        Effect::TimersCompleted(TimersCompleted { offsets }) => {
+            let found =
+                offsets.iter().filter_map(|offset| losses.find(queues, names::TIMER_TOPIC, *offset as i64));
+            let offsets = found.map(|offset| offset as u64).collect();
+            store.append_effect(&TimersCompleted { offsets })
+        }
+        Effect::HalfEnded(HalfEnded { half, .. }) => {
+            let is_open = |half: &i64| {
+                matches!(store.tables.read().half_messages().state(*half), HalfState::Open { .. })
+            };
+            let half = losses.find(queues, names::HALF_TOPIC, half).filter(is_open);
+            // A committed message follows as an ordinary one.
+            half.map_or(Ok(()), |half| {
+                store.append_effect(&HalfEnded { half, end: TransactionEnd::Abandoned })
+            })
+        }
+        Effect::CancelDelayed(effect) => store.append_effect(&effect),
+        Effect::SetPopMode(effect) => store.append_effect(&effect),
+        Effect::SetFilters(effect) => store.append_effect(&effect),
+        Effect::SetUser(effect) => store.append_effect(&effect),
+        Effect::HalvesChecked(_)
+        | Effect::Pop(_)
+        | Effect::Ack(_)
+        | Effect::ChangeLease(_)
+        | Effect::GiveBack(_)
+        | Effect::Renew(_)
+        | Effect::Revive(_)
+        | Effect::Relocate(_)
+        | Effect::AdvanceLogStart(_)
+        | Effect::SendRange(_)
+        | Effect::NumberedChange(_) => Ok(()),
+    }
+}
