@@ -7,6 +7,7 @@
 use std::io;
 use std::time::Duration;
 
+use platform::mutants::is_active;
 use store::{CommitlogOffset, QueueOffset};
 
 use crate::node::Node;
@@ -38,7 +39,7 @@ pub fn position(node: &Node, params: &PopParams, queue: &PoppedQueue) -> (Option
         let starts_at_newest = !params.from_first
             && *topic == params.topic
             && min > tables.queue_start(topic, *queue_id)
-            && is_new_group(&tables, group, topic);
+            && (is_new_group(&tables, group, topic) || is_active("start-per-queue"));
         if starts_at_newest { (max - 1).max(min) } else { min }
     };
     (stored, stored.filter(|offset| *offset >= 0).unwrap_or_else(start))
@@ -77,7 +78,7 @@ pub async fn store_offsets(node: &Node, term: u64, params: &PopParams) -> Result
     let PopParams { group, topic, .. } = params;
     let queue_of = |queue_id| PoppedQueue { group: group.clone(), topic: topic.clone(), queue_id };
     let claims = &node.services.pop_claims;
-    if !is_new_group(&node.group.tables(), group, topic) {
+    if !is_new_group(&node.group.tables(), group, topic) || is_active("start-per-queue") {
         return Ok(!claims.is_claimed(&queue_of(ANY_QUEUE)));
     }
     require_whole_log(node)?;

@@ -21,6 +21,7 @@ mod deliveries;
 pub mod duplicate;
 pub mod holes;
 pub mod inconsistent_offset;
+pub mod joined;
 pub mod leader_read;
 pub mod liveness;
 pub mod lost;
@@ -75,6 +76,7 @@ pub fn check_all(history: &History) -> Vec<Verdict> {
         crash::check(history),
         liveness::check(history),
         unsigned::check(history),
+        joined::check(history),
     ]
     .into_iter()
     .map(|verdict| skip_if_unexercised(history, verdict))
@@ -93,6 +95,7 @@ fn skip_if_unexercised(history: &History, verdict: Verdict) -> Verdict {
         "C13" if history.delayed.sends.is_empty() => "the scenario has no `delay` workload",
         "C23" if history.popped.sends.is_empty() => "the scenario has no `pop` workload",
         "C25" if !has_ops(&[Function::Unsigned]) => "the scenario has no `unsigned` workload",
+        "C26" if history.joined.sends.is_empty() => "the scenario has no `join` workload",
         "C15" if !has_ops(&[Function::Leader, Function::LocalLeader, Function::Route]) => {
             "the scenario has no `leader` workload"
         }

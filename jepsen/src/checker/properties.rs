@@ -41,4 +41,5 @@ pub const PROPERTIES: &[Property] = properties![
      but never afterwards.",
     "C24": "After the faults end, sends resume and every consumer reaches the end of its queue within the limit.",
     "C25": "While access control is enforced, no node serves an unsigned request.",
+    "C26": "A new consumer group receives every acknowledged message that was sent after it joined.",
 ];

@@ -219,6 +219,24 @@ impl Script {
         self.op(process, Function::PopSend, request, Fields::default())
     }
 
+    /// An acknowledged send to the topic of `join`.
+    pub(crate) fn join_send(&mut self, value: &str) -> &mut Self {
+        let request = Fields { queue: Some("j/0".into()), value: Some(value.into()), ..attempt_of(value) };
+        self.op(1, Function::JoinSend, request, Fields::default())
+    }
+
+    pub(crate) fn join_read(&mut self, values: &[&str], done: bool) -> &mut Self {
+        let request =
+            Fields { queue: Some("j".into()), group: Some("g".into()), from: Some(0), ..Fields::default() };
+        let records: Vec<_> = values.iter().copied().zip(0..).collect();
+        self.op(
+            2,
+            Function::JoinRead,
+            request,
+            Fields { records: Some(records_at(&records)), done, ..Fields::default() },
+        )
+    }
+
     /// A pop with a lease of one second.
     pub(crate) fn pop(&mut self, process: u64, values: &[&str]) -> &mut Self {
         self.pop_until(process, values, false)

@@ -88,6 +88,10 @@ pub enum Function {
     PopAck,
     /// A change of a popped message's invisible time to `n` milliseconds.
     PopLater,
+    /// A send to a topic that consumer groups join during the run.
+    JoinSend,
+    /// One round of reads by such a `group`. Its first success is the moment at which the group has joined.
+    JoinRead,
     /// An ordered consumer locks a queue. `n` is the lease in milliseconds.
     Lock,
     /// An ordered consumer unlocks a queue.
@@ -143,6 +147,8 @@ impl Function {
             Self::Pop => "pop",
             Self::PopAck => "pop-ack",
             Self::PopLater => "pop-later",
+            Self::JoinSend => "join-send",
+            Self::JoinRead => "join-read",
             Self::Lock => "lock",
             Self::Unlock => "unlock",
             Self::OwnerQuery => "owner-query",

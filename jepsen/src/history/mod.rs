@@ -113,6 +113,8 @@ pub struct Read {
     pub process: u64,
     /// The queue that was read.
     pub queue: Arc<str>,
+    /// The consumer group, if the event names it.
+    pub group: Option<Arc<str>>,
     /// The node that received the request.
     pub node: Option<Arc<str>>,
     /// The outcome. Reads have no effect, so it is unknown only if the run ended first.
@@ -255,6 +257,8 @@ pub struct History {
     pub txn: MessageOps,
     /// The `pop` workload.
     pub popped: MessageOps,
+    /// The `join` workload.
+    pub joined: MessageOps,
     /// When each transaction's outcome was first sent to the group, by attempt ID.
     pub txn_ended: HashMap<Arc<str>, EventTime>,
     /// All other client operations, in order of invocation.
@@ -291,6 +295,7 @@ enum Workload {
     Delay,
     Txn,
     Pop,
+    Join,
 }
 
 struct Pending {
@@ -317,6 +322,7 @@ impl History {
             delayed: MessageOps::default(),
             txn: MessageOps::default(),
             popped: MessageOps::default(),
+            joined: MessageOps::default(),
             txn_ended: HashMap::new(),
             ops: Vec::new(),
             seeks: Vec::new(),
@@ -399,6 +405,8 @@ impl History {
                 Function::DelayPoll => self.invoke_read(Workload::Delay, event, process)?,
                 Function::TxnPoll => self.invoke_read(Workload::Txn, event, process)?,
                 Function::Pop => self.invoke_read(Workload::Pop, event, process)?,
+                Function::JoinSend => self.invoke_send(Workload::Join, event, process)?,
+                Function::JoinRead => self.invoke_read(Workload::Join, event, process)?,
                 Function::TxnEnd | Function::TxnCheck => {
                     let attempt = required(event, event.fields.attempt.as_ref(), "a")?.clone();
                     self.txn_ended.entry(attempt).or_insert_with(|| time_of(event));
@@ -451,6 +459,7 @@ impl History {
             Workload::Delay => &mut self.delayed,
             Workload::Txn => &mut self.txn,
             Workload::Pop => &mut self.popped,
+            Workload::Join => &mut self.joined,
         };
         (&mut ops.sends, &mut ops.reads)
     }
@@ -587,6 +596,7 @@ fn invoked_read(event: &Event, process: u64) -> Result<Read, HistoryError> {
         completed: None,
         process,
         queue: required(event, fields.queue.as_ref(), "k")?.clone(),
+        group: fields.group.clone(),
         node: fields.node.clone(),
         outcome: Outcome::Unknown,
         cause: None,

@@ -190,6 +190,7 @@ fn ops(history: &History) -> BTreeMap<&'static str, Counts> {
         (&history.delayed, Function::DelaySend, Function::DelayPoll),
         (&history.txn, Function::TxnHalf, Function::TxnPoll),
         (&history.popped, Function::PopSend, Function::Pop),
+        (&history.joined, Function::JoinSend, Function::JoinRead),
     ];
     let other_workloads = other_workloads.into_iter().flat_map(|(of, send, read)| {
         let sends = of.sends.iter().map(move |of| (send.as_str(), of.outcome));

@@ -7,6 +7,7 @@
 mod access;
 mod evaluate;
 mod testbed;
+mod trim;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -198,6 +199,9 @@ impl Run {
             leader: None,
         };
         self.testbed.create_resources(&self.clients.client, &self.scenario.workload).await?;
+        if let Group::Started(cluster) = group {
+            trim::trim_topics(cluster, &self.clients, &self.scenario).await?;
+        }
         let workloads = Workloads::start(&self.clients, &self.scenario.workload, &monitor.views());
         let (mut healed, mut drain_timeout) = (false, DRAIN_TIMEOUT);
         let mut recovery = Ok(());

@@ -212,6 +212,9 @@ impl Testbed {
         if workload.iter().any(|spec| spec.kind == WorkloadKind::Pop) {
             names.push(crate::workload::pop_group_name(&self.prefix));
         }
+        for spec in workload.iter().filter(|spec| spec.kind == WorkloadKind::Join) {
+            names.extend(crate::workload::join_group_names(&self.prefix, spec));
+        }
         if matches!(self.group, Group::Attached(_)) {
             names.push(client.group().to_owned());
         }

@@ -25,7 +25,7 @@ pub const BUILTIN_SCENARIOS: &[BuiltinScenario] = shipped![
     "processes": "attach-kill-leader", "kill-leader-every-15s", "kill-follower", "kill-majority", "kill-all-together",
         "rolling-restart-under-load", "pause-leader", "cpu-starved-leader", "transfer-leader-storm", "follower-clients",
         "offsets-kill-leader", "delay-kill-leader", "txn-kill-leader", "pop-kill-leader", "ordered-kill-leader",
-        "kill-namesrv";
+        "join-kill-leader", "kill-namesrv";
     "network": "partition-leader", "partition-follower", "one-way-in", "one-way-out", "bridge", "ring", "flapping-link",
         "swizzle", "reset-links", "slow-link";
     "disks": "wipe-one", "wipe-under-enforce", "disk-rollback", "corrupt-log", "enospc", "enospc-leader",

@@ -262,10 +262,12 @@ pub enum WorkloadKind {
     Ordered,
     /// Unsigned requests, which every node must reject.
     Unsigned,
+    /// Sends messages to its own topics, which `groups` groups of each consumer kind join during the run.
+    Join,
 }
 
 impl WorkloadKind {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Log,
         Self::Offsets,
         Self::Leader,
@@ -274,11 +276,12 @@ impl WorkloadKind {
         Self::Pop,
         Self::Ordered,
         Self::Unsigned,
+        Self::Join,
     ];
 
     /// Whether the workload has its own topics.
     pub fn has_topics(self) -> bool {
-        matches!(self, Self::Log | Self::Delay | Self::Txn | Self::Pop)
+        matches!(self, Self::Log | Self::Delay | Self::Txn | Self::Pop | Self::Join)
     }
 
     /// The workload's name in scenario files.
@@ -292,6 +295,7 @@ impl WorkloadKind {
             Self::Pop => "pop",
             Self::Ordered => "ordered",
             Self::Unsigned => "unsigned",
+            Self::Join => "join",
         }
     }
 }
@@ -355,7 +359,7 @@ pub struct Limits {
 }
 
 /// The operations that `require.ops` may name.
-const OPS: [&str; 24] = [
+const OPS: [&str; 26] = [
     "send",
     "poll",
     "drain",
@@ -373,6 +377,8 @@ const OPS: [&str; 24] = [
     "pop",
     "pop-ack",
     "pop-later",
+    "join-send",
+    "join-read",
     "lock",
     "unlock",
     "owner-query",
@@ -480,6 +486,9 @@ impl Scenario {
         }
         if self.workload_of(WorkloadKind::Unsigned).is_some() && self.cluster.access != AccessMode::Enforce {
             problems.push("workload `unsigned` needs cluster.access = \"enforce\"".to_owned());
+        }
+        if self.workload_of(WorkloadKind::Join).is_some() && self.cluster.has_forced_retention() {
+            problems.push("workload `join` cannot be combined with cleanFileForciblyEnable".to_owned());
         }
         if self.require.expired > 0 && !self.cluster.has_forced_retention() {
             problems.push(

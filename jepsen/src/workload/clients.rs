@@ -152,7 +152,7 @@ impl Clients {
     }
 
     /// The queues of a workload. Topics are named `t0`, `t1`, ... for `log`, and start with `d` for `delay`,
-    /// `x` for `txn` and `p` for `pop`.
+    /// `x` for `txn`, `p` for `pop` and `j` for `join`.
     pub fn queues(prefix: &str, spec: &Workload) -> Vec<Queue> {
         let topics = (0..spec.topics).map(|topic| Arc::<str>::from(topic_name(prefix, spec.kind, topic)));
         let queue_ids = 0..spec.queues as u32;
@@ -191,6 +191,7 @@ pub fn topic_name(prefix: &str, kind: WorkloadKind, number: usize) -> String {
         WorkloadKind::Delay => 'd',
         WorkloadKind::Txn => 'x',
         WorkloadKind::Pop => 'p',
+        WorkloadKind::Join => 'j',
         WorkloadKind::Log
         | WorkloadKind::Offsets
         | WorkloadKind::Leader

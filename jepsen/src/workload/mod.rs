@@ -3,6 +3,7 @@
 //! - `log` sends unique messages and reads them back.
 //! - `offsets` commits and queries consumer offsets in the queues of `log`.
 //! - `delay`, `txn` and `pop` exercise delayed, transactional and popped messages.
+//! - `join` starts new consumer groups during the run.
 //! - `ordered` competes for locks on the queues of `log`.
 //! - `leader` queries who the leader is, and probes each node for stale reads.
 //! - `unsigned` sends requests without a signature, which must be rejected.
@@ -10,6 +11,7 @@
 mod clients;
 mod delay;
 mod drain;
+mod join;
 mod leader;
 mod max_offset;
 mod offsets;
@@ -40,6 +42,7 @@ pub use clients::{
 };
 pub use delay::{finish as finish_delayed, wait_for_all as wait_for_delayed};
 pub use drain::{LEADER, drain, send_sentinels};
+pub use join::group_names as join_group_names;
 pub use leader::finish as finish_leader;
 pub use offsets::read_all as read_all_offsets;
 pub use outstanding::Outstanding;
@@ -98,6 +101,7 @@ impl Workloads {
                 WorkloadKind::Delay => delay::start(&clients, &switches, &mut tasks),
                 WorkloadKind::Txn => txn::start(&clients, &switches, &mut tasks),
                 WorkloadKind::Pop => pop::start(&clients, &switches, &mut tasks),
+                WorkloadKind::Join => join::start(&clients, &switches, &mut tasks),
                 WorkloadKind::Ordered => ordered::start(&clients, &switches, &mut tasks),
                 WorkloadKind::Unsigned => unsigned::start(&clients, &switches, &mut tasks),
             }

@@ -1,4 +1,4 @@
-//! The sender shared by the `delay` and `pop` workloads, which have their own topics.
+//! The sender shared by the `delay`, `pop` and `join` workloads, which have their own topics.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -78,6 +78,7 @@ async fn send_once(
         Some(delay) => {
             clients.client.send_with_properties(addr, queue, body, &delay.property(), timeout).await
         }
+        None if function == Function::JoinSend => clients.client.send(addr, queue, body, timeout).await.0,
         None => {
             // The message may be consumed before its send is acknowledged.
             clients.outstanding.insert(value);

@@ -6,6 +6,7 @@
 mod clients;
 mod final_state;
 mod full_disks;
+mod joins;
 mod ledger;
 mod liveness;
 mod pops;
@@ -42,6 +43,10 @@ fn with_pops() -> Scenario {
     Scenario { pops: true, ..Scenario::default() }
 }
 
+fn with_joins() -> Scenario {
+    Scenario { joins: true, ..Scenario::default() }
+}
+
 fn with_transactions() -> Scenario {
     Scenario { transactions: true, ..Scenario::default() }
 }
@@ -72,6 +77,10 @@ simulator::seeded_tests! {
 
     fn popped_messages_return_until_they_are_acked(seeds in 0..16) {
         check(with_pops(), seeds);
+    }
+
+    fn groups_that_join_late_get_every_later_message(seeds in 0..8) {
+        check(with_joins(), seeds);
     }
 
     /// The broker cannot find the outcome of its sends in its log, so it must not resend them.
@@ -121,6 +130,7 @@ fn regression_seeds_pass() {
             "again" => with_retries(),
             "many" => with_pipelining(Faults::Random),
             "pops" => with_pops(),
+            "joins" => with_joins(),
             "pauses" => Faults::RandomWithPauses.into(),
             "broker-decay" => Faults::RandomWithDecay.into(),
             "broker-members" => Faults::Replacement.into(),
@@ -196,6 +206,12 @@ mod catches {
     #[ignore = "slow"]
     fn retries_that_are_not_deduplicated() {
         mutant("window-forgotten", with_retries(), 0, STORED_TWICE);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_new_group_that_starts_each_queue_at_its_first_visit() {
+        mutant("start-per-queue", with_joins(), 0, "after it joined");
     }
 
     #[test]

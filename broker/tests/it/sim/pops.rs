@@ -46,12 +46,12 @@ pub struct PopConsumer {
 }
 
 /// A message returned by a pop.
-struct PoppedMessage {
-    value: String,
+pub struct PoppedMessage {
+    pub value: String,
     topic: String,
-    queue_id: i32,
-    offset: i64,
-    handle: Handle,
+    pub queue_id: i32,
+    pub offset: i64,
+    pub handle: Handle,
 }
 
 impl PopConsumer {
@@ -112,7 +112,7 @@ impl PopConsumer {
         }
     }
 
-    fn parse_response(response: &Command) -> Vec<PoppedMessage> {
+    pub fn parse_response(response: &Command) -> Vec<PoppedMessage> {
         let header = PopResponse::read(response).unwrap();
         let parts = Parts::read(header.start_offsets.as_deref().unwrap(), header.offsets.as_deref().unwrap());
         let units = message::walk(&response.body).map(|unit| message::parse(unit.unwrap()).unwrap());

@@ -63,6 +63,8 @@ pub struct Scenario {
     pub transactions: bool,
     /// There are also pop consumers.
     pub pops: bool,
+    /// New consumer groups join a trimmed topic.
+    pub joins: bool,
     pub mutant: Option<&'static str>,
 }
 
@@ -134,6 +136,7 @@ impl World {
 
     async fn run_clients(&mut self, scenario: Scenario) {
         let (stop, stopped) = watch::channel(false);
+        let joins = if scenario.joins { self.start_joins(&stopped).await } else { Vec::new() };
         let (clients, producers) = if scenario.transactions {
             (Vec::new(), (0..CLIENTS).map(|number| self.spawn_producer(number, &stopped)).collect())
         } else {
@@ -157,7 +160,10 @@ impl World {
             task.await.unwrap();
         }
         drain.send_replace(true);
-        self.drain_pop_consumers(consumers).await;
+        if scenario.pops {
+            self.drain_pop_consumers(consumers).await;
+        }
+        self.finish_joins(joins).await;
         if self.ledger.is_clean() {
             self.check_recovery().await;
         }

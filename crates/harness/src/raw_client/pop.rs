@@ -13,6 +13,8 @@ use crate::outcome::{Outcome, classify};
 
 /// Where a new group starts: RocketMQ's `ConsumeInitMode.MIN`.
 const FROM_FIRST: i32 = 0;
+/// `ConsumeInitMode.MAX`, the default of RocketMQ's clients.
+const FROM_LAST: i32 = 1;
 
 /// A popped message and its receipt handle.
 #[derive(Clone, Debug)]
@@ -37,7 +39,29 @@ impl RawClient {
         poll_time: Duration,
         timeout: Duration,
     ) -> Result<Vec<PoppedMessage>> {
-        let request = Command::request(RequestCode::POP_MESSAGE)
+        let request = self.pop_request(topic, count, lease, poll_time).with("initMode", FROM_FIRST);
+        self.call_pop(addr, topic, request, timeout).await
+    }
+
+    /// Like [`Self::pop`] without waiting, for a group that starts at the end of the topic and may consume in order.
+    ///
+    /// # Errors
+    /// See [`Self::pop`].
+    pub async fn pop_from_last(
+        &self,
+        addr: &str,
+        topic: &str,
+        count: u32,
+        lease: Duration,
+        is_ordered: bool,
+        timeout: Duration,
+    ) -> Result<Vec<PoppedMessage>> {
+        let request = self.pop_request(topic, count, lease, Duration::ZERO).with("initMode", FROM_LAST);
+        self.call_pop(addr, topic, request.with("order", is_ordered), timeout).await
+    }
+
+    fn pop_request(&self, topic: &str, count: u32, lease: Duration, poll_time: Duration) -> Command {
+        Command::request(RequestCode::POP_MESSAGE)
             .with("consumerGroup", self.group())
             .with("topic", topic)
             .with("queueId", -1)
@@ -45,9 +69,17 @@ impl RawClient {
             .with("invisibleTime", lease.as_millis() as u64)
             .with("pollTime", poll_time.as_millis() as u64)
             .with("bornTime", self.clock.wall_ms())
-            .with("initMode", FROM_FIRST)
             .with("expType", "TAG")
-            .with("exp", "*");
+            .with("exp", "*")
+    }
+
+    async fn call_pop(
+        &self,
+        addr: &str,
+        topic: &str,
+        request: Command,
+        timeout: Duration,
+    ) -> Result<Vec<PoppedMessage>> {
         let response = self.call(addr, request, timeout).await?;
         match response.code {
             ResponseCode::SUCCESS => parse_popped(&response),
