@@ -17,6 +17,7 @@ PORTS_PER_WORKER = 200
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--trireme", type=pathlib.Path, help="the binary to test; the default is $TRIREME, or else a release build")
     parser.addoption("--port-offset", type=int, default=1000, help="what `trireme up` adds to its ports (1000)")
+    parser.addoption("--fresh", action="store_true", help="start groups on empty stores instead of aged ones")
     parser.addoption("--keep", action="store_true", help="keep the logs and stores of tests that pass")
 
 
@@ -47,7 +48,7 @@ def new_cluster(request: pytest.FixtureRequest, trireme: pathlib.Path, tmp_path_
     @contextlib.contextmanager
     def open_cluster(name: str) -> Iterator[Cluster]:
         directory, failed_before = tmp_path_factory.mktemp(f"{name}-"), session.testsfailed
-        with Cluster(trireme, directory, options.port_offset + worker * PORTS_PER_WORKER) as cluster:
+        with Cluster(trireme, directory, options.port_offset + worker * PORTS_PER_WORKER, is_aged=not options.fresh) as cluster:
             yield cluster
         if not options.keep and session.testsfailed == failed_before:
             shutil.rmtree(directory, ignore_errors=True)

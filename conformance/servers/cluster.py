@@ -13,6 +13,7 @@ from suite import remoting
 from suite.group import Group, read_json
 from suite.waiting import wait_for
 
+from .aging import age
 from .process import TIMEOUT_S, Process, Processes
 
 SECOND_GROUP = "RaftNode01"
@@ -51,8 +52,9 @@ class Cluster(Processes):
 
     group: Group
 
-    def __init__(self, trireme: pathlib.Path, directory: pathlib.Path, port_offset: int) -> None:
+    def __init__(self, trireme: pathlib.Path, directory: pathlib.Path, port_offset: int, is_aged: bool = False) -> None:
         super().__init__(directory)
+        self.is_aged = is_aged
         # The offset rises at the start if a port is taken.
         self.trireme, self.port_offset = trireme, port_offset
         self.nodes: list[Node] = []
@@ -65,6 +67,8 @@ class Cluster(Processes):
         self.group = make(self.trireme, self.directory / "group", self.port_offset, **options)
         self.group.switches += switches
         self.callback(self.group.end)
+        if self.is_aged:
+            age(self.group)
         state = self.group.start().state()
         self.name, self.namesrv, self.address = state["cluster"], state["namesrv"], state.get("grpc", "")
         self.port_offset = self.group.port_offset

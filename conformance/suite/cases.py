@@ -201,6 +201,25 @@ def resume(stage):
     return result, complaints
 
 
+def trimmed(stage):
+    """A new group receives every message of a topic that was recreated, and then trimmed by retention."""
+    if not stage.group.trimmed_topics:
+        raise Failed("the group has no trimmed topic left")
+    stage.topic, count = stage.group.trimmed_topics.pop(), stage.sizes.sync
+    # A client that asks for offset 0 drops the queue, and takes it up again at a later rebalance.
+    within_s = stage.client.first_message_within_s + 60
+    consumer = stage.start("push")
+    stage.await_ready(consumer)
+    if stage.client.language == "python":
+        # The C++ core always starts at the end of a queue, so it must have chosen that before the first send.
+        wait_for("the start offsets", lambda: remoting.consumed(stage.namesrv, stage.topic, stage.consumer_group), within_s)
+    sender = stage.send(sync=count)
+    stage.await_numbers(consumer, range(count), within_s)
+    stage.stop(consumer)
+    result = tally(sender.of("ACK", "FAIL"), consumer.of("RECV", "BAD"), range(count), every_queue_offset=False)
+    return result, result.complaints() + failures_of(sender)
+
+
 def tags(stage):
     """A subscription to one tag brings all messages of this tag and no other."""
     client, count = stage.client, stage.sizes.sync
@@ -346,7 +365,7 @@ def failures_of(sender):
 
 def cases_of(client):
     """The cases of one client in their order, as name and function; the kills come last."""
-    cases = {"plain": plain, "tags": tags, "resume": resume}
+    cases = {"plain": plain, "tags": tags, "resume": resume, "trimmed": trimmed}
     for role in client.pull_roles:
         cases[role] = lambda stage, role=role: pull(stage, role)
     if client.namesrv_separator:

@@ -33,6 +33,7 @@ class Group:
             self.switches += ["--set", setting]
         self.names = 2 if "secondName=true" in settings else 1
         self.process = None
+        self.trimmed_topics = []
 
     def start(self):
         """Starts the group and returns once a leader serves and the name server shows it."""

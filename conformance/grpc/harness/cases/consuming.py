@@ -152,9 +152,23 @@ def renewal(scenario: Scenario) -> None:
     expect_attempts(consumer, "held", 1)
 
 
+def trimmed(scenario: Scenario) -> None:
+    """A new group on a topic that retention has trimmed receives everything that is sent after its first message."""
+    expect(bool(scenario.cluster.group.trimmed_topics), "the group has no trimmed topic left")
+    scenario.name = scenario.cluster.group.trimmed_topics.pop()
+    producer = scenario.producer()
+    for number in range(16):
+        producer.send(scenario.message(f"before-{number}"))
+    consumer = scenario.simple()
+    consumer.ack(scenario.next_delivery(consumer, HOUR_MS))
+    labels = {producer.send(scenario.message(f"after-{number}")).message.label for number in range(32)}
+    scenario.wait_for_arrival(consumer.run(), labels)
+
+
 CASES = [
     Case("renewal", renewal, needs=(Feature.PUSH,)),
     Case("tags", tags),
+    Case("trimmed", trimmed),
     Case("sql", sql, needs=(Feature.SQL,)),
     Case("redelivery", redelivery),
     Case("change-invisible", change_invisible, needs=(Feature.CHANGE_INVISIBLE,)),
