@@ -394,3 +394,23 @@ async fn deleted_unread_messages_are_reported_and_no_longer_count_as_lag() {
     assert_eq!(unread_alarms(), [""; 0]);
     fixture.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_without_room_creates_the_system_topics_later() {
+    let fixture = Fixture::start().await;
+    let topic = protocol::names::AUTO_CREATE_TOPIC;
+    fixture.submit(Change::DeleteTopic { topic: topic.into(), now_ms: 1 }).await;
+    let [leader, next, _] = fixture.roles().await;
+    // The next check of the disk undoes this.
+    let group = &fixture.node(next).group;
+    group.raft.set_capacity_end(Some(group.log.ends().appended.plus(4 * SEGMENT_BYTES)));
+    group.raft.set_reserved_bytes(8 * SEGMENT_BYTES);
+    fixture.node(leader).group.transfer_leadership(next, CALL_TIMEOUT).await.unwrap();
+    wait("the new leader is ready", || group.is_ready()).await;
+    let term = group.serving_term();
+    sleep(Duration::from_millis(100)).await;
+    assert!(group.tables().topic(topic).is_none(), "the first attempt fails");
+    wait("the topic is created", || group.tables().topic(topic).is_some()).await;
+    assert_eq!(group.serving_term(), term);
+    fixture.stop().await;
+}
