@@ -22,8 +22,10 @@ use crate::node::ticks::Ticks;
 pub const SHORT_PERCENT: u64 = 85;
 /// A partial copy is refilled if the whole log leaves its disk at most this full.
 const REFILL_PERCENT: u64 = 80;
-/// How long that must hold. Retention runs meanwhile, and may make the copy unnecessary.
+/// How long the log must fit before a refill. Retention runs meanwhile, and may make the copy unnecessary.
 const REFILL_DELAY: Duration = Duration::from_secs(20);
+/// A queue unit, and index entries for the id and one key.
+const INDEX_BYTES_PER_MESSAGE: u64 = 3 * store::UNIT_BYTES as u64;
 const REFILL_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long an older build counts as short after its request for a deletion, which it repeats every ten seconds.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(12);
@@ -126,13 +128,24 @@ pub async fn refill(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     }
 }
 
+/// Whether this node has room for the log that it lacks, and for the queue and index entries that come with it.
+fn fits_with_indexes(node: &Node) -> bool {
+    let (own, start) = (profiles::own(node), node.group.log_start().0);
+    let messages: u64 =
+        node.group.queues.list().iter().map(|queue| queue.max.0.saturating_sub(queue.min.0)).sum();
+    let message_bytes = own.log_end.saturating_sub(own.log_min).checked_div(messages).unwrap_or(u64::MAX);
+    let index_bytes = own.log_min.saturating_sub(start) / message_bytes.max(1) * INDEX_BYTES_PER_MESSAGE;
+    own.used_percent_with(own.log_end.saturating_sub(start) + index_bytes)
+        .is_some_and(|used| used <= REFILL_PERCENT)
+}
+
 /// Whether the group can do without this node, the leader has the whole log, and it is this node's turn.
 async fn may_refill(node: &Node) -> bool {
     let is_due = |profile: &Profile| {
         let start = node.group.log_start().0;
         profile.log_min > start && profile.used_percent_from(start).is_some_and(|used| used <= REFILL_PERCENT)
     };
-    if !node.group.lacks_retained_messages() || !node.group.is_caught_up() || !is_due(&profiles::own(node)) {
+    if !node.group.lacks_retained_messages() || !node.group.is_caught_up() || !fits_with_indexes(node) {
         return false;
     }
     let (profiles, own_id, view) =
