@@ -260,6 +260,7 @@ async fn the_group_deletes_only_until_a_majority_has_room() {
     let fixture = Fixture::start().await;
     let [leader, tiny, small] = fixture.roles().await;
     fixture.node(tiny).group.raft.purge_before(CommitlogOffset(10 * SEGMENT_BYTES)).await.unwrap();
+    sleep(CALL_TIMEOUT * 5).await; // the files are deleted in the background
     fixture.fill(tiny, 88);
     fixture.fill(small, 87);
     sleep(Duration::from_secs(120)).await;
