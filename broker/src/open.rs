@@ -357,6 +357,7 @@ impl Store {
         let group = Group {
             name: config.identity.broker_name.clone(),
             clock: Arc::clone(&platform.clock),
+            live: Arc::clone(&live),
             log: raft.log(),
             verified: VerifiedCache::default(),
             batches: BatchCache::default(),

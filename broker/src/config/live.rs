@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use settings::{Notice, Place};
@@ -83,12 +84,18 @@ pub struct LiveConfig {
     current: ArcSwap<BrokerConfig>,
     /// One alarm for each replicated property that conflicts with this node's file.
     conflicts: ArcSwap<Vec<String>>,
+    has_weaker_tls: AtomicBool,
 }
 
 impl LiveConfig {
     /// Starts from the node's startup configuration.
     pub fn new(base: BrokerConfig) -> Self {
-        Self { current: ArcSwap::from_pointee(base.clone()), conflicts: ArcSwap::default(), base }
+        Self {
+            current: ArcSwap::from_pointee(base.clone()),
+            conflicts: ArcSwap::default(),
+            has_weaker_tls: false.into(),
+            base,
+        }
     }
 
     /// Returns the current configuration.
@@ -167,6 +174,8 @@ impl LiveConfig {
         }
         if let Some(group) = SafetySettings::recorded(properties).filter(|_| self.base.quorum.is_group) {
             group.impose(&mut config, properties);
+            self.has_weaker_tls
+                .store(SafetySettings::of(&self.base).has_weaker_tls(&group), Ordering::Release);
         }
         for alarm in self.safety_differences(properties) {
             warn!("{alarm}");
@@ -175,14 +184,19 @@ impl LiveConfig {
         self.conflicts.store(Arc::new(conflicts));
     }
 
+    /// Whether this node's ports admit connections that its group does not, so that it must not serve them.
+    pub fn has_weaker_tls(&self) -> bool {
+        self.has_weaker_tls.load(Ordering::Acquire)
+    }
+
     /// Alarms for the safety settings in which this node's file differs from the group.
     pub fn safety_differences(&self, properties: &BTreeMap<String, String>) -> Vec<String> {
         let group = SafetySettings::recorded(properties).filter(|_| self.base.quorum.is_group);
+        let outcome =
+            if self.has_weaker_tls() { "it serves no clients" } else { "the stricter value applies here" };
         let differences =
             group.iter().flat_map(|group| SafetySettings::of(&self.base).differences(group, properties));
-        differences
-            .map(|text| format!("this node's file amounts to {text}; the stricter value applies here"))
-            .collect()
+        differences.map(|text| format!("this node's file amounts to {text}; {outcome}")).collect()
     }
 
     /// Alarms for the replicated properties that conflict with this node's file.

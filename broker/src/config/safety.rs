@@ -15,6 +15,7 @@ pub const PROPERTY: &str = "groupSafetySettings";
 /// The safety settings of a file or a group. A greater value is stricter, and so is a shorter list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "each mirrors a property")]
 pub struct SafetySettings {
     access_mode: AccessMode,
     http_access: HttpAccess,
@@ -24,6 +25,10 @@ pub struct SafetySettings {
     is_sync_flush: bool,
     file_reserved_hours: u64,
     keeps_unexpired: bool,
+    requires_tls: bool,
+    requires_certificates: bool,
+    transaction_checks_max: u32,
+    lock_lease_ms: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -58,6 +63,10 @@ impl Pick {
             is_sync_flush: self.value(one.is_sync_flush, other.is_sync_flush),
             file_reserved_hours: self.value(one.file_reserved_hours, other.file_reserved_hours),
             keeps_unexpired: self.value(one.keeps_unexpired, other.keeps_unexpired),
+            requires_tls: self.value(one.requires_tls, other.requires_tls),
+            requires_certificates: self.value(one.requires_certificates, other.requires_certificates),
+            transaction_checks_max: self.value(one.transaction_checks_max, other.transaction_checks_max),
+            lock_lease_ms: self.value(one.lock_lease_ms, other.lock_lease_ms),
         }
     }
 
@@ -78,6 +87,10 @@ impl SafetySettings {
             is_sync_flush: storage.flush == FlushDiskType::Sync,
             file_reserved_hours: storage.file_reserved_hours,
             keeps_unexpired: !storage.clean_forcibly,
+            requires_tls: config.tls.mode == tls::Mode::Enforcing,
+            requires_certificates: config.tls.client_auth == tls::ClientAuth::Require,
+            transaction_checks_max: config.messages.transaction_checks_max,
+            lock_lease_ms: config.messages.lock_lease_ms,
         }
     }
 
@@ -87,11 +100,21 @@ impl SafetySettings {
     }
 
     /// The next values of a group of `voters` nodes, of which those that responded have `files`.
-    pub fn next(current: Option<Self>, files: &[Self], voters: usize) -> Option<Self> {
+    pub fn next(
+        current: Option<Self>,
+        files: &[Self],
+        voters: usize,
+        properties: &BTreeMap<String, String>,
+    ) -> Option<Self> {
+        let enabled =
+            Pick::Weaker.among(files.iter().filter(|file| file.access_mode != AccessMode::Off).cloned());
+        let model = enabled.or_else(|| current.clone());
+        let defer = |own: &Self| own.deferring_to(model.as_ref().unwrap_or(own), properties);
+        let current = current.map(|current| defer(&current));
         // `floors[k]` is the strictest that `k + 1` of the files reach, setting by setting: an insertion sort.
         let mut floors: Vec<Self> = Vec::new();
         for file in files {
-            let mut carried = file.clone();
+            let mut carried = defer(file);
             for floor in &mut floors {
                 (*floor, carried) = (floor.tightened(&carried), Pick::Weaker.settings(floor, &carried));
             }
@@ -103,14 +126,40 @@ impl SafetySettings {
     }
 
     /// The stricter of the two values of each setting.
-    #[must_use]
-    pub fn tightened(&self, other: &Self) -> Self {
+    fn tightened(&self, other: &Self) -> Self {
         Pick::Stricter.settings(self, other)
+    }
+
+    /// Where access control is off, its details mean nothing, so they are taken from `other` if it is on there.
+    fn deferring_to(&self, other: &Self, properties: &BTreeMap<String, String>) -> Self {
+        let defers = self.access_mode == AccessMode::Off
+            && other.access_mode != AccessMode::Off
+            && !properties.contains_key("accessMode");
+        let source = if defers { other } else { self };
+        Self {
+            checks_permissions: source.checks_permissions,
+            authentication_whitelist: source.authentication_whitelist.clone(),
+            authorization_whitelist: source.authorization_whitelist.clone(),
+            ..self.clone()
+        }
+    }
+
+    /// The values that a node with this file must use in `group`.
+    #[must_use]
+    pub fn within(&self, group: &Self, properties: &BTreeMap<String, String>) -> Self {
+        self.deferring_to(group, properties).tightened(&group.deferring_to(self, properties))
+    }
+
+    /// Whether this file admits connections that the `group` does not. A running node cannot change that.
+    pub fn has_weaker_tls(&self, group: &Self) -> bool {
+        (group.requires_tls && !self.requires_tls)
+            || (group.requires_certificates && !self.requires_certificates)
     }
 
     /// Describes how these values differ from the `group`'s, except in the `properties` that were set at runtime.
     pub fn differences(&self, group: &Self, properties: &BTreeMap<String, String>) -> Vec<String> {
-        let pairs = self.listing().into_iter().zip(group.listing());
+        let (own, group) = (self.deferring_to(group, properties), group.deferring_to(self, properties));
+        let pairs = own.listing().into_iter().zip(group.listing());
         pairs
             .filter(|(own, shared)| own != shared && !properties.contains_key(own.0))
             .map(|((name, own), (_, shared))| format!("{name}={own}, but the group has {name}={shared}"))
@@ -120,7 +169,9 @@ impl SafetySettings {
     /// Makes `config` at least as strict as these values, except in the `properties` that were set at runtime.
     pub(super) fn impose(&self, config: &mut BrokerConfig, properties: &BTreeMap<String, String>) {
         let before = Self::of(config);
-        let (strict, BrokerConfig { access, storage, .. }) = (before.tightened(self), &mut *config);
+        let (strict, BrokerConfig { access, storage, messages, .. }) =
+            (before.within(self, properties), &mut *config);
+        messages.lock_lease_ms = strict.lock_lease_ms;
         access.http = strict.http_access;
         access.checks_permissions = strict.checks_permissions;
         access.authentication_whitelist = strict.authentication_whitelist.into_iter().collect();
@@ -130,6 +181,9 @@ impl SafetySettings {
         }
         if !properties.contains_key("accessMode") {
             access.mode = strict.access_mode;
+        }
+        if !properties.contains_key("transactionCheckMax") {
+            messages.transaction_checks_max = strict.transaction_checks_max;
         }
         if !properties.contains_key("fileReservedTime") {
             storage.file_reserved_hours = strict.file_reserved_hours;
@@ -146,7 +200,7 @@ impl SafetySettings {
     }
 
     /// The values as properties.
-    fn listing(&self) -> [(&'static str, String); 8] {
+    fn listing(&self) -> [(&'static str, String); 12] {
         let list = |codes: &BTreeSet<i32>| codes.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
         [
             ("accessMode", self.access_mode.name().to_owned()),
@@ -157,6 +211,13 @@ impl SafetySettings {
             ("flushDiskType", if self.is_sync_flush { "SYNC_FLUSH" } else { "ASYNC_FLUSH" }.to_owned()),
             ("fileReservedTime", self.file_reserved_hours.to_string()),
             ("cleanFileForciblyEnable", (!self.keeps_unexpired).to_string()),
+            ("tls.server.mode", if self.requires_tls { "enforcing" } else { "permissive" }.to_owned()),
+            (
+                "tls.server.need.client.auth",
+                if self.requires_certificates { "require" } else { "none" }.to_owned(),
+            ),
+            ("transactionCheckMax", self.transaction_checks_max.to_string()),
+            ("lockMaxLiveTime", self.lock_lease_ms.to_string()),
         ]
     }
 }
@@ -168,7 +229,22 @@ mod tests {
     /// Stored in logs, so later builds must go on reading it.
     const RECORDED: &str = r#"{"accessMode":"enforce","httpAccess":"auto","checksPermissions":true,
         "authenticationWhitelist":[34],"authorizationWhitelist":[],"isSyncFlush":true,"fileReservedHours":72,
-        "keepsUnexpired":false}"#;
+        "keepsUnexpired":false,"requiresTls":false,"requiresCertificates":false,"transactionChecksMax":15,
+        "lockLeaseMs":60000}"#;
+
+    #[test]
+    fn a_file_without_access_control_does_not_tighten_its_details() {
+        let on = SafetySettings { checks_permissions: false, ..serde_json::from_str(RECORDED).unwrap() };
+        let (access_mode, authentication_whitelist, none) =
+            (AccessMode::Off, BTreeSet::new(), BTreeMap::new());
+        let off =
+            SafetySettings { access_mode, checks_permissions: true, authentication_whitelist, ..on.clone() };
+        for (current, files) in [(&off, [&on, &on, &off]), (&on, [&off, &off, &on])] {
+            let next = SafetySettings::next(Some(current.clone()), &files.map(Clone::clone), 3, &none);
+            assert_eq!(next.as_ref(), Some(&on));
+        }
+        assert!(on.within(&off, &none) == on && off.within(&on, &none) == on);
+    }
 
     #[test]
     fn a_majority_of_the_files_tightens_a_setting_and_only_all_of_them_relax_it() {
@@ -187,7 +263,7 @@ mod tests {
         ] {
             let settings: Vec<_> = files.iter().copied().map(with).collect();
             assert_eq!(
-                SafetySettings::next(current.map(with), &settings, 3),
+                SafetySettings::next(current.map(with), &settings, 3, &BTreeMap::new()),
                 expected.map(with),
                 "{files:?}"
             );

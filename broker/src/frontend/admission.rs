@@ -140,8 +140,8 @@ impl Inner {
             for (request, responder) in due.into_iter().flat_map(|held| held.requests) {
                 self.reject(&request, responder, &reason);
             }
-            let is_stopped =
-                matches!(timeout(POLL_INTERVAL, views.wait_for(View::is_caught_up)).await, Ok(Err(_)));
+            let may_serve = |view: &View| view.is_caught_up() && !self.node.live.has_weaker_tls();
+            let is_stopped = matches!(timeout(POLL_INTERVAL, views.wait_for(may_serve)).await, Ok(Err(_)));
             if is_stopped {
                 return self.lock().clear();
             }

@@ -34,7 +34,8 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let (mut last_role, mut due) = (None, Duration::ZERO);
     while node.config.quorum.is_group && ticks.next().await {
         node.group.raft.require_sync_flush(node.live().storage.flush == FlushDiskType::Sync);
-        let role = node.group.is_caught_up().then(|| node.group.serving_term());
+        let is_caught_up = node.group.views.borrow().is_caught_up();
+        let role = is_caught_up.then(|| node.group.serving_term());
         let has_changed = std::mem::replace(&mut last_role, role) != role;
         let Some(term) = role.filter(|_| has_changed || node.monotonic() >= due) else { continue };
         due = node.monotonic() + SURVEY_INTERVAL;
@@ -102,7 +103,7 @@ async fn record_settings(node: &Node, term: u64, mut profiles: BTreeMap<NodeId, 
     let voters = node.group.views.borrow().voters.clone();
     let files: Vec<_> = voters.iter().filter_map(|id| Some(profiles.remove(id)?.settings)).collect();
     let current = SafetySettings::recorded(node.group.tables().properties());
-    let next = SafetySettings::next(current.clone(), &files, voters.len());
+    let next = SafetySettings::next(current.clone(), &files, voters.len(), node.group.tables().properties());
     if next == current {
         return;
     }

@@ -61,7 +61,8 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
 pub fn publish(node: &Node) -> Option<String> {
     let reason = unfit_reason(node);
     node.group.raft.set_unfit(reason.clone());
-    let handicap = shortage::partial_reason(node).or_else(|| unregistered_reason(node));
+    let tls = || node.live.has_weaker_tls().then(|| "its file has weaker TLS settings".to_owned());
+    let handicap = shortage::partial_reason(node).or_else(|| unregistered_reason(node)).or_else(tls);
     node.group.raft.set_prefers_to_follow(handicap.clone());
     reason.or(handicap)
 }

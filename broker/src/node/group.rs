@@ -14,6 +14,7 @@ use store::codec::NUMBERED_SINCE;
 use store::{Backlog, CommitlogOffset, KeyIndex, LogReader, Queues};
 use tracing::info;
 
+use crate::config::LiveConfig;
 use crate::node::batch_cache::BatchCache;
 use crate::node::offset_buffer::OffsetBuffer;
 use crate::node::reserve::{ReleaseLimits, Reserve};
@@ -39,6 +40,7 @@ const RELEASE_EFFECT_BYTES: usize = 4 << 10;
 pub struct Group {
     pub(crate) name: String,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) live: Arc<LiveConfig>,
     /// The Raft node.
     pub raft: raft::Node,
     /// The latest Raft view, which can be borrowed without copying.
@@ -120,14 +122,15 @@ impl Group {
         self.views.borrow().is_ready()
     }
 
-    /// Whether this node's state is recent enough to serve clients: see [`View::is_caught_up`].
+    /// Whether this node may serve clients: its state is recent enough, and it has the group's TLS settings.
     pub fn is_caught_up(&self) -> bool {
-        self.views.borrow().is_caught_up()
+        self.views.borrow().is_caught_up() && !self.live.has_weaker_tls()
     }
 
     /// The reason that this node is behind; `None` if it is caught up.
     pub fn behind_reason(&self) -> Option<String> {
-        self.views.borrow().behind_reason()
+        let tls = || self.live.has_weaker_tls().then(|| "its file has weaker TLS settings".to_owned());
+        self.views.borrow().behind_reason().or_else(tls)
     }
 
     /// Whether `node` is a peer or a former member that clients should not be sent to.

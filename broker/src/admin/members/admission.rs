@@ -138,7 +138,7 @@ fn weaker_settings(node: &Node, file: &SafetySettings) -> Vec<String> {
     let tables = node.group.tables();
     let group =
         SafetySettings::recorded(tables.properties()).unwrap_or_else(|| SafetySettings::of(&node.config));
-    let differences = file.differences(&file.tightened(&group), tables.properties());
+    let differences = file.differences(&file.within(&group, tables.properties()), tables.properties());
     differences.iter().map(|difference| format!("its file amounts to {difference}")).collect()
 }
 

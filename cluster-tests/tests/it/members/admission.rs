@@ -184,3 +184,22 @@ async fn a_leader_at_a_new_address_is_told_to_hand_over() {
     admin(cluster, &line, 1, &["n0 is the leader", "transferLeader"]).await;
     group.cluster.finish().await.unwrap();
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_node_serves_no_plaintext_while_its_group_requires_tls() {
+    let group = TestGroup::start_with(direct("weak-tls")).await;
+    let (cluster, queue) = (&group.cluster, TestGroup::queues().remove(0));
+    cluster.wait_until_idle().await;
+    let pull = async || group.client.pull(&cluster.broker_addr(0), &queue, 0, 1, REQUEST_TIMEOUT).await;
+    for id in [1, 2] {
+        cluster.restart_with(id, "tls.server.mode=enforcing").await.unwrap();
+    }
+    wait_for_alarm(cluster, 0, "the group has tls.server.mode=enforcing; it serves no clients").await;
+    assert!(!pull().await.is_ok_and(|page| !page.is_redirect));
+    for id in [1, 2] {
+        restart_with(cluster, id, "tls.server.mode=permissive").await;
+    }
+    eventually("a pull", WAIT_TIMEOUT, async || pull().await.ok().filter(|page| !page.is_redirect)).await;
+    group.cluster.finish().await.unwrap();
+}
