@@ -1,6 +1,7 @@
 //! Internals that the simulation in `tests/it/sim` inspects. They are not part of this crate's API.
 
 pub use crate::admin::digest::{Digest, digest};
+pub use crate::admin::members::change as change_members;
 pub use crate::consumer::progress;
 pub use crate::events::observer::alarms;
 pub use crate::housekeeping::disk::used_percent;
@@ -8,4 +9,5 @@ pub use crate::housekeeping::drain::quorum_risk;
 pub use crate::housekeeping::log_start;
 pub use crate::metrics::render as render_metrics;
 pub use crate::node::Node;
+pub use crate::node::member_call::ChangeRequest;
 pub use crate::state::{Change, GroupConfig, OffsetRow, RELOCATION_SINCE, SetUser, TopicConfig, User};

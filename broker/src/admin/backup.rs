@@ -109,10 +109,17 @@ pub async fn status(node: &Node) -> Result<SourceStatus, ServeError> {
     })
 }
 
-fn voter_disks(node: &Node) -> Vec<String> {
+fn voter_disks(node: &Node) -> Vec<store::backup::DiskUsage> {
     let own = profiles::own(node);
     let others = node.services.profiles.lock();
-    others.latest.values().chain([&own]).filter_map(|profile| profile.disk_id.clone()).collect()
+    others
+        .latest
+        .values()
+        .chain([&own])
+        .flat_map(|profile| [&profile.log_disk, &profile.queue_disk])
+        .flatten()
+        .cloned()
+        .collect()
 }
 
 /// Waits until this node has applied everything that the group had committed before the call.

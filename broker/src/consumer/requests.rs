@@ -50,6 +50,12 @@ pub async fn query_offset(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
         }
     }
     let offset = offset::query(&node, &header);
+    // Another node may still have the first message, and clients take any error for a reason to skip to the end.
+    if matches!(offset, Err(offset::OffsetNotFound::FirstMessagePurged))
+        && node.group.lacks_retained_messages()
+    {
+        return Err(RequestError::Disconnect);
+    }
     let offset = offset.map_err(|error| RequestError::rejected(code::QUERY_NOT_FOUND, error))?;
     Ok(success(&request).with("offset", offset).into())
 }

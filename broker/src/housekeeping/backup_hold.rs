@@ -36,7 +36,7 @@ pub async fn group_limit(node: &Node, wanted: CommitlogOffset) -> CommitlogOffse
 /// Lowers `wanted` to the segment that this node's backups have reached. Returns `None` if the node is short of
 /// space.
 pub fn local_limit(node: &Node, wanted: CommitlogOffset) -> Option<CommitlogOffset> {
-    let space = node.platform.disk.space(&node.config.storage.root).ok()?;
+    let space = crate::housekeeping::disk::fullest_space(node).ok()?;
     if node.group.is_disk_full() || used_percent(space) > SHORT_PERCENT {
         return None;
     }

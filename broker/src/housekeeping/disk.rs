@@ -161,6 +161,17 @@ fn reserve_reached_at(appended: u64, space: Space, segment_bytes: u64, release_b
         .then(|| (appended / segment_bytes + spare_bytes / segment_bytes + 1) * segment_bytes)
 }
 
+/// The space on the disk of the log, or on that of the queues if it is another one and fuller.
+///
+/// # Errors
+/// If either cannot be read.
+pub fn fullest_space(node: &Node) -> io::Result<Space> {
+    let (disk, storage) = (&node.platform.disk, &node.config.storage);
+    Ok(std::cmp::max_by_key(disk.space(&storage.root)?, disk.space(&storage.commitlog)?, |space| {
+        used_percent(*space)
+    }))
+}
+
 /// Returns the disk usage in percent, rounded up.
 pub fn used_percent(space: Space) -> u64 {
     let used = space.total_bytes.saturating_sub(space.available_bytes);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use platform::watch;
 use raft::{NodeId, PeerView};
+use store::backup::DiskUsage;
 use store::codec;
 use tracing::{info, warn};
 
@@ -48,13 +49,13 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
 }
 
 pub fn own(node: &Node) -> Profile {
-    let (space, ends) =
-        (node.platform.disk.space(&node.config.storage.commitlog).ok(), node.group.log.ends());
+    let (storage, ends) = (&node.config.storage, node.group.log.ends());
+    let [log_disk, queue_disk] =
+        [&storage.commitlog, &storage.root].map(|dir| DiskUsage::of(&*node.platform.disk, dir));
     Profile {
         settings: SafetySettings::of(&node.config),
-        disk_bytes: space
-            .map(|space| (space.total_bytes.saturating_sub(space.available_bytes), space.total_bytes)),
-        disk_id: space.map(|space| store::backup::disk_id(&*node.platform.disk, space)),
+        queue_disk: queue_disk.filter(|disk| !log_disk.as_ref().is_some_and(|log| log.is_same_disk(disk))),
+        log_disk,
         log_min: ends.min.0,
         log_end: ends.appended.0,
         is_registered: node.registrar.is_registered_anywhere(),

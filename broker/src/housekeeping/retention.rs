@@ -18,7 +18,7 @@ use store::{CommitlogOffset, LogReader, SegmentInfo, codec};
 use tracing::{info, warn};
 
 use crate::housekeeping::backup_hold;
-use crate::housekeeping::disk::used_percent;
+use crate::housekeeping::disk::{fullest_space, used_percent};
 use crate::housekeeping::retention_pins::{RetentionPin, pins_below};
 use crate::housekeeping::shortage::{self, SHORT_PERCENT};
 use crate::housekeeping::{log_start, profiles};
@@ -64,7 +64,7 @@ pub enum ExpireError {
 /// See [`ExpireError`].
 pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
     let storage = node.live().storage.clone();
-    let space = node.platform.disk.space(&storage.commitlog)?;
+    let space = fullest_space(node)?;
     let is_hour = by_operator
         || backup_hold::has_delayed_deletion(node)
         || storage.delete_when_hours.contains(&local_time::hour(node.now_ms()));

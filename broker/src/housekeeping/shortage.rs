@@ -46,6 +46,15 @@ pub fn short_majority(node: &Node, profiles: &BTreeMap<NodeId, Profile>) -> Opti
     (2 * voters.len() >= count).then_some(voters)
 }
 
+/// Whether the group would start to delete unexpired messages if only `voters` were left.
+pub async fn would_force_deletion(node: &Node, voters: &[NodeId]) -> bool {
+    let profiles = profiles::survey(node).await;
+    let short = voters.iter().filter_map(|id| profiles.get(id)).filter(|profile| is_short(node, profile));
+    node.live().storage.clean_forcibly
+        && 2 * short.count() >= voters.len().max(1)
+        && short_majority(node, &profiles).is_none()
+}
+
 /// Whether this node may drop segments that the group retains: another voter has them, and the group is not about to
 /// delete them anyway. Equal disks fill up together, and must not take turns becoming partial copies.
 pub async fn may_drop_alone(node: &Node) -> bool {
@@ -160,6 +169,5 @@ async fn may_refill(node: &Node) -> bool {
         && view.roster.change.is_none()
         && !node.services.routes.is_draining()
         && leader.is_some_and(|leader| leader.log_min <= node.group.log_start().0)
-        && profiles.len() == view.voters.len()
         && profiles.iter().find(|(_, profile)| is_due(profile)).is_some_and(|(id, _)| *id == own_id)
 }

@@ -44,7 +44,7 @@ pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
         "Time since a backup last read from this node.",
         age_s,
     )?;
-    if let Ok(space) = node.platform.disk.space(&node.config.storage.root) {
+    if let Ok(space) = crate::housekeeping::disk::fullest_space(node) {
         out.gauge("rocketmq_disk_available_bytes", "Free space on the log's disk.", space.available_bytes)?;
         out.gauge("rocketmq_disk_total_bytes", "Size of the log's disk.", space.total_bytes)?;
     }

@@ -19,6 +19,7 @@ pub enum MemberRequest {
 pub struct ChangeRequest {
     /// The node that joins or moves, and its peer address.
     pub add: Option<(NodeId, String)>,
+    /// The node that leaves.
     pub remove: Option<NodeId>,
     /// Whether to change nothing.
     pub is_plan: bool,

@@ -194,6 +194,12 @@ pub trait Disk: Send + Sync + 'static {
     /// If the system call fails.
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn DiskLock>>>;
 
+    /// The device number of the file system that holds `path`, if it has one.
+    fn device(&self, path: &Path) -> Option<u64> {
+        let _ = path;
+        None
+    }
+
     /// Returns the file's identity, which survives writes and renames but changes when the file is copied or
     /// restored from a backup. Returns `None` if the file system does not provide it.
     fn identity(&self, path: &Path) -> Option<FileIdentity> {
@@ -339,6 +345,10 @@ impl Disk for OsDisk {
         // Also locks out RocketMQ. This fails on NFS, where the `flock` already has that effect.
         let _ = lock_like_java();
         Ok(Some(Box::new(OsLock { _file: file })))
+    }
+
+    fn device(&self, path: &Path) -> Option<u64> {
+        Some(fs::metadata(path).ok()?.dev())
     }
 
     fn identity(&self, path: &Path) -> Option<FileIdentity> {

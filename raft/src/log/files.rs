@@ -243,7 +243,7 @@ impl Files {
             None => {}
         }
         let vote: Slot<VoteRecord> = Slot::open(platform, &vote_path)?;
-        let snapshot: Slot<SnapshotRecord> = Slot::open(platform, &raft_dir.join("snapshot"))?;
+        let mut snapshot: Slot<SnapshotRecord> = Slot::open(platform, &raft_dir.join("snapshot"))?;
         let checkpoints_dir = config.dir.join("checkpoints");
         let mut checkpoints = Checkpoints::open(Arc::clone(&platform.disk), &checkpoints_dir)
             .map_err(|error| file_error(&checkpoints_dir)(io::Error::other(error)))?;
@@ -263,6 +263,12 @@ impl Files {
         if has_lost_vote || snapshot.file.has_damaged_slot() || identity.file.has_damaged_slot() {
             log.raise_fence().map_err(file_error(&raft_dir))?;
             recovery.may_have_lost_data = true;
+        }
+        // Replaying a discarded log recreates that checkpoint, which would then hide older entries from followers.
+        if log.reader().last().is_none() && checkpoints.list().is_empty() && snapshot.value.is_some() {
+            snapshot
+                .write(SnapshotRecord(LogPoint { term: 0, log_index: 0 }))
+                .map_err(file_error(&raft_dir))?;
         }
         let owner = identity.value.take().unwrap_or_else(|| Identity::new(config, platform, file_id));
         // If the latest vote is lost, the node may have voted in a later term than the one it now knows.

@@ -22,5 +22,5 @@ pub use error::{BackupError, Fault};
 pub use manifest::{CheckpointCopy, GroupInfo, LogStartSeen, Manifest, SegmentCopy, stored_times};
 pub use read::{Backup, EntryReader};
 pub use repair::{Audit, Finding};
-pub use wire::{BATCH_BYTES, RESPONSE_BYTES_MAX, SourceStatus, disk_id};
+pub use wire::{BATCH_BYTES, DiskUsage, RESPONSE_BYTES_MAX, SourceStatus};
 pub use write::{BackupWriter, PartialCheckpoint};

@@ -1,5 +1,7 @@
 //! The HTTP messages between a node and a backup.
 
+use std::path::Path;
+
 use platform::{Disk, Space};
 use serde::{Deserialize, Serialize};
 
@@ -44,14 +46,42 @@ pub struct SourceStatus {
     pub checkpoints: Vec<u64>,
     /// The HTTP addresses of the other members.
     pub peers: Vec<String>,
-    /// The [`disk_id`] of each voter's disk, if the group deletes unexpired messages when they fill up.
+    /// The voters' disks, if the group deletes unexpired messages when they fill up.
     #[serde(default)]
-    pub guarded_disks: Vec<String>,
+    pub guarded_disks: Vec<DiskUsage>,
 }
 
-/// Identifies a file system by its machine and its capacity. Unlike a path, those are the same in every container.
-pub fn disk_id(disk: &dyn Disk, space: Space) -> String {
-    format!("{}/{}", disk.boot_id(), space.total_bytes)
+/// A file system, described by what is the same in every container of its machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DiskUsage {
+    boot_id: String,
+    device: Option<u64>,
+    total_bytes: u64,
+    used_bytes: u64,
+}
+
+impl DiskUsage {
+    /// Describes the file system of `path`, which must exist.
+    pub fn of(disk: &dyn Disk, path: &Path) -> Option<Self> {
+        let Space { total_bytes, available_bytes } = disk.space(path).ok()?;
+        let used_bytes = total_bytes.saturating_sub(available_bytes);
+        Some(Self { boot_id: disk.boot_id(), device: disk.device(path), total_bytes, used_bytes })
+    }
+
+    /// Whether both draw on the same space. Overlays and subvolumes have device numbers of their own, so equal figures
+    /// count too.
+    pub fn is_same_disk(&self, other: &Self) -> bool {
+        let looks_equal = self.total_bytes == other.total_bytes
+            && self.used_bytes.abs_diff(other.used_bytes) <= self.total_bytes / 100;
+        self.boot_id == other.boot_id && (self.device == other.device || looks_equal)
+    }
+
+    /// How full it would be after adding and removing these bytes, in percent and rounded up.
+    pub fn used_percent(&self, added: u64, removed: u64) -> u64 {
+        let used = self.used_bytes.saturating_add(added).saturating_sub(removed);
+        used.saturating_mul(100).div_ceil(self.total_bytes.max(1))
+    }
 }
 
 impl SourceStatus {

@@ -93,6 +93,12 @@ fn open(
     if may_have_lost_data {
         raise_fence(&mut run_slot, run.as_ref(), &options)?;
     }
+    // A discarded log starts over from the leader's snapshot, which may be older than the one it had installed.
+    if metadata.purge.is_resetting && metadata.purge.purged.is_none() {
+        for info in checkpoints.list().into_iter().filter(|info| info.kind == CheckpointKind::Installed) {
+            checkpoints.remove(info.last)?;
+        }
+    }
     metadata.finish_reset(&mut purge_slot, &mut ends_slot)?;
 
     let raise =

@@ -7,7 +7,7 @@ use std::time::Duration;
 use admin::progress::Progress;
 use bytes::Bytes;
 use platform::{Platform, Space};
-use store::backup::{BackupError, BackupWriter, Manifest, SourceStatus, disk_id};
+use store::backup::{BackupError, BackupWriter, DiskUsage, Manifest, SourceStatus};
 use store::{CommitlogOffset, StoredEntry};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -229,10 +229,10 @@ pub(super) fn check_shared_disk(
     status: &SourceStatus,
     bytes: u64,
 ) -> Result<(), CopyError> {
-    let is_shared = |space: &Space| status.guarded_disks.contains(&disk_id(&*platform.disk, *space));
-    let Some(space) = space_at(platform, dir).filter(is_shared) else { return Ok(()) };
-    let used = space.total_bytes.saturating_sub(space.available_bytes).saturating_add(bytes);
-    let percent = used.saturating_mul(100).div_ceil(space.total_bytes.max(1));
+    let dir = std::path::absolute(dir).unwrap_or_default();
+    let disk = dir.ancestors().find_map(|dir| DiskUsage::of(&*platform.disk, dir));
+    let shared = disk.filter(|disk| status.guarded_disks.iter().any(|guarded| guarded.is_same_disk(disk)));
+    let percent = shared.map_or(0, |disk| disk.used_percent(bytes, 0));
     if bytes > 0 && percent > SHARED_PERCENT_MAX { Err(CopyError::SharedDisk { percent }) } else { Ok(()) }
 }
 

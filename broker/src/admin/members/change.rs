@@ -48,7 +48,11 @@ pub(super) async fn change_as_leader(
     request: &ChangeRequest,
 ) -> Result<ChangePlan, MemberError> {
     let (raft, change) = (&node.group.raft, MemberChange::from(request));
-    check_departure(node, &change).await?;
+    let loss = check_departure(node, &change).await?;
+    if let Some(reason) = loss.clone().filter(|_| !request.is_plan && !request.is_confirmed) {
+        let hint = Some("Bring that node back, or confirm with its name.".to_owned());
+        return Err(MemberError::Refused { reason, hint });
+    }
     let result = if request.is_plan {
         raft.plan_change(&change).await
     } else {
@@ -66,19 +70,20 @@ pub(super) async fn change_as_leader(
     let is_checked =
         request.add.is_some() && plan.status == raft::PlanStatus::New && plan.newcomer_error.is_none();
     let passed_checks = if is_checked { admission::CHECKS.map(str::to_owned).into() } else { Vec::new() };
-    Ok(ChangePlan { passed_checks, ..to_view(node, plan) })
+    let needs_confirmation = plan.needs_confirmation || loss.is_some();
+    Ok(ChangePlan { needs_confirmation, passed_checks, loss, ..to_view(node, plan) })
 }
 
-/// Refuses to let a voter go whose disk the group depends on.
-async fn check_departure(node: &Node, change: &MemberChange) -> Result<(), MemberError> {
+/// Refuses to let a voter go whose disk the group depends on. If it is down, this says what is lost with it instead.
+async fn check_departure(node: &Node, change: &MemberChange) -> Result<Option<String>, MemberError> {
     let (old, is_replaced) = match *change {
         MemberChange::Remove { node } => (node, false),
         MemberChange::Replace { old, new, .. } if old != new => (old, true),
-        _ => return Ok(()),
+        _ => return Ok(None),
     };
     let view = node.group.raft.view();
     if view.roster.change.is_some() || !view.voters.contains(&old) {
-        return Ok(());
+        return Ok(None);
     }
     let others: Vec<_> = view.voters.iter().copied().filter(|id| *id != old).collect();
     let partial = shortage::partial_copies(node).await;
@@ -92,8 +97,13 @@ async fn check_departure(node: &Node, change: &MemberChange) -> Result<(), Membe
     } else if !is_replaced && !is_down && !partial.contains(&old) && 2 * partial.len() >= others.len().max(1)
     {
         "holds old messages that too few of the other nodes have"
+    } else if !is_replaced && shortage::would_force_deletion(node, &others).await {
+        "is needed for a majority with disk space; without it, the group would delete unexpired messages"
     } else {
-        return Ok(());
+        let is_last_copy = is_down && others.iter().all(|id| partial.contains(id));
+        return Ok(
+            is_last_copy.then(|| format!("the old messages that only {} has would be lost", node_name(old)))
+        );
     };
     let hint = "First replace the nodes that are short of space, or free their disks.".to_owned();
     Err(MemberError::Refused { reason: format!("{} {reason}", node_name(old)), hint: Some(hint) })
@@ -128,6 +138,7 @@ fn to_view(node: &Node, plan: raft::ChangePlan) -> ChangePlan {
         needs_confirmation: plan.needs_confirmation,
         newcomer_error: plan.newcomer_error,
         passed_checks: Vec::new(),
+        loss: None,
         log_bytes: ends.committed.0.saturating_sub(ends.min.0),
     }
 }

@@ -142,9 +142,9 @@ fn flush_name(node: &Node) -> &'static str {
     }
 }
 
-/// Space on the commitlog's disk, or `None` if the OS cannot report it.
+/// Space on the store's fullest disk, or `None` if the OS cannot report it.
 fn disk(node: &Node) -> Option<DiskSpace> {
-    let space = node.platform.disk.space(&node.config.storage.root).ok()?;
+    let space = crate::housekeeping::disk::fullest_space(node).ok()?;
     Some(DiskSpace {
         total_bytes: space.total_bytes,
         available_bytes: space.available_bytes,

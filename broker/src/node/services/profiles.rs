@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raft::NodeId;
 use serde::{Deserialize, Serialize};
+use store::backup::DiskUsage;
 
 use crate::config::safety::SafetySettings;
 use crate::state::lock_clock::LastLock;
@@ -17,10 +18,10 @@ const CLOCK_SKEW_MS_MAX: u64 = 10_000;
 pub struct Profile {
     /// The values in its file.
     pub settings: SafetySettings,
-    /// The used and the total bytes of the disk under its log, unless it failed to read them.
-    pub disk_bytes: Option<(u64, u64)>,
-    /// See [`store::backup::disk_id`].
-    pub disk_id: Option<String>,
+    /// The disk under its log, unless it failed to read its usage.
+    pub log_disk: Option<DiskUsage>,
+    /// The disk under its queues, if that is another one.
+    pub queue_disk: Option<DiskUsage>,
     /// The commitlog offset at which its copy of the log starts.
     pub log_min: u64,
     pub log_end: u64,
@@ -46,9 +47,8 @@ impl Profile {
 
     /// How full the disk would be, in percent, with a log of `log_bytes` instead of its own.
     pub fn used_percent_with(&self, log_bytes: u64) -> Option<u64> {
-        let (used, total) = self.disk_bytes?;
-        let used = used.saturating_add(log_bytes).saturating_sub(self.log_end.saturating_sub(self.log_min));
-        Some(used.saturating_mul(100).div_ceil(total.max(1)))
+        let log = self.log_disk.as_ref()?.used_percent(log_bytes, self.log_end.saturating_sub(self.log_min));
+        self.queue_disk.as_ref().map(|disk| disk.used_percent(0, 0)).max(Some(log))
     }
 
     /// How full the disk would be if the node held everything from `log_start` on.

@@ -5,7 +5,10 @@ mod members;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::testing::{Change, GroupConfig, Node, OffsetRow, TopicConfig, alarms, progress, quorum_risk};
+use broker::testing::{
+    Change, ChangeRequest, GroupConfig, Node, OffsetRow, TopicConfig, alarms, change_members, progress,
+    quorum_risk,
+};
 use protocol::command::admin::GetConsumeStats;
 use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig};
@@ -141,6 +144,11 @@ impl Fixture {
         self.cluster.start(id).await;
     }
 
+    async fn plan_removal(&self, id: u64) -> Result<web::views::ChangePlan, impl std::fmt::Debug> {
+        let request = ChangeRequest { add: None, remove: Some(id), is_plan: true, is_confirmed: false };
+        change_members(self.node(self.roles().await[0]), request).await
+    }
+
     fn has_alarm(&self, id: u64, text: &str) -> bool {
         alarms(self.node(id), &self.node(id).group.raft.view()).iter().any(|alarm| alarm.contains(text))
     }
@@ -252,6 +260,8 @@ async fn one_short_disk_only_raises_an_alarm() {
     sleep(Duration::from_secs(60)).await;
     assert!(fixture.running().all(|node| node.group.log.ends().min.0 == 0));
     assert!(fixture.has_alarm(leader, "more than 85 % full"));
+    let refusal = format!("{:?}", fixture.plan_removal(leader % 3 + 1).await);
+    assert!(refusal.contains("would delete unexpired messages"), "{refusal}");
     fixture.stop().await;
 }
 
@@ -282,6 +292,11 @@ async fn messages_that_only_a_stopped_node_has_are_not_given_up() {
     let min = Command::request(RequestCode::GET_MIN_OFFSET).with("topic", TOPIC).with("queueId", 0);
     let response = fixture.client.call(&addr(leader), min, CALL_TIMEOUT).await.unwrap();
     assert_eq!(response.code, ResponseCode::SERVICE_NOT_AVAILABLE);
+    let query = Command::request(RequestCode::QUERY_CONSUMER_OFFSET).with("consumerGroup", "slow");
+    let response =
+        fixture.client.call(&addr(leader), query.with("topic", TOPIC).with("queueId", 0), WAIT_TIMEOUT).await;
+    assert!(response.is_err(), "a new group would start at the end: {response:?}");
+    assert!(fixture.plan_removal(holder).await.is_ok_and(|plan| plan.loss.is_some()));
     fixture.cluster.start(holder).await;
     wait("the full copy leads", || fixture.node(holder).group.is_ready()).await;
     fixture.assert_every_node_serves_the_first_message().await;

@@ -87,6 +87,9 @@ pub struct ChangePlan {
     /// The parts of the admission check, if the joining node has just passed it.
     #[serde(default)]
     pub passed_checks: Vec<String>,
+    /// The messages that the change gives up, if any. It then needs a confirmation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<String>,
     /// The size of the leader's log, which a node with an empty store has to copy.
     pub log_bytes: u64,
 }

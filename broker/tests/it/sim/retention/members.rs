@@ -83,3 +83,26 @@ async fn a_lease_lasts_neither_longer_nor_shorter_after_restarts() {
     assert!(!lock(&fixture, "rival").await);
     fixture.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_installed_a_partial_copy_refills_once() {
+    let mut fixture = Fixture::start().await;
+    let [partial, late, holder] = fixture.roles().await;
+    fixture.cluster.stop(late, Stop::Kill).await;
+    for _ in 0..24 {
+        assert!(fixture.send().await);
+    }
+    fixture.cluster.stop(holder, Stop::Kill).await;
+    let raft = &fixture.node(partial).group.raft;
+    raft.purge_before(store::CommitlogOffset(22 * SEGMENT_BYTES)).await.unwrap();
+    sleep(5 * CALL_TIMEOUT).await;
+    fixture.cluster.start(late).await;
+    fixture.wait_until("both are partial copies", |node| node.group.lacks_retained_messages()).await;
+    fixture.cluster.start(holder).await;
+    for id in [partial.min(late), partial.max(late)] {
+        wait("the node discards its log", || fixture.node(id).group.raft.view().fatal.is_some()).await;
+        fixture.restart(id).await;
+    }
+    fixture.wait_until("all have the whole log", |node| super::ends(node) == (0, super::MESSAGES + 24)).await;
+    fixture.stop().await;
+}

@@ -147,6 +147,11 @@ fn failure(request: &Request, error: PostError, if_unavailable: &str) -> anyhow:
 /// Has the operator type the node's name.
 fn ask_for_confirmation(group: &str, request: &Request, plan: &ChangePlan) -> anyhow::Result<()> {
     let subject = request.subject();
+    if let Some(loss) = &plan.loss {
+        bail!(
+            "cannot {request} without confirmation: {loss}\nBring that node back, or pass --confirm {subject}."
+        );
+    }
     ensure!(
         io::stdin().is_terminal(),
         "cannot {request} without confirmation: afterward, one more failure stops {group}\n\

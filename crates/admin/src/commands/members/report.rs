@@ -100,11 +100,20 @@ pub(super) fn plan(group: &str, request: &Request, plan: &ChangePlan) -> String 
     if let Some(new) = request.joining().filter(|_| !plan.passed_checks.is_empty()) {
         lines.push(format!("{} passes the admission check: {}.", new.name, plan.passed_checks.join(", ")));
     }
+    if let Request::Move(moved) = request
+        && let Some(down) = plan.unavailable.keys().find(|node| **node != moved.name)
+    {
+        lines.push(format!(
+            "With a copied or empty store, {} cannot rejoin until it reaches {down}.",
+            moved.name
+        ));
+    }
+    lines.extend(plan.loss.iter().map(|loss| format!("Warning: {loss}.")));
     lines.push(match plan.tolerance_during {
         0 => "If another voter fails meanwhile, the group serves nothing until that node is back. Messages that \
               the remaining nodes have not copied yet would be lost with its disk."
             .to_owned(),
-        count => format!("Meanwhile, the group {}, and loses nothing.", survives(Some(count))),
+        count => format!("Meanwhile, the group {}.", survives(Some(count))),
     });
     lines.push(format!("Afterward, it {}.", survives(Some(plan.tolerance_after))));
     lines.extend(even_voters(plan.voters_after.len()));
