@@ -13,7 +13,7 @@ use tracing::{error, info, warn};
 use web::views::Change;
 
 use super::failover::{self, FailoverTimer};
-use crate::housekeeping::{drain, profiles, shortage, stale_peers};
+use crate::housekeeping::{drain, own_file, profiles, shortage};
 use crate::node::Node;
 use crate::node::events::peers::{self, Outage};
 use crate::node::leader::role_name;
@@ -399,7 +399,8 @@ pub fn alarms(node: &Node, view: &View) -> Vec<String> {
 /// The alarms that only ask for an edit of this node's file. They are expected in the middle of a rolling change.
 pub fn warnings(node: &Node, view: &View) -> Vec<String> {
     let mut warnings = node.live.safety_differences(node.group.tables().properties());
-    warnings.extend(stale_peers::alarm(node, view));
+    warnings.extend(own_file::members_alarm(node, view));
+    warnings.extend(node.services.profiles.lock().stray_reason.clone());
     warnings
 }
 

@@ -13,7 +13,6 @@ use tracing::{info, warn};
 
 use crate::config::FlushDiskType;
 use crate::config::safety::{self, SafetySettings};
-use crate::housekeeping::stale_peers;
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::services::profiles::Profile;
@@ -44,7 +43,6 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         if let Some(term) = term {
             record_settings(&node, term, profiles).await;
         }
-        stale_peers::refresh(&node).await;
     }
 }
 
@@ -52,13 +50,17 @@ pub fn own(node: &Node) -> Profile {
     let (storage, ends) = (&node.config.storage, node.group.log.ends());
     let [log_disk, queue_disk] =
         [&storage.commitlog, &storage.root].map(|dir| DiskUsage::of(&*node.platform.disk, dir));
+    let name_servers = node.config.network.namesrv_addrs.iter().enumerate();
     Profile {
         settings: SafetySettings::of(&node.config),
         queue_disk: queue_disk.filter(|disk| !log_disk.as_ref().is_some_and(|log| log.is_same_disk(disk))),
         log_disk,
         log_min: ends.min.0,
         log_end: ends.appended.0,
-        is_registered: node.registrar.is_registered_anywhere(),
+        registered_at: name_servers
+            .filter(|(index, _)| node.registrar.is_registered(*index))
+            .map(|(_, addr)| addr.clone())
+            .collect(),
         last_lock: node.services.lock_clock.last(),
         wall_ms: node.now_ms(),
         clock_skew_ms: 0,

@@ -275,6 +275,9 @@ pub async fn register(
         tokio::time::sleep(RIVAL_HEAD_START).await;
     }
     let group_id = node.group.views.borrow().group_id;
+    let members: Vec<_> = node.group.views.borrow().members.keys().copied().collect();
+    let member_addrs: Option<Vec<_>> = members.into_iter().map(|id| node.remoting_addr_of(id)).collect();
+    let member_addrs = member_addrs.filter(|addrs| !addrs.is_empty() && !registration.is_second);
     let slices = slices(topics, SLICE_BYTES);
     // A slice implies nothing about the topics that it omits.
     let is_complete = slices.len() == 1;
@@ -313,6 +316,10 @@ pub async fn register(
         };
         let request = match group_id {
             Some(id) => request.with(RegisterBroker::GROUP_ID, format!("{:032x}", id.0)),
+            None => request,
+        };
+        let request = match &member_addrs {
+            Some(addrs) => request.with(RegisterBroker::MEMBER_ADDRS, addrs.join(";")),
             None => request,
         };
         let reply = call(node, &connection, request).await?;

@@ -70,8 +70,10 @@ pub fn publish(node: &Node) -> Option<String> {
 /// Clients cannot find a leader that no name server lists. That is only a reason to step down if another node is listed.
 fn unregistered_reason(node: &Node) -> Option<String> {
     let is_alone = node.registrar.is_failing_everywhere(node.monotonic())
-        && node.services.profiles.lock().latest.values().any(|profile| profile.is_registered);
-    is_alone.then(|| format!("{} cannot register with any name server", node_name(node.group.node_id())))
+        && node.services.profiles.lock().latest.values().any(|profile| !profile.registered_at.is_empty());
+    is_alone
+        .then(|| format!("{} cannot register with any name server", node_name(node.group.node_id())))
+        .or_else(|| node.services.profiles.lock().stray_reason.clone())
 }
 
 /// Returns why the group cannot rely on this node at the moment.

@@ -41,7 +41,7 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
         RegisterBodyError::Crc { .. } => RequestError::system(format!("crc32 not match: {error}")),
         _ => RequestError::system(format!("register broker failed: {error}")),
     })?;
-    let registration = registration(
+    let mut registration = registration(
         header,
         body,
         group_address,
@@ -50,6 +50,7 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
         group_id(command)?,
         connection,
     );
+    registration.member_addrs = command.ext.get(RegisterBroker::MEMBER_ADDRS).map(str::to_owned);
     let (group, addr, broker_id) = (registration.group.clone(), registration.addr.clone(), registration.id);
     let switches = shared.live.switches();
     let is_complete = switches.delete_topic_with_broker_registration
@@ -100,6 +101,7 @@ fn registration(
         cluster: header.cluster_name,
         group: header.broker_name,
         group_id,
+        member_addrs: None,
         id: header.broker_id,
         addr: header.broker_addr,
         group_address: group_address.map(str::to_owned),

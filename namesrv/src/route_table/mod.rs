@@ -28,7 +28,7 @@ use protocol::{names, perm};
 pub(crate) use types::{
     Group, LEADER_ID, Queues, RegisterError, RegisterOutcome, Registration, RemovedBroker,
 };
-use types::{Master, Member};
+use types::{Master, Member, Reservation};
 
 /// The routing state. Maps are sorted, so equal tables produce identical responses.
 #[derive(Debug, Default)]
@@ -40,6 +40,8 @@ pub(crate) struct RouteTable {
     /// Groups whose write permission an operator has wiped. They stay read-only whatever they register, even
     /// if they are not registered at the moment.
     wiped: BTreeSet<String>,
+    /// Why a name is refused on a connection.
+    refusals: BTreeMap<(u64, String), Reservation>,
 }
 
 impl RouteTable {
@@ -61,10 +63,10 @@ impl RouteTable {
         is_complete: bool,
         now: Duration,
     ) -> Result<RegisterOutcome, RegisterError> {
+        self.check_name(&registration, now)?;
         if let Some(existing) = self.groups.get_mut(&registration.group) {
             existing.forget_term_without_leader(now);
-            let other_group = existing.check_group_id(&registration, now);
-            if let Some(error) = other_group.or_else(|| existing.check_term(&registration, now)) {
+            if let Some(error) = existing.check_term(&registration, now) {
                 return Err(error);
             }
         }
@@ -104,6 +106,18 @@ impl RouteTable {
             self.merge_topics(&registration, is_newer, is_complete && is_leader);
         }
         Ok(registered)
+    }
+
+    /// Refuses a broker whose name belongs to another Raft group, or did so just before that group's members left.
+    fn check_name(&mut self, new: &Registration, now: Duration) -> Result<(), RegisterError> {
+        let (key, mut group) = ((new.connection, new.group.clone()), self.groups.get_mut(&new.group));
+        let is_vacant = group.as_ref().is_none_or(|group| !group.has_id());
+        let earlier = self.refusals.remove(&key).filter(|earlier| is_vacant && now < earlier.until);
+        let current = group.as_mut().and_then(|group| group.check_group_id(new, now));
+        let Some(reservation) = current.or(earlier) else { return Ok(()) };
+        let (known, addr) = (reservation.group_id, reservation.addr.clone());
+        self.refusals.insert(key, reservation);
+        Err(RegisterError::OtherGroup { group: new.group.clone(), known, addr })
     }
 
     fn merge_topics(&mut self, registration: &Registration, is_newer: bool, is_complete: bool) {
@@ -147,6 +161,7 @@ impl RouteTable {
 
     /// Removes the brokers whose latest registration arrived on a connection that has closed.
     pub fn connection_closed(&mut self, connection: u64) -> Vec<RemovedBroker> {
+        self.refusals.retain(|(refused, _), _| *refused != connection);
         self.remove_members(None, |member| member.connection == connection)
     }
 

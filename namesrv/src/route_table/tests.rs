@@ -21,6 +21,7 @@ fn broker(id: i64, port: u16, version: DataVersion) -> Registration {
         cluster: "c".into(),
         group: "g".into(),
         group_id: None,
+        member_addrs: None,
         id,
         addr: format!("h:{port}"),
         group_address: None,
@@ -506,5 +507,15 @@ fn a_second_group_gets_a_name_only_after_the_first_has_left() {
     assert!(table.register(broker(0, 40, version(4, 1))).leader_change.is_some(), "an older build has no id");
     table.close(40);
     table.close(20);
+    table.register_err(rival.clone()); // the first group may only be restarting
+    table.close(30);
     assert!(table.register(rival).leader_change.is_some());
+}
+
+#[test]
+fn a_leader_without_a_group_id_must_be_known_to_the_members() {
+    let (mut table, member_addrs) = (Fixture::default(), Some("h:10;h:20".to_owned()));
+    table.register(Registration { group_id: Some(1), member_addrs, ..broker(0, 10, version(3, 1)) });
+    assert!(matches!(table.register_err(broker(0, 30, version(9, 1))), RegisterError::OtherGroup { .. }));
+    assert!(table.register(broker(0, 20, version(4, 1))).leader_change.is_some());
 }

@@ -42,6 +42,8 @@ pub(crate) struct Registration {
     pub group: String,
     /// The id of its Raft group. `None` from RocketMQ, older builds, and nodes with an empty store.
     pub group_id: Option<u128>,
+    /// The client addresses of that group's members, separated by `;`, if it knows them all.
+    pub member_addrs: Option<String>,
     /// The broker id; 0 for the leader.
     pub id: i64,
     /// Its client address, as `host:port`.
@@ -122,7 +124,7 @@ pub(crate) enum RegisterError {
     /// The broker name belongs to another Raft group, which has other messages.
     #[error(
         "brokerName {group} is in use by another group, with the id {known:032x}, at {addr}; give this group its own \
-         name servers, or stop all nodes of that one to replace it"
+         name servers, or stop all nodes of that one and restart this one"
     )]
     OtherGroup { group: String, known: u128, addr: String },
     /// The group cannot have held this many elections.
@@ -165,10 +167,21 @@ pub(crate) struct Group {
     rival: Option<(Duration, String)>,
 }
 
+/// The claim of a Raft group on its name. Against a refused broker, it outlasts a restart of all its members.
+#[derive(Debug)]
+pub(super) struct Reservation {
+    pub group_id: u128,
+    /// The address of a member.
+    pub addr: String,
+    /// When that member's registration would expire.
+    pub until: Duration,
+}
+
 /// One broker of a group.
 #[derive(Debug)]
 pub(crate) struct Member {
     group_id: Option<u128>,
+    peer_addrs: Option<String>,
     pub addr: String,
     /// While it is draining: since when, on the caller's clock, and its `drainAddress`.
     pub drain: Option<(Duration, String)>,
@@ -200,15 +213,33 @@ impl Group {
     }
 
     /// Refuses `new` if a member belongs to another Raft group.
-    pub(super) fn check_group_id(&mut self, new: &Registration, now: Duration) -> Option<RegisterError> {
-        let id = new.group_id.filter(|_| new.cluster == self.cluster)?;
-        let other =
-            |member: &Member| Some((member.group_id.filter(|known| *known != id)?, member.addr.clone()));
-        let (known, addr) = self.members.values().find_map(other)?;
+    pub(super) fn check_group_id(&mut self, new: &Registration, now: Duration) -> Option<Reservation> {
+        let owners = || self.members.values().filter(|member| member.group_id.is_some());
+        let is_stranger = |member: &Member| {
+            member.peer_addrs.as_ref().is_some_and(|addrs| addrs.split(';').all(|addr| addr != new.addr))
+        };
+        // The leader of an older build has no id, so only the members can tell whether it is theirs.
+        let is_rival = match new.group_id {
+            Some(_) => owners().all(|member| member.group_id != new.group_id),
+            None => new.id == LEADER_ID && new.version.state_version > 0 && owners().all(is_stranger),
+        };
+        let owner = owners()
+            .max_by_key(|member| member.last_heard)
+            .filter(|_| is_rival && new.cluster == self.cluster)?;
+        let reservation = Reservation {
+            group_id: owner.group_id?,
+            addr: owner.addr.clone(),
+            until: owner.last_heard + owner.timeout,
+        };
         // It may have registered before its group had an id.
         self.members.retain(|_, member| member.group_id.is_some() || member.addr != new.addr);
         self.rival = Some((now, new.addr.clone()));
-        Some(RegisterError::OtherGroup { group: self.name.clone(), known, addr })
+        Some(reservation)
+    }
+
+    /// Whether any member has reported a group id.
+    pub(super) fn has_id(&self) -> bool {
+        self.members.values().any(|member| member.group_id.is_some())
     }
 
     /// See [`RegisterOutcome::rival`].
@@ -359,6 +390,7 @@ impl Group {
             previous.and_then(|member| member.drain.as_ref()).map_or(now, |(since, _)| *since);
         let member = Member {
             group_id: new.group_id,
+            peer_addrs: new.member_addrs.clone(),
             addr: new.addr.clone(),
             drain: new.drain_address.clone().map(|address| (draining_since, address)),
             grpc: new.grpc.clone(),

@@ -1,6 +1,7 @@
 //! The admission check that a node must pass before it joins or moves, and again before it votes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -18,6 +19,7 @@ pub(super) const CHECKS: [&str; 8] =
     ["access control", "flush mode", "retention", "disk", "name servers", "client address", "clock", "links"];
 /// Disks of the same size differ by this many percentage points.
 const DISK_TOLERANCE_PERCENT: u64 = 2;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// More than a group has members.
 const LINKS_MAX: usize = 16;
 
@@ -34,6 +36,7 @@ struct Probe {
 struct ProbeResult {
     profile: Profile,
     client_addr: String,
+    is_client_addr_open: bool,
     broken_links: Vec<String>,
     name_servers: NameServerErrors,
 }
@@ -52,14 +55,21 @@ pub async fn answer_probe(node: &Node, request: &[u8]) -> Option<Bytes> {
             node_name(id)
         ))
     }));
-    let (links, name_servers) = tokio::join!(links, try_name_servers(node, leader_addr.as_deref()));
+    let (links, name_servers, is_client_addr_open) =
+        tokio::join!(links, try_name_servers(node, leader_addr.as_deref()), reaches_own_addr(node));
     let result = ProbeResult {
         profile: profiles::own(node),
         client_addr: node.config.network.advertised_addr(),
+        is_client_addr_open,
         broken_links: links.into_iter().flatten().collect(),
         name_servers,
     };
     serde_json::to_vec(&result).ok().map(Bytes::from)
+}
+
+async fn reaches_own_addr(node: &Node) -> bool {
+    let addr = node.config.network.advertised_addr();
+    matches!(tokio::time::timeout(CONNECT_TIMEOUT, node.platform.net.connect(&addr)).await, Ok(Ok(_)))
 }
 
 async fn try_name_servers(node: &Node, leader_addr: Option<&str>) -> NameServerErrors {
@@ -109,7 +119,7 @@ pub async fn check_candidate(node: &Node, candidate: &Candidate) -> Option<Strin
         followers,
         try_name_servers(node, Some(&own_addr))
     );
-    let ProbeResult { profile, client_addr, broken_links, name_servers } = match result {
+    let ProbeResult { profile, client_addr, is_client_addr_open, broken_links, name_servers } = match result {
         Ok(result) => result,
         Err(error) => return Some(error.to_string()),
     };
@@ -122,6 +132,10 @@ pub async fn check_candidate(node: &Node, candidate: &Candidate) -> Option<Strin
             "its client address {client_addr} is that of {}; correct brokerIP1",
             node_name(*owner)
         ));
+    }
+    // Behind NAT, no node may reach its own address.
+    if !is_client_addr_open && reaches_own_addr(node).await {
+        problems.push(format!("nothing listens at its client address {client_addr}; correct brokerIP1"));
     }
     if profile.has_clock_skew() {
         problems

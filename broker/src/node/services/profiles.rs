@@ -25,7 +25,8 @@ pub struct Profile {
     /// The commitlog offset at which its copy of the log starts.
     pub log_min: u64,
     pub log_end: u64,
-    pub is_registered: bool,
+    /// The name servers that have accepted it.
+    pub registered_at: Vec<String>,
     pub last_lock: Option<LastLock>,
     pub wall_ms: u64,
     /// How far its wall clock is at least ahead of the reader's, or behind it if negative.
@@ -62,6 +63,8 @@ impl Profile {
 pub struct Profiles {
     /// Those that responded to the last survey.
     pub latest: BTreeMap<NodeId, Profile>,
+    /// Set while this node is missing from their name servers; see `housekeeping/own_file.rs`.
+    pub stray_reason: Option<String>,
     /// When each older build last rejected the request, in monotonic time.
     pub unsupported_at: BTreeMap<NodeId, Duration>,
     /// When each voter last asked for a deletion because of its disk. Older builds report nothing else.

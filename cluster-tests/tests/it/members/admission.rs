@@ -46,15 +46,26 @@ async fn a_node_joins_only_once_it_passes_the_admission_check() {
     let cluster = start_enforcing("admission").await;
     cluster.add_node(3).await.unwrap();
     cluster.shift_clock(3, 60_000).unwrap();
-    restart_with(&cluster, 3, &format!("{WEAK}\nnamesrvAddr=127.0.0.1:1")).await;
+    restart_with(&cluster, 3, &format!("{WEAK}\nnamesrvAddr=127.0.0.1:1\nbrokerIP1=127.0.0.9")).await;
     let add = format!("addMember {}", cluster.member_spec(3));
-    let problems =
-        ["accessMode=off", "flushDiskType=ASYNC_FLUSH", "fileReservedTime=1", "namesrvAddr", "clock differs"];
+    let problems = [
+        "accessMode=off",
+        "flushDiskType=ASYNC_FLUSH",
+        "fileReservedTime=1",
+        "namesrvAddr",
+        "clock differs",
+        "brokerIP1",
+    ];
     admin(&cluster, &format!("{add} --plan"), 1, &problems).await;
     admin(&cluster, &format!("{add} --wait 0"), 1, &problems).await;
 
     cluster.shift_clock(3, 0).unwrap();
-    restart_with(&cluster, 3, &format!("{STRICT}\nnamesrvAddr={}", cluster.namesrv_addr())).await;
+    restart_with(
+        &cluster,
+        3,
+        &format!("{STRICT}\nbrokerIP1=127.0.0.1\nnamesrvAddr={}", cluster.namesrv_addr()),
+    )
+    .await;
     admin(&cluster, &format!("{add} --plan"), 0, &["n3 passes the admission check"]).await;
     admin(&cluster, &format!("{add} --wait 60"), 0, &["added n3"]).await;
     cluster.finish().await.unwrap();
@@ -99,13 +110,16 @@ async fn a_leader_that_cannot_register_hands_over() {
     let group = TestGroup::start_with(direct("unregistered-leader")).await;
     let cluster = &group.cluster;
     let [stray, _] = group.followers(group.wait_for_convergence().await);
-    restart_with(cluster, stray, "namesrvAddr=127.0.0.1:1").await;
-    cluster.transfer_leader(cluster.wait_until_idle().await, stray).await.unwrap();
-    eventually("the handover", WAIT_TIMEOUT, async || {
-        cluster.log(stray).unwrap().contains("cannot register with any name server").then_some(())
-    })
-    .await;
-    group.wait_for_new_leader(stray).await;
+    let elsewhere = Cluster::prepare(direct("other-namesrv")).await.unwrap();
+    elsewhere.start_namesrv().await.unwrap();
+    for namesrv in ["127.0.0.1:1".to_owned(), elsewhere.namesrv_addr()] {
+        restart_with(cluster, stray, &format!("namesrvAddr={namesrv}")).await;
+        // If the node has already noticed, it declines.
+        let _ = cluster.transfer_leader(cluster.wait_until_idle().await, stray).await;
+        wait_for_alarm(cluster, stray, "check namesrvAddr").await;
+        group.wait_for_new_leader(stray).await;
+    }
+    elsewhere.finish().await.unwrap();
     group.cluster.finish().await.unwrap();
 }
 
@@ -150,6 +164,7 @@ async fn a_second_group_gets_the_route_only_after_the_first_has_stopped() {
     owner.start_namesrv().await.unwrap();
     assert!(eventually("a route", WAIT_TIMEOUT, async || is_routed(owner).await).await);
     owner.kill(0).await.unwrap();
+    restart_with(&rival, 0, "").await;
     eventually("the replacement", WAIT_TIMEOUT, async || {
         (is_routed(&rival).await? && send().await == Outcome::Acked).then_some(())
     })

@@ -202,6 +202,8 @@ impl RegisterBroker {
     pub const TOPICS_ARE_COMPLETE: &str = "topicsAreComplete";
     /// Trireme extension: the id of the broker's Raft group, in hexadecimal.
     pub const GROUP_ID: &str = "groupId";
+    /// Trireme extension: the client addresses of that group's members, separated by `;`, if all are known.
+    pub const MEMBER_ADDRS: &str = "memberAddrs";
     /// Trireme extension, in the response: the address of another group's broker that has or wants the same name.
     pub const RIVAL_ADDR: &str = "rivalAddr";
     /// Trireme extension: the `host:port` that topic routes show instead of the group's nodes, or
