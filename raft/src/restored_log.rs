@@ -3,11 +3,13 @@
 //! Entries are verified and applied as on a follower, so the result is a directory as a clean shutdown leaves it,
 //! apart from the vote and the identity. Its first start supplies those; see `log/founding.rs`.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use openraft::entry::RaftEntry;
 use platform::Platform;
 use store::{
     AppendError, Checkpoint, CheckpointError, CheckpointKind, Checkpoints, CommitLog, CommitlogOffset,
@@ -18,7 +20,10 @@ use store::{
 use crate::membership::level::{self, GroupChange};
 use crate::state::apply::{Apply, ApplyError, Halt};
 use crate::state::checkpoints::{RaftState, check_all_read, raft_state_of, roster_of};
-use crate::types::{StoredMembership, StoredMembershipRecord, decode_membership, log_id};
+use crate::types::{
+    Entry, Membership, Payload, Proposed, StoredMembership, StoredMembershipRecord, decode_membership,
+    initial_members, log_id,
+};
 
 /// Nothing is acknowledged, so background syncs only limit the amount of unwritten data.
 const FLUSH_INTERVAL_MS: u64 = 1_000;
@@ -103,20 +108,39 @@ impl RestoredLog {
     }
 
     /// Like [`Self::start_after`], for a checkpoint whose position and queue ends were moved back from those in its
-    /// file. The entries up to its true position must change nothing but the queues.
+    /// file. The entries up to its true position must change nothing but the queues. `amend` may change the
+    /// installed state before it is written.
     ///
     /// # Errors
     /// If the disk fails, or this build cannot read the checkpoint.
-    pub fn start_early(&mut self, base: &Checkpoint) -> Result<(), RebuildError> {
+    pub fn start_early(&mut self, base: &Checkpoint, amend: impl FnOnce()) -> Result<(), RebuildError> {
         let (membership, feature_level) = raft_state_of(base)?;
         self.membership = StoredMembership::new(Some(log_id(base.last)), membership.membership().clone());
         roster_of(base)?;
         self.apply.install(base)?;
         check_all_read(base)?;
+        amend();
         (self.applied, self.next_offset, self.feature_level) =
             (Some(base.last), base.next_offset, feature_level);
         self.checkpoint(base.next_offset, CheckpointKind::Installed)?;
         Ok(self.log.reset_to(base)?)
+    }
+
+    /// Makes up the first entries of a group at `feature_level`, for a backup that has lost them.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn start_anew(&mut self, feature_level: u16) -> Result<(), RebuildError> {
+        let voters = BTreeSet::from([1]);
+        let members =
+            Membership::new(vec![voters.clone()], initial_members(voters)).map_err(io::Error::other)?;
+        let raise = codec::encode(&GroupChange::RaiseLevel(feature_level)).map_err(io::Error::other)?;
+        let payloads = [Payload::Membership(members), Payload::Proposed(Proposed::Group(raise.into()))];
+        for (log_index, payload) in (0..).zip(payloads) {
+            let entry = Entry::new(log_id(LogPoint { term: log_index, log_index }), payload);
+            self.append_own(entry.into_pending(1), log_index)?;
+        }
+        Ok(())
     }
 
     /// Appends and applies the next entries.
@@ -166,7 +190,11 @@ impl RestoredLog {
         let last = self.applied.ok_or_else(|| io::Error::other("the log is empty"))?;
         let (log_index, term, effects) = (last.log_index + 1, last.term, EffectList::default());
         let draft = DraftEntry { log_index, term, kind, unit_count, payload: vec![payload], effects };
-        self.log.append(vec![PendingEntry::Draft(draft)], Box::new(drop))?;
+        self.append_own(PendingEntry::Draft(draft), log_index)
+    }
+
+    fn append_own(&mut self, entry: PendingEntry, log_index: u64) -> Result<(), RebuildError> {
+        self.log.append(vec![entry], Box::new(drop))?;
         let stored = self.reader().entries(log_index..log_index + 1, u64::MAX);
         self.commit(&stored.map_err(io::Error::other)?)
     }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use protocol::names;
 use serde::Serialize;
-use store::backup::{Backup, CheckpointCopy, Manifest, SegmentCopy};
+use store::backup::{Backup, Chain, CheckpointCopy, Manifest, SegmentCopy};
 use store::codec::Record as _;
 use store::{Checkpoint, CommitlogOffset, LogPoint, UNIT_BYTES, codec};
 
@@ -39,7 +39,7 @@ pub struct QueueEnd {
 }
 
 /// A restore that has not been carried out yet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Plan {
     /// The last entry that is restored.
     pub last: LogPoint,
@@ -73,6 +73,10 @@ pub struct Plan {
     pub restored_at_ms: Option<u64>,
     /// The faults of the damaged files that the restore can do without.
     pub skipped: Vec<String>,
+    /// When the first message after the cut was sent and stored, if its store time is much later.
+    pub postdated: Option<(u64, u64)>,
+    /// Whether the group retained messages before the chain.
+    pub(super) starts_late: bool,
     /// The state that the restored log starts from, unless it starts with the group's first entry.
     pub(super) base: Option<(CheckpointCopy, Checkpoint)>,
     /// The log files from there up to the one that holds `last`.
@@ -94,7 +98,32 @@ impl Plan {
         if needed > supported {
             return Err(RestoreError::Level { needed, supported });
         }
-        let (chain, cut) = cut::find(backup, target)?;
+        let (tail, group) = (backup.manifest().tail(), &backup.manifest().group);
+        let mut plan = match (cut::find(backup, target), tail.last()) {
+            (Err(RestoreError::NoChain), Some(_)) if target == Target::End => {
+                Self { log_space_bytes: SPARE_SEGMENTS * group.segment_bytes, ..Self::default() }
+            }
+            (found, _) => found.and_then(|(chain, cut)| Self::within(backup, target, chain, cut))?,
+        };
+        if let Some(last) = tail.last() {
+            plan.last_in_backup = last.last;
+            let behind_cut = (target == Target::End).then_some(0);
+            (plan.messages_behind_cut, plan.pending_behind_cut) = (behind_cut, behind_cut);
+        }
+        if target == Target::End {
+            tail.iter().try_for_each(|copy| backup.entries(copy).map(drop))?;
+            let bytes: u64 = tail.iter().map(|copy| copy.bytes).sum();
+            plan.log_bytes += bytes;
+            plan.log_space_bytes += bytes.next_multiple_of(group.segment_bytes);
+            plan.missing_log_bytes +=
+                gap_bytes(&plan.segments.last().into_iter().chain(tail).collect::<Vec<_>>());
+            plan.after_gap = tail.to_vec();
+        }
+        Ok(plan)
+    }
+
+    /// Plans the restore of `chain` up to the entry `cut`.
+    fn within(backup: &Backup, target: Target, chain: Chain<'_>, cut: u64) -> Result<Self, RestoreError> {
         let mut skipped = Vec::new();
         let survey = Survey::at(backup, chain, cut, &mut skipped)?;
         let (last, end) =
@@ -123,9 +152,9 @@ impl Plan {
         let segments =
             chain.segments.iter().filter(|copy| (first_index..=cut).contains(&copy.first.log_index));
         let segments: Vec<_> = segments.cloned().collect();
-        let [before_gap, after_gap] = salvageable(backup.manifest(), log_start..start, target, end);
-        let salvaged_bytes: u64 = before_gap.iter().chain(&after_gap).map(|copy| copy.bytes).sum();
-        let files: Vec<_> = before_gap.iter().chain(&segments).chain(&after_gap).collect();
+        let before_gap = salvageable(backup.manifest(), log_start..start);
+        let salvaged_bytes: u64 = before_gap.iter().map(|copy| copy.bytes).sum();
+        let files: Vec<_> = before_gap.iter().chain(&segments).collect();
         // Opening a file shows whether it is missing or torn.
         files.iter().try_for_each(|copy| backup.entries(copy).map(drop))?;
         let checkpoints =
@@ -154,7 +183,9 @@ impl Plan {
             missing_log_bytes: files.first().map_or(start, |copy| copy.offset).0.saturating_sub(log_start.0)
                 + gap_bytes(&files),
             before_gap,
-            after_gap,
+            after_gap: Vec::new(),
+            starts_late: start > log_start,
+            postdated: survey.postdated,
             messages_behind_cut: at_end.map(|_| count_behind_cut(&queues)),
             pending_behind_cut: at_end.map(|_| count_behind_cut(&pending)),
             queues,
@@ -183,22 +214,13 @@ impl Plan {
     }
 }
 
-/// The files outside the restored chain: those in the range `retained` before it, and those after its `end`.
-fn salvageable(
-    manifest: &Manifest,
-    retained: Range<CommitlogOffset>,
-    target: Target,
-    end: CommitlogOffset,
-) -> [Vec<SegmentCopy>; 2] {
+/// The files in the range `retained`, which ends where the restored chain starts.
+fn salvageable(manifest: &Manifest, retained: Range<CommitlogOffset>) -> Vec<SegmentCopy> {
     // A chain that starts within a segment follows a deletion, not damage.
     let is_aligned = retained.end.0.is_multiple_of(manifest.group.segment_bytes);
-    let files = manifest.segments.iter();
-    let before =
-        files.clone().filter(|copy| is_aligned && copy.end() > retained.start && copy.offset < retained.end);
-    [
-        before.cloned().collect(),
-        files.filter(|copy| target == Target::End && copy.offset >= end).cloned().collect(),
-    ]
+    let is_within =
+        |copy: &&SegmentCopy| is_aligned && copy.end() > retained.start && copy.offset < retained.end;
+    manifest.segments.iter().filter(is_within).cloned().collect()
 }
 
 /// The length of the gaps between `files`.
@@ -215,9 +237,14 @@ fn log_start(manifest: &Manifest, survey: &Survey, target: Target) -> CommitlogO
         Target::Time(at_ms) => at_ms,
         Target::BeforeEntry(_) => survey.time_ms.unwrap_or(0),
     };
-    // At higher levels, the cut may have been placed before a deletion on purpose.
-    let is_unrecorded = manifest.group.feature_level < AdvanceLogStart::SINCE;
-    let seen = manifest.log_starts.iter().rfind(|seen| is_unrecorded && seen.at_ms <= at_ms);
+    // The level may have risen after a time. A cut by entry may have been placed before a deletion on purpose.
+    let may_be_unrecorded =
+        manifest.group.feature_level < AdvanceLogStart::SINCE || matches!(target, Target::Time(_));
+    let end = survey.last.map(|(_, end)| end);
+    let seen = manifest
+        .log_starts
+        .iter()
+        .rfind(|seen| may_be_unrecorded && seen.at_ms <= at_ms && Some(seen.offset) <= end);
     seen.map(|seen| seen.offset).unwrap_or_default()
 }
 

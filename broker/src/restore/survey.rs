@@ -13,6 +13,8 @@ use crate::state::{Change, Effect, Tables};
 
 /// The number of changes that are kept on each side of the entry.
 const CHANGES_MAX: usize = 5;
+/// No send takes this long to be stored.
+const SEND_MS_MAX: i64 = 60_000;
 
 /// The state right after one entry.
 #[derive(Debug, Default)]
@@ -30,6 +32,9 @@ pub(super) struct Survey {
     pub(super) changes_before: VecDeque<ChangeEntry>,
     /// The first changes after it, within the same file.
     pub(super) changes_after: Vec<ChangeEntry>,
+    /// See [`super::Plan::postdated`].
+    pub(super) postdated: Option<(u64, u64)>,
+    has_seen_send: bool,
 }
 
 impl Survey {
@@ -111,6 +116,18 @@ impl Survey {
     }
 
     fn look_ahead(&mut self, entry: &StoredEntry) {
+        // Deliveries and retries keep the time of their original send.
+        if !self.has_seen_send
+            && Effects::of(entry).decoded.iter().all(|effect| matches!(effect, Effect::SendRange(_)))
+            && let Ok(units) = entry.units()
+            && let Some(Ok(view)) = message::walk(&units).next().map(|unit| unit.and_then(message::parse))
+            && view.reconsume_times == 0
+        {
+            let (born_ms, stored_ms) = (view.born_timestamp_ms, view.store_timestamp_ms);
+            self.has_seen_send = true;
+            self.postdated = (born_ms > 0 && stored_ms - born_ms > SEND_MS_MAX)
+                .then_some((born_ms as u64, stored_ms as u64));
+        }
         if self.changes_after.len() < CHANGES_MAX {
             let effects = Effects::of(entry);
             self.changes_after.extend(effects.changes(entry_time_ms(entry, &effects)));

@@ -52,6 +52,12 @@ impl Manifest {
         runs.filter_map(|run| self.chain_in(run)).collect()
     }
 
+    /// The log files after the last chain. A restore can only salvage their entries.
+    pub fn tail(&self) -> &[SegmentCopy] {
+        let last = self.chains().last().map(|chain| chain.last().log_index);
+        &self.segments[self.segments.partition_point(|segment| Some(segment.last.log_index) <= last)..]
+    }
+
     /// The checkpoint that `segment` follows.
     pub(super) fn base_of(&self, segment: &SegmentCopy) -> Option<&CheckpointCopy> {
         self.checkpoint_at(segment.first.log_index.checked_sub(1)?)

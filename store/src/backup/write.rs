@@ -233,9 +233,14 @@ impl BackupWriter {
         if let Some(last) = self.manifest.segments.last_mut() {
             last.caught_up_ms = last.caught_up_ms.max(Some(at_ms));
         }
-        if self.manifest.log_starts.last().is_none_or(|seen| seen.offset < log_start) {
-            self.manifest.log_starts.push(LogStartSeen { at_ms, offset: log_start });
-        }
+        self.record_log_start(at_ms, log_start);
+    }
+
+    /// Records that at `at_ms`, the group's log started at `log_start`. Returns whether that is news.
+    pub fn record_log_start(&mut self, at_ms: u64, log_start: CommitlogOffset) -> bool {
+        let is_new = self.manifest.log_starts.last().is_none_or(|seen| seen.offset < log_start);
+        self.manifest.log_starts.extend(is_new.then_some(LogStartSeen { at_ms, offset: log_start }));
+        is_new
     }
 
     /// Makes everything that was added durable, and then replaces the manifest.

@@ -53,15 +53,25 @@ pub(super) fn chain_lines(manifest: &Manifest) -> Vec<String> {
         let (first, last) = (chain.first().log_index, chain.last().log_index);
         if let Some(previous) = chains[..at].last() {
             let missing = previous.last().log_index + 1;
-            lines.push(format!("gap      entries {missing} to {} cannot be restored", first - 1));
+            lines.push(format!("gap      no restore can end at entries {missing} to {}", first - 1));
         }
         let (range, size) = (time_range(chain), bytes(chain.bytes()));
         lines.push(format!("chain {:<2} {range}, entries {first} to {last}, {size}", at + 1));
     }
-    if chains.is_empty() {
+    if let Some((first, last)) = tail_gap(manifest) {
+        lines.push(format!(
+            "gap      entries {first} to {last} are incomplete; a restore to the end salvages them"
+        ));
+    } else if chains.is_empty() {
         lines.push("nothing can be restored".to_owned());
     }
     lines
+}
+
+/// The first and the last log index after the last chain, if the backup has any such entries.
+fn tail_gap(manifest: &Manifest) -> Option<(u64, u64)> {
+    let first = manifest.chains().last().map_or(manifest.pruned_below, |chain| chain.last().log_index + 1);
+    Some((first, manifest.tail().last()?.last.log_index))
 }
 
 /// A backup's group, size, chains and gaps.
@@ -84,6 +94,9 @@ pub(super) fn manifest_json(manifest: &Manifest) -> Value {
             "lastIndex": after.first().log_index - 1,
         })
     };
+    let tail = tail_gap(manifest).map(|(first, last)| {
+        json!({"fromMs": chains.last().and_then(Chain::end_ms), "toMs": null, "firstIndex": first, "lastIndex": last})
+    });
     json!({
         "group": manifest.group.broker_name,
         "groupId": format!("{:032x}", manifest.group.id),
@@ -91,6 +104,6 @@ pub(super) fn manifest_json(manifest: &Manifest) -> Value {
         "featureLevel": manifest.group.feature_level,
         "bytes": manifest.bytes(),
         "chains": chains.iter().map(chain).collect::<Vec<_>>(),
-        "gaps": chains.iter().zip(chains.iter().skip(1)).map(gap).collect::<Vec<_>>(),
+        "gaps": chains.iter().zip(chains.iter().skip(1)).map(gap).chain(tail).collect::<Vec<_>>(),
     })
 }

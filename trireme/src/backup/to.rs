@@ -292,6 +292,12 @@ impl Session<'_> {
                 status.node
             ));
         }
+        // A backup on a full disk never catches up, but must learn what it may prune.
+        if trusted_ms.is_some_and(|at_ms| {
+            self.copier.writer.record_log_start(at_ms, store::CommitlogOffset(status.log_start))
+        }) {
+            self.copier.writer.commit()?;
+        }
         // Prune first, since the disk may need the room.
         if let Some(horizon_ms) = self.args.horizon_ms(status) {
             self.pruned_bytes += self.copier.writer.prune(horizon_ms)?;

@@ -1,19 +1,23 @@
 //! Salvages the entries after a gap that no checkpoint follows.
 //!
 //! Their messages are appended to the chain, where their queue offsets move down to meet it, and their effects are
-//! translated to those offsets. Pops and locks are left out, so popped messages are delivered again.
+//! translated to those offsets. Leases and locks are left out, so popped messages are delivered again.
 
 use std::collections::BTreeMap;
 
 use protocol::message::MessageView;
-use protocol::names;
+use protocol::{names, perm};
 use store::Queues;
 
 use super::units;
 use crate::config::network::GROUP_ADDRESS;
 use crate::restore::error::{RestoreError, io_at};
 use crate::restore::new_store::NewStore;
-use crate::state::{COPY_QUEUE, Change, Effect, HalfEnded, HalfState, TimersCompleted, TransactionEnd};
+use crate::restore::plan::PENDING_TOPICS;
+use crate::state::{
+    COPY_QUEUE, Change, Effect, HalfEnded, HalfState, OffsetRow, PoppedQueue, QueuePop, TimersCompleted,
+    TopicConfig, TransactionEnd,
+};
 
 /// The ranges of queue offsets that were lost, in ascending order, by topic and queue id.
 #[derive(Default)]
@@ -63,7 +67,24 @@ pub fn append(store: &mut NewStore<'_>) -> Result<(), RestoreError> {
             }
         }
         store.advance(entry.bytes.len() as u64)
-    })
+    })?;
+    // The highest queue id of a topic comes first.
+    for (topic, queue_id) in
+        losses.0.keys().rev().filter(|(topic, _)| !PENDING_TOPICS.contains(&topic.as_str()))
+    {
+        let has_messages =
+            store.queues.get(topic, *queue_id as u32).is_some_and(|queue| queue.min() < queue.max());
+        if has_messages && store.tables.read().topic(topic).is_none() {
+            // It was created in the gap.
+            let topics = vec![TopicConfig::new(topic, queue_id + 1, perm::READ_WRITE)];
+            store.append_effect(&Change::PutTopics {
+                topics,
+                only_new: true,
+                now_ms: store.platform.clock.wall_ms(),
+            })?;
+        }
+    }
+    Ok(())
 }
 
 /// Appends the equivalent of `effect` without its units, if it has one.
@@ -104,12 +125,27 @@ fn translate(store: &mut NewStore<'_>, losses: &Losses, effect: Effect) -> Resul
                 store.append_effect(&HalfEnded { half, end: TransactionEnd::Abandoned })
             })
         }
+        // Without its start offsets, the group would count as new and skip to the end.
+        Effect::Pop(pop) => {
+            let (tables, mut rows) = (store.tables.read(), Vec::new());
+            for QueuePop { queue: PoppedQueue { group, topic, queue_id }, from, .. } in pop.queues {
+                if tables.consumer_offset(&group, &topic, queue_id).is_none() {
+                    let queue_offset = losses.position(queues, &topic, queue_id, from);
+                    rows.push(OffsetRow { group, topic, queue_id, queue_offset });
+                }
+            }
+            drop(tables);
+            if rows.is_empty() {
+                Ok(())
+            } else {
+                store.append_effect(&Change::StoreOffsets { rows, now_ms: pop.now_ms as u64 })
+            }
+        }
         Effect::CancelDelayed(effect) => store.append_effect(&effect),
         Effect::SetPopMode(effect) => store.append_effect(&effect),
         Effect::SetFilters(effect) => store.append_effect(&effect),
         Effect::SetUser(effect) => store.append_effect(&effect),
         Effect::HalvesChecked(_)
-        | Effect::Pop(_)
         | Effect::Ack(_)
         | Effect::ChangeLease(_)
         | Effect::GiveBack(_)

@@ -16,10 +16,10 @@ use crate::restore::new_store::NewStore;
 use crate::restore::plan::PENDING_TOPICS;
 use crate::state::{COPY_QUEUE, HalfEnded, HalfState, Tables, TimersCompleted, TransactionEnd};
 
-/// Starts the log with the ordinary messages before `base`. Returns `false`, and does nothing, if there are none.
+/// Starts the log with the ordinary messages before `base`. Returns `false`, and does nothing, if the group retained none.
 pub fn prepend(store: &mut NewStore<'_>, base: &Checkpoint) -> Result<bool, RestoreError> {
     let (files, dir) = (&store.plan.before_gap, &store.config.storage.commitlog);
-    if files.is_empty() {
+    if !store.plan.starts_late {
         return Ok(false);
     }
     let tables = Tables::read(&base.sections).map_err(io_at(store.backup.dir()))?;
@@ -36,9 +36,6 @@ pub fn prepend(store: &mut NewStore<'_>, base: &Checkpoint) -> Result<bool, Rest
         payloads.extend(messages.iter().map(|view| view.unit.len() as u32).reduce(u32::saturating_add));
         Ok(())
     })?;
-    if payloads.is_empty() {
-        return Ok(false);
-    }
     let misfit = || io_at(dir)(io::Error::other("the messages before the gap do not fit ahead of the chain"));
     let layout = PrefixLayout::new(&payloads, base.next_offset, store.backup.manifest().group.segment_bytes);
     let PrefixLayout { start, padding } = layout.ok_or_else(misfit)?;
@@ -50,7 +47,15 @@ pub fn prepend(store: &mut NewStore<'_>, base: &Checkpoint) -> Result<bool, Rest
         *end = end.checked_sub(counts.remove(&(topic.clone(), *queue_id)).unwrap_or(0)).ok_or_else(misfit)?;
     }
     early.seal.queue_ends.retain(|(_, _, end)| *end > 0);
-    store.log.start_early(&early).map_err(io_at(dir))?;
+    // A queue that merely lost messages must not count as trimmed, or a group without offsets would skip the rest.
+    let mark_starts = || {
+        let ordinary =
+            early.seal.queue_ends.iter().filter(|(topic, ..)| !PENDING_TOPICS.contains(&topic.as_str()));
+        for (topic, queue_id, start) in ordinary {
+            store.tables.write().record_queue_starts(topic, [(*queue_id as i32, *start as i64)]);
+        }
+    };
+    store.log.start_early(&early, mark_starts).map_err(io_at(dir))?;
     units::for_each_entry(store, files, |store, entry, mut messages| {
         messages.retain(is_kept);
         units::append(store, &messages)?;

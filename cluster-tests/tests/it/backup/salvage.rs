@@ -72,6 +72,8 @@ async fn a_restore_loses_only_the_damaged_entries() {
     assert_eq!(client.end_transaction(&addr, &halves[0], true, REQUEST_TIMEOUT).await, Outcome::Acked);
     client.create_group(&addr, client.group(), REQUEST_TIMEOUT).await.unwrap();
     client.store_offset(&addr, plain, MESSAGES - 1, REQUEST_TIMEOUT).await.unwrap();
+    let popper = client.for_group("popper");
+    popper.pop_from_last(&addr, &plain.topic, 1, WAIT_TIMEOUT, false, REQUEST_TIMEOUT).await.unwrap();
     json(cluster, "to b").await;
 
     cluster.kill_together(&[0, 1, 2]).await.unwrap();
@@ -100,7 +102,40 @@ async fn a_restore_loses_only_the_damaged_entries() {
     assert_eq!(eventually("the messages", WAIT_TIMEOUT, async || read(&group, plain, 0).await).await, intact);
     let offset = client.query_offset(&group.leader_addr().await, plain, REQUEST_TIMEOUT).await.unwrap();
     assert_eq!(read(&group, plain, offset).await.unwrap(), [label(MESSAGES - 1)]);
+    let addr = group.leader_addr().await;
+    assert_eq!(popper.stored_offset(&addr, plain, REQUEST_TIMEOUT).await.unwrap(), Some(0));
+    let start = client.for_group("new").query_offset(&addr, plain, REQUEST_TIMEOUT).await.unwrap();
+    assert_eq!(read(&group, plain, start).await.unwrap(), intact);
     json(cluster, "to again").await;
     json(cluster, "restore again --into trial").await;
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_backup_without_its_first_entries_keeps_its_messages() {
+    let group = TestGroup::start_with(options("salvage-start")).await;
+    let (cluster, queue) = (&group.cluster, TestGroup::queues().remove(1));
+    let sent = group
+        .client
+        .send(&group.leader_addr().await, &queue, body::encode("m", "m", 0), REQUEST_TIMEOUT)
+        .await;
+    cluster.wait_until_idle().await;
+    json(cluster, "to b").await;
+    cluster.kill_together(&[0, 1, 2]).await.unwrap();
+    for id in 0..3 {
+        cluster.wipe(id).await.unwrap();
+    }
+    // Everything before the header of the message's entry.
+    let zeros = vec![0; sent.1.unwrap().commitlog_offset as usize - 48];
+    let file = OsDisk.open(&cluster.dir().join(format!("b/log/{:020}", 0)), OpenMode::ReadWrite).unwrap();
+    file.write_all_at(&[IoSlice::new(&zeros)], 0).unwrap();
+    assert_eq!(json(cluster, "verify b --repair").await["backup"]["gaps"][0]["firstIndex"], 0);
+    let restore = format!("restore b --into {}", cluster.store_dir(0).display());
+    json(cluster, &restore).await;
+    super::assert_fails(cluster, &restore, "another restore").await;
+    cluster.heal().await.unwrap();
+    cluster.wait_until_idle().await;
+    assert_eq!(read(&group, &queue, 0).await.unwrap(), ["m"]);
     group.cluster.finish().await.unwrap();
 }

@@ -68,6 +68,10 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     }
     let destination = Destination::new(&*platform.disk, &config.storage);
     let found = destination.inspect(backup.manifest().group.id, plan.last)?;
+    ensure!(
+        found != Found::Restored || backup.manifest().tail().is_empty(),
+        "the store holds another restore of this damaged backup; move it away, or choose an empty directory"
+    );
     // The remains of a killed restore hold space that the new one gets back.
     let used_percent = if found == Found::Empty { Some(destination.check_space(&plan)?) } else { None };
     let status = match found {
@@ -78,7 +82,9 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
             .map_or(Status::AlreadyRestored, Status::Restored),
     };
     let group = &backup.manifest().group;
-    let future_ms = future_store_time(backup.manifest(), platform.clock.wall_ms());
+    let postdated = plan.postdated.filter(|(sent_ms, _)| Some(*sent_ms) <= args.at);
+    let future_ms = future_store_time(backup.manifest(), platform.clock.wall_ms())
+        .max(postdated.map(|(_, stored_ms)| stored_ms));
     let report =
         Report { group, store: &config.storage.root, target, plan: &plan, status, used_percent, future_ms };
     text::print(args.json, &report.json(), &report.lines());

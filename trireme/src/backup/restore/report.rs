@@ -202,7 +202,7 @@ impl Report<'_> {
         if let Some(first) = plan.after_gap.first() {
             warnings.push(format!(
                 "the entries from {} on are restored too, and extend the queues beyond the ends above. Their queue \
-                 offsets move down to close the gap, and any change in it is lost: check the topics and users",
+                 offsets move down to close the gap, and any change in it is lost: check the topics, users and properties",
                 first.first.log_index
             ));
         }
@@ -215,7 +215,7 @@ impl Report<'_> {
             self.future_ms.filter(|ms| matches!(self.target, Target::Time(at_ms) if at_ms < *ms))
         {
             warnings.push(format!(
-                "a leader's clock was ahead, and stamped messages with times in the future, up to {}; the cut may leave \
+                "a leader's clock seems to have stamped messages with times in the future, up to {}; the cut may leave \
                  out messages that were sent before --at, so use --before-entry",
                 text::exact_time(future_ms)
             ));
