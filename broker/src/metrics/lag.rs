@@ -57,7 +57,15 @@ impl TimeLookup<'_> {
 
 /// Returns the lag of every group on every topic where it has offsets, sorted by topic and group.
 pub(super) fn compute_all(node: &Node) -> Vec<Lag> {
-    let offsets = node.group.tables().offset_table();
+    let mut offsets = node.group.tables().offset_table();
+    // A group that has moved to gRPC may have left retries behind without ever storing an offset for them.
+    let groups: Vec<_> = node.group.tables().groups().map(|group| group.name.clone()).collect();
+    for group in groups {
+        let topic = protocol::names::retry_topic(&group);
+        for (queue_id, _) in node.group.queues.ends_of(&topic).into_iter().filter(|(_, end)| *end > 0) {
+            offsets.entry(format!("{topic}@{group}")).or_default().entry(queue_id as i32).or_default();
+        }
+    }
     let now_ms = node.now_ms() as i64;
     let mut ages = node.services.lag_cache.0.lock();
     let mut lookup = TimeLookup { cached: &ages, current: HashMap::new(), reads_left: READS_MAX };

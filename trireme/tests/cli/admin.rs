@@ -223,6 +223,19 @@ fn mistakes_and_plans_change_nothing(admin: &Admin<'_>) {
         admin.assert_fails(&reset(time), 1, "is in the future");
     }
     admin.assert_fails(&["updateTopic", "-c", CLUSTER, "-t", TOPIC, "-r", "1"], 1, "would strand 2 messages");
+    admin.assert_fails(
+        &["updateTopic", "-c", CLUSTER, "-t", TOPIC, "-r", "4", "-w", "5"],
+        1,
+        "would read only 4",
+    );
+    let list = tempfile::NamedTempFile::new().unwrap();
+    serde_json::to_writer(&list, &json!([{"topicName": TOPIC, "readQueueNums": 1, "writeQueueNums": 1}]))
+        .unwrap();
+    admin.assert_fails(
+        &["updateTopicList", "-c", CLUSTER, "-f", list.path().to_str().unwrap()],
+        1,
+        "would strand",
+    );
     let rewind = admin.json(&[&reset("20200102030405")[..], &["--plan"]].concat());
     assert_eq!([&rewind[0]["oldOffset"], &rewind[0]["offset"], &rewind[0]["redelivered"]], [2, 0, 2]);
     let state = || {
@@ -244,6 +257,8 @@ fn mistakes_and_plans_change_nothing(admin: &Admin<'_>) {
         (format!("deleteTopic -c {CLUSTER} -t {TOPIC}"), "(5 messages)"),
         (format!("deleteSubGroup -c {CLUSTER} -g {GROUP} -r true"), "its offsets"),
         (format!("updateTopic -c {CLUSTER} -t {TOPIC} -r 1 --force"), ": 4 read queues"),
+        (format!("updateTopic -c {CLUSTER} -t {TOPIC} -w 16"), "16 read queues"),
+        (format!("updateSubGroup -c {CLUSTER} -g {GROUP} -s false"), "consumeEnable=false (was true)"),
         (format!("updateTopicPerm -c {CLUSTER} -t {TOPIC} -p 2"), "from RW- to -W-"),
         (format!("updateBrokerConfig -c {CLUSTER} -k fileReservedTime -v 0"), "(was 47)"),
         (format!("deleteExpiredCommitLog -c {CLUSTER}"), "older than 47 hours"),

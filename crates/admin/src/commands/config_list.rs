@@ -11,6 +11,8 @@ use client::protocol::route::TopicConfig;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
+use super::sub_group::changed_settings;
+use super::update_topic::{check_update, layout};
 use crate::command::AdminCommand;
 use crate::context::{Context, Target};
 use crate::file;
@@ -28,6 +30,12 @@ pub(crate) struct UpdateTopicList {
     /// JSON array of topics, or a file written by exportMetadata
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
     file: PathBuf,
+    /// Allow messages in queues that consumers do not read
+    #[arg(long)]
+    force: bool,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for UpdateTopicList {
@@ -40,6 +48,18 @@ impl AdminCommand for UpdateTopicList {
         let topics: Vec<TopicConfig> = read(context, &self.file, "topicConfigTable")?;
         let admin = context.admin().await?;
         let addrs = context.leaders(&self.target).await?;
+        let mut changes = Vec::new();
+        for addr in &addrs {
+            for new in &topics {
+                let (old, name) = (check_update(admin, addr, new, self.force).await?, &new.topic_name);
+                let old = old.as_ref().map(layout).filter(|old| *old != layout(new));
+                changes.extend(old.map(|old| format!("{name} on {addr}: from {old} to {}", layout(new))));
+            }
+        }
+        let subject = describe(topics.len(), "topic", &addrs, changes);
+        if self.plan {
+            return Ok(Report::planned(&format!("update {subject}")));
+        }
         for addr in &addrs {
             match admin.create_topics_at(addr, &topics).await {
                 // Brokers before 5.3.2 have no batch request.
@@ -51,7 +71,7 @@ impl AdminCommand for UpdateTopicList {
                 result => result?,
             }
         }
-        Ok(confirmation(&format!("{} topics", topics.len()), "topic", &addrs))
+        Ok(confirmation(&subject, "topic", &addrs))
     }
 }
 
@@ -63,6 +83,9 @@ pub(crate) struct UpdateSubGroupList {
     /// JSON array of consumer groups, or a file written by exportMetadata
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
     file: PathBuf,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for UpdateSubGroupList {
@@ -77,6 +100,10 @@ impl AdminCommand for UpdateSubGroupList {
         let groups: Vec<SubscriptionGroupConfig> = read(context, &self.file, "subscriptionGroupTable")?;
         let admin = context.admin().await?;
         let addrs = context.leaders(&self.target).await?;
+        let subject = describe(groups.len(), "group", &addrs, changed_settings(admin, &addrs, &groups).await);
+        if self.plan {
+            return Ok(Report::planned(&format!("update {subject}")));
+        }
         for addr in &addrs {
             match admin.create_groups_at(addr, &groups).await {
                 Err(error) if error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => {
@@ -89,8 +116,13 @@ impl AdminCommand for UpdateSubGroupList {
         }
         // RocketMQ's tool words this differently for a broker and for a cluster.
         let kind = if self.target.broker.is_some() { "group" } else { "subscription group" };
-        Ok(confirmation(&format!("{} groups", groups.len()), kind, &addrs))
+        Ok(confirmation(&subject, kind, &addrs))
     }
+}
+
+fn describe(count: usize, noun: &str, addrs: &[String], mut changes: Vec<String>) -> String {
+    changes.insert(0, format!("{count} {noun}{} on {}", if count == 1 { "" } else { "s" }, addrs.join(", ")));
+    changes.join("\n")
 }
 
 /// A confirmation. `mqadmin` prints one line per address.
@@ -99,7 +131,7 @@ fn confirmation(description: &str, kind: &str, addrs: &[String]) -> Report {
         format!("submit batch of {kind} config to {addr} success, please check the result later.")
     };
     let classic: Vec<_> = addrs.iter().map(line).collect();
-    Report::done(format!("updated {description} on {}", addrs.join(", ")), classic.join("\n"))
+    Report::done(format!("updated {description}"), classic.join("\n"))
 }
 
 /// Reads a file that holds either a JSON array or an object whose `table` key maps names to items.

@@ -1,7 +1,7 @@
 //! `deleteTopic`: deletes a topic and its messages from a cluster.
 
 use client::Admin;
-use client::protocol::ResponseCode;
+use client::protocol::{ResponseCode, names};
 
 use crate::command::AdminCommand;
 use crate::context::Context;
@@ -31,8 +31,10 @@ impl AdminCommand for DeleteTopic {
         let admin = context.admin().await?;
         let addrs: Vec<_> =
             admin.leaders_of_cluster(&cluster).await?.into_iter().map(|(_, addr)| addr).collect();
-        let subject =
-            format!("topic {topic} from cluster {cluster} ({})", contents(admin, &addrs, &topic).await);
+        let mut parts =
+            vec![format!("topic {topic} from cluster {cluster} ({})", contents(admin, &addrs, &topic).await)];
+        parts.extend(pop_retries(admin, &addrs, |_, original| original == topic).await);
+        let subject = format!("{}, with any delayed, timer and half messages for it", parts.join(", "));
         if plan {
             return Ok(Report::planned(&format!("delete {subject}")));
         }
@@ -59,4 +61,22 @@ pub(super) async fn contents(admin: &Admin, addrs: &[String], topic: &str) -> St
         }
     }
     total.map_or_else(|| "no such topic".to_owned(), |total| format!("{total} messages"))
+}
+
+/// Describes the pop retry topics whose group and original topic `are_deleted` accepts. They go with either.
+pub(super) async fn pop_retries(
+    admin: &Admin,
+    addrs: &[String],
+    are_deleted: impl Fn(&str, &str) -> bool,
+) -> Vec<String> {
+    let Ok(topics) = admin.topics().await else { return vec!["any pop retries".to_owned()] };
+    let mut parts = Vec::new();
+    for topic in topics {
+        if names::parts_of_pop_retry_topic(&topic)
+            .is_some_and(|(group, original)| are_deleted(group, original))
+        {
+            parts.push(format!("{topic} ({})", contents(admin, addrs, &topic).await));
+        }
+    }
+    parts
 }

@@ -1,11 +1,12 @@
 //! Consumer group management: `updateSubGroup`, `deleteSubGroup` and `getConsumerConfig`.
 
 use anyhow::{Context as _, bail};
+use client::Admin;
 use client::protocol::command::admin::SubscriptionGroupConfig;
 use client::protocol::names;
 use serde_json::{Value, json};
 
-use super::delete_topic::contents;
+use super::delete_topic::{contents, pop_retries};
 use super::update_topic::attributes;
 use crate::command::{AdminCommand, JavaBool};
 use crate::context::{Context, EitherTarget, Target};
@@ -52,6 +53,9 @@ pub(crate) struct UpdateSubGroup {
     /// Attribute changes, separated by commas: +key=value sets, -key removes
     #[arg(long = "attributes", value_name = "ATTRIBUTES", allow_hyphen_values = true)]
     attributes: Option<String>,
+    /// Print what would happen, and change nothing
+    #[arg(long)]
+    plan: bool,
 }
 
 impl AdminCommand for UpdateSubGroup {
@@ -84,14 +88,44 @@ impl AdminCommand for UpdateSubGroup {
         };
         let admin = context.admin().await?;
         let addrs = context.leaders(&self.target.into()).await?;
+        let mut lines = vec![format!("group {} on {}", self.group, addrs.join(", "))];
+        lines.extend(changed_settings(admin, &addrs, std::slice::from_ref(&config)).await);
+        let subject = lines.join("\n");
+        if self.plan {
+            return Ok(Report::planned(&format!("update {subject}")));
+        }
         for addr in &addrs {
             admin.create_group_at(addr, &config).await?;
         }
         let mut classic: Vec<_> =
             addrs.iter().map(|addr| format!("create subscription group to {addr} success.")).collect();
         classic.push(java_string(&config)?);
-        Ok(Report::done(format!("updated group {} on {}", self.group, addrs.join(", ")), classic.join("\n")))
+        Ok(Report::done(format!("updated {subject}"), classic.join("\n")))
     }
+}
+
+/// One line for each setting of an existing group that `groups` would change.
+pub(super) async fn changed_settings(
+    admin: &Admin,
+    addrs: &[String],
+    groups: &[SubscriptionGroupConfig],
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    for addr in addrs {
+        let Ok(existing) = admin.group_configs_at(addr).await else {
+            lines.push(format!("the previous settings on {addr} are unknown"));
+            continue;
+        };
+        for group in groups {
+            let (old, new) = (json!(existing.subscription_group_table.get(&group.group_name)), json!(group));
+            // In an update, the attributes are changes rather than values.
+            let settings = old.as_object().into_iter().flatten().filter(|(name, _)| *name != "attributes");
+            for (name, was) in settings.filter(|(name, was)| new[name] != **was) {
+                lines.push(format!("{} on {addr}: {name}={} (was {was})", group.group_name, new[name]));
+            }
+        }
+    }
+    lines
 }
 
 /// A group's configuration, as RocketMQ's `toString` prints it.
@@ -134,6 +168,7 @@ impl AdminCommand for DeleteSubGroup {
         for topic in topics.iter().filter(|_| target.cluster.is_some()) {
             parts.push(format!("{topic} ({})", contents(admin, &addrs, topic).await));
         }
+        parts.extend(pop_retries(admin, &addrs, |group, _| group == self.group).await);
         let subject = parts.join(", ");
         if self.plan {
             return Ok(Report::planned(&format!("delete {subject}")));

@@ -12,6 +12,8 @@ use crate::command::{AdminCommand, JavaBool};
 use crate::context::{Context, EitherTarget, Target};
 use crate::report::Report;
 
+const QUEUES_DEFAULT: i32 = 8;
+
 /// Options of `updateTopic`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateTopic {
@@ -20,12 +22,12 @@ pub(crate) struct UpdateTopic {
     /// Topic name
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     topic: String,
-    /// Number of read queues
-    #[arg(short = 'r', long = "readQueueNums", value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(i32).range(1..=65_536))]
-    read_queues: i32,
-    /// Number of write queues
-    #[arg(short = 'w', long = "writeQueueNums", value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(i32).range(1..=65_536))]
-    write_queues: i32,
+    /// Number of read queues; 8 by default, and at least -w
+    #[arg(short = 'r', long = "readQueueNums", value_name = "N", value_parser = clap::value_parser!(i32).range(1..=65_536))]
+    read_queues: Option<i32>,
+    /// Number of write queues; 8 by default, and at most -r
+    #[arg(short = 'w', long = "writeQueueNums", value_name = "N", value_parser = clap::value_parser!(i32).range(1..=65_536))]
+    write_queues: Option<i32>,
     /// Permission: 2 for write, 4 for read, 6 for both
     #[arg(short = 'p', long = "perm", value_name = "PERM", default_value_t = perm::READ_WRITE, value_parser = clap::value_parser!(i32).range(0..=i64::from(perm::ALL)))]
     perm: i32,
@@ -41,7 +43,7 @@ pub(crate) struct UpdateTopic {
     /// Attribute changes, separated by commas: +key=value sets, -key removes
     #[arg(short = 'a', long = "attributes", value_name = "ATTRIBUTES", allow_hyphen_values = true)]
     attributes: Option<String>,
-    /// Remove read queues even if they hold unread messages
+    /// Allow messages in queues that consumers do not read
     #[arg(long)]
     force: bool,
     /// Print what would happen, and change nothing
@@ -60,10 +62,12 @@ impl AdminCommand for UpdateTopic {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
+        let read_queue_nums = self.read_queues.unwrap_or(QUEUES_DEFAULT.max(self.write_queues.unwrap_or(0)));
+        let write_queue_nums = self.write_queues.unwrap_or(QUEUES_DEFAULT.min(read_queue_nums));
         let config = TopicConfig {
             topic_name: self.topic.clone(),
-            read_queue_nums: self.read_queues,
-            write_queue_nums: self.write_queues,
+            read_queue_nums,
+            write_queue_nums,
             perm: self.perm,
             order: self.order.0,
             topic_sys_flag: i32::from(self.unit.0) | i32::from(self.has_unit_sub.0) << 1,
@@ -73,7 +77,8 @@ impl AdminCommand for UpdateTopic {
         let addrs = context.leaders(&self.target).await?;
         let mut lines = vec![format!("{} on {}", layout(&config), addrs.join(", "))];
         for addr in &addrs {
-            lines.extend(self.check_existing(admin, addr).await?);
+            let old = check_update(admin, addr, &config, self.force).await?;
+            lines.extend(old.map(|old| format!("previously on {addr}: {}", layout(&old))));
         }
         let change = lines.join("\n");
         if self.plan {
@@ -87,8 +92,7 @@ impl AdminCommand for UpdateTopic {
         if self.order.0 {
             let broker_names =
                 admin.topic_route(&self.topic).await?.queue_datas.into_iter().map(|data| data.broker_name);
-            let conf: Vec<String> =
-                broker_names.map(|name| format!("{name}:{}", self.write_queues)).collect();
+            let conf: Vec<String> = broker_names.map(|name| format!("{name}:{write_queue_nums}")).collect();
             let conf = conf.join(";");
             admin.put_kv(names::ORDER_TOPIC_NAMESPACE, &self.topic, &conf).await?;
             let scope = if self.target.broker.is_some() { "broker" } else { "cluster" };
@@ -99,39 +103,58 @@ impl AdminCommand for UpdateTopic {
     }
 }
 
-impl UpdateTopic {
-    /// Describes the topic at `addr`, if it exists.
-    ///
-    /// # Errors
-    /// If the update would strand unread messages in queues that consumers no longer see.
-    async fn check_existing(&self, admin: &Admin, addr: &str) -> anyhow::Result<Option<String>> {
-        let Self { topic, read_queues, .. } = self;
-        let old = match admin.topic_config_at(addr, topic).await {
-            Ok(old) => old,
-            // The topic is new, the broker is RocketMQ 4, or the user may only create topics.
-            Err(error) if error.code().is_some() => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
-        if *read_queues < old.read_queue_nums && !self.force {
-            for group in admin.groups_of_topic(topic).await? {
-                let queues = admin.consume_stats_at(addr, &group, Some(topic)).await?.offset_table;
-                let removed = queues.iter().filter(|(queue, _)| queue.queue_id >= *read_queues);
-                let lags = removed
-                    .map(|(_, offsets)| offsets.broker_offset.saturating_sub(offsets.consumer_offset).max(0));
-                let unread = lags.fold(0, i64::saturating_add);
-                ensure!(
-                    unread == 0,
-                    "going from {old} to {read_queues} read queues would strand {unread} messages that group {group} has \
-                     not read. Pass -r {old} until it has, or use --force",
-                    old = old.read_queue_nums
-                );
-            }
-        }
-        Ok(Some(format!("previously on {addr}: {}", layout(&old))))
+/// Returns the topic that `new` would replace at `addr`, if it exists.
+///
+/// # Errors
+/// Unless `is_forced`, if the update would strand messages in queues that consumers do not see.
+pub(super) async fn check_update(
+    admin: &Admin,
+    addr: &str,
+    new: &TopicConfig,
+    is_forced: bool,
+) -> anyhow::Result<Option<TopicConfig>> {
+    let (topic, queues) = (&new.topic_name, new.read_queue_nums);
+    ensure!(
+        is_forced || new.write_queue_nums <= queues,
+        "{topic} would have {} write queues, but consumers would read only {queues} of them. Correct that, or use --force",
+        new.write_queue_nums
+    );
+    let old = match admin.topic_config_at(addr, topic).await {
+        Ok(old) => old,
+        // The topic is new, the broker is RocketMQ 4, or the user may only create topics.
+        Err(error) if error.code().is_some() => return Ok(None),
+        Err(error) => return Err(error.into()),
+    };
+    if queues < old.read_queue_nums && !is_forced {
+        let (unread, reader) = most_unread(admin, addr, topic, queues).await?;
+        ensure!(
+            unread == 0,
+            "going from {} to {queues} read queues would strand {unread} messages of {topic} that {reader} read. Reduce \
+             only the write queues for now, or use --force",
+            old.read_queue_nums
+        );
     }
+    Ok(Some(old))
 }
 
-fn layout(config: &TopicConfig) -> String {
+/// The largest backlog of a group in the queues from `first` on, and a phrase that names the group.
+async fn most_unread(admin: &Admin, addr: &str, topic: &str, first: i32) -> anyhow::Result<(i64, String)> {
+    let queues = admin.topic_stats_at(addr, topic).await?.offset_table;
+    let removed = queues.iter().filter(|(queue, _)| queue.queue_id >= first);
+    let stored =
+        removed.map(|(_, ends)| ends.max_offset.saturating_sub(ends.min_offset)).fold(0, i64::saturating_add);
+    let mut most = None;
+    for group in if stored > 0 { admin.groups_of_topic(topic).await? } else { Vec::new() } {
+        let queues = admin.consume_stats_at(addr, &group, Some(topic)).await?.offset_table;
+        let removed = queues.iter().filter(|(queue, _)| queue.queue_id >= first);
+        let lags =
+            removed.map(|(_, offsets)| offsets.broker_offset.saturating_sub(offsets.consumer_offset).max(0));
+        most = most.max(Some((lags.fold(0, i64::saturating_add), format!("group {group} has not"))));
+    }
+    Ok(most.unwrap_or((stored, "no group has".to_owned())))
+}
+
+pub(super) fn layout(config: &TopicConfig) -> String {
     let TopicConfig { read_queue_nums, write_queue_nums, .. } = config;
     format!(
         "{read_queue_nums} read queues, {write_queue_nums} write queues and permission {}",

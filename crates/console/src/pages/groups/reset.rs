@@ -16,6 +16,8 @@ use crate::ui::{Lang, format};
 const END: i64 = -1;
 /// The time that the form suggests is this long ago.
 const SUGGESTED_AGE_MS: i64 = 3_600_000;
+/// A time further ahead is usually in the wrong zone, and would skip the backlog.
+const CLOCK_SKEW_MS: i64 = 60_000;
 /// Separates the offsets in the form field `offsets`, which has one for each queue from 0 on.
 const SEPARATOR: &str = "_";
 
@@ -84,16 +86,18 @@ fn timestamp(cx: &Context) -> Result<i64, PageError> {
     let invalid = || {
         PageError::Invalid(tr!(
             cx.lang,
-            "Reset to the start, to the end, or to a time after 1970 such as 2026-11-21 08:00:00.",
-            "请重置到最早位点、最新位点，或 1970 年之后的某个时间，例如 2026-11-21 08:00:00。"
+            "Reset to the start, to the end, or to a past time after 1970 such as 2026-11-21 08:00:00.",
+            "请重置到最早位点、最新位点，或 1970 年至今的某个时间，例如 2026-11-21 08:00:00。"
         ))
     };
     match cx.param("to") {
         Some("start") => Ok(0),
         Some("end") => Ok(END),
-        Some("time") => {
-            cx.param("time").and_then(|text| admin::time::parse(text, cx.now_ms).ok()).ok_or_else(invalid)
-        }
+        Some("time") => cx
+            .param("time")
+            .and_then(|text| admin::time::parse(text, cx.now_ms).ok())
+            .filter(|ms| *ms <= cx.now_ms + CLOCK_SKEW_MS)
+            .ok_or_else(invalid),
         _ => Err(invalid()),
     }
 }
