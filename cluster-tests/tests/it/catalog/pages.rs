@@ -100,7 +100,9 @@ async fn reset_offsets(group: &TestGroup, browser: &Browser) {
     refusal.assert(409, "A consumer group has lag");
     refusal.assert(409, "Back to the form");
     let form = browser.get(&format!("groups?name={GROUP}")).await.form("groups");
-    browser.submit(&form.clone().with("time", "noon")).await.assert(400, "a time after 1970");
+    for time in ["noon", "2100-01-01T00:00:00"] {
+        browser.submit(&form.clone().with("time", time)).await.assert(400, "a past time after 1970");
+    }
     browser.submit(&form).await.assert(200, "delivered again</dt><dd>2<");
 
     let preview = browser.submit(&form.with("to", "end")).await;
