@@ -21,7 +21,7 @@ const UPGRADE_HINT: &str = "Upgrade all nodes, and run `trireme admin upgrade fi
 /// Has the leader plan or begin a change.
 ///
 /// # Errors
-/// See [`MemberError`].
+/// If the change is refused, or no leader responds.
 pub async fn change(node: &Node, request: ChangeRequest) -> Result<ChangePlan, MemberError> {
     if !node.config.quorum.is_group {
         let reason = "this is a standalone node, which has no group to change".to_owned();
