@@ -12,7 +12,7 @@ from .beside import GroupBesideJava
 from .detour import Detour
 from .group import Group
 from .program import Program
-from .tally import Tally, longest_gap_ms, tally
+from .tally import Tally, longest_gap_ms, recovery_time, tally
 from .waiting import wait_for
 
 READY_WITHIN_S = 60
@@ -313,14 +313,14 @@ def kill(stage):
         raise Failed(f"the sender did not come to its half ({last_words(sender)})")
     killed_at = time.monotonic()
     stage.group.kill_leader()
+    dead_at = time.monotonic()
     ended = sender.wait_end(2 * SEND_WITHIN_S)
     acks = sender.of("ACK")
     numbers = {event.number for event in warm_up.of("ACK") + acks}
     stage.await_numbers(consumer, numbers, client.first_message_within_s + 2 * client.route_poll_s)
     stage.stop(consumer)
-    recovered_at = min((event.at for event in acks if event.at > killed_at), default=time.monotonic())
     result = tally(warm_up.of("ACK", "FAIL") + sender.of("ACK", "FAIL"), consumer.of("RECV", "BAD"),
-                   range(WARM_UP + count), (killed_at, recovered_at))
+                   range(WARM_UP + count), (killed_at, recovery_time(acks, dead_at)))
     result.outage_ms = longest_gap_ms(acks)
     result.pause_ms = longest_gap_ms(event for event in consumer.of("RECV") if event.number >= WARM_UP)
     complaints = result.complaints()

@@ -7,6 +7,9 @@ twice, which RocketMQ allows its consumers.
 
 import dataclasses
 
+# How many acks of a killed leader may still be on their way through the socket, the client and its output pipe.
+LATE_ACKS_MAX = 3
+
 
 @dataclasses.dataclass
 class Tally:
@@ -90,6 +93,12 @@ def tally(sent_events, received_events, in_order=range(0), outage=None, every_qu
     if every_queue_offset:
         result.holes = holes(places)
     return result
+
+
+def recovery_time(acks, dead_at):
+    """The time of the first ack that cannot have come from a leader that was dead at `dead_at`."""
+    later = sorted(event.at for event in acks if event.at > dead_at)
+    return max(later[:LATE_ACKS_MAX + 1], default=dead_at)
 
 
 def in_outage(ack, outage):

@@ -7,7 +7,7 @@ import unittest
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
 
 from suite.program import parse  # noqa: E402
-from suite.tally import longest_gap_ms, tally  # noqa: E402
+from suite.tally import longest_gap_ms, recovery_time, tally  # noqa: E402
 
 
 def history(*lines):
@@ -51,6 +51,10 @@ class TallyFinds(unittest.TestCase):
         copies = RECEIVED + history("RECV 1 TagB key-1 1 1", "RECV 2 TagA key-2 0 2")
         result = tally(late, copies, outage=(6, 9))
         self.assertEqual((result.resent, len(result.doubled)), (1, 1))
+
+    def test_a_late_ack_of_the_killed_leader_does_not_end_the_outage(self):
+        acks = history(*(f"@{at} ACK {number} a 0 {number}" for number, at in enumerate([5, 6.1, 9, 10, 11, 12])))
+        self.assertEqual(recovery_time(acks, dead_at=6), 11)
 
     def test_that_one_copy_delivered_twice_is_no_second_copy(self):
         result = tally(SENT, RECEIVED + RECEIVED[:1])
