@@ -13,8 +13,8 @@ from .program import SdkError
 from .scenario import Inconclusive, Scenario
 
 ATTEMPTS = 3
-# The Java SDK reports a start that timed out as a cancellation.
-TIMEOUT = re.compile(r"deadline.?exceeded|timeout|timed out|task was cancelled", re.IGNORECASE)
+# The Java SDK reports a start that timed out as a cancellation, and the Python SDK as missing settings.
+TIMEOUT = re.compile(r"deadline.?exceeded|timeout|timed out|task was cancelled|failed to receive initial settings", re.IGNORECASE)
 OVERLOAD = re.compile(rf"{TIMEOUT.pattern}|no leader|invisible time has expired", re.IGNORECASE)
 
 
