@@ -7,6 +7,7 @@ pub use crate::events::observer::alarms;
 pub use crate::housekeeping::disk::used_percent;
 pub use crate::housekeeping::drain::quorum_risk;
 pub use crate::housekeeping::log_start;
+pub use crate::housekeeping::system_topics::create as create_system_topics;
 pub use crate::metrics::render as render_metrics;
 pub use crate::node::Node;
 pub use crate::node::member_call::ChangeRequest;

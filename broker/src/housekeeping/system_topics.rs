@@ -18,8 +18,8 @@ pub async fn create(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     loop {
         tokio::select! {
             biased;
-            ready = views.wait_for(raft::View::is_ready) => if ready.is_err() { return },
             _ = shutdown.wait_for(|stop| *stop) => return,
+            ready = views.wait_for(raft::View::is_ready) => if ready.is_err() { return },
         }
         let (topics, groups) = missing_system_tables(&node);
         let now_ms = node.now_ms();
@@ -32,7 +32,7 @@ pub async fn create(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         }
         if let Err(error) = created {
             warn!(%error, "failed to create the system topics and groups; retrying");
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            drop(tokio::time::timeout(RETRY_INTERVAL, shutdown.wait_for(|stop| *stop)).await);
             continue;
         }
         node.registrar.trigger();

@@ -426,6 +426,9 @@ async fn a_new_leader_without_room_creates_the_system_topics_later() {
     let term = group.serving_term();
     sleep(Duration::from_millis(100)).await;
     assert!(group.tables().topic(topic).is_none(), "the first attempt fails");
+    let (_stop, stopped) = platform::watch::channel(true);
+    broker::testing::create_system_topics(Arc::clone(fixture.node(next)), stopped).await;
+    assert!(group.tables().topic(topic).is_none(), "a shutdown does not wait for the retries");
     wait("the topic is created", || group.tables().topic(topic).is_some()).await;
     assert_eq!(group.serving_term(), term);
     fixture.stop().await;
