@@ -9,13 +9,13 @@ use store::backup::{Backup, Chain, CheckpointCopy, Manifest, SegmentCopy};
 use store::codec::Record as _;
 use store::{Checkpoint, CommitlogOffset, LogPoint, UNIT_BYTES, codec};
 
-use super::changes::ChangeEntry;
+use super::changes::{ChangeEntry, Effects};
 use super::cut::{self, Target};
 use super::error::RestoreError;
 use super::survey::{Survey, newest_checkpoint};
 use crate::config::live::is_internal;
 use crate::config::network::GROUP_ADDRESS;
-use crate::state::AdvanceLogStart;
+use crate::state::{AdvanceLogStart, Change, Effect};
 
 /// The topics in which messages wait until they are delivered or committed.
 pub(super) const PENDING_TOPICS: [&str; 3] = [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC];
@@ -111,7 +111,7 @@ impl Plan {
             (plan.messages_behind_cut, plan.pending_behind_cut) = (behind_cut, behind_cut);
         }
         if target == Target::End {
-            tail.iter().try_for_each(|copy| backup.entries(copy).map(drop))?;
+            plan.properties.extend(properties_set_in(backup, tail)?);
             let bytes: u64 = tail.iter().map(|copy| copy.bytes).sum();
             plan.log_bytes += bytes;
             plan.log_space_bytes += bytes.next_multiple_of(group.segment_bytes);
@@ -208,10 +208,33 @@ impl Plan {
             self.properties.get_mut(GROUP_ADDRESS).map(std::mem::take).filter(|old| !old.is_empty());
     }
 
+    /// Whether the backup has neither a checkpoint nor the group's first entry, so that the tables start empty.
+    pub fn lacks_state(&self) -> bool {
+        self.base.is_none() && self.segments.is_empty()
+    }
+
     /// An estimate of the disk space that the restored node needs.
     pub fn space_bytes(&self) -> u64 {
         self.log_space_bytes.saturating_add(self.derived_space_bytes)
     }
+}
+
+/// The properties that the entries of `files` set.
+fn properties_set_in(
+    backup: &Backup,
+    files: &[SegmentCopy],
+) -> Result<BTreeMap<String, String>, RestoreError> {
+    let mut all = BTreeMap::new();
+    for file in files {
+        for entry in backup.entries(file)? {
+            for effect in Effects::of(&entry?).decoded {
+                if let Effect::Change(Change::SetProperties { properties, .. }) = effect {
+                    all.extend(properties.into_iter().filter(|(name, _)| !is_internal(name)));
+                }
+            }
+        }
+    }
+    Ok(all)
 }
 
 /// The files in the range `retained`, which ends where the restored chain starts.

@@ -82,7 +82,7 @@ impl NewStore<'_> {
         {
             self.log.start_after(checkpoint).map_err(replay_error(copy.path_in(self.backup.dir())))?;
         }
-        if plan.base.is_none() && plan.segments.is_empty() {
+        if plan.lacks_state() {
             self.log
                 .start_anew(self.backup.manifest().group.feature_level)
                 .map_err(io_at(&storage.commitlog))?;

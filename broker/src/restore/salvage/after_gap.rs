@@ -5,12 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use protocol::message::MessageView;
+use protocol::message::{self, MessageView, properties};
 use protocol::{names, perm};
 use store::Queues;
 
 use super::units;
-use crate::config::network::GROUP_ADDRESS;
 use crate::restore::error::{RestoreError, io_at};
 use crate::restore::new_store::NewStore;
 use crate::restore::plan::PENDING_TOPICS;
@@ -39,16 +38,18 @@ impl Losses {
         (offset - below).min(queues.next_offset(topic, queue_id as u32).0 as i64)
     }
 
-    /// The new offset of a timer or half message, unless it is lost.
-    fn find(&self, queues: &Queues, topic: &str, offset: i64) -> Option<i64> {
-        let position = self.position(queues, topic, 0, offset);
-        (position < self.position(queues, topic, 0, offset.saturating_add(1))).then_some(position)
+    /// The new offset of a message, unless it is lost.
+    fn find(&self, queues: &Queues, topic: &str, queue_id: i32, offset: i64) -> Option<i64> {
+        let position = self.position(queues, topic, queue_id, offset);
+        (position < self.position(queues, topic, queue_id, offset.saturating_add(1))).then_some(position)
     }
 }
 
 /// Appends the entries after the chain.
 pub fn append(store: &mut NewStore<'_>) -> Result<(), RestoreError> {
     let (mut losses, plan, dir) = (Losses::default(), store.plan, store.backup.dir());
+    // The relocated messages whose originals are lost, by their old positions. They go last, to keep the offsets simple.
+    let mut orphans = BTreeMap::new();
     units::for_each_entry(store, &plan.after_gap, |store, entry, messages| {
         let mut effects = entry.effects().map_err(io_at(dir))?.into_iter().peekable();
         for index in 0..=messages.len() {
@@ -56,35 +57,67 @@ pub fn append(store: &mut NewStore<'_>) -> Result<(), RestoreError> {
             while let Some(effect) =
                 effects.next_if(|effect| view.is_none() || effect.first_unit as usize <= index)
             {
-                translate(store, &losses, Effect::decode(&effect.record).map_err(io_at(dir))?)?;
+                let effect = Effect::decode(&effect.record).map_err(io_at(dir))?;
+                match &effect {
+                    Effect::HalfEnded(ended) => {
+                        drop(orphans.remove(&(names::HALF_TOPIC.to_owned(), 0, ended.half)))
+                    }
+                    Effect::Change(Change::DeleteTopic { topic, .. }) => {
+                        orphans.retain(|_, (real_topic, _): &mut (String, _)| real_topic != topic);
+                    }
+                    _ => {}
+                }
+                translate(store, &losses, effect)?;
             }
-            // The original of a relocated message is still in the restored log.
-            if let Some(view) =
-                view.filter(|view| (view.topic, view.queue_id) != (names::TIMER_TOPIC, COPY_QUEUE as i32))
-            {
+            let Some(view) = view else { break };
+            if (view.topic, view.queue_id) == (names::TIMER_TOPIC, COPY_QUEUE as i32) {
+                let MessageView { topic, queue_id, queue_offset, .. } =
+                    message::parse(view.body).map_err(io_at(dir))?;
+                if losses.find(&store.queues, topic, queue_id, queue_offset).is_none() {
+                    let real_topic = view.property(properties::REAL_TOPIC).unwrap_or(topic).to_owned();
+                    orphans
+                        .insert((topic.to_owned(), queue_id, queue_offset), (real_topic, view.body.to_vec()));
+                }
+            } else {
                 losses.observe(&store.queues, view);
-                units::append(store, std::slice::from_ref(view))?;
+                append_message(store, view)?;
             }
         }
         store.advance(entry.bytes.len() as u64)
     })?;
-    // The highest queue id of a topic comes first.
-    for (topic, queue_id) in
-        losses.0.keys().rev().filter(|(topic, _)| !PENDING_TOPICS.contains(&topic.as_str()))
-    {
-        let has_messages =
-            store.queues.get(topic, *queue_id as u32).is_some_and(|queue| queue.min() < queue.max());
-        if has_messages && store.tables.read().topic(topic).is_none() {
-            // It was created in the gap.
-            let topics = vec![TopicConfig::new(topic, queue_id + 1, perm::READ_WRITE)];
-            store.append_effect(&Change::PutTopics {
-                topics,
-                only_new: true,
-                now_ms: store.platform.clock.wall_ms(),
-            })?;
+    orphans
+        .values()
+        .try_for_each(|(_, unit)| append_message(store, &message::parse(unit).map_err(io_at(dir))?))
+}
+
+/// Appends a message. If its topic or queue was created in the gap, it first creates that again.
+fn append_message(store: &mut NewStore<'_>, view: &MessageView<'_>) -> Result<(), RestoreError> {
+    let destination = if PENDING_TOPICS.contains(&view.topic) {
+        let queue_id = view.property(properties::REAL_QUEUE_ID).and_then(|id| id.parse().ok());
+        view.property(properties::REAL_TOPIC).zip(queue_id)
+    } else {
+        Some((view.topic, view.queue_id))
+    };
+    let widened = destination.and_then(|(name, queue_id)| {
+        let queues = queue_id.saturating_add(1).max(1);
+        match store.tables.read().topic(name) {
+            None => Some(TopicConfig::new(name, queues, perm::READ_WRITE)),
+            Some(topic) if queues <= topic.read_queue_nums => None,
+            Some(topic) => Some(TopicConfig { read_queue_nums: queues, ..TopicConfig::clone(topic) }),
         }
+    });
+    if let Some(topic) = widened {
+        let topics = vec![TopicConfig {
+            write_queue_nums: topic.write_queue_nums.max(topic.read_queue_nums),
+            ..topic
+        }];
+        store.append_effect(&Change::PutTopics {
+            topics,
+            only_new: false,
+            now_ms: store.platform.clock.wall_ms(),
+        })?;
     }
-    Ok(())
+    units::append(store, std::slice::from_ref(view))
 }
 
 /// Appends the equivalent of `effect` without its units, if it has one.
@@ -99,7 +132,6 @@ fn translate(store: &mut NewStore<'_>, losses: &Losses, effect: Effect) -> Resul
                             losses.position(queues, &row.topic, row.queue_id, row.queue_offset);
                     }
                 }
-                Change::SetProperties { properties, .. } => drop(properties.remove(GROUP_ADDRESS)),
                 Change::Lock { .. } | Change::Unlock { .. } | Change::SkipDelayed { .. } => return Ok(()),
                 _ => {}
             }
@@ -110,8 +142,9 @@ fn translate(store: &mut NewStore<'_>, losses: &Losses, effect: Effect) -> Resul
             store.append_effect(&Change::SkipDelayed { level: delivered.level, offset: end - 1 })
         }
         Effect::TimersCompleted(TimersCompleted { offsets }) => {
-            let found =
-                offsets.iter().filter_map(|offset| losses.find(queues, names::TIMER_TOPIC, *offset as i64));
+            let found = offsets
+                .iter()
+                .filter_map(|offset| losses.find(queues, names::TIMER_TOPIC, 0, *offset as i64));
             let offsets = found.map(|offset| offset as u64).collect();
             store.append_effect(&TimersCompleted { offsets })
         }
@@ -119,7 +152,7 @@ fn translate(store: &mut NewStore<'_>, losses: &Losses, effect: Effect) -> Resul
             let is_open = |half: &i64| {
                 matches!(store.tables.read().half_messages().state(*half), HalfState::Open { .. })
             };
-            let half = losses.find(queues, names::HALF_TOPIC, half).filter(is_open);
+            let half = losses.find(queues, names::HALF_TOPIC, 0, half).filter(is_open);
             // A committed message follows as an ordinary one.
             half.map_or(Ok(()), |half| {
                 store.append_effect(&HalfEnded { half, end: TransactionEnd::Abandoned })

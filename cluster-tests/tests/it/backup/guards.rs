@@ -15,7 +15,7 @@ fn single(name: &str) -> ClusterOptions {
 }
 
 /// Sends `count` messages, of which about 30 fill a segment.
-async fn fill(group: &TestGroup, count: usize) {
+pub(super) async fn fill(group: &TestGroup, count: usize) {
     let (addr, queue) = (group.leader_addr().await, TestGroup::queues().remove(0));
     for _ in 0..count {
         assert_eq!(
@@ -41,7 +41,12 @@ async fn a_backup_does_not_fill_the_disk_of_a_node() {
     let line = format!("to {}/b", group.cluster.store_dir(0).display());
     assert_fails(&group.cluster, &format!("{line} --plan"), "shares a disk with a node").await;
     assert_fails(&group.cluster, &line, "shares a disk with a node").await;
-    json(&group.cluster, "to elsewhere").await;
+    // Another disk of the same size may be filled.
+    let twin = ClusterOptions { disk: StoreDisk::Tmpfs(8), ..single("backup-twin") };
+    let twin = Cluster::prepare(twin).await.unwrap();
+    harness::files::write(&twin.store_dir(0).join("ballast"), &"x".repeat(3_300_000)).unwrap();
+    json(&group.cluster, &format!("to {}/b", twin.store_dir(0).display())).await;
+    twin.finish().await.unwrap();
     group.cluster.finish().await.unwrap();
 }
 
@@ -71,6 +76,14 @@ async fn a_clock_that_is_ahead_prunes_nothing_and_is_reported() {
     assert!(json(cluster, "list b").await["ageMs"].as_u64() > Some(0));
     let plan = json(cluster, "restore b --into trial --at now --plan").await;
     assert!(plan["warnings"].to_string().contains("times in the future"), "{plan}");
+
+    // After an upgrade, the log still has no record of that deletion.
+    cluster.shift_clock(0, 0).unwrap();
+    cluster.restart_with(0, "holdFeatureLevel=false\nfileReservedTime=72").await.unwrap();
+    cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    json(cluster, &to).await;
+    let plan = json(cluster, &format!("restore b --into trial --at {} --plan", plan["atMs"])).await;
+    assert!(plan["logBytes"].as_u64().unwrap() < whole / 2, "deleted messages would return: {plan}");
     group.cluster.finish().await.unwrap();
 }
 

@@ -6,8 +6,9 @@ use harness::outcome::Outcome;
 use harness::raw_client::Queue;
 use harness::{Cluster, ClusterView, WAIT_TIMEOUT, body, eventually};
 use platform::{Disk, OpenMode, OsDisk};
+use protocol::{Command, RequestCode};
 
-use super::{json, options};
+use super::{delete_expired, json, options};
 use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
 /// About 40 messages fill a segment.
@@ -132,10 +133,72 @@ async fn a_backup_without_its_first_entries_keeps_its_messages() {
     file.write_all_at(&[IoSlice::new(&zeros)], 0).unwrap();
     assert_eq!(json(cluster, "verify b --repair").await["backup"]["gaps"][0]["firstIndex"], 0);
     let restore = format!("restore b --into {}", cluster.store_dir(0).display());
+    super::assert_fails(cluster, &restore, "serve anyone").await;
+    let restore = format!("{restore} --without-state");
     json(cluster, &restore).await;
     super::assert_fails(cluster, &restore, "another restore").await;
     cluster.heal().await.unwrap();
     cluster.wait_until_idle().await;
     assert_eq!(read(&group, &queue, 0).await.unwrap(), ["m"]);
+    group.cluster.finish().await.unwrap();
+}
+
+async fn start_single(options: harness::ClusterOptions) -> TestGroup {
+    let group = TestGroup::start_with(harness::ClusterOptions { nodes: 1, ..options }).await;
+    group.cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    group
+}
+
+/// Repairs the backup, and starts the only node on its restore.
+async fn salvage(cluster: &Cluster, flags: &str) -> serde_json::Value {
+    cluster.kill(0).await.unwrap();
+    cluster.wipe(0).await.unwrap();
+    json(cluster, "verify b --repair").await;
+    let report = json(cluster, &format!("restore b --into {}{flags}", cluster.store_dir(0).display())).await;
+    cluster.start_node(0).await.unwrap();
+    report
+}
+
+#[tokio::test]
+async fn a_queue_that_was_added_in_the_gap_can_be_read() {
+    let group = start_single(options("salvage-queue")).await;
+    let (cluster, client, addr) = (&group.cluster, &group.client, group.leader_addr().await);
+    let queue = Queue { queue_id: 11, ..TestGroup::queues().remove(0) };
+    let attribute = "+idempotent.window.seconds=600";
+    client.create_topic_with(&addr, &queue.topic, 12, attribute, REQUEST_TIMEOUT).await.unwrap();
+    assert_eq!(
+        client.send(&addr, &queue, body::encode("m", "m", 0), REQUEST_TIMEOUT).await.0,
+        Outcome::Acked
+    );
+    let update = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body("fileReservedTime=99");
+    client.call_ok(&addr, update, REQUEST_TIMEOUT).await.unwrap();
+    json(cluster, "to b").await;
+    damage(cluster, "idempotent.window");
+    assert_eq!(salvage(cluster, "").await["properties"]["fileReservedTime"], "99");
+    assert_eq!(read(&group, &queue, 0).await.unwrap(), ["m"]);
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "half messages are relocated only under disk pressure, so the disk must be over 10% full"]
+async fn a_relocated_half_message_survives_the_loss_of_its_original() {
+    let group = start_single(options("salvage-copy").with("diskMaxUsedSpaceRatio", 10)).await;
+    let (cluster, client, addr) = (&group.cluster, &group.client, group.leader_addr().await);
+    let (queue, mut halves) = (TestGroup::queues().remove(0), Vec::new());
+    for key in ["rolled-back", "open"] {
+        halves.push(client.send_half(&addr, &queue, b"half".into(), key, REQUEST_TIMEOUT).await.1.unwrap());
+    }
+    super::guards::fill(&group, 80).await;
+    eventually("retention", WAIT_TIMEOUT, async || {
+        delete_expired(&group).await;
+        (cluster.status(0).await.ok()?.commitlog.min > 0).then_some(())
+    })
+    .await;
+    assert_eq!(client.end_transaction(&addr, &halves[0], false, REQUEST_TIMEOUT).await, Outcome::Acked);
+    json(cluster, "to b").await;
+    for path in OsDisk.list(&cluster.dir().join("b/checkpoints")).unwrap() {
+        OsDisk.remove_file(&path).unwrap();
+    }
+    assert_eq!(salvage(cluster, " --without-state").await["openTransactions"], 1);
     group.cluster.finish().await.unwrap();
 }

@@ -27,6 +27,7 @@ use report::{Report, Status};
 /// `trireme backup restore`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("destination").args(["into", "config"]).multiple(true).required(true))]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct RestoreArgs {
     /// The backup's directory.
     dir: PathBuf,
@@ -46,6 +47,9 @@ pub(super) struct RestoreArgs {
     /// Keep the groupAddress that was set at runtime, because the new nodes are behind the same address.
     #[arg(long)]
     keep_group_address: bool,
+    /// Restore the messages of a backup that has lost its checkpoints, and with them its users and access mode.
+    #[arg(long)]
+    without_state: bool,
     /// Print what would be restored, and write nothing.
     #[arg(long)]
     plan: bool,
@@ -62,6 +66,11 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     let target =
         args.at.map(Target::Time).or(args.before_entry.map(Target::BeforeEntry)).unwrap_or(Target::End);
     let mut plan = Plan::new(&backup, target).map_err(|error| explain(error, &backup, target))?;
+    ensure!(
+        args.without_state || !plan.lacks_state(),
+        "the backup has lost the state that its log starts from, so the restored group could lack users, topics, offsets \
+         and its accessMode, and serve anyone; pass --without-state to restore its messages anyway"
+    );
     plan.restored_at_ms = Some(platform.clock.wall_ms());
     if !args.keep_group_address {
         plan.clear_group_address();
