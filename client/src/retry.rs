@@ -58,7 +58,9 @@ impl RetryPolicy {
             return RetryDecision::GiveUp;
         }
         let backoff = backoff_after(attempt);
-        if elapsed + backoff >= self.deadline {
+        // An attempt with no time for its response would turn a clear refusal into a timeout.
+        let margin = if error.code().is_some() { self.deadline / 20 } else { Duration::ZERO };
+        if elapsed + backoff + margin >= self.deadline {
             return RetryDecision::GiveUp;
         }
         RetryDecision::Retry { backoff }
@@ -155,7 +157,7 @@ mod tests {
     fn no_attempt_begins_after_the_deadline() {
         let policy = RetryPolicy::default();
         assert_eq!(
-            policy.after_failure(&refused(14), 7, Duration::from_millis(2_990)),
+            policy.after_failure(&refused(14), 7, Duration::from_millis(2_900)),
             RetryDecision::GiveUp
         );
         assert_eq!(policy.attempt_time(Duration::from_secs(3)), None);
