@@ -45,8 +45,12 @@ pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
         age_s,
     )?;
     if let Ok(space) = crate::housekeeping::disk::fullest_space(node) {
-        out.gauge("rocketmq_disk_available_bytes", "Free space on the log's disk.", space.available_bytes)?;
-        out.gauge("rocketmq_disk_total_bytes", "Size of the log's disk.", space.total_bytes)?;
+        out.gauge(
+            "rocketmq_disk_available_bytes",
+            "Free space on the store's fullest disk.",
+            space.available_bytes,
+        )?;
+        out.gauge("rocketmq_disk_total_bytes", "Size of the store's fullest disk.", space.total_bytes)?;
     }
     let help = "1 if sends are rejected because the disk is full.";
     out.gauge("rocketmq_disk_full", help, flag(node.group.is_disk_full()))

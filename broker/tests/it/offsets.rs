@@ -233,5 +233,8 @@ async fn retries_count_as_lag_although_no_member_subscribes_to_them() {
     let response = peer.ok(Command::request(code::GET_CONSUME_STATS).with("consumerGroup", "G")).await;
     let queues = ConsumeStats::read(&response.body).unwrap().offset_table;
     assert_eq!(queues.values().map(|queue| queue.broker_offset - queue.consumer_offset).sum::<i64>(), 1);
+    let is_lag = |line: &str| line.starts_with("rocketmq_consumer_lag_messages{") && line.ends_with(" 1");
+    let has_lag = async { while !node.http("/metrics", "").await.1.lines().any(is_lag) {} };
+    tokio::time::timeout(std::time::Duration::from_secs(20), has_lag).await.expect("the lag metric");
     node.stop().await;
 }
