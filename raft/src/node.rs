@@ -468,13 +468,6 @@ impl Node {
         futures_util::future::select_ok(attempts).await.err().map(|error| error.to_string())
     }
 
-    /// While `is_required`, flushes each entry before acknowledging it, whatever the configuration says.
-    pub fn require_sync_flush(&self, is_required: bool) {
-        if let Some(files) = self.shared.files.upgrade() {
-            files.require_sync_flush(is_required);
-        }
-    }
-
     /// Stops this node with the fatal error `reason`. It then starts fenced and with an empty log, and copies the
     /// leader's. Every other voter must be healthy.
     ///

@@ -365,6 +365,7 @@ pub fn alarms(node: &Node, view: &View) -> Vec<String> {
     }
     alarms.extend(shortage::alarm(node, view));
     alarms.extend(profiles::clock_alarm(node));
+    alarms.extend(profiles::safety_alarms(node));
     let kept_for = node.group.retention_pins.lock().clone();
     alarms.extend(kept_for.iter().map(|description| format!("old segments are kept for {description}")));
     let backlog = node.group.backlog();

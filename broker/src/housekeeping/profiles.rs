@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use platform::watch;
-use raft::{NodeId, PeerView};
+use protocol::{Command, RequestCode};
+use raft::{NodeId, PeerView, node_name};
 use store::backup::DiskUsage;
 use store::codec;
 use tracing::{info, warn};
 
-use crate::config::FlushDiskType;
 use crate::config::safety::{self, SafetySettings};
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::services::profiles::Profile;
 use crate::node::submit::Ticket;
 use crate::node::ticks::Ticks;
+use crate::request::forward::query_node;
 use crate::state::Change;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -33,13 +34,15 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(node.timer, POLL_INTERVAL, shutdown);
     let (mut last_role, mut due) = (None, Duration::ZERO);
     while node.config.quorum.is_group && ticks.next().await {
-        node.group.raft.require_sync_flush(node.live().storage.flush == FlushDiskType::Sync);
+        let may_serve = node.group.is_caught_up();
+        node.services.profiles.lock().has_served |= may_serve;
         let is_caught_up = node.group.views.borrow().is_caught_up();
         let role = is_caught_up.then(|| node.group.serving_term());
         let has_changed = std::mem::replace(&mut last_role, role) != role;
         let Some(term) = role.filter(|_| has_changed || node.monotonic() >= due) else { continue };
         due = node.monotonic() + SURVEY_INTERVAL;
         let profiles = survey(&node).await;
+        check_older_builds(&node, &profiles).await;
         if let Some(term) = term {
             record_settings(&node, term, profiles).await;
         }
@@ -102,6 +105,35 @@ async fn query(node: &Node, peer: &PeerView) -> Option<(NodeId, Profile)> {
     }
 }
 
+/// Raises an alarm for each setting in which a voter of an older build, which goes only by its file, is too weak.
+async fn check_older_builds(node: &Node, profiles: &BTreeMap<NodeId, Profile>) {
+    let mut older = node.group.views.borrow().voters.clone();
+    older.retain(|id| {
+        !profiles.contains_key(id) && node.services.profiles.lock().unsupported_at.contains_key(id)
+    });
+    let (request, own_addr) =
+        (Command::request(RequestCode::GET_BROKER_CONFIG), node.config.network.store_host);
+    let mut alarms = Vec::new();
+    for id in older {
+        // A silent peer has an alarm of its own.
+        let Some(response) = query_node(&node.group, id, own_addr, &request, RESPONSE_TIMEOUT).await else {
+            continue;
+        };
+        let properties = node.group.tables().properties().clone();
+        let Some(group) = SafetySettings::recorded(&properties) else { break };
+        let theirs = group.overridden_by(&String::from_utf8_lossy(&response.body));
+        alarms.extend(theirs.differences(&theirs.within(&group, &properties), &properties).iter().map(
+            |text| {
+                format!(
+                    "{} runs an older release with {text}; correct its file, or upgrade it",
+                    node_name(id)
+                )
+            },
+        ));
+    }
+    node.services.profiles.lock().weak_older_builds = alarms;
+}
+
 async fn record_settings(node: &Node, term: u64, mut profiles: BTreeMap<NodeId, Profile>) {
     let voters = node.group.views.borrow().voters.clone();
     let files: Vec<_> = voters.iter().filter_map(|id| Some(profiles.remove(id)?.settings)).collect();
@@ -127,4 +159,14 @@ pub fn clock_alarm(node: &Node) -> Option<String> {
         let side = if nearest.clock_skew_ms < 0 { "ahead of" } else { "behind" };
         format!("this node's wall clock is more than 10 s {side} the other members'")
     })
+}
+
+/// The differences in safety settings at which a rolling restart must stop.
+pub fn safety_alarms(node: &Node) -> Vec<String> {
+    let profiles = node.services.profiles.lock();
+    // A node whose group has tightened TLS since it started is merely next in line.
+    let tls = (node.live.has_weaker_tls() && !profiles.has_served).then(|| {
+        "this node was started with weaker TLS settings than its group, and serves no clients".to_owned()
+    });
+    profiles.weak_older_builds.iter().cloned().chain(tls).collect()
 }

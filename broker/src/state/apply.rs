@@ -23,7 +23,7 @@ use store::{
 use tokio::sync::mpsc;
 use tracing::{error, warn};
 
-use crate::config::LiveConfig;
+use crate::config::{FlushDiskType, LiveConfig};
 use crate::state::half_messages::parse_half_source;
 use crate::state::legacy_delivery;
 use crate::state::lock_clock::LockClock;
@@ -469,6 +469,10 @@ impl Apply for BrokerApply {
 
     fn holds_feature_level(&self) -> bool {
         self.tables.read().holds_feature_level()
+    }
+
+    fn requires_sync_flush(&self) -> bool {
+        self.signals.live.current().storage.flush == FlushDiskType::Sync
     }
 
     fn checkpoint(&mut self) -> (ReadSeal, WriteSections) {

@@ -329,7 +329,7 @@ impl Files {
         lock(&self.log).as_ref().map_or(self.flush, CommitLog::flush_mode) != FlushMode::Sync
     }
 
-    /// See [`crate::Node::require_sync_flush`].
+    /// See [`crate::Apply::requires_sync_flush`].
     pub(crate) fn require_sync_flush(&self, is_required: bool) {
         if self.flush != FlushMode::Sync
             && let Some(log) = &mut *lock(&self.log)

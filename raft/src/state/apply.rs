@@ -83,6 +83,12 @@ pub trait Apply: Send + 'static {
         false
     }
 
+    /// Whether the state requires each entry to be flushed before it is acknowledged, whatever the configuration says.
+    /// It is called after every entry.
+    fn requires_sync_flush(&self) -> bool {
+        false
+    }
+
     /// Called after each batch of entries, when everything up to and including `upto` is applied. This is the
     /// place to start writes and wake readers.
     fn applied(&mut self, upto: LogPoint) {

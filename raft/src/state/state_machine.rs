@@ -126,7 +126,7 @@ impl StateMachine {
             }
             None => apply.restore(None, files.reader())?,
         }
-        files.level().set_held(apply.holds_feature_level());
+        adopt_settings(&*apply, &files);
         Ok(Self {
             apply: Mutex::new(Some(apply)),
             pending,
@@ -167,7 +167,7 @@ impl StateMachine {
         if restored.map_err(io::Error::other)? {
             self.pending = Some(checkpoint);
         } else {
-            self.refresh_hold();
+            self.refresh_settings();
             info!(last = ?self.applied, "log repaired; rebuilt the consume queues and the key index");
         }
         Ok(())
@@ -285,7 +285,7 @@ impl StateMachine {
             }
             if matches!(stored.header.kind, EntryKind::Units | EntryKind::Command) {
                 reply = self.apply().apply(stored)?;
-                self.refresh_hold();
+                self.refresh_settings();
             }
             if stored.header.kind == EntryKind::Group {
                 self.apply_group_change(stored)?;
@@ -322,9 +322,10 @@ impl StateMachine {
         Ok(())
     }
 
-    fn refresh_hold(&mut self) {
-        let is_held = self.apply().holds_feature_level();
-        self.files.level().set_held(is_held);
+    fn refresh_settings(&mut self) {
+        if let Some(apply) = self.apply.get_mut() {
+            adopt_settings(&**apply, &self.files);
+        }
     }
 
     fn notify_applied(&mut self) {
@@ -430,7 +431,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.next_offset = checkpoint.next_offset;
         self.membership = membership;
         self.files.raise_level(level)?;
-        self.refresh_hold();
+        self.refresh_settings();
         self.since_checkpoint_bytes = 0;
         self.apply().applied(checkpoint.last);
         self.files.set_installed(checkpoint); // openraft purges up to it next
@@ -452,6 +453,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 /// Uses a roster from the log, unless the log was restored from the backup of the group that wrote it.
 fn adopt_applied(files: &Files, roster: &Roster) -> io::Result<()> {
     if roster.is_empty() || roster.group_id != files.group_id() { Ok(()) } else { files.adopt_roster(roster) }
+}
+
+/// Passes on the settings that the application's state dictates.
+fn adopt_settings(apply: &dyn Apply, files: &Files) {
+    files.level().set_held(apply.holds_feature_level());
+    files.require_sync_flush(apply.requires_sync_flush());
 }
 
 /// Restores the application. Returns `true` if log damage prevented that, so it must be retried.

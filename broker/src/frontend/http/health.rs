@@ -68,7 +68,7 @@ pub async fn readyz(State(node): State<Arc<Node>>, RawQuery(query): RawQuery) ->
         let disk_full = || node.group.is_disk_full().then(|| "the disk is full; rejecting sends".to_owned());
         let draining =
             || drain::time_redirecting(&node).map(|_| "draining; moving clients to drainAddress".to_owned());
-        let reason = view.behind_reason().or_else(disk_full).or_else(draining);
+        let reason = node.group.behind_reason().or_else(disk_full).or_else(draining);
         (reason.is_none(), reason)
     };
     let code = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };

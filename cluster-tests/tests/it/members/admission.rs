@@ -1,7 +1,11 @@
 //! The admission check, and the settings that one node's file cannot weaken.
 
+use std::time::Duration;
+
 use harness::outcome::Outcome;
-use harness::{Cluster, ClusterOptions, ClusterView, MovedDisk, PeerNetwork, WAIT_TIMEOUT, eventually};
+use harness::{
+    Cluster, ClusterOptions, ClusterView, MovedDisk, PeerNetwork, SyncFault, WAIT_TIMEOUT, eventually,
+};
 use protocol::{Command, RequestCode};
 
 use super::commands::{admin, sign_in};
@@ -212,9 +216,45 @@ async fn a_node_serves_no_plaintext_while_its_group_requires_tls() {
     }
     wait_for_alarm(cluster, 0, "the group has tls.server.mode=enforcing; it serves no clients").await;
     assert!(!pull().await.is_ok_and(|page| !page.is_redirect));
+    let ready =
+        web::client::get(&platform::TokioNet, &cluster.http_addr(0), "/readyz", REQUEST_TIMEOUT).await;
+    assert_eq!(ready.unwrap().status, 503);
+    restart_with(cluster, 0, "").await;
+    wait_for_alarm(cluster, 0, "was started with weaker TLS settings").await;
     for id in [1, 2] {
         restart_with(cluster, id, "tls.server.mode=permissive").await;
     }
     eventually("a pull", WAIT_TIMEOUT, async || pull().await.ok().filter(|page| !page.is_redirect)).await;
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs the last release"]
+async fn a_weak_file_on_an_older_release_fails_the_health_check() {
+    let _permit = permit().await;
+    let cluster = start_enforcing("weak-release").await;
+    cluster.set_binary(0, harness::binary::released().unwrap());
+    restart_with(&cluster, 0, WEAK).await;
+    wait_for_alarm(&cluster, 1, "n0 runs an older release with accessMode=off").await;
+    admin(&cluster, "health --wait 1", 1, &["older release with flushDiskType=ASYNC_FLUSH"]).await;
+    restart_with(&cluster, 0, STRICT).await;
+    admin(&cluster, "health --wait 60", 0, &[]).await;
+    cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_node_with_async_flush_in_its_file_acknowledges_only_what_it_has_flushed() {
+    let group = TestGroup::start_with(ClusterOptions { has_clock_shim: true, ..direct("weak-flush") }).await;
+    let (cluster, queue) = (&group.cluster, TestGroup::queues().remove(0));
+    let [weak, other] = group.followers(cluster.wait_until_idle().await);
+    restart_with(cluster, weak, "flushDiskType=ASYNC_FLUSH").await;
+    wait_for_alarm(cluster, weak, "the group has flushDiskType=SYNC_FLUSH").await;
+    let addr = cluster.broker_addr(cluster.wait_until_idle().await);
+    // Every majority now includes a node whose flushes take half a second.
+    for id in [weak, other] {
+        cluster.set_sync_fault(id, SyncFault::Stalls, true).unwrap();
+    }
+    let (outcome, _) = group.client.send(&addr, &queue, b"oars".into(), Duration::from_millis(400)).await;
+    assert_ne!(outcome, Outcome::Acked);
     group.cluster.finish().await.unwrap();
 }
