@@ -1,6 +1,9 @@
 //! Acknowledged consumer offsets, topics and groups survive a failover that follows immediately.
 
+use std::time::Duration;
+
 use harness::raw_client::Queue;
+use harness::{CLUSTER_NAME, ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually};
 
 use crate::fixture::{GROUP, REQUEST_TIMEOUT, TestGroup};
 
@@ -54,4 +57,23 @@ async fn new_topics_and_groups_survive_an_immediate_failover() {
     group.wait_for_convergence().await;
     group.send_some().await;
     group.verify().await;
+}
+
+#[tokio::test]
+async fn the_plan_to_delete_a_topic_names_its_pending_pop_retries() {
+    let group =
+        TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("plan-retries") }).await;
+    group.cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    let (addr, queue, instant) =
+        (group.leader_addr().await, TestGroup::queues().remove(0), Duration::from_millis(1));
+    group.client.send(&addr, &queue, harness::body::encode("m", "m", 0), REQUEST_TIMEOUT).await;
+    group.client.pop(&addr, &queue.topic, 1, instant, instant, REQUEST_TIMEOUT).await.unwrap();
+    eventually("the retry to be in the plan", WAIT_TIMEOUT, async || {
+        let mut plan =
+            group.cluster.admin(&["deleteTopic", "-c", CLUSTER_NAME, "-t", &queue.topic, "--plan"]);
+        let plan = String::from_utf8(plan.output().await.unwrap().stdout).unwrap();
+        plan.contains(&format!("%RETRY%{GROUP}+{} (1 messages)", queue.topic)).then_some(())
+    })
+    .await;
+    group.cluster.finish().await.unwrap();
 }
