@@ -1,7 +1,6 @@
 //! The delays between a client's attempts, in a form that its SDK understands.
 
 use grpc::messages::{Backoff, CustomizedBackoff, Duration, ExponentialBackoff};
-use protocol::Language;
 use serde_json::Value;
 
 /// The values of RocketMQ's proxy.
@@ -21,17 +20,6 @@ pub enum Dialect {
     ExponentialOnly,
     /// Like `ExponentialOnly`, but it takes the seconds of a duration for milliseconds.
     ExponentialInMs,
-}
-
-impl Dialect {
-    pub fn of(language: Language, version: Option<[u32; 3]>) -> Self {
-        match language {
-            Language::Python => Self::ListOnly,
-            Language::NodeJs if version.is_some_and(|version| version <= [1, 0, 8]) => Self::ExponentialInMs,
-            Language::NodeJs => Self::ExponentialOnly,
-            _ => Self::Both,
-        }
-    }
 }
 
 #[derive(Clone, Copy)]
@@ -126,14 +114,8 @@ mod tests {
     fn each_sdk_gets_a_kind_that_it_implements() {
         let mut delays_ms = vec![10, 30];
         delays_ms.resize(32, 50);
-        assert_eq!(for_retries(GROWING, Dialect::of(Language::Python, None)), list(delays_ms));
-        assert_eq!(
-            for_retries(LISTED, Dialect::of(Language::NodeJs, Some([1, 1, 0]))),
-            exponential(100, 2_500, 2.0)
-        );
-        assert_eq!(
-            for_retries(LISTED, Dialect::of(Language::NodeJs, Some([1, 0, 8]))),
-            exponential(100_000, 2_500_000, 2.0)
-        );
+        assert_eq!(for_retries(GROWING, Dialect::ListOnly), list(delays_ms));
+        assert_eq!(for_retries(LISTED, Dialect::ExponentialOnly), exponential(100, 2_500, 2.0));
+        assert_eq!(for_retries(LISTED, Dialect::ExponentialInMs), exponential(100_000, 2_500_000, 2.0));
     }
 }

@@ -13,6 +13,7 @@ use protocol::signature::{ACCESS_KEY, Credentials};
 use protocol::{Command, ResponseCode};
 use remoting::{LocalConnection, Reply};
 
+use super::sdk::Sdk;
 use super::status;
 use crate::access::authorize::enabled_user;
 use crate::access::report::CLIENT_ID_FIELD;
@@ -54,6 +55,10 @@ impl Caller {
                 format!("client id of {bytes} bytes exceeds the limit of {CLIENT_ID_BYTES_MAX} bytes"),
             )),
         }
+    }
+
+    pub fn sdk(&self) -> Sdk {
+        Sdk::of(&self.metadata)
     }
 
     /// The same client, on another connection to the pipeline.

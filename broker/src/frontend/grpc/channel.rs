@@ -13,13 +13,13 @@ use grpc::messages::{
 };
 use grpc::{Delivery, Link, Messaging, Metadata, Outcome, TelemetryStream};
 use platform::watch;
-use protocol::Language;
 use remoting::LocalConnection;
 
 use super::caller::Caller;
 use super::members::Members;
 use super::pipeline::Pipeline;
 use super::renewal::Renewals;
+use super::sdk::Sdk;
 use super::{ack, receive, route, send, telemetry, transaction};
 use crate::node::Node;
 
@@ -158,7 +158,7 @@ impl Messaging for Channel {
         metadata: Metadata,
         incoming: BoxStream<'static, TelemetryCommand>,
     ) -> TelemetryStream {
-        if matches!(metadata.language, Language::Java | Language::Go | Language::Python | Language::Cpp) {
+        if Sdk::of(&metadata).can_move {
             self.can_move.store(true, Ordering::Relaxed);
         }
         match self.caller(metadata).and_then(|caller| self.members.join(&caller, true)) {

@@ -59,9 +59,9 @@ fn check_back(caller: &Caller, request: &Command) -> Option<messages::Command> {
 }
 
 fn message_of(caller: &Caller, request: &Command) -> Option<Message> {
-    let message = message::parse(&request.body).map_err(delivered::ConvertError::from).and_then(|view| {
-        delivered::message(&request.body, access::real_topic(&view), caller.metadata.language)
-    });
+    let message = message::parse(&request.body)
+        .map_err(delivered::ConvertError::from)
+        .and_then(|view| delivered::message(&request.body, access::real_topic(&view), caller.sdk()));
     message.inspect_err(|error| warn!(%error, "failed to convert a message for a gRPC client")).ok()
 }
 

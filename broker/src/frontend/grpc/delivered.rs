@@ -6,9 +6,10 @@ use grpc::messages::{
 };
 use protocol::command::dead_letter::original_topic;
 use protocol::message::{self, DecompressError, MessageView, UnitError, id, properties, sys_flag};
-use protocol::{Language, names};
+use protocol::names;
 
 use super::reserved::is_reserved;
+use super::sdk::Sdk;
 
 /// The limit on a body that the broker decompresses for a client.
 const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
@@ -24,14 +25,14 @@ pub enum ConvertError {
     Body(#[from] DecompressError),
 }
 
-/// Converts `unit` for a client in `language` that knows it as a message of `topic`. The result has no receipt
+/// Converts `unit` for a client of `sdk` that knows it as a message of `topic`. The result has no receipt
 /// handle.
 ///
 /// # Errors
 /// Fails if the unit is malformed, or if its body has to be decompressed and is corrupt or too large.
-pub fn message(unit: &Bytes, topic: &str, language: Language) -> Result<Message, ConvertError> {
+pub fn message(unit: &Bytes, topic: &str, sdk: Sdk) -> Result<Message, ConvertError> {
     let view = message::parse(unit)?;
-    let (body, encoding) = body(unit, &view, language)?;
+    let (body, encoding) = body(unit, &view, sdk)?;
     let user_properties = properties::parse(&view.properties).filter(|(name, _)| !is_reserved(name));
     let system_properties = SystemProperties {
         body_digest: Some(grpc::digest::md5(&body)),
@@ -47,16 +48,12 @@ pub fn message(unit: &Bytes, topic: &str, language: Language) -> Result<Message,
 }
 
 /// Returns the body in a form that the client can decode. The protocol has only `GZIP`, while remoting producers
-/// use zlib, LZ4 or zstd. Of these, every release of the Java and Go SDKs recognizes zlib.
-fn body(
-    unit: &Bytes,
-    view: &MessageView<'_>,
-    language: Language,
-) -> Result<(Bytes, Encoding), DecompressError> {
+/// use zlib, LZ4 or zstd.
+fn body(unit: &Bytes, view: &MessageView<'_>, sdk: Sdk) -> Result<(Bytes, Encoding), DecompressError> {
     if view.sys_flag & sys_flag::COMPRESSED == 0 {
         return Ok((unit.slice_ref(view.body), Encoding::Identity));
     }
-    if matches!(language, Language::Java | Language::Go) && view.body.starts_with(ZLIB_MAGIC) {
+    if sdk.reads_zlib && view.body.starts_with(ZLIB_MAGIC) {
         return Ok((unit.slice_ref(view.body), Encoding::Gzip));
     }
     let body = message::decompress(view.body, view.sys_flag, DECOMPRESSED_BYTES_MAX)?;

@@ -7,15 +7,13 @@ use std::vec;
 
 use bytes::Bytes;
 use grpc::messages::Message;
-use protocol::Language;
 use tracing::warn;
 
 use super::delivered::{self, ConvertError};
 use super::receipt::{Consumer, Receipt};
 use super::renewal::Renewals;
 
-/// The Node and Rust SDKs fail the whole call on a gRPC message over 4 MiB, and have no setting for that. This
-/// leaves room for the envelope.
+/// gRPC's default limit on a received message, less room for the envelope.
 const SMALL_LIMIT_BYTES: usize = (4 << 20) - 8;
 
 /// A stored message and its lease.
@@ -53,12 +51,12 @@ impl Leased {
     }
 
     fn convert(&self, leased: &LeasedMessage) -> Result<Message, Undeliverable> {
-        let language = self.consumer.caller.metadata.language;
-        let mut message = delivered::message(&leased.unit, &self.consumer.topic, language)?;
+        let sdk = self.consumer.caller.sdk();
+        let mut message = delivered::message(&leased.unit, &self.consumer.topic, sdk)?;
         let system = message.system_properties.get_or_insert_default();
         system.receipt_handle = Some(leased.receipt.handle.to_string());
         system.delivery_attempt = Some(leased.attempt);
-        if matches!(language, Language::NodeJs | Language::Rust) && message.wire_bytes() > SMALL_LIMIT_BYTES {
+        if sdk.has_small_limit && message.wire_bytes() > SMALL_LIMIT_BYTES {
             return Err(Undeliverable::TooLarge(message.wire_bytes()));
         }
         Ok(message)

@@ -8,6 +8,7 @@
 //! | `bind.rs`, `acceptor.rs` | the port, and moving clients to other nodes |
 //! | `channel.rs` | one HTTP/2 connection |
 //! | `caller.rs`, `pipeline.rs`, `status.rs` | passing requests to the pipeline, and translating its errors |
+//! | `sdk.rs` | what differs between the SDKs |
 //! | `route/` | routes and assignments |
 //! | `send.rs`, `outgoing.rs`, `transaction.rs` | producers' calls |
 //! | `receive.rs`, `delivered.rs`, `ack.rs`, `renewal.rs` | consumers' calls |
@@ -31,6 +32,7 @@ mod receive;
 mod renewal;
 mod reserved;
 mod route;
+mod sdk;
 mod send;
 mod settings;
 mod status;

@@ -10,7 +10,7 @@ use protocol::command::send::{RECALL_HANDLE, SendRequest};
 use protocol::message::batch::{self, BatchItem};
 use protocol::message::{java_hash_code, sys_flag};
 use protocol::names::AUTO_CREATE_TOPIC;
-use protocol::{Command, Language, RequestCode, perm};
+use protocol::{Command, RequestCode, perm};
 
 use super::caller::Caller;
 use super::members::Members;
@@ -56,9 +56,9 @@ pub async fn send(
     })
 }
 
-/// The Rust SDK panics on a code that is newer than itself.
+/// Replaces a status code that the caller's SDK cannot parse.
 fn known_to(caller: &Caller, status: Status) -> Status {
-    let is_unknown = caller.metadata.language == Language::Rust && status.code() == Code::MessageBodyEmpty;
+    let is_unknown = caller.sdk().rejects_new_codes && status.code() == Code::MessageBodyEmpty;
     if is_unknown { Status::new(Code::BadRequest, status.message) } else { status }
 }
 

@@ -113,8 +113,7 @@ pub fn subscription_data(topic: &str, filter: Option<&FilterExpression>) -> Resu
 
 /// Returns the client's settings with the server's values. This node must be caught up.
 pub fn complete(caller: &Caller, mut settings: Settings) -> Settings {
-    let (node, dialect) =
-        (&caller.node, backoff::Dialect::of(caller.metadata.language, caller.metadata.sdk_version()));
+    let (node, dialect) = (&caller.node, caller.sdk().backoff);
     settings.metric = Some(Metric { on: false, endpoints: None });
     match &mut settings.pub_sub {
         Some(PubSub::Publishing(publishing)) => {

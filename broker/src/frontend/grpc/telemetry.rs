@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use grpc::messages::{Code, Command, PubSub, ReconnectEndpointsCommand, Settings, Status, TelemetryCommand};
 use grpc::{StreamError, TelemetryStream};
+use protocol::RequestCode;
 use protocol::command::heartbeat::HeartbeatData;
-use protocol::{Language, RequestCode};
 use store::CommitlogOffset;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
@@ -31,8 +31,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const START_OFFSETS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often they are tried again after that.
 const START_OFFSETS_INTERVAL: Duration = Duration::from_secs(1);
-/// The first Java SDK that understands the command to reconnect.
-const RECONNECTS_SINCE: [u32; 3] = [5, 2, 2];
 
 type Item = Result<TelemetryCommand, StreamError>;
 
@@ -106,7 +104,7 @@ impl Session {
         self.is_over = true;
         self.member.connection().connection().displace();
         let reconnect = Command::ReconnectEndpoints(ReconnectEndpointsCommand { nonce: String::new() });
-        understands_reconnect(&self.member.caller).then(|| Ok(command(reconnect)))
+        self.member.caller.sdk().understands_reconnect.then(|| Ok(command(reconnect)))
     }
 
     async fn receive(&mut self, received: TelemetryCommand) -> Option<Item> {
@@ -153,7 +151,7 @@ impl Session {
             Err(status)
                 if status.code() == Code::Unauthorized
                     && self.is_accepted
-                    && !reopens_stream(&self.member.caller) =>
+                    && !self.member.caller.sdk().reopens_stream =>
             {
                 on_disconnect(&self.member.caller.node, self.member.connection().connection());
                 None
@@ -276,13 +274,4 @@ fn is_transient(status: &Status) -> bool {
 
 fn command(command: Command) -> TelemetryCommand {
     TelemetryCommand { status: Some(Status::ok()), command: Some(command) }
-}
-
-fn reopens_stream(caller: &Caller) -> bool {
-    matches!(caller.metadata.language, Language::Java | Language::NodeJs)
-}
-
-fn understands_reconnect(caller: &Caller) -> bool {
-    caller.metadata.language == Language::Java
-        && caller.metadata.sdk_version().is_some_and(|version| version >= RECONNECTS_SINCE)
 }

@@ -125,8 +125,10 @@ async fn check_languages(cluster: &Cluster, follower: usize, java: &GrpcClient) 
         format!("ipv4:{}", all.join(","))
     );
 
-    let old_java = java.clone().with_header("x-mq-client-version", "5.0.7").route(TOPIC).await;
-    assert_eq!(old_java.message_queues[0].accept_message_types, [1, 2, 3, 4]);
+    for (language, version) in [("JAVA", "5.0.7"), ("DOTNET", "5.2.0-rc1")] {
+        let old = java.clone().with_language(language).with_header("x-mq-client-version", version);
+        assert_eq!(old.route(TOPIC).await.message_queues[0].accept_message_types, [1, 2, 3, 4]);
+    }
     assert!(route[0].accept_message_types.contains(&MessageType::Priority.into()));
 
     let status = cluster.status(follower).await.unwrap();

@@ -2,22 +2,19 @@
 
 use std::net::IpAddr;
 
-use grpc::Metadata;
 use grpc::messages::{Address, AddressScheme, Code, Endpoints, Status};
-use protocol::Language;
 use protocol::command::route::GrpcGroup;
 use settings::Endpoint;
 
 use crate::config::network::{GRPC_ENDPOINTS_MAX, is_reachable};
+use crate::frontend::grpc::sdk::{AddressLists, Sdk};
 
 /// The longest DNS name.
 const HOST_BYTES_MAX: usize = 253;
 
 /// How a caller connects: its SDK, and the addresses that it was configured with.
 pub struct Client {
-    language: Language,
-    /// Whether it is a Node SDK that passes the addresses to its gRPC library without a scheme.
-    omits_scheme: bool,
+    sdk: Sdk,
     configured: Vec<Endpoint>,
 }
 
@@ -26,7 +23,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails if there are too many addresses.
-    pub fn new(metadata: &Metadata, endpoints: Option<&Endpoints>) -> Result<Self, Status> {
+    pub fn new(sdk: Sdk, endpoints: Option<&Endpoints>) -> Result<Self, Status> {
         let addresses = endpoints.map_or(&[][..], |endpoints| &endpoints.addresses);
         if addresses.len() > 4 * GRPC_ENDPOINTS_MAX {
             let (count, limit) = (addresses.len(), 4 * GRPC_ENDPOINTS_MAX);
@@ -42,10 +39,7 @@ impl Client {
                 .then(|| Endpoint { host: host.to_owned(), port })
                 .filter(is_reachable)
         };
-        let language = metadata.language;
-        let omits_scheme = language == Language::NodeJs
-            && metadata.sdk_version().is_some_and(|version| version <= [1, 0, 8]);
-        Ok(Self { language, omits_scheme, configured: addresses.iter().filter_map(parse).collect() })
+        Ok(Self { sdk, configured: addresses.iter().filter_map(parse).collect() })
     }
 
     /// The endpoints of the answering node's group. `others` are the other groups in the route.
@@ -97,8 +91,7 @@ impl Client {
             return self.encode(&endpoints, known.or(endpoints.first()));
         }
         let mut members = parse_all(&group.members);
-        // Rust spreads its calls over all addresses, so each one that is down would fail its share of them.
-        if self.language == Language::Rust && members.iter().any(|addr| contains(&group.available, addr)) {
+        if self.sdk.spreads_calls && members.iter().any(|addr| contains(&group.available, addr)) {
             members.retain(|addr| contains(&group.available, addr));
         }
         let best = group.available.first().and_then(|addr| Endpoint::parse(addr));
@@ -111,27 +104,23 @@ impl Client {
         let scheme = scheme_of(best);
         let is_one_family =
             scheme != AddressScheme::DomainName && all.iter().all(|addr| scheme_of(addr) == scheme);
-        let (scheme, addrs) = match self.language {
+        let (scheme, addrs) = match self.sdk.address_lists {
             _ if all.len() < 2 => (scheme, std::slice::from_ref(best)),
-            Language::Java | Language::Go | Language::Rust | Language::Python | Language::Cpp
-                if is_one_family =>
-            {
-                (scheme, all)
-            }
-            Language::NodeJs if self.omits_scheme && is_one_family && scheme == AddressScheme::Ipv4 => {
+            AddressLists::Any | AddressLists::OneFamily if is_one_family => (scheme, all),
+            AddressLists::Ipv4WithoutScheme if is_one_family && scheme == AddressScheme::Ipv4 => {
                 // The joined addresses are then a valid target. Without this, a producer would never leave a dead
                 // node, because it ignores later routes.
-                let mut addresses: Vec<_> = all.iter().map(|addr| address(addr, self.language)).collect();
+                let mut addresses: Vec<_> = all.iter().map(|addr| address(addr, self.sdk)).collect();
                 addresses[0].host.insert_str(0, "ipv4:");
                 return Some(Endpoints { scheme: scheme.into(), addresses });
             }
             // `DOMAIN_NAME` allows only one address, but these SDKs resolve each host whatever the scheme says.
-            Language::Java | Language::Go | Language::Rust => (AddressScheme::Ipv4, all),
+            AddressLists::Any => (AddressScheme::Ipv4, all),
             _ => (scheme, std::slice::from_ref(best)),
         };
         Some(Endpoints {
             scheme: scheme.into(),
-            addresses: addrs.iter().map(|addr| address(addr, self.language)).collect(),
+            addresses: addrs.iter().map(|addr| address(addr, self.sdk)).collect(),
         })
     }
 }
@@ -160,15 +149,15 @@ fn scheme_of(endpoint: &Endpoint) -> AddressScheme {
     }
 }
 
-/// Only Go brackets an IPv6 host by itself. The other SDKs just join host and port with a colon.
-fn address(Endpoint { host, port }: &Endpoint, language: Language) -> Address {
-    let needs_brackets = host.contains(':') && language != Language::Go;
+fn address(Endpoint { host, port }: &Endpoint, sdk: Sdk) -> Address {
+    let needs_brackets = host.contains(':') && !sdk.brackets_ipv6;
     Address { host: if needs_brackets { format!("[{host}]") } else { host.clone() }, port: (*port).into() }
 }
 
 #[cfg(test)]
 mod tests {
-    use Language::{Dotnet, Go, Java, NodeJs, Python, Rust};
+    use grpc::Metadata;
+    use protocol::Language::{self, Dotnet, Go, Java, NodeJs, Python, Rust};
 
     use super::*;
 
@@ -181,9 +170,9 @@ mod tests {
     }
 
     fn client(language: Language, configured: &str) -> Client {
-        let addresses = parse_all(&list(configured)).iter().map(|addr| address(addr, language)).collect();
-        Client::new(&Metadata { language, ..Metadata::default() }, Some(&Endpoints { scheme: 0, addresses }))
-            .unwrap()
+        let sdk = Sdk::of(&Metadata { language, ..Metadata::default() });
+        let addresses = parse_all(&list(configured)).iter().map(|addr| address(addr, sdk)).collect();
+        Client::new(sdk, Some(&Endpoints { scheme: 0, addresses })).unwrap()
     }
 
     fn text(endpoints: Option<Endpoints>) -> String {

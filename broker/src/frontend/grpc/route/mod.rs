@@ -7,12 +7,11 @@ mod endpoints;
 mod groups;
 mod name_server;
 
-use grpc::Metadata;
 use grpc::messages::{
     Assignment, Broker, Code, Endpoints, MessageQueue, MessageType, Permission, QueryAssignmentRequest,
     QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse, Resource, Status,
 };
-use protocol::{Language, RequestCode};
+use protocol::RequestCode;
 
 use self::endpoints::Client;
 use self::groups::TopicGroup;
@@ -42,12 +41,12 @@ pub async fn query_route(caller: &Caller, request: QueryRouteRequest) -> Result<
     if groups.iter().any(is_usable) {
         groups.retain(is_usable);
     }
+    let is_known = |kind| kind != MessageType::Priority || !caller.sdk().rejects_priority;
     let mut queues = Queues::new(request.topic);
     for group in &groups {
         let (read, write) = (readable_queues(group), writable_queues(group));
         let accepted = topic_type::accepted(Some(&group.topic)).iter();
-        let types: Vec<_> =
-            accepted.filter(|kind| is_known(**kind, &caller.metadata)).map(|kind| *kind as i32).collect();
+        let types: Vec<_> = accepted.filter(|kind| is_known(**kind)).map(|kind| *kind as i32).collect();
         // The SDKs take an empty route for a missing topic.
         for id in 0..read.max(write).clamp(1, QUEUES_MAX) {
             queues.push(group, id, permission(id < read, id < write), types.clone())?;
@@ -95,7 +94,7 @@ async fn find_groups(
     topic: &str,
     configured: Option<&Endpoints>,
 ) -> Result<Vec<TopicGroup>, Status> {
-    groups::find(&caller.node, topic, &Client::new(&caller.metadata, configured)?).await
+    groups::find(&caller.node, topic, &Client::new(caller.sdk(), configured)?).await
 }
 
 fn readable_queues(group: &TopicGroup) -> i32 {
@@ -113,13 +112,6 @@ fn permission(is_readable: bool, is_writable: bool) -> Permission {
         (false, true) => Permission::Write,
         (false, false) => Permission::None,
     }
-}
-
-/// Whether the caller's SDK can parse a message type. Older Java SDKs reject a whole route over an unknown one.
-fn is_known(kind: MessageType, metadata: &Metadata) -> bool {
-    kind != MessageType::Priority
-        || !matches!(metadata.language, Language::Java | Language::Dotnet)
-        || metadata.sdk_version() >= Some([5, 2, 0])
 }
 
 /// The queues of a response, within its size limit.

@@ -27,7 +27,8 @@ async fn a_follower_serves_receives() {
         fifo_messages_keep_their_order(&stage),
         properties_arrive_intact(&stage),
         compressed_bodies_arrive_intact(&stage),
-        undeliverable_messages_become_dead_letters(&stage),
+        undeliverable_messages_become_dead_letters(&stage, "HTTP"),
+        undeliverable_messages_become_dead_letters(&stage, "DOTNET"),
         the_longest_properties_fit_into_a_dead_letter(&stage),
     );
     a_poll_ends_when_its_node_stops(&stage).await;
@@ -174,11 +175,7 @@ async fn compressed_bodies_arrive_intact(stage: &Stage) {
     for language in ["JAVA", "GO", "PYTHON", "RUST", "HTTP"] {
         let client = client.clone().with_language(language);
         let messages = collect(&client, &receive_request("packed", language), 2).await;
-        let first = if matches!(language, "JAVA" | "GO") {
-            (Encoding::Gzip, &zlib)
-        } else {
-            (Encoding::Identity, &plain)
-        };
+        let first = if language == "JAVA" { (Encoding::Gzip, &zlib) } else { (Encoding::Identity, &plain) };
         for (message, (encoding, body)) in messages.iter().zip([first, (Encoding::Identity, &plain)]) {
             assert!(system(message).body_encoding() == encoding && message.body == *body, "{language}");
             assert_eq!(system(message).body_digest, Some(grpc::digest::md5(body)));
@@ -188,24 +185,25 @@ async fn compressed_bodies_arrive_intact(stage: &Stage) {
     }
 }
 
-async fn undeliverable_messages_become_dead_letters(stage: &Stage) {
-    let client = stage.prepare("broken", &[]).await.with_language("HTTP");
-    stage.create_group("broken", true, 16).await;
-    send_compressed(stage, "broken", 0, b"not zlib".to_vec()).await;
+async fn undeliverable_messages_become_dead_letters(stage: &Stage, language: &str) {
+    let name = &format!("broken_{language}");
+    let client = stage.prepare(name, &[]).await.with_language(language);
+    stage.create_group(name, true, 16).await;
+    send_compressed(stage, name, 0, b"not zlib".to_vec()).await;
     send_compressed(
         stage,
-        "broken",
+        name,
         sys_flag::COMPRESSION_ZSTD,
         zstd::encode_all(&vec![0; 4 << 20][..], 1).unwrap(),
     )
     .await;
     for body in ["behind", "last"] {
-        assert_code(client.send([message("broken", body)]).await.status.as_ref(), Code::Ok);
-        let messages = collect(&client, &simple("broken"), 1).await;
+        assert_code(client.send([message(name, body)]).await.status.as_ref(), Code::Ok);
+        let messages = collect(&client, &simple(name), 1).await;
         assert_eq!(deliveries(&messages), [(body, 1)]);
-        assert_ack(&client, "broken", &messages, Code::Ok).await;
+        assert_ack(&client, name, &messages, Code::Ok).await;
     }
-    assert_eq!(stage.dead_letter_count("broken").await, 2);
+    assert_eq!(stage.dead_letter_count(name).await, 2);
 }
 
 async fn the_longest_properties_fit_into_a_dead_letter(stage: &Stage) {

@@ -1,0 +1,105 @@
+//! What differs between the SDKs. No other code looks at a caller's language or version.
+
+use grpc::Metadata;
+use protocol::Language;
+
+use super::backoff::Dialect;
+
+/// The lists of addresses that an SDK can fail over between.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AddressLists {
+    None,
+    /// IPv4 addresses, which it joins and passes to its gRPC library without a scheme.
+    Ipv4WithoutScheme,
+    /// IP addresses of one family.
+    OneFamily,
+    /// It resolves each host, whatever the scheme says.
+    Any,
+}
+
+/// The behavior of one SDK release.
+#[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a column of the table")]
+pub struct Sdk {
+    pub address_lists: AddressLists,
+    pub backoff: Dialect,
+    /// The others just join host and port with a colon.
+    pub brackets_ipv6: bool,
+    /// It uses all addresses in turn, so each one that is down fails its share of the calls.
+    pub spreads_calls: bool,
+    /// When a node turns it away, it tries the other addresses and stays with the one that it finds.
+    pub can_move: bool,
+    /// It replaces a `Telemetry` stream within seconds, with its current credentials.
+    pub reopens_stream: bool,
+    pub understands_reconnect: bool,
+    /// It recognizes a zlib body that is labeled `GZIP`.
+    pub reads_zlib: bool,
+    /// It fails the whole call on a gRPC message over 4 MiB, and has no setting for that.
+    pub has_small_limit: bool,
+    /// It rejects a whole route that lists the message type `PRIORITY`.
+    pub rejects_priority: bool,
+    /// It panics on a status code that is newer than itself.
+    pub rejects_new_codes: bool,
+    /// A restarted container has the same client id as its predecessor.
+    pub reuses_client_id: bool,
+}
+
+/// What an SDK is assumed to do unless the table says otherwise.
+const BASE: Sdk = Sdk {
+    address_lists: AddressLists::None,
+    backoff: Dialect::Both,
+    brackets_ipv6: false,
+    spreads_calls: false,
+    can_move: false,
+    reopens_stream: false,
+    understands_reconnect: false,
+    reads_zlib: false,
+    has_small_limit: false,
+    rejects_priority: false,
+    rejects_new_codes: false,
+    reuses_client_id: false,
+};
+
+impl Sdk {
+    pub fn of(metadata: &Metadata) -> Self {
+        let version = || metadata.sdk_version();
+        let node =
+            Self { backoff: Dialect::ExponentialOnly, reopens_stream: true, has_small_limit: true, ..BASE };
+        let cpp = Self { address_lists: AddressLists::OneFamily, can_move: true, ..BASE };
+        match metadata.language {
+            Language::Java => Self {
+                address_lists: AddressLists::Any,
+                can_move: true,
+                reopens_stream: true,
+                understands_reconnect: version() >= Some([5, 2, 2]),
+                reads_zlib: true,
+                rejects_priority: version() < Some([5, 2, 0]),
+                ..BASE
+            },
+            // Go reads zlib from 5.1.2 on, but that reports the same version as its predecessor.
+            Language::Go => {
+                Self { address_lists: AddressLists::Any, brackets_ipv6: true, can_move: true, ..BASE }
+            }
+            Language::Cpp => cpp,
+            Language::Python => Self { backoff: Dialect::ListOnly, ..cpp },
+            Language::NodeJs if version().is_some_and(|version| version <= [1, 0, 8]) => Self {
+                address_lists: AddressLists::Ipv4WithoutScheme,
+                backoff: Dialect::ExponentialInMs,
+                ..node
+            },
+            Language::NodeJs => node,
+            Language::Rust => Self {
+                address_lists: AddressLists::Any,
+                spreads_calls: true,
+                has_small_limit: true,
+                rejects_new_codes: true,
+                reuses_client_id: true,
+                ..BASE
+            },
+            Language::Dotnet => {
+                Self { has_small_limit: true, rejects_priority: version() < Some([5, 2, 1]), ..BASE }
+            }
+            _ => BASE,
+        }
+    }
+}
