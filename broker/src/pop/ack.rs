@@ -10,7 +10,6 @@ use raft::Proposal;
 use store::codec::GIVE_BACK_SINCE;
 
 use crate::node::Node;
-use crate::node::services::pop::waiters::ANY_QUEUE;
 use crate::node::submit::Ticket;
 use crate::pop::error::PopError;
 use crate::pop::propose;
@@ -167,6 +166,6 @@ pub fn wake_if_unblocked(node: &Node, queue: &PoppedQueue) {
             && tables.popped(queue).is_none_or(|popped| popped.can_pop_ordered(None, position))
     };
     if is_open {
-        waiters.wake_one(topic, &queue.group, ANY_QUEUE);
+        waiters.wake_for(topic, queue);
     }
 }

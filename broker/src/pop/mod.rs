@@ -170,7 +170,7 @@ fn is_by_priority(node: &Node, params: &PopParams) -> bool {
 }
 
 /// Returns the topic's queues in scan order, and the retry queue if there is one. The order is descending for
-/// a priority pop, and otherwise starts at a random queue.
+/// a priority pop, and otherwise starts at the queue of a repeated attempt, or at a random one.
 fn queues_to_scan(
     node: &Node,
     params: &PopParams,
@@ -188,12 +188,20 @@ fn queues_to_scan(
     if is_by_priority {
         queues.reverse();
     } else if queues.len() > 1 {
-        let first = node.rng.lock().random_range(0..queues.len());
+        let repeated = queues.iter().position(|queue| is_leased_to_attempt(&tables, params, queue));
+        let first = repeated.unwrap_or_else(|| node.rng.lock().random_range(0..queues.len()));
         queues.rotate_left(first);
     }
     let retry = queue_of(&retry_topic_of(&queue_of(topic, 0)), 0);
     let has_retry = (!is_order || *is_fifo_group) && tables.topic(&retry.topic).is_some();
     (queues, has_retry.then_some(retry))
+}
+
+/// Whether this pop repeats the attempt that holds the queue's ordered leases.
+fn is_leased_to_attempt(tables: &Tables, params: &PopParams, queue: &PoppedQueue) -> bool {
+    let attempt = params.attempt.as_deref();
+    attempt.is_some()
+        && tables.popped(queue).is_some_and(|popped| popped.is_blocked(None) && !popped.is_blocked(attempt))
 }
 
 /// Whether any unclaimed queue has messages that this group has not scanned yet.
@@ -324,7 +332,7 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
     }
     record_stats(node, params, &popped);
     if popped.rest > 0 {
-        node.services.pop_waiters.wake_one(&params.topic, &params.group, ANY_QUEUE);
+        node.services.pop_waiters.wake_one(&params.topic, &params.group, params.queue_id.max(ANY_QUEUE));
     }
     Ok(RoundResult::Popped(popped))
 }

@@ -27,6 +27,7 @@ use super::leased::{Leased, LeasedMessage};
 use super::receipt::{Consumer, Receipt, check_invisible_time};
 use super::renewal::{self, Renewals};
 use super::{names, settings, status};
+use crate::node::services::pop::waiters::ANY_QUEUE;
 use crate::pop::check::ATTEMPT_BYTES_MAX;
 use crate::pop::requests::{FIFO_GROUP_FIELD, SUBSCRIBED_AT_FIELD};
 use crate::request::is_unknown_outcome;
@@ -175,7 +176,7 @@ impl Poll {
         let pop = PopRequest {
             consumer_group: consumer.group.clone(),
             topic: consumer.topic.clone(),
-            queue_id: -1,
+            queue_id: request.message_queue.as_ref().map_or(ANY_QUEUE, |queue| queue.id),
             max_msg_nums: request.batch_size.clamp(1, MESSAGES_MAX),
             invisible_ms,
             init_mode: INIT_MODE_MAX,
@@ -229,7 +230,11 @@ impl Poll {
             let wait = self.deadline.saturating_sub(caller.node.monotonic()).min(POP_WAIT_MAX);
             let poll_ms = wait.as_micros().div_ceil(1_000) as i64;
             let max_msg_nums = self.batch_size(rules);
-            let pop = PopRequest { poll_ms, max_msg_nums, order: rules.is_fifo, ..self.pop.clone() };
+            // Only a FIFO push consumer has one receive open for each queue.
+            let queue_id =
+                if rules.is_fifo && self.renewals.is_some() { self.pop.queue_id } else { ANY_QUEUE };
+            let pop =
+                PopRequest { queue_id, poll_ms, max_msg_nums, order: rules.is_fifo, ..self.pop.clone() };
             Command::request(RequestCode::POP_MESSAGE).with_header(&pop).with(FIFO_GROUP_FIELD, rules.is_fifo)
         } else {
             // A pop could lease messages out of order.

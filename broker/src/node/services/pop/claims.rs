@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::node::services::pop::waiters::{ANY_QUEUE, PopWaiters};
+use crate::node::services::pop::waiters::PopWaiters;
 use crate::state::PoppedQueue;
 
 /// The claimed queues. The flag records whether another pop has tried to claim the queue.
@@ -62,7 +62,7 @@ impl Drop for QueueClaim {
     fn drop(&mut self) {
         let is_contended = self.claims.lock().remove(&self.queue);
         if is_contended == Some(true) {
-            self.claims.waiters.wake_one(&self.topic, &self.queue.group, ANY_QUEUE);
+            self.claims.waiters.wake_for(&self.topic, &self.queue);
         }
     }
 }
@@ -70,6 +70,7 @@ impl Drop for QueueClaim {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::services::pop::waiters::ANY_QUEUE;
     use crate::node::services::pull::types::Filter;
 
     #[tokio::test]

@@ -12,6 +12,7 @@ use protocol::names;
 use tokio::sync::oneshot;
 
 use crate::node::services::pull::types::Filter;
+use crate::state::PoppedQueue;
 
 /// Matches any queue. On the wire, any negative id means this.
 pub const ANY_QUEUE: i32 = -1;
@@ -127,6 +128,11 @@ impl PopWaiters {
         if let Some(waiting) = waiting {
             self.wake(waiting, |waiter| waiter.covers_queue(queue_id));
         }
+    }
+
+    /// Wakes a waiter that can pop `queue`, which belongs to `topic` or to its retry topic.
+    pub fn wake_for(&self, topic: &str, queue: &PoppedQueue) {
+        self.wake_one(topic, &queue.group, if queue.topic == topic { queue.queue_id } else { ANY_QUEUE });
     }
 
     fn wake(&self, waiting: &mut Vec<Waiter>, matches: impl Fn(&Waiter) -> bool) {

@@ -25,6 +25,7 @@ async fn a_follower_serves_receives() {
         invalid_requests_are_refused(&stage),
         filters_match_exactly(&stage),
         fifo_messages_keep_their_order(&stage),
+        a_repeated_attempt_returns_the_lost_message(&stage),
         properties_arrive_intact(&stage),
         compressed_bodies_arrive_intact(&stage),
         undeliverable_messages_become_dead_letters(&stage, "HTTP"),
@@ -133,6 +134,23 @@ async fn fifo_messages_keep_their_order(stage: &Stage) {
     let next = collect(&client, &attempt("4"), 1).await;
     assert_eq!((deliveries(&next), stage.dead_letter_count("fifo").await), (vec![("b", 1)], 1));
     assert_ack(&client, "fifo", &next, Code::Ok).await;
+}
+
+async fn a_repeated_attempt_returns_the_lost_message(stage: &Stage) {
+    let (client, addr) = (stage.prepare("lost", &[]).await, stage.group.leader_addr().await);
+    stage.group.client.create_topic(&addr, "lost", 32, REQUEST_TIMEOUT).await.unwrap();
+    stage.create_group("lost", true, 16).await;
+    for queue_id in 0..32 {
+        let queue = Queue { topic: "lost".into(), queue_id };
+        stage.group.client.send(&addr, &queue, queue_id.to_string().into(), REQUEST_TIMEOUT).await;
+    }
+    for queue_id in [7, -1] {
+        let mut request = ReceiveMessageRequest { attempt_id: Some(queue_id.to_string()), ..push("lost") };
+        request.message_queue.as_mut().unwrap().id = queue_id;
+        let lost = collect(&client, &request, 1).await;
+        assert!(queue_id < 0 || deliveries(&lost) == [("7", 1)]);
+        assert_eq!(deliveries(&collect(&client, &request, 1).await), deliveries(&lost));
+    }
 }
 
 async fn properties_arrive_intact(stage: &Stage) {
