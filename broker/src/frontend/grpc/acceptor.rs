@@ -12,6 +12,8 @@ use platform::watch;
 use tracing::{info, warn};
 
 use super::channel::Channel;
+use super::departures::Departures;
+use super::members::Streamless;
 use super::pipeline::Pipeline;
 use crate::housekeeping::{displace, drain};
 use crate::node::Node;
@@ -26,6 +28,8 @@ const DRAIN_REFUSAL: Duration = Duration::from_secs(3);
 pub struct Acceptor {
     node: Arc<Node>,
     pipeline: Arc<Pipeline>,
+    streamless: Arc<Streamless>,
+    departures: Arc<Departures>,
     state: Mutex<State>,
 }
 
@@ -43,7 +47,13 @@ struct State {
 
 impl Acceptor {
     pub fn new(node: &Arc<Node>, pipeline: Pipeline) -> Self {
-        Self { node: Arc::clone(node), pipeline: Arc::new(pipeline), state: Mutex::default() }
+        Self {
+            node: Arc::clone(node),
+            pipeline: Arc::new(pipeline),
+            streamless: Arc::default(),
+            departures: Arc::default(),
+            state: Mutex::default(),
+        }
     }
 
     /// Follows the node's state until shutdown, and then moves all clients.
@@ -51,12 +61,14 @@ impl Acceptor {
         let mut ticks = Ticks::new(self.node.timer, TICK_INTERVAL, shutdown);
         while ticks.next().await {
             let (is_behind, is_draining) = (self.track_lag(), self.track_drain());
+            self.departures.expire(self.node.monotonic());
             let must_move = |channel: &Arc<Channel>| {
                 is_behind || channel.is_rejected() || (is_draining && channel.can_move())
             };
             self.channels().into_iter().filter(must_move).for_each(|channel| channel.go_away());
         }
         self.state.lock().is_stopping = true;
+        self.streamless.displace_all();
         self.channels().iter().for_each(|channel| channel.go_away());
     }
 
@@ -108,7 +120,8 @@ impl Service for Acceptor {
         if is_behind || is_draining || state.is_stopping {
             return None;
         }
-        let channel = Arc::new(Channel::new(&self.node, &self.pipeline, link));
+        let channel =
+            Arc::new(Channel::new(&self.node, &self.pipeline, &self.streamless, &self.departures, link));
         state.channels.push(Arc::downgrade(&channel));
         Some(channel)
     }

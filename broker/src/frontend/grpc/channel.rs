@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures_util::stream::BoxStream;
+use futures_util::stream::{BoxStream, StreamExt};
 use grpc::messages::{
     AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse,
     EndTransactionRequest, ForwardMessageToDeadLetterQueueRequest, HeartbeatRequest,
@@ -16,11 +16,12 @@ use platform::watch;
 use remoting::LocalConnection;
 
 use super::caller::Caller;
-use super::members::Members;
+use super::departures::Departures;
+use super::members::{Members, Streamless};
 use super::pipeline::Pipeline;
-use super::renewal::Renewals;
+use super::renewal::{Closure, Renewals};
 use super::sdk::Sdk;
-use super::{ack, receive, route, send, telemetry, transaction};
+use super::{ack, names, receive, route, send, telemetry, transaction};
 use crate::node::Node;
 
 /// The state of one connection.
@@ -33,18 +34,31 @@ pub struct Channel {
     leaving: watch::Sender<bool>,
     /// Whether the connection has a client that tries the other nodes' addresses, and stays with the one it finds.
     can_move: AtomicBool,
+    /// Each open receive and stream holds a clone, which counts them.
+    long_calls: Arc<()>,
+    /// Whether a call has ever overlapped one of those, as on any SDK's own connection. A gateway such as nginx uses
+    /// a connection for one call at a time, so its end says nothing about the client.
+    is_multiplexed: AtomicBool,
 }
 
 impl Channel {
-    pub fn new(node: &Arc<Node>, pipeline: &Arc<Pipeline>, link: Link) -> Self {
+    pub fn new(
+        node: &Arc<Node>,
+        pipeline: &Arc<Pipeline>,
+        streamless: &Arc<Streamless>,
+        departures: &Arc<Departures>,
+        link: Link,
+    ) -> Self {
         Self {
             node: Arc::clone(node),
             connection: pipeline.open(&link),
-            members: Arc::new(Members::new(Arc::clone(pipeline), link.clone())),
+            members: Arc::new(Members::new(Arc::clone(pipeline), Arc::clone(streamless), link.clone())),
             link,
-            renewals: Renewals::default(),
+            renewals: Renewals::new(Arc::clone(departures)),
             leaving: watch::channel(false).0,
             can_move: AtomicBool::new(false),
+            long_calls: Arc::default(),
+            is_multiplexed: AtomicBool::new(false),
         }
     }
 
@@ -66,6 +80,9 @@ impl Channel {
     }
 
     fn caller(&self, metadata: Metadata) -> Result<Caller, Status> {
+        if Arc::strong_count(&self.long_calls) > 1 {
+            self.is_multiplexed.store(true, Ordering::Relaxed);
+        }
         Caller::new(&self.node, &self.connection, self.leaving.subscribe(), metadata)
     }
 }
@@ -98,8 +115,12 @@ impl Messaging for Channel {
     ) -> Outcome<()> {
         Box::pin(async move {
             let caller = self.caller(metadata)?;
-            self.members.terminate(&caller, request).await?;
-            self.renewals.release(&caller);
+            let group = request.group.as_ref().filter(|group| !group.name.is_empty());
+            let group = group.map(|group| names::group(Some(group))).transpose()?;
+            self.members.terminate(&caller, group).await?;
+            if let Some(group) = group {
+                self.renewals.release(&caller, group);
+            }
             Ok(())
         })
     }
@@ -127,6 +148,7 @@ impl Messaging for Channel {
     fn receive(self: Arc<Self>, metadata: Metadata, request: ReceiveMessageRequest) -> Outcome<Delivery> {
         Box::pin(async move {
             let caller = self.caller(metadata)?;
+            let _open = Arc::clone(&self.long_calls);
             self.members.record_receive(&caller, &request)?;
             let subscribed_at = self.members.subscribed_at(&caller, &request);
             receive::receive(caller, self.renewals.clone(), request, subscribed_at).await
@@ -162,14 +184,26 @@ impl Messaging for Channel {
             self.can_move.store(true, Ordering::Relaxed);
         }
         match self.caller(metadata).and_then(|caller| self.members.join(&caller, true)) {
-            Ok(member) => telemetry::serve(member, incoming),
+            Ok(member) => {
+                let open = Arc::clone(&self.long_calls);
+                telemetry::serve(member, incoming)
+                    .inspect(move |_| {
+                        let _open = &open;
+                    })
+                    .boxed()
+            }
             Err(status) => telemetry::refuse(status),
         }
     }
 
     fn on_close(&self) {
         let is_displaced = *self.leaving.borrow() || self.is_rejected();
-        self.members.close(is_displaced);
-        self.renewals.close(is_displaced);
+        let ends_clients = is_displaced || self.is_multiplexed.load(Ordering::Relaxed);
+        self.members.close(is_displaced, ends_clients);
+        self.renewals.close(match (is_displaced, ends_clients) {
+            (true, _) => Closure::Displaced,
+            (false, true) => Closure::Broken,
+            (false, false) => Closure::CallEnded,
+        });
     }
 }

@@ -1,15 +1,15 @@
 //! The clients on one HTTP/2 connection, and their entries in the client registry.
 //!
 //! Some SDKs share a connection among all clients in a process. The registry knows one client per connection, so
-//! each gets an in-process connection of its own, and leaves the registry when that closes.
+//! each gets an in-process connection of its own, and leaves the registry when that closes. A consumer
+//! without a stream is shared by all connections, because a gateway may use a new one for each of its calls.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use grpc::Link;
-use grpc::messages::{
-    ClientType, Code, HeartbeatRequest, NotifyClientTerminationRequest, ReceiveMessageRequest, Status,
-};
+use grpc::messages::{ClientType, Code, HeartbeatRequest, ReceiveMessageRequest, Status};
 use parking_lot::Mutex;
 use protocol::command::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
 use protocol::subscription::SubscriptionData;
@@ -17,6 +17,7 @@ use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{LocalConnection, LocalError};
 use store::CommitlogOffset;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 use super::caller::Caller;
 use super::pipeline::Pipeline;
@@ -31,10 +32,34 @@ const MEMBERS_PER_CLIENT_MAX: usize = 32;
 const UNLISTED_TOPICS_MAX: usize = 256;
 /// Limit on the topics for which a consumer's group still awaits its start offsets.
 const NEW_TOPICS_MAX: usize = 2_048;
+/// Limit on a node's consumers without a stream.
+const STREAMLESS_MAX: usize = 16_384;
+/// How long such a consumer stays registered without a heartbeat. The slowest SDK sends one every 30 s.
+pub const SILENCE_MAX: Duration = Duration::from_secs(45);
+
+/// A client id, and the user that the client names.
+type Identity = (String, Option<String>);
+
+/// The consumers that are registered at this node by their heartbeats and receives alone.
+#[derive(Default)]
+pub struct Streamless(Mutex<HashMap<Identity, Arc<Member>>>);
+
+impl Streamless {
+    /// Ends all registrations, after a grace period in which the consumers can move to another node.
+    pub fn displace_all(&self) {
+        self.0.lock().values().for_each(|member| member.connection().connection().displace());
+    }
+}
+
+fn identity(caller: &Caller) -> Identity {
+    let user = caller.metadata.signature.as_ref().map(|signature| signature.user().to_owned());
+    (caller.metadata.client_id.clone(), user)
+}
 
 /// The registered clients of one connection.
 pub struct Members {
     pipeline: Arc<Pipeline>,
+    streamless: Arc<Streamless>,
     link: Link,
     /// By client id. `None` once the connection has closed.
     joined: Mutex<Option<HashMap<String, Vec<Weak<Member>>>>>,
@@ -47,6 +72,8 @@ pub struct Member {
     /// The client, on the connection under which it is registered.
     pub caller: Caller,
     has_stream: bool,
+    /// When the registration ends, unless the client has a stream.
+    expires_at: Mutex<Instant>,
     _token: Arc<()>,
     unlisted: Mutex<Unlisted>,
     /// Notified when the client's calls have revealed a topic or a filter.
@@ -74,8 +101,8 @@ impl Unlisted {
 }
 
 impl Members {
-    pub fn new(pipeline: Arc<Pipeline>, link: Link) -> Self {
-        Self { pipeline, link, joined: Mutex::new(Some(HashMap::new())), token: Arc::default() }
+    pub fn new(pipeline: Arc<Pipeline>, streamless: Arc<Streamless>, link: Link) -> Self {
+        Self { pipeline, streamless, link, joined: Mutex::new(Some(HashMap::new())), token: Arc::default() }
     }
 
     /// Adds a client. Another stream of the same client stays registered until it ends.
@@ -83,7 +110,7 @@ impl Members {
     /// # Errors
     /// Fails if the connection has too many clients, or has closed.
     pub fn join(&self, caller: &Caller, has_stream: bool) -> Result<Arc<Member>, Status> {
-        let earlier = self.find(&caller.metadata.client_id);
+        let earlier = self.find(caller);
         let unlisted = earlier.first().map(|member| member.unlisted.lock().clone()).unwrap_or_default();
         let count = Arc::strong_count(&self.token) - 1;
         if count >= MEMBERS_MAX || earlier.len() >= MEMBERS_PER_CLIENT_MAX {
@@ -95,6 +122,7 @@ impl Members {
         let member = Arc::new(Member {
             caller: caller.on(&self.pipeline.open_member(&self.link)),
             has_stream,
+            expires_at: Mutex::new(Instant::now() + SILENCE_MAX),
             _token: Arc::clone(&self.token),
             unlisted: Mutex::new(unlisted),
             changed: Notify::new(),
@@ -111,16 +139,23 @@ impl Members {
         Ok(member)
     }
 
-    /// The members with this client id. There is usually one.
-    fn find(&self, client_id: &str) -> Vec<Arc<Member>> {
-        let members = self.joined.lock().as_ref().and_then(|by_id| by_id.get(client_id).cloned());
-        let members = members.iter().flatten().filter_map(Weak::upgrade);
+    /// The caller's streams on this connection, and its registration without a stream. There is usually one.
+    fn find(&self, caller: &Caller) -> Vec<Arc<Member>> {
+        let joined =
+            self.joined.lock().as_ref().and_then(|by_id| by_id.get(&caller.metadata.client_id).cloned());
+        let streamless = self.streamless.0.lock().get(&identity(caller)).cloned();
+        let members = joined
+            .iter()
+            .flatten()
+            .filter_map(Weak::upgrade)
+            .filter(|member| member.has_stream)
+            .chain(streamless);
         members.filter(|member| member.connection().connection().is_open()).collect()
     }
 
     /// Makes a producer eligible for the check-backs of `topic`, to which it has sent a half message.
     pub fn record_transaction(&self, caller: &Caller, topic: &str) {
-        for member in self.find(&caller.metadata.client_id) {
+        for member in self.find(caller) {
             let topics = &mut member.unlisted.lock().transaction_topics;
             if topics.len() < UNLISTED_TOPICS_MAX && topics.insert(topic.to_owned()) {
                 member.changed.notify_one();
@@ -140,7 +175,7 @@ impl Members {
     ) -> Result<(), Status> {
         let topic = names::topic(request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref()))?;
         let mut subscription = settings::subscription_data(topic, request.filter_expression.as_ref())?;
-        let members = self.find(&caller.metadata.client_id);
+        let members = self.find(caller);
         if !members.is_empty() && !members.iter().any(|member| member.unlisted.lock().lacks(&subscription)) {
             return Ok(());
         }
@@ -162,7 +197,7 @@ impl Members {
     pub fn subscribed_at(&self, caller: &Caller, request: &ReceiveMessageRequest) -> Option<CommitlogOffset> {
         let topic = names::topic(request.message_queue.as_ref()?.topic.as_ref()).ok()?;
         let group = names::group(request.group.as_ref()).ok()?;
-        let members = self.find(&caller.metadata.client_id);
+        let members = self.find(caller);
         members.iter().filter_map(|member| member.subscribed_at(group, topic)).min()
     }
 
@@ -196,7 +231,7 @@ impl Members {
         subscription: Option<SubscriptionData>,
     ) -> Result<(), Status> {
         let client_id = caller.metadata.client_id.clone();
-        let mut members = self.find(&client_id);
+        let mut members = self.find(caller);
         if members.is_empty() {
             members.push(self.join_without_stream(caller)?);
         }
@@ -212,20 +247,28 @@ impl Members {
             superseded.connection().connection().close();
         }
         let Some(member) = kept else { return Ok(()) };
+        *member.expires_at.lock() = Instant::now() + SILENCE_MAX;
         let beat = HeartbeatData { client_id, consumer_data_set: vec![consumer], ..HeartbeatData::default() };
         caller.on(member.connection()).request(member.heartbeat(beat)).await.map(drop)
     }
 
-    /// The member lives until its connection is closed, which happens when its heartbeats stop.
+    /// The member lives until its heartbeats stop, or its connection is closed.
     fn join_without_stream(&self, caller: &Caller) -> Result<Arc<Member>, Status> {
+        if self.streamless.0.lock().len() >= STREAMLESS_MAX {
+            let text = format!("a node cannot have more than {STREAMLESS_MAX} consumers without a stream");
+            return Err(Status::new(Code::TooManyRequests, text));
+        }
         let member = self.join(caller, false)?;
-        let owner = Arc::clone(&member);
+        let (owner, streamless, key) = (Arc::clone(&member), Arc::clone(&self.streamless), identity(caller));
+        let replaced = streamless.0.lock().insert(key.clone(), Arc::clone(&member));
+        if let Some(replaced) = replaced {
+            replaced.connection().connection().close();
+        }
         platform::spawn(async move {
-            while let Some(request) = owner.connection().next_request().await {
-                let response = Command::response_to(&request, ResponseCode::SYSTEM_ERROR);
-                owner
-                    .connection()
-                    .respond(response.with_remark("the client has no Telemetry stream to this node"));
+            owner.refuse_requests().await;
+            let mut members = streamless.0.lock();
+            if members.get(&key).is_some_and(|current| Arc::ptr_eq(current, &owner)) {
+                members.remove(&key);
             }
         });
         Ok(member)
@@ -235,29 +278,23 @@ impl Members {
     ///
     /// # Errors
     /// Fails if the caller may not consume as the group, or this node is behind.
-    pub async fn terminate(
-        &self,
-        caller: &Caller,
-        request: NotifyClientTerminationRequest,
-    ) -> Result<(), Status> {
-        match request.group.as_ref().filter(|group| !group.name.is_empty()) {
-            Some(group) => authorize_group(caller, names::group(Some(group))?).await?,
+    pub async fn terminate(&self, caller: &Caller, group: Option<&str>) -> Result<(), Status> {
+        match group {
+            Some(group) => authorize_group(caller, group).await?,
             None => drop(caller.request(Command::request(RequestCode::UNREGISTER_CLIENT)).await?),
         }
-        let user =
-            |caller: &Caller| caller.metadata.signature.as_ref().map(|signature| signature.user().to_owned());
-        for member in
-            self.find(&caller.metadata.client_id).iter().filter(|member| user(&member.caller) == user(caller))
-        {
+        for member in self.find(caller).iter().filter(|member| identity(&member.caller) == identity(caller)) {
             member.connection().connection().close();
         }
         Ok(())
     }
 
-    /// Ends all registrations. Displaced consumers remain members for a grace period.
-    pub fn close(&self, is_displaced: bool) {
+    /// Ends the registrations of the streams, and with `ends_all` the others that began on this connection. Displaced
+    /// consumers remain members for a grace period.
+    pub fn close(&self, is_displaced: bool, ends_all: bool) {
         let members = self.joined.lock().take().unwrap_or_default();
-        for member in members.values().flatten().filter_map(Weak::upgrade) {
+        let members = members.values().flatten().filter_map(Weak::upgrade);
+        for member in members.filter(|member| ends_all || member.has_stream) {
             let connection = member.connection().connection();
             if is_displaced { connection.displace() } else { connection.close() }
         }
@@ -286,6 +323,20 @@ impl Member {
             known.entry(topic.to_owned()).or_insert(end);
         }
         known.get(topic).copied().or(end)
+    }
+
+    /// Stands in for the missing stream until the registration has expired or been closed.
+    async fn refuse_requests(&self) {
+        let expires_at = || *self.expires_at.lock();
+        while Instant::now() < expires_at() {
+            let Ok(request) = timeout_at(expires_at(), self.connection().next_request()).await else {
+                continue;
+            };
+            let Some(request) = request else { return };
+            let response = Command::response_to(&request, ResponseCode::SYSTEM_ERROR);
+            self.connection()
+                .respond(response.with_remark("the client has no Telemetry stream to this node"));
+        }
     }
 
     fn add_subscription(&self, subscription: &SubscriptionData) {

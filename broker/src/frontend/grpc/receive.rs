@@ -193,7 +193,9 @@ impl Poll {
     async fn run(self, is_canceled: impl Fn() -> bool) -> Result<Leased, Status> {
         let caller = &self.consumer.caller;
         let node = &caller.node;
-        let mut available_at = node.monotonic();
+        let (mut available_at, opened_at) = (node.monotonic(), node.monotonic());
+        let has_left =
+            || self.renewals.as_ref().is_some_and(|renewals| renewals.has_left(&self.consumer, opened_at));
         loop {
             let started_at = node.monotonic();
             let round = self.round().await?;
@@ -204,7 +206,11 @@ impl Poll {
             let is_over = now >= self.deadline && !matches!(round, Round::GroupPending);
             let (interval, status) = match round {
                 Round::Found(messages) if messages.is_empty() => (Duration::ZERO, no_message()),
-                Round::Found(messages) => return Ok(Leased::new(self.consumer, messages, self.renewals)),
+                Round::Found(messages) => {
+                    // Dropping them gives them back.
+                    let leased = Leased::new(self.consumer.clone(), messages, self.renewals.clone());
+                    return if has_left() { Err(no_message()) } else { Ok(leased) };
+                }
                 Round::Unavailable(status) if now >= available_at + ELECTION_MAX => (RETRY_INTERVAL, status),
                 Round::Empty | Round::GroupPending | Round::Unavailable(_) => (RETRY_INTERVAL, no_message()),
                 Round::TopicPending => (BACKOFF_INTERVAL, no_message()),
@@ -217,7 +223,8 @@ impl Poll {
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
-            if is_canceled() || caller.is_leaving() || !caller.connection.connection().is_open() {
+            if is_canceled() || has_left() || caller.is_leaving() || !caller.connection.connection().is_open()
+            {
                 return Err(no_message());
             }
         }

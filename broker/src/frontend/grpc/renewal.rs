@@ -1,6 +1,6 @@
 //! Lease renewal for push consumers, which may work on a message for hours and always present its first handle.
 //!
-//! The node that delivered a message renews its lease while the client is connected, and gives the message back
+//! The node that delivered a message renews its lease while the client is registered at any node, and gives it back
 //! when the client leaves. The client may acknowledge at any node, so the lease table is the only record of what it
 //! still holds. Receipts are dropped as their leases end there, which also bounds their number.
 
@@ -15,12 +15,18 @@ use protocol::{Command, RequestCode};
 use tracing::debug;
 
 use super::caller::Caller;
+use super::departures::Departures;
+use super::members::SILENCE_MAX;
 use super::receipt::{Consumer, Receipt};
 use crate::node::Node;
 use crate::state::RENEWAL_SINCE;
 
 /// How long after its delivery a message is renewed at most, as in RocketMQ's proxy.
 const RENEWAL_MAX: Duration = Duration::from_secs(3 * 3_600);
+/// The same after the connection has closed, if a registered client with that id could be a successor.
+const REUSED_ID_RENEWAL_MAX: Duration = Duration::from_secs(300);
+/// How long a consumer may be unregistered, as it is between the end of its stream and its next heartbeat.
+const ABSENCE_MAX: Duration = Duration::from_secs(12);
 /// The length of a lease until its first renewal. It is short, because the response to a pop may be lost in a
 /// failover, and those messages stay invisible for this long.
 const FIRST_LEASE: Duration = Duration::from_secs(10);
@@ -33,22 +39,37 @@ const RELEASE_DELAY: Duration = Duration::from_millis(500);
 /// The most leases in one renewal, and the most that are given back at once.
 const BATCH_MAX: usize = 512;
 
-/// The leases of the push consumers on one connection.
-#[derive(Clone, Default)]
-pub struct Renewals(Arc<Mutex<State>>);
+/// The leases that one connection has delivered to push consumers. They can outlive it.
+#[derive(Clone)]
+pub struct Renewals {
+    state: Arc<Mutex<State>>,
+    departures: Arc<Departures>,
+}
+
+/// Why a connection has closed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Closure {
+    /// This node has sent its clients elsewhere. They are alive, so their leases are renewed one last time.
+    Displaced,
+    /// A client may have crashed on one of its messages, or lost a response. They are given back, and use up an attempt.
+    Broken,
+    /// A gateway has no more use for it. Renewal goes on.
+    CallEnded,
+}
 
 #[derive(Default)]
 struct State {
     /// By client id, group and topic.
     holders: BTreeMap<(String, String, String), Holder>,
     has_task: bool,
-    /// Once the connection has closed, whether it was displaced.
-    closed: Option<bool>,
+    closed: Option<Closure>,
 }
 
 struct Holder {
     consumer: Consumer,
     leases: Vec<HeldLease>,
+    /// The monotonic time at which the consumer counts as gone, unless there is a sign of it before.
+    gone_at: Duration,
 }
 
 /// The times are monotonic.
@@ -72,55 +93,68 @@ fn can_renew(node: &Node) -> bool {
 }
 
 impl Renewals {
+    pub fn new(departures: Arc<Departures>) -> Self {
+        Self { state: Arc::default(), departures }
+    }
+
+    /// Whether `consumer` has shut down at or after the monotonic time `since`.
+    pub fn has_left(&self, consumer: &Consumer, since: Duration) -> bool {
+        self.departures.time_of(consumer) >= Some(since)
+    }
+
     /// Starts to renew leases that were granted at the monotonic time `granted_at`.
     pub fn add(&self, consumer: &Consumer, receipts: Vec<Receipt>, granted_at: Duration) {
         let renew_at = granted_at + lease(&consumer.caller.node).min(FIRST_LEASE) / 2;
         let leases =
             receipts.into_iter().map(|receipt| HeldLease { receipt, delivered_at: granted_at, renew_at });
-        let mut state = self.0.lock();
-        if let Some(is_displaced) = state.closed {
-            if !is_displaced {
-                give_back(vec![Holder { consumer: consumer.clone(), leases: leases.collect() }], false);
-            }
-            return;
+        let mut state = self.state.lock();
+        match state.closed {
+            Some(Closure::Displaced) => return,
+            Some(Closure::Broken) => return Holder::new(consumer, leases.collect()).give_back(false),
+            Some(Closure::CallEnded) | None => {}
         }
         let key =
             (consumer.caller.metadata.client_id.clone(), consumer.group.clone(), consumer.topic.clone());
-        let holder = state
-            .holders
-            .entry(key)
-            .or_insert_with(|| Holder { consumer: consumer.clone(), leases: Vec::new() });
+        let holder = state.holders.entry(key).or_insert_with(|| Holder::new(consumer, Vec::new()));
         // The client's credentials may have been rotated.
         holder.consumer.caller = consumer.caller.clone();
         holder.leases.extend(leases);
+        holder.gone_at = granted_at + SILENCE_MAX;
         if !std::mem::replace(&mut state.has_task, true) {
             platform::spawn(self.clone().run(Arc::clone(&consumer.caller.node)));
         }
     }
 
-    /// Gives back the messages of a client that is shutting down. It has not started on them, so they use up no
-    /// attempt.
-    pub fn release(&self, caller: &Caller) {
-        let mut state = self.0.lock();
-        let holders = std::mem::take(&mut state.holders).into_iter();
-        let (released, kept): (BTreeMap<_, _>, _) =
-            holders.partition(|((client_id, ..), _)| *client_id == caller.metadata.client_id);
-        state.holders = kept;
-        give_back(released.into_values().collect(), true);
+    /// Ends the polls and leases of a client that is shutting down, on all connections of this node.
+    pub fn release(&self, caller: &Caller, group: &str) {
+        self.departures.record(&caller.metadata.client_id, group, caller.node.monotonic());
+        self.release_departed(&mut self.state.lock());
     }
 
-    /// Stops renewing, because the connection has closed. A displaced client is alive, so its leases are
-    /// renewed one last time. Any other may have crashed on one of its messages, so giving them back uses up an
+    /// Gives back the messages of the clients that have shut down. They had not started on them, so that uses up no
     /// attempt.
-    pub fn close(&self, is_displaced: bool) {
-        let mut state = self.0.lock();
-        state.closed = Some(is_displaced);
+    fn release_departed(&self, state: &mut State) {
+        for Holder { consumer, leases, .. } in state.holders.values_mut() {
+            if let Some(left_at) = self.departures.time_of(consumer) {
+                let released = leases.extract_if(.., |held| held.delivered_at <= left_at);
+                Holder::new(consumer, released.collect()).give_back(true);
+            }
+        }
+    }
+
+    pub fn close(&self, closure: Closure) {
+        let mut state = self.state.lock();
+        state.closed = Some(closure);
+        self.release_departed(&mut state);
+        if closure == Closure::CallEnded {
+            return;
+        }
         let holders = std::mem::take(&mut state.holders);
         drop(state);
-        if !is_displaced {
-            return give_back(holders.into_values().collect(), false);
+        if closure == Closure::Broken {
+            return holders.into_values().for_each(|holder| holder.give_back(false));
         }
-        for Holder { consumer, leases } in
+        for Holder { consumer, leases, .. } in
             holders.values().filter(|holder| can_renew(&holder.consumer.caller.node))
         {
             drop(renew(consumer, &Vec::from_iter(leases), lease(&consumer.caller.node)));
@@ -136,7 +170,10 @@ impl Renewals {
             let now = node.monotonic();
             let is_due = |held: &HeldLease| now >= held.renew_at;
             let renewals: Vec<_> = {
-                let mut state = self.0.lock();
+                let mut state = self.state.lock();
+                self.release_departed(&mut state);
+                let is_closed = state.closed.is_some();
+                state.holders.values_mut().for_each(|holder| holder.release_if_gone(now, is_closed));
                 state.holders.retain(|_, holder| holder.prune());
                 if state.holders.is_empty() {
                     state.has_task = false;
@@ -151,7 +188,7 @@ impl Renewals {
             };
             for (key, renewal) in renewals {
                 if renewal.await
-                    && let Some(holder) = self.0.lock().holders.get_mut(&key)
+                    && let Some(holder) = self.state.lock().holders.get_mut(&key)
                 {
                     holder
                         .leases
@@ -165,9 +202,51 @@ impl Renewals {
 }
 
 impl Holder {
+    fn new(consumer: &Consumer, leases: Vec<HeldLease>) -> Self {
+        Self { consumer: consumer.clone(), leases, gone_at: Duration::ZERO }
+    }
+
+    /// Gives back the messages of a consumer that no node has had registered for a while.
+    fn release_if_gone(&mut self, now: Duration, is_closed: bool) {
+        if now + ABSENCE_MAX > self.gone_at && self.may_be_registered() {
+            self.gone_at = now + ABSENCE_MAX;
+        }
+        let may_be_successor = is_closed
+            && self.consumer.caller.sdk().reuses_client_id
+            && self.leases.iter().all(|held| now >= held.delivered_at + REUSED_ID_RENEWAL_MAX);
+        if now >= self.gone_at || may_be_successor {
+            Self::new(&self.consumer, std::mem::take(&mut self.leases)).give_back(false);
+        }
+    }
+
+    /// A node that is behind, or whose group predates renewal, does not know the other nodes' clients.
+    fn may_be_registered(&self) -> bool {
+        let Caller { node, metadata, .. } = &self.consumer.caller;
+        !node.group.is_caught_up()
+            || !can_renew(node)
+            || node
+                .clients()
+                .consumers
+                .clients(&self.consumer.group)
+                .any(|client| client.client_id == metadata.client_id)
+    }
+
+    /// Has the messages that are still unacknowledged redelivered. If that fails, their leases expire instead.
+    fn give_back(mut self, suspend: bool) {
+        platform::spawn(async move {
+            tokio::time::sleep(RELEASE_DELAY).await;
+            self.prune();
+            for batch in self.leases.chunks(BATCH_MAX) {
+                let change =
+                    |held: &HeldLease| self.consumer.change_invisible(held.receipt.clone(), 0, suspend);
+                join_all(batch.iter().map(change)).await;
+            }
+        });
+    }
+
     /// Drops the leases that have ended or reached [`RENEWAL_MAX`]. Returns whether any are left.
     fn prune(&mut self) -> bool {
-        let Self { consumer, leases } = self;
+        let Self { consumer, leases, .. } = self;
         let node = &consumer.caller.node;
         let (now, lease) = (node.monotonic(), lease(node));
         let tables = node.group.tables();
@@ -209,20 +288,5 @@ fn renew(consumer: &Consumer, due: &[&HeldLease], lease: Duration) -> impl Futur
         failure
             .inspect(|status| debug!(reason = status.message, "failed to renew leases; retrying"))
             .is_none()
-    }
-}
-
-/// Has the messages that are still unacknowledged redelivered. If that fails, their leases expire instead.
-fn give_back(holders: Vec<Holder>, suspend: bool) {
-    for mut holder in holders {
-        platform::spawn(async move {
-            tokio::time::sleep(RELEASE_DELAY).await;
-            holder.prune();
-            for batch in holder.leases.chunks(BATCH_MAX) {
-                let change =
-                    |held: &HeldLease| holder.consumer.change_invisible(held.receipt.clone(), 0, suspend);
-                join_all(batch.iter().map(change)).await;
-            }
-        });
     }
 }

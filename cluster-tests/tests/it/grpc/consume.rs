@@ -2,15 +2,16 @@
 //! cases of a test run concurrently.
 
 mod failover;
+mod gateway;
 mod leases;
 mod receives;
 mod start;
 
 use client::{Admin, ClientConfig};
 use grpc::messages::{
-    ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse, Code, Duration,
+    ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse, ClientType, Code, Duration,
     ForwardMessageToDeadLetterQueueRequest, ForwardMessageToDeadLetterQueueResponse, Message,
-    ReceiveMessageRequest, Status,
+    NotifyClientTerminationRequest, NotifyClientTerminationResponse, ReceiveMessageRequest, Status,
 };
 use harness::raw_client::Queue;
 use harness::{ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually};
@@ -18,7 +19,9 @@ use protocol::command::admin::SubscriptionGroupConfig;
 use protocol::command::pop::PollingInfoRequest;
 use protocol::{Command, RequestCode, names};
 
-use super::support::{GrpcClient, assert_code, message, receive_request, resource, system};
+use super::support::{
+    GrpcClient, Telemetry, assert_code, consumer_settings, message, receive_request, resource, system,
+};
 use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
 /// The length of a push consumer's lease.
@@ -92,6 +95,19 @@ impl Stage {
         })
         .await;
     }
+}
+
+/// Opens a push consumer's stream, and waits for its settings.
+async fn open_stream(client: &GrpcClient, name: &str) -> Telemetry {
+    let mut stream = client.telemetry(consumer_settings(ClientType::PushConsumer, name, name)).await;
+    assert_code(stream.next().await.unwrap().unwrap().status.as_ref(), Code::Ok);
+    stream
+}
+
+async fn terminate(client: &GrpcClient, group: &str) {
+    let request = NotifyClientTerminationRequest { group: resource(group) };
+    let response: NotifyClientTerminationResponse = client.call("NotifyClientTermination", &request).await;
+    assert_code(response.status.as_ref(), Code::Ok);
 }
 
 fn simple(name: &str) -> ReceiveMessageRequest {

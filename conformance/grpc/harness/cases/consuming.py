@@ -5,9 +5,12 @@ import json
 import threading
 import time
 
+from servers.process import Processes
+
 from ..case import Case
-from ..clients import INVISIBLE_MS, Consumer, Subscription
+from ..clients import Connection, INVISIBLE_MS, Consumer, Subscription
 from ..message import Message, Sent, check_content, check_deliveries, expect
+from ..nginx import start_nginx
 from ..scenario import Inconclusive, Scenario
 from ..sdk import Feature
 from .sending import HOUR_MS, due_in
@@ -152,6 +155,14 @@ def renewal(scenario: Scenario) -> None:
     expect_attempts(consumer, "held", 1)
 
 
+def nginx(scenario: Scenario) -> None:
+    """`renewal` behind nginx, which closes the connection of each receive."""
+    processes = scenario.cleanup.enter_context(Processes(scenario.cluster.directory / scenario.name))
+    has_tls = scenario.sdk.name.startswith(("java", "spring", "go"))
+    scenario.connection = Connection(start_nginx(processes, [node.grpc for node in scenario.cluster.nodes], has_tls))
+    renewal(scenario)
+
+
 def trimmed(scenario: Scenario) -> None:
     """A new group on a topic that retention has trimmed receives everything that is sent after its first message."""
     expect(bool(scenario.cluster.group.trimmed_topics), "the group has no trimmed topic left")
@@ -167,6 +178,7 @@ def trimmed(scenario: Scenario) -> None:
 
 CASES = [
     Case("renewal", renewal, needs=(Feature.PUSH,)),
+    Case("nginx", nginx, needs=(Feature.PUSH,)),
     Case("tags", tags),
     Case("trimmed", trimmed),
     Case("sql", sql, needs=(Feature.SQL,)),

@@ -7,8 +7,8 @@ use harness::{ClusterOptions, WAIT_TIMEOUT, eventually};
 use protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo};
 
 use super::{
-    LEASE_MS, Stage, assert_ack, assert_empty, change, collect, dead_letter, deliveries, polling, push,
-    simple,
+    LEASE_MS, Stage, assert_ack, assert_empty, change, collect, dead_letter, deliveries, open_stream,
+    polling, push, simple,
 };
 use crate::grpc::support::{assert_code, message, receive_request};
 
@@ -65,6 +65,7 @@ async fn leases_are_long_before_renewal_exists_and_permissions_apply() {
     eventually("the follower to enforce", WAIT_TIMEOUT, is_enforced).await;
 
     let app = stage.connect(stage.follower, "app").await.with_user("app", "pw");
+    let stream = open_stream(&app, "app").await;
     let messages = collect(&app, &push("app"), 2).await;
     for (denied, group) in
         [(anonymous.clone(), "app"), (app.clone().with_user("app", "x"), "app"), (app.clone(), "other")]
@@ -80,7 +81,7 @@ async fn leases_are_long_before_renewal_exists_and_permissions_apply() {
     let other = anonymous.with_user("app", "pw");
     assert_empty(&other, simple("app"), LEASE_MS + 500).await;
     assert_ack(&other, "app", &messages[..1], Code::Ok).await;
-    drop(app);
+    drop((app, stream));
     assert_eq!(deliveries(&collect(&other, &simple("app"), 1).await), [("abandoned", 2)]);
     stage.group.cluster.finish().await.unwrap();
 }

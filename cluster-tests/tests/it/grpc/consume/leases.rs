@@ -2,22 +2,17 @@
 
 use client::{BrowseOrder, ResendOptions, TimeRange};
 use futures_util::future::join_all;
-use grpc::messages::{
-    ClientType, Code, Duration, NotifyClientTerminationRequest, NotifyClientTerminationResponse,
-    ReceiveMessageRequest, ReceiveMessageResponse,
-};
+use grpc::messages::{ClientType, Code, Duration, ReceiveMessageRequest, ReceiveMessageResponse};
 use harness::{ClusterOptions, WAIT_TIMEOUT, eventually};
 use protocol::command::dead_letter::LetterStatus;
 use protocol::command::why::{GroupAnswer, Note, Verdict, WhyRequest};
 use protocol::names;
 
 use super::{
-    LEASE_MS, Stage, assert_ack, assert_empty, change, collect, dead_letter, deliveries, polling, push,
-    simple, with_handle,
+    LEASE_MS, Stage, assert_ack, assert_empty, change, collect, dead_letter, deliveries, open_stream,
+    polling, push, simple, terminate, with_handle,
 };
-use crate::grpc::support::{
-    GrpcClient, assert_code, consumer_settings, message, receive_request, resource, system,
-};
+use crate::grpc::support::{GrpcClient, assert_code, consumer_settings, message, receive_request, system};
 
 #[tokio::test]
 async fn leases_end_as_their_consumers_decide() {
@@ -199,6 +194,7 @@ async fn tools_know_simple_consumers(stage: &Stage, name: &str, is_fifo: bool) {
 async fn renewal_keeps_the_first_handle(stage: &Stage, name: &str, is_fifo: bool) {
     let client = stage.prepare(name, &["slow", "abandoned"]).await;
     stage.create_group(name, is_fifo, 16).await;
+    let stream = open_stream(&client, name).await;
     // A FIFO push consumer gets one message at a time.
     let messages = collect(&client, &push(name), if is_fifo { 1 } else { 2 }).await;
     let other = stage.connect(stage.leader, "other").await;
@@ -207,7 +203,7 @@ async fn renewal_keeps_the_first_handle(stage: &Stage, name: &str, is_fifo: bool
     if is_fifo {
         collect(&client, &push(name), 1).await;
     }
-    drop(client);
+    drop((client, stream));
     assert_eq!(deliveries(&collect(&other, &simple(name), 1).await), [("abandoned", 2)]);
 }
 
@@ -235,9 +231,7 @@ async fn a_client_that_shuts_down_uses_no_attempt(stage: &Stage) {
     let one = ReceiveMessageRequest { batch_size: 1, ..push("leaving") };
     collect(&leaving, &one, 1).await;
     let busy = collect(&staying, &one, 1).await;
-    let request = NotifyClientTerminationRequest { group: resource("leaving") };
-    let response: NotifyClientTerminationResponse = leaving.call("NotifyClientTermination", &request).await;
-    assert_code(response.status.as_ref(), Code::Ok);
+    terminate(&leaving, "leaving").await;
     assert_eq!(deliveries(&collect(&staying, &one, 1).await), [("cached", 1)]);
     assert_ack(&staying, "leaving", &busy, Code::Ok).await;
 }
