@@ -297,10 +297,10 @@ pub(crate) struct BrokerArgs {
     /// Print only the most important properties, and exit
     #[arg(short = 'm', long = "printImportantConfig")]
     pub print_important: bool,
-    /// Accepted for compatibility with RocketMQ's script, and ignored
+    /// Read rmq-proxy.json from RocketMQ's home, if it is there
     #[arg(long, hide = true)]
     pub enable_proxy: bool,
-    /// `-pc` in RocketMQ's script; ignored
+    /// `-pc` in RocketMQ's script: the path of rmq-proxy.json
     #[arg(long = "proxyConfigPath", hide = true, value_name = "FILE")]
     pub proxy_config: Option<PathBuf>,
     /// `-pm` in RocketMQ's script; ignored
@@ -315,12 +315,6 @@ impl BrokerArgs {
     /// Returns a warning for each RocketMQ option or argument that has no effect here.
     pub(crate) fn ignored_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        if self.enable_proxy {
-            warnings.push("ignoring --enable-proxy: the broker serves gRPC itself".to_owned());
-        }
-        if let Some(file) = &self.proxy_config {
-            warnings.push(format!("ignoring -pc {}: the broker serves gRPC itself", file.display()));
-        }
         if let Some(mode) = &self.proxy_mode {
             warnings.push(format!("ignoring -pm {mode}: the broker serves gRPC itself"));
         }
@@ -423,13 +417,7 @@ mod tests {
         );
         let (config, addrs, ignored) = parse_broker("mqbroker -n a:1 -c f -pc proxy.json --enable-proxy");
         assert_eq!((config.as_deref(), addrs.as_deref()), (Some(Path::new("f")), Some("a:1")));
-        assert_eq!(
-            ignored,
-            [
-                "ignoring --enable-proxy: the broker serves gRPC itself",
-                "ignoring -pc proxy.json: the broker serves gRPC itself"
-            ]
-        );
+        assert_eq!(ignored, [""; 0]);
         let (config, _, ignored) = parse_broker("trireme broker -bc f -pm local");
         assert_eq!((config.as_deref(), ignored.len()), (Some(Path::new("f")), 1));
         let Command::Namesrv(args) = parse("mqnamesrv -n a:1 -c f").unwrap().command else { panic!() };

@@ -10,6 +10,7 @@ mod machine;
 mod migrate;
 mod parent_watch;
 mod property_file;
+mod proxy_file;
 mod ready;
 mod samples;
 mod serve;

@@ -12,6 +12,11 @@ const CONFIG_BYTES_MAX: u64 = 1 << 20;
 /// Reads the properties in `path`. Returns an empty set if there is no path.
 pub(crate) fn read(disk: &dyn Disk, path: Option<&Path>) -> anyhow::Result<Properties> {
     let Some(path) = path else { return Ok(Properties::new()) };
+    Ok(Properties::parse(&read_bytes(disk, path)?, &path.display().to_string())?)
+}
+
+/// Reads a whole configuration file.
+pub(crate) fn read_bytes(disk: &dyn Disk, path: &Path) -> anyhow::Result<Vec<u8>> {
     let read = || -> std::io::Result<Vec<u8>> {
         let file = disk.open(path, OpenMode::Read)?;
         let bytes = file.len()?;
@@ -23,6 +28,5 @@ pub(crate) fn read(disk: &dyn Disk, path: Option<&Path>) -> anyhow::Result<Prope
         file.read_exact_at(&mut text, 0)?;
         Ok(text)
     };
-    let text = read().with_context(|| format!("cannot read the configuration {}", path.display()))?;
-    Ok(Properties::parse(&text, &path.display().to_string())?)
+    read().with_context(|| format!("cannot read the configuration {}", path.display()))
 }

@@ -13,7 +13,7 @@ use settings::{Notice, Place, Properties};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::{BrokerArgs, NamesrvArgs, ProxyArgs};
-use crate::{java_options, log, machine, parent_watch, property_file, volume};
+use crate::{java_options, log, machine, parent_watch, property_file, proxy_file, volume};
 
 /// How long a server may take to shut down before the process exits anyway. Longer than the server's own
 /// deadlines.
@@ -30,6 +30,13 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
     let file_keys: Vec<_> = properties.entries().iter().filter(|entry| entry.is_from_file()).collect();
     let file_keys: BTreeSet<_> = file_keys.iter().map(|entry| entry.key.clone()).collect();
     let mut notices = java_options::merge(&*platform.disk, &mut properties, &machine::home())?;
+    match proxy_file::find(&*platform.disk, args) {
+        Some(path) if (args.print_all || args.print_important) && !platform.disk.exists(&path) => {
+            eprintln!("the node would not start: {} does not exist", path.display());
+        }
+        Some(path) => notices.extend(proxy_file::merge(&*platform.disk, &path, &mut properties)?),
+        None => {}
+    }
     let config = broker::BrokerConfig::read(properties, &machine::detect())?;
     if let Some(path) = &args.config {
         check_any_key_known(&file_keys, &config.notices)

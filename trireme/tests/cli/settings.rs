@@ -49,3 +49,39 @@ fn a_name_server_reads_its_secret_from_a_utf_16_file() {
     let (succeeded, output) = print(dir.path(), "namesrv", conf, &[]);
     assert!(!succeeded && output.contains("registerSecret has 5 characters"), "{output}");
 }
+
+#[test]
+fn a_security_setting_in_the_proxy_file_is_applied_or_stops_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("conf")).unwrap();
+    let enforcing = "\u{feff}{\r\n\"authenticationEnabled\": true, \"grpcServerPort\": 28081}";
+    for (json, args, is_accepted, expected) in [
+        (enforcing, "-p -pc conf/rmq-proxy.json", true, "accessMode=enforce\n"),
+        (enforcing, "-p --enable-proxy", true, "grpcServerPort=28081\n"),
+        (enforcing, "-p", true, "accessMode=off\n"),
+        (enforcing, "-p --enable-proxy --set authenticationEnabled=false", false, "remove one of them"),
+        (
+            enforcing,
+            "-pc missing.json --set listenPort=nine",
+            false,
+            "cannot read the configuration missing.json",
+        ),
+        (r#"{"rocketMQClusterName":"A"}"#, "-p --enable-proxy", true, "ignoring rocketMQClusterName"),
+        (r#"{"authenticationEnable":true}"#, "-p --enable-proxy", false, "authenticationEnabled"),
+        (r#"{"enableACL":true}"#, "-p --enable-proxy", false, "importAcl"),
+        (r#"{"tlsCertPath":"no.pem","tlsKeyPath":"no.pem"}"#, "-p --enable-proxy", false, "no.pem"),
+        ("authenticationEnabled=true", "-p --enable-proxy", false, "not a JSON object"),
+    ] {
+        std::fs::write(dir.path().join("conf/rmq-proxy.json"), json).unwrap();
+        let mut command = Command::new(TRIREME);
+        command
+            .arg("broker")
+            .args(args.split(' '))
+            .current_dir(&dir)
+            .env_clear()
+            .env("ROCKETMQ_HOME", dir.path());
+        let output = command.output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.success() == is_accepted && text.contains(expected), "{json} {args}: {text}");
+    }
+}
