@@ -19,6 +19,7 @@ use raft::{Priority, Proposal};
 use store::codec;
 
 use super::{Session, Sessions, invalid_request, not_leader};
+use crate::config::AccessMode;
 use crate::node::Node;
 use crate::request::{
     HandlerTable, Origin, Rejection, Request, RetryPolicy, error_response, success, unknown_outcome,
@@ -151,7 +152,9 @@ fn response_to_send(
     writes.sends.range(sequence..).next()?;
     if node.group.tables().dedup_keys().window_s(&send.header.topic).is_some() {
         // A send that was acknowledged as a duplicate leaves no trace in the log.
-        return Some(match stored_original(node, &send) {
+        // The lookup would tell a caller without credentials where any message is stored.
+        let may_look = node.live().access.mode != AccessMode::Enforce;
+        return Some(match may_look.then(|| stored_original(node, &send)).flatten() {
             Some(ack) => response::ack_response(node, command, &ack),
             None => unknown_outcome(command, "the previous leader may have recognized it as a duplicate"),
         });

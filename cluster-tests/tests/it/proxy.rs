@@ -237,6 +237,41 @@ async fn a_caller_that_has_written_nothing_cannot_add_to_the_log() {
 }
 
 #[tokio::test]
+async fn resolving_looks_up_no_unique_key_while_access_is_enforced() {
+    let options =
+        single("proxy-lookup").with("initAuthenticationUser", r#"{"username":"root","password":"pw"}"#);
+    let group = TestGroup::start_with(options).await;
+    group.cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    let (node, window) = (group.leader_addr().await, "+idempotent.window.seconds=600");
+    group.client.create_topic_with(&node, TOPIC, 4, window, REQUEST_TIMEOUT).await.unwrap();
+    let send =
+        |key: &str| group.client.send_request(&queue(), b"oars".into(), &format!("UNIQ_KEY\u{1}{key}\u{2}"));
+    let secret = group.client.call_ok(&node, send("secret"), REQUEST_TIMEOUT).await.unwrap();
+    let mut socket = Socket::connect(&node).await;
+    let OpenResponse { session, term } =
+        OpenResponse::read(&socket.call(&Command::request(OPEN_SESSION)).await).unwrap();
+    assert_eq!(socket.call(&Command { opaque: 2, ..send("later") }).await.code, code::SUCCESS);
+    let header = ResolveRequest { session, term, applied_index: secret.ext.required_i64("index").unwrap() };
+    let guess = Command { opaque: 1, ..send("secret") }.encode().unwrap();
+    let resolve = Command::request(RESOLVE_REQUESTS).with_header(&header).with_body(guess);
+    let mut socket = Socket::connect(&node).await;
+    socket.call(&Command::request(OPEN_SESSION)).await;
+    let mut is_revealed = async || {
+        let mut body = BytesMut::from(&socket.call(&resolve).await.body[..]);
+        frame::decode(&mut body).unwrap().unwrap().ext.get("msgId").is_some()
+    };
+    assert!(is_revealed().await);
+    let root = RawClient::new("root").signed_by(Some(Credentials::new("root", "pw")));
+    let enforce = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body("accessMode=enforce");
+    eventually("enforcement", WAIT_TIMEOUT, async || {
+        root.call_ok(&node, enforce.clone(), REQUEST_TIMEOUT).await.ok()
+    })
+    .await;
+    assert!(!is_revealed().await);
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn a_bad_frame_closes_only_its_own_connection() {
     let group = TestGroup::start_with(single("proxy-frames")).await;
