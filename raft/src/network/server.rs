@@ -244,6 +244,25 @@ impl Server {
         }
     }
 
+    /// Rejects a request that the log has no space for, after appending the entries that do fit. Otherwise a batch of
+    /// several small segments could be rejected forever by a disk that never counts as full.
+    async fn require_space(&self, mut request: AppendRequest) -> Result<AppendRequest, AppendRejection> {
+        let log = &self.responder.reader;
+        let Some(end) = request.entries.last().and_then(|entry| Some(entry.sealed()?.header.end())) else {
+            return Ok(request);
+        };
+        let (appended, left) = (log.ends().appended.0, log.capacity_toward(end.plus(RESERVED_BYTES)));
+        let Err(rejection) = check_space(end.0, appended, left) else { return Ok(request) };
+        let ends = request.entries.iter().map_while(|entry| Some(entry.sealed()?.header.end().0));
+        let fitting = ends.take_while(|end| check_space(*end, appended, left).is_ok()).count();
+        if fitting > 0 {
+            request.entries.truncate(fitting);
+            // The leader gets no acknowledgment, and sends them again.
+            let _ = self.responder.raft.append_entries(request).await;
+        }
+        Err(rejection)
+    }
+
     /// The follower's side of replication: passes append requests to openraft and acknowledges them in order.
     async fn serve_replication(
         &self,
@@ -266,10 +285,7 @@ impl Server {
                 let request = decode_append(frame.body)?;
                 self.responder.check_append(&request)?;
                 self.network.record_leader_contact(&request.vote);
-                if let Some(last) = request.entries.last().and_then(|entry| entry.sealed()) {
-                    let log = &self.responder.reader;
-                    check_space(last.header.end().0, log.ends().appended.0, log.remaining_capacity())?;
-                }
+                let request = self.require_space(request).await?;
                 if requests.send(request).await.is_err() {
                     return Ok(()); // openraft has ended the stream; the writer still sends its last result
                 }

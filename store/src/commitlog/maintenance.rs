@@ -6,6 +6,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -224,6 +225,9 @@ fn prepare(shared: &Shared, next: &NextSegment, base: u64) -> Result<(), u64> {
         && shared.set_has_space(false)
     {
         tracing::error!(base, %error, "failed to preallocate the next segment; rejecting messages until space is available");
+    }
+    if created.is_ok() {
+        shared.prepared_base.store(base, Ordering::Release);
     }
     if created.is_ok() && shared.set_has_space(true) {
         tracing::info!(base, "preallocated the next segment; space is available again");

@@ -161,6 +161,22 @@ impl LogReader {
         Some(state.tail().segment.limit() - state.appended)
     }
 
+    /// Like [`Self::remaining_capacity`], for a log that is about to grow to `end`. If that takes more segments than are
+    /// allocated, it counts those that fit on the disk.
+    pub fn capacity_toward(&self, end: CommitlogOffset) -> Option<u64> {
+        self.remaining_capacity().or_else(|| {
+            let Shared { disk, dir, segment_bytes, prepared_base, state, .. } = &*self.shared;
+            let (limit, appended) = {
+                let state = state.read();
+                (state.tail().segment.limit(), state.appended)
+            };
+            let allocated =
+                if prepared_base.load(Ordering::Acquire) == limit { limit + segment_bytes } else { limit };
+            let available = (end.0 > allocated).then(|| disk.space(dir))?.ok()?.available_bytes;
+            Some((allocated - appended).saturating_add(available - available % segment_bytes))
+        })
+    }
+
     /// All segments that hold entries, oldest first.
     pub fn segments(&self) -> Vec<SegmentInfo> {
         let state = self.shared.state.read();

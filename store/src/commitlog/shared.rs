@@ -43,6 +43,8 @@ pub(super) struct Shared {
     has_failed: AtomicBool,
     /// The next segment could not be created, so only the rest of the active one is available.
     pub(super) is_out_of_space: AtomicBool,
+    /// The base of the segment that was preallocated last.
+    pub(super) prepared_base: AtomicU64,
     /// Serializes the creation and deletion of segment files.
     pub(super) files: Mutex<()>,
     /// Caches the store time of each sealed segment's last message, by base. `None` means it has no messages.
@@ -104,6 +106,7 @@ impl Shared {
             recent: Mutex::default(),
             failure: OnceLock::new(),
             has_failed: AtomicBool::new(false),
+            prepared_base: AtomicU64::new(0),
             is_out_of_space: AtomicBool::new(false),
             files: Mutex::new(()),
             last_stored_ms: Mutex::default(),

@@ -253,6 +253,20 @@ async fn a_follower_too_full_to_append_frees_only_its_own_disk_and_refills_later
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_short_follower_catches_up_on_more_than_its_disk_has_room_for() {
+    let mut fixture = Fixture::start().await;
+    let [_, short, _] = fixture.roles().await;
+    fixture.cluster.stop(short, Stop::Shutdown).await;
+    fixture.fill(short, 88);
+    for _ in 0..42 {
+        assert!(fixture.send().await);
+    }
+    fixture.cluster.start(short).await;
+    fixture.wait_until("all have the last message", |node| ends(node).1 == MESSAGES + 42).await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_short_disk_only_raises_an_alarm() {
     let fixture = Fixture::start().await;
     let [leader, ..] = fixture.roles().await;
