@@ -1,5 +1,6 @@
 //! Queries, stores and resets consumer offsets, and looks up queue offsets by time.
 
+use protocol::command::heartbeat::MessageModel;
 use protocol::command::offset::{QueryConsumerOffset, ResetOffset, UpdateConsumerOffset};
 use store::{Boundary, SearchError};
 use tokio::sync::oneshot;
@@ -177,6 +178,11 @@ pub enum ResetError {
          as yyyy-MM-dd#HH:mm:ss:SSS, or use 0 for the oldest message and -1 for the end"
     )]
     ImplausibleTime { timestamp_ms: i64, now_ms: i64 },
+    #[error(
+        "group {0} broadcasts, so each of its consumers keeps its own offsets and only one would move; reset it while a \
+         single consumer is running, once for each"
+    )]
+    Broadcasting(String),
     #[error(transparent)]
     Search(#[from] SearchError),
 }
@@ -199,6 +205,9 @@ pub fn rows_to_reset(node: &Node, header: &ResetOffset) -> Result<Vec<OffsetRow>
         }
         topic.read_queue_nums
     };
+    if has_several_broadcast_consumers(node, &header.group) {
+        return Err(ResetError::Broadcasting(header.group.clone()));
+    }
     let requested_queue = header.queue_id.filter(|queue_id| *queue_id >= 0);
     let requested_offset = header.offset.filter(|offset| *offset >= 0);
     let queues = match requested_queue {
@@ -228,6 +237,11 @@ pub fn rows_to_reset(node: &Node, header: &ResetOffset) -> Result<Vec<OffsetRow>
         rows.push(OffsetRow { group, topic, queue_id, queue_offset });
     }
     Ok(rows)
+}
+
+fn has_several_broadcast_consumers(node: &Node, group: &str) -> bool {
+    let consumers = &node.clients().consumers;
+    consumers.message_model(group) == Some(MessageModel::Broadcasting) && consumers.clients(group).count() > 1
 }
 
 /// Refuses a number that was not meant as milliseconds. RocketMQ's tool passes on `20261227163017` or a time in

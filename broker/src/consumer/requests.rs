@@ -184,7 +184,9 @@ impl From<ResetError> for RequestError {
         let code = match error {
             ResetError::UnknownTopic(_) => code::TOPIC_NOT_EXIST,
             ResetError::UnknownGroup(_) => code::SUBSCRIPTION_GROUP_NOT_EXIST,
-            ResetError::UnknownQueue { .. } | ResetError::ImplausibleTime { .. } => code::INVALID_PARAMETER,
+            ResetError::UnknownQueue { .. }
+            | ResetError::ImplausibleTime { .. }
+            | ResetError::Broadcasting(_) => code::INVALID_PARAMETER,
             ResetError::OutOfRange { .. } | ResetError::Search(_) => code::SYSTEM_ERROR,
         };
         Self::rejected(code, error)

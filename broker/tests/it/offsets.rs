@@ -238,3 +238,19 @@ async fn retries_count_as_lag_although_no_member_subscribes_to_them() {
     tokio::time::timeout(std::time::Duration::from_secs(20), has_lag).await.expect("the lag metric");
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_reset_that_would_reach_only_one_of_the_broadcasting_consumers_is_refused() {
+    let node = Node::start("").await;
+    let (one, other) = (node.connect().await, node.connect().await);
+    one.create_topic("T", 1, 6).await;
+    let reset = Command::request(code::INVOKE_BROKER_TO_RESET_OFFSET).with("isForce", true);
+    let reset = reset.with("topic", "T").with("group", "G").with("timestamp", 0);
+    for (peer, id, expected) in
+        [(&one, "one", ResponseCode::SUCCESS), (&other, "other", ResponseCode::INVALID_PARAMETER)]
+    {
+        peer.heartbeat(&consumer_heartbeat(id, "G", "T", "*", 1).replace("CLUSTERING", "BROADCASTING")).await;
+        assert_eq!(peer.call(reset.clone()).await.code, expected);
+    }
+    node.stop().await;
+}
