@@ -40,7 +40,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a node that has just started waits for a peer before it registers anyway.
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a refused group leaves a restarted name server to the group that had the route.
-const RIVAL_HEAD_START: Duration = Duration::from_secs(5);
+const RIVAL_HEAD_START: Duration = Duration::from_secs(120);
 
 /// Keeps the node registered until shutdown, then unregisters it.
 pub async fn run(node: Arc<Node>, client: Arc<Client>, shutdown: watch::Receiver<bool>) {
@@ -240,6 +240,8 @@ pub enum RegisterError {
     Rejected { code: i32, remark: String },
     #[error("it does not list the group's leader")]
     UnknownLeader,
+    #[error("another group had this brokerName there, and gets {RIVAL_HEAD_START:?} to register again")]
+    Yielding,
     #[error("no response within {RESPONSE_TIMEOUT:?}")]
     Timeout,
 }
@@ -271,8 +273,9 @@ pub async fn register(
     let group_address = group_address.as_deref().unwrap_or(RegisterBroker::NO_GROUP_ADDRESS);
     let grpc = String::from_utf8_lossy(&grpc_node(node).to_bytes()).into_owned();
     let connection = client.connection(addr).await?;
-    if node.registrar.was_refused_before(addr, connection.id()) {
-        tokio::time::sleep(RIVAL_HEAD_START).await;
+    let waited = node.registrar.time_since_reconnect(addr, connection.id(), node.monotonic());
+    if waited.is_some_and(|waited| waited < RIVAL_HEAD_START) {
+        return Err(RegisterError::Yielding);
     }
     let group_id = node.group.views.borrow().group_id;
     let members: Vec<_> = node.group.views.borrow().members.keys().copied().collect();
@@ -329,6 +332,7 @@ pub async fn register(
                 addr: addr.to_owned(),
                 has_route,
                 connection,
+                reconnected: None,
             });
             node.registrar.record_rival(addr, rival);
         }

@@ -42,6 +42,8 @@ pub struct Rival {
     pub has_route: bool,
     /// The connection on which the name server said so.
     pub connection: u64,
+    /// If that connection has closed, the latest one and the monotonic time of its first use.
+    pub reconnected: Option<(u64, Duration)>,
 }
 
 /// A name server at which registration is failing.
@@ -121,9 +123,13 @@ impl Registrar {
         self.is_refused.store(rivals.values().any(|rival| rival.has_route), Ordering::Relaxed);
     }
 
-    /// Whether the name server at `addr` preferred a rival on an earlier connection. It may have restarted since.
-    pub fn was_refused_before(&self, addr: &str, connection: u64) -> bool {
-        self.rivals.lock().get(addr).is_some_and(|rival| rival.has_route && rival.connection != connection)
+    /// If the name server at `addr` preferred a rival on an earlier connection, returns the age of this one. The name
+    /// server may have restarted, and forgotten the rival.
+    pub fn time_since_reconnect(&self, addr: &str, connection: u64, now: Duration) -> Option<Duration> {
+        let mut rivals = self.rivals.lock();
+        let rival = rivals.get_mut(addr).filter(|rival| rival.has_route && rival.connection != connection)?;
+        rival.reconnected.take_if(|(latest, _)| *latest != connection);
+        Some(now.saturating_sub(rival.reconnected.get_or_insert((connection, now)).1))
     }
 
     /// Whether consumers are routed only to another group, so that none would find a message that this one stores.

@@ -21,7 +21,7 @@ fn direct(name: &str) -> ClusterOptions {
 }
 
 /// Starts a group that enforces access through its files, once it has recorded that.
-async fn start_enforcing(name: &str) -> Cluster {
+pub async fn start_enforcing(name: &str) -> Cluster {
     let options = ClusterOptions { has_clock_shim: true, ..direct(name) }
         .with("authenticationEnabled", true)
         .with("authorizationEnabled", true)
@@ -164,8 +164,11 @@ async fn a_second_group_gets_the_route_only_after_the_first_has_stopped() {
     let send = async || client.send(&rival.broker_addr(0), &queue, b"oars".into(), REQUEST_TIMEOUT).await.0;
     assert_ne!(send().await, Outcome::Acked);
 
+    owner.pause(0).await.unwrap();
     owner.kill_namesrv().await.unwrap();
     owner.start_namesrv().await.unwrap();
+    wait_for_alarm(&rival, 0, "to register again").await;
+    owner.resume(0).await.unwrap();
     assert!(eventually("a route", WAIT_TIMEOUT, async || is_routed(owner).await).await);
     owner.kill(0).await.unwrap();
     restart_with(&rival, 0, "").await;
