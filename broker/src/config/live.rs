@@ -51,7 +51,7 @@ pub fn is_internal(name: &str) -> bool {
     [safety::PROPERTY, RESTORED_AT].contains(&name)
 }
 
-const ACCESS_MODE: &str = "accessMode";
+pub const ACCESS_MODE: &str = "accessMode";
 
 /// The source that errors cite for a property set at runtime.
 const SOURCE_NAME: &str = "updateBrokerConfig";

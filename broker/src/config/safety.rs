@@ -99,6 +99,10 @@ impl SafetySettings {
         serde_json::from_str(properties.get(PROPERTY)?).ok()
     }
 
+    pub fn enforces_access(&self) -> bool {
+        self.access_mode == AccessMode::Enforce
+    }
+
     /// These values, replaced by those in `listing`, which is a node's response to `getBrokerConfig`.
     #[must_use]
     pub fn overridden_by(&self, listing: &str) -> Self {

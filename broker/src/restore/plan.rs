@@ -13,8 +13,10 @@ use super::changes::{ChangeEntry, Effects};
 use super::cut::{self, Target};
 use super::error::RestoreError;
 use super::survey::{Survey, newest_checkpoint};
-use crate::config::live::is_internal;
+use crate::config::AccessMode;
+use crate::config::live::{ACCESS_MODE, is_internal};
 use crate::config::network::GROUP_ADDRESS;
+use crate::config::safety::SafetySettings;
 use crate::state::{AdvanceLogStart, Change, Effect};
 
 /// The topics in which messages wait until they are delivered or committed.
@@ -119,6 +121,13 @@ impl Plan {
                 gap_bytes(&plan.segments.last().into_iter().chain(tail).collect::<Vec<_>>());
             plan.after_gap = tail.to_vec();
         }
+        // The old files are gone, and the new ones may not ask for access control.
+        if SafetySettings::recorded(&plan.properties).is_some_and(|settings| settings.enforces_access()) {
+            plan.properties
+                .entry(ACCESS_MODE.to_owned())
+                .or_insert_with(|| AccessMode::Enforce.name().to_owned());
+        }
+        plan.properties.retain(|name, _| !is_internal(name));
         Ok(plan)
     }
 
@@ -191,7 +200,7 @@ impl Plan {
             queues,
             changes_before: survey.changes_before.into(),
             changes_after: survey.changes_after,
-            properties: survey.properties.into_iter().filter(|(name, _)| !is_internal(name)).collect(),
+            properties: survey.properties,
             cleared_address: None,
             restored_at_ms: None,
             skipped,
@@ -229,7 +238,7 @@ fn properties_set_in(
         for entry in backup.entries(file)? {
             for effect in Effects::of(&entry?).decoded {
                 if let Effect::Change(Change::SetProperties { properties, .. }) = effect {
-                    all.extend(properties.into_iter().filter(|(name, _)| !is_internal(name)));
+                    all.extend(properties);
                 }
             }
         }

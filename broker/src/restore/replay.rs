@@ -1,6 +1,5 @@
 //! Carries out a plan: replays the log into a new store.
 
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 
@@ -19,7 +18,6 @@ use super::plan::Plan;
 use super::salvage::{after_gap, before_gap};
 use crate::config::BrokerConfig;
 use crate::config::live::RESTORED_AT;
-use crate::config::network::GROUP_ADDRESS;
 use crate::state::{AdvanceLogStart, Change, LOG_START_SINCE};
 
 /// Bytes of entries that are written at a time.
@@ -112,10 +110,10 @@ impl NewStore<'_> {
         if first > self.tables.read().log_start() && self.log.feature_level() >= LOG_START_SINCE {
             self.append_effect(&AdvanceLogStart { offset: first.0 })?;
         }
-        let address = self.plan.cleared_address.as_ref().map(|_| (GROUP_ADDRESS.to_owned(), String::new()));
+        let mut properties = self.plan.properties.clone();
+        properties.retain(|name, value| self.tables.read().properties().get(name) != Some(value));
         let time = self.plan.restored_at_ms.filter(|_| outcome.open_transactions > 0);
-        let properties: BTreeMap<_, _> =
-            address.into_iter().chain(time.map(|ms| (RESTORED_AT.to_owned(), ms.to_string()))).collect();
+        properties.extend(time.map(|ms| (RESTORED_AT.to_owned(), ms.to_string())));
         if properties.is_empty() {
             return Ok(());
         }

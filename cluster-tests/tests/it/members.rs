@@ -1,6 +1,6 @@
 //! Changing the members of a group under load, with `trireme admin`.
 
-mod admission;
+pub mod admission;
 mod commands;
 mod drill;
 mod interrupted;

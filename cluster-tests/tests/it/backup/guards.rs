@@ -141,3 +141,23 @@ async fn assert_no_start_with(cluster: &Cluster, setting: &str) {
     let output = tokio::time::timeout(WAIT_TIMEOUT, output).await.unwrap().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("holds a restored log"), "{output:?}");
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_restore_stays_closed_although_the_new_files_enforce_nothing() {
+    let _permit = crate::fixture::permit().await;
+    let old = crate::members::admission::start_enforcing("restore-closed").await;
+    json(&old, "to b").await;
+    let new =
+        Cluster::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::new("restore-open") }).await.unwrap();
+    let report = json(&old, &format!("restore b --into {}", new.store_dir(0).display())).await;
+    assert_eq!(report["properties"]["accessMode"], "enforce");
+    new.start_node(0).await.unwrap();
+    new.wait_for("a leader", ClusterView::leader).await;
+    let (client, request) =
+        (harness::raw_client::RawClient::new("unsigned"), Command::request(RequestCode::GET_BROKER_CONFIG));
+    let response = client.call(&new.broker_addr(0), request, REQUEST_TIMEOUT).await.unwrap();
+    assert_eq!(response.code, protocol::ResponseCode::NO_PERMISSION);
+    new.finish().await.unwrap();
+    old.finish().await.unwrap();
+}

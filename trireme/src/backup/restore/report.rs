@@ -169,7 +169,7 @@ impl Report<'_> {
 
     fn properties(&self) -> Vec<String> {
         let properties = &self.plan.properties;
-        let title = "These properties were set with updateBrokerConfig, and override the new nodes' files:";
+        let title = "These properties override the new nodes' files, until updateBrokerConfig changes them:";
         let rows = properties.iter().map(|(name, value)| format!("  {name}={}", value.escape_debug()));
         (!properties.is_empty()).then(|| title.to_owned()).into_iter().chain(rows).collect()
     }
