@@ -222,7 +222,8 @@ pub fn rows_to_reset(node: &Node, header: &ResetOffset) -> Result<Vec<OffsetRow>
                 if offset < min || offset > max + 1 {
                     return Err(ResetError::OutOfRange { offset, min, max });
                 }
-                offset
+                // RocketMQ accepts one beyond the end, which would skip the next message.
+                offset.min(max)
             }
             _ if header.timestamp_ms == -1 => max,
             _ => by_time(

@@ -9,6 +9,7 @@ use protocol::command::offset::{CloneGroupOffset, QueryCorrectionOffset};
 use protocol::names::{self, NameError};
 
 use crate::consumer::lag::{Position, Unacked, latest_offset};
+use crate::consumer::offset;
 use crate::lookup::store_time_at;
 use crate::node::Node;
 use crate::node::submit::SubmitError;
@@ -66,11 +67,27 @@ fn subscribed(node: &Node, group: &str, mut topics: BTreeSet<String>) -> BTreeSe
     topics
 }
 
+/// The read queues, and any beyond them in which the group has unread messages. RocketMQ's tools can strand those by
+/// shrinking a topic, or by adding only write queues.
+fn reported_queues(node: &Node, group: &str, topic: &str) -> Vec<i32> {
+    let tables = node.group.tables();
+    let Some(config) = tables.topic(topic) else { return Vec::new() };
+    let read = config.read_queue_nums;
+    let known = tables
+        .consumer_offsets(group, topic)
+        .map(|(queue_id, _)| queue_id)
+        .filter(|queue_id| *queue_id >= read);
+    let hidden: BTreeSet<_> = known.chain(read..config.write_queue_nums).collect();
+    drop(tables);
+    let stranded =
+        hidden.into_iter().filter(|queue_id| Position::of(node, group, topic, *queue_id).remaining() > 0);
+    (0..read).chain(stranded).collect()
+}
+
 /// Returns empty statistics if the topic does not exist.
 fn stats_of_topic(node: &Node, group: &str, topic: &str) -> ConsumeStats {
     let mut stats = ConsumeStats::default();
-    let queues = node.group.tables().topic(topic).map(|topic| topic.read_queue_nums);
-    for queue_id in 0..queues.unwrap_or(0) {
+    for queue_id in reported_queues(node, group, topic) {
         let Position { next: consumer_offset, end: broker_offset, .. } =
             Position::of(node, group, topic, queue_id);
         let last_timestamp = store_time_at(node, topic, queue_id, consumer_offset - 1).unwrap_or(0);
@@ -174,7 +191,13 @@ pub enum CloneError {
 pub async fn clone_offsets(node: &Node, header: &CloneGroupOffset) -> Result<(), CloneError> {
     names::validate_group(&header.dest_group)?;
     let rows = rows_to_clone(node, header);
-    node.group.submit(Change::StoreOffsets { rows, now_ms: node.now_ms() }).await?;
+    let is_in_use = node.group.tables().topics_consumed_by(&header.dest_group).next().is_some();
+    if is_in_use {
+        // A running consumer would ignore stored offsets, and an earlier reset would override them.
+        offset::reset(node, rows).await?;
+    } else {
+        node.group.submit(Change::StoreOffsets { rows, now_ms: node.now_ms() }).await?;
+    }
     Ok(())
 }
 
@@ -190,8 +213,9 @@ fn rows_to_clone(node: &Node, header: &CloneGroupOffset) -> Vec<OffsetRow> {
     for topic in topics.into_iter().filter(|topic| node.group.tables().topic(topic).is_some()) {
         let queues: Vec<_> = node.group.tables().consumer_offsets(&header.src_group, &topic).collect();
         for (queue_id, queue_offset) in queues {
-            let queue_offset =
-                latest_offset(node, &header.src_group, &topic, queue_id).unwrap_or(queue_offset);
+            let queue_offset = latest_offset(node, &header.src_group, &topic, queue_id)
+                .unwrap_or(queue_offset)
+                - Unacked::of(node, &header.src_group, &topic, queue_id).below_offset;
             let (group, topic) = (header.dest_group.clone(), topic.clone());
             rows.push(OffsetRow { group, topic, queue_id, queue_offset });
         }

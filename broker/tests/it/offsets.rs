@@ -138,8 +138,9 @@ async fn a_reset_stays_pending_until_the_consumer_picks_it_up() {
     assert_eq!(response.offset_table.values().copied().collect::<Vec<_>>(), [3, 1], "-1 is the end");
     let beyond = reset(-1).with("queueId", 0).with("offset", 5);
     assert_eq!(peer.call(beyond).await.code, ResponseCode::SYSTEM_ERROR);
-    let just = reset(-1).with("queueId", 1).with("offset", 1);
+    let just = reset(-1).with("queueId", 1).with("offset", 2);
     peer.ok(just).await;
+    assert_eq!(peer.consumer_offset("CG", "T", 1).await, (0, Some(1)), "the next message is not skipped");
     node.stop().await;
 }
 
@@ -252,5 +253,22 @@ async fn a_reset_that_would_reach_only_one_of_the_broadcasting_consumers_is_refu
         peer.heartbeat(&consumer_heartbeat(id, "G", "T", "*", 1).replace("CLUSTERING", "BROADCASTING")).await;
         assert_eq!(peer.call(reset.clone()).await.code, expected);
     }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn unread_messages_beyond_the_read_queues_count_as_lag() {
+    let node = Node::start("").await;
+    let peer = node.connect().await;
+    peer.create_topic("T", 3, 6).await;
+    peer.heartbeat(&consumer_heartbeat("c", "G", "T", "*", 1)).await;
+    for (queue_id, offset) in [(1, 1), (2, 0)] {
+        peer.send("T", queue_id, "", "x").await;
+        peer.store_offset("G", "T", queue_id, offset).await;
+    }
+    peer.create_topic("T", 1, 6).await;
+    let response = peer.ok(Command::request(code::GET_CONSUME_STATS).with("consumerGroup", "G")).await;
+    let queues = ConsumeStats::read(&response.body).unwrap().offset_table;
+    assert_eq!(queues.keys().map(|queue| queue.queue_id).collect::<Vec<_>>(), [0, 2]);
     node.stop().await;
 }

@@ -228,6 +228,7 @@ fn mistakes_and_plans_change_nothing(admin: &Admin<'_>) {
         1,
         "would read only 4",
     );
+    admin.assert_fails(&[&reset("now")[..], &["-f", "false"]].concat(), 1, "would skip unread messages");
     let list = tempfile::NamedTempFile::new().unwrap();
     serde_json::to_writer(&list, &json!([{"topicName": TOPIC, "readQueueNums": 1, "writeQueueNums": 1}]))
         .unwrap();
@@ -256,6 +257,8 @@ fn mistakes_and_plans_change_nothing(admin: &Admin<'_>) {
         (format!("cloneGroupOffset -s admin_test_copy -d {GROUP} -t {TOPIC}"), "Old offset"),
         (format!("deleteTopic -c {CLUSTER} -t {TOPIC}"), "(5 messages)"),
         (format!("deleteSubGroup -c {CLUSTER} -g {GROUP} -r true"), "its offsets"),
+        (format!("deleteSubGroup -c {CLUSTER} -g {GROUP}"), "retries that are not due yet"),
+        (format!("deleteSubGroup -c {CLUSTER} -g misspelled"), "(no such group)"),
         (format!("updateTopic -c {CLUSTER} -t {TOPIC} -r 1 --force"), ": 4 read queues"),
         (format!("updateTopic -c {CLUSTER} -t {TOPIC} -w 16"), "16 read queues"),
         (format!("updateSubGroup -c {CLUSTER} -g {GROUP} -s false"), "consumeEnable=false (was true)"),
@@ -295,6 +298,11 @@ fn groups_and_offsets(admin: &Admin<'_>, leader: &str) {
     mistakes_and_plans_change_nothing(admin);
     let skipped = admin.json(&["skipAccumulatedMessage", "-g", GROUP, "-t", TOPIC, "-f", "true"]);
     assert_eq!(offsets(&skipped), [3, 2, 0, 0]);
+    admin.text(&["skipAccumulatedMessage", "-g", "admin_test_copy", "-t", TOPIC]);
+    admin.text(&["resetOffsetByTime", "-g", GROUP, "-t", TOPIC, "-s", "0"]);
+    admin.text(&["cloneGroupOffset", "-s", "admin_test_copy", "-d", GROUP, "-t", TOPIC]);
+    let progress = admin.json(&["consumerProgress", "-g", GROUP, "-t", TOPIC]);
+    assert_eq!(progress["total"]["diffTotal"], 0, "the copy replaces the pending reset");
     let mode = ["setConsumeMode", "-c", CLUSTER, "-t", TOPIC, "-g", GROUP, "-m"];
     admin.text(&[&mode[..], &["PULL"]].concat());
     admin.text(&[&mode[..], &["POP"]].concat());

@@ -50,6 +50,11 @@ impl OffsetMoves {
         Ok(Self { old, is_plan })
     }
 
+    /// Whether any offset would move forward. An unknown one counts as 0.
+    pub(super) fn skips_any(&self, new: &Offsets) -> bool {
+        new.iter().any(|(queue, offset)| offset > self.old.get(queue).unwrap_or(&0))
+    }
+
     /// Reports the moves to `new`. `action` says what the command understood, and starts with a verb whose past tense
     /// is the same. `classic` renders the output of `mqadmin` from the table.
     pub(super) fn report(

@@ -1,7 +1,7 @@
 //! `resetOffsetByTime`, `skipAccumulatedMessage` and `cloneGroupOffset`, which move consumer offsets.
 
 use anyhow::{bail, ensure};
-use client::protocol::ResponseCode;
+use client::protocol::{Command, RequestCode, ResponseCode};
 use client::{Admin, MessageQueue, ResetTo};
 
 use super::offset_moves::{OffsetMoves, Offsets};
@@ -28,7 +28,7 @@ pub(crate) struct ResetOffsetByTime {
     /// Target time: now, -1 for the end, 15m for that long ago, milliseconds since 1970, or yyyy-MM-dd#HH:mm:ss:SSS
     #[arg(short = 's', long = "timestamp", value_name = "TIME", allow_hyphen_values = true)]
     timestamp: String,
-    /// Allow offsets to move forward, on brokers that require this
+    /// Allow offsets to move forward
     #[arg(short = 'f', long = "force", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "true")]
     force: JavaBool,
     /// Reset only on this broker, as host:port
@@ -68,6 +68,10 @@ impl AdminCommand for ResetOffsetByTime {
         };
         let (broker, queue_id) = (self.broker.as_deref(), self.queue);
         let reset = Reset { group, topic, broker, queue_id, to, is_force: self.force.0 };
+        if !self.force.0 {
+            let (moves, targets) = reset.run(context.admin().await?, true).await?;
+            ensure!(!moves.skips_any(&targets), "this would skip unread messages, which -f false forbids");
+        }
         let (moves, offsets) = reset.run(context.admin().await?, self.plan).await?;
         let classic = |table: &Report| self.classic(ms, &offsets, &classic::render(Self::NAME, table));
         Ok(moves.report(&reset.describe(), &offsets, classic))
@@ -274,7 +278,26 @@ impl AdminCommand for CloneGroupOffset {
         ensure!(!offsets.is_empty(), "consumer group {source} has no offsets for topic {topic}");
         let moves = OffsetMoves::read(admin, &addrs, destination, topic, self.plan).await?;
         if !self.plan {
+            let mut in_use = Vec::new();
+            for addr in &addrs {
+                in_use.extend(
+                    admin.topics_of_group_at(addr, destination).await?.contains(topic).then_some(addr),
+                );
+            }
             store(admin, destination, &offsets).await?;
+            // Only the broker's own copy moves running consumers, and replaces a pending reset.
+            for addr in in_use {
+                let clone = Command::request(RequestCode::CLONE_GROUP_OFFSET)
+                    .with("topic", topic)
+                    .with("offline", true);
+                let response =
+                    admin.ask_at(addr, clone.with("srcGroup", source).with("destGroup", destination)).await?;
+                let reason = response.remark.unwrap_or_default();
+                ensure!(
+                    response.code == ResponseCode::SUCCESS,
+                    "failed to move the consumers of {destination}: {reason}"
+                );
+            }
         }
         let action = format!("set the offsets of group {destination} in topic {topic} to those of {source}");
         Ok(moves.report(&action, &offsets, |_| {

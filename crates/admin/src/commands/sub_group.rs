@@ -163,11 +163,19 @@ impl AdminCommand for DeleteSubGroup {
         let target = Target::from(self.target);
         let addrs = context.leaders(&target).await?;
         let topics = [names::retry_topic(&self.group), names::dlq_topic(&self.group)];
-        let mut parts = vec![format!("group {} from {}", self.group, addrs.join(", "))];
+        let mut is_missing = true;
+        for addr in &addrs {
+            let configs = admin.group_configs_at(addr).await;
+            is_missing &=
+                configs.is_ok_and(|configs| !configs.subscription_group_table.contains_key(&self.group));
+        }
+        let note = if is_missing { " (no such group)" } else { "" };
+        let mut parts = vec![format!("group {} from {}{note}", self.group, addrs.join(", "))];
         parts.extend(self.remove_offset.0.then(|| "its offsets".to_owned()));
         for topic in topics.iter().filter(|_| target.cluster.is_some()) {
             parts.push(format!("{topic} ({})", contents(admin, &addrs, topic).await));
         }
+        parts.extend(target.cluster.as_ref().map(|_| "any retries that are not due yet".to_owned()));
         parts.extend(pop_retries(admin, &addrs, |group, _| group == self.group).await);
         let subject = parts.join(", ");
         if self.plan {
