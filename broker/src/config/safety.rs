@@ -113,7 +113,7 @@ impl SafetySettings {
             match name {
                 "accessMode" => own.access_mode = AccessMode::from_name(value).unwrap_or(AccessMode::Off),
                 "httpAccess" => {
-                    own.http_access = serde_json::from_value(value.into()).unwrap_or(HttpAccess::Auto)
+                    own.http_access = serde_json::from_value(value.into()).unwrap_or(HttpAccess::Auto);
                 }
                 "authorizationEnabled" => {
                     own.checks_permissions =

@@ -186,10 +186,9 @@ impl Messaging for Channel {
         match self.caller(metadata).and_then(|caller| self.members.join(&caller, true)) {
             Ok(member) => {
                 let open = Arc::clone(&self.long_calls);
+                // The scan's state lives as long as the stream.
                 telemetry::serve(member, incoming)
-                    .inspect(move |_| {
-                        let _open = &open;
-                    })
+                    .scan(open, |_, item| std::future::ready(Some(item)))
                     .boxed()
             }
             Err(status) => telemetry::refuse(status),

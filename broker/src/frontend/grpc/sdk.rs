@@ -1,4 +1,4 @@
-//! What differs between the SDKs. No other code looks at a caller's language or version.
+//! The differences between the SDKs. No other code looks at a caller's language or version.
 
 use grpc::Metadata;
 use protocol::Language;

@@ -60,7 +60,7 @@ pub fn append(store: &mut NewStore<'_>) -> Result<(), RestoreError> {
                 let effect = Effect::decode(&effect.record).map_err(io_at(dir))?;
                 match &effect {
                     Effect::HalfEnded(ended) => {
-                        drop(orphans.remove(&(names::HALF_TOPIC.to_owned(), 0, ended.half)))
+                        orphans.remove(&(names::HALF_TOPIC.to_owned(), 0, ended.half));
                     }
                     Effect::Change(Change::DeleteTopic { topic, .. }) => {
                         orphans.retain(|_, (real_topic, _): &mut (String, _)| real_topic != topic);
