@@ -8,7 +8,7 @@ import time
 from servers.process import Processes
 
 from ..case import Case
-from ..clients import Connection, INVISIBLE_MS, Consumer, Subscription
+from ..clients import INVISIBLE_MS, Connection, Consumer, Subscription
 from ..message import Message, Sent, check_content, check_deliveries, expect
 from ..nginx import start_nginx
 from ..scenario import Inconclusive, Scenario
