@@ -83,6 +83,10 @@ impl Channel {
         if Arc::strong_count(&self.long_calls) > 1 {
             self.is_multiplexed.store(true, Ordering::Relaxed);
         }
+        // Any call counts, because a client that has been moved once may no longer have a stream.
+        if Sdk::of(&metadata).can_move {
+            self.can_move.store(true, Ordering::Relaxed);
+        }
         Caller::new(&self.node, &self.connection, self.leaving.subscribe(), metadata)
     }
 }
@@ -180,9 +184,6 @@ impl Messaging for Channel {
         metadata: Metadata,
         incoming: BoxStream<'static, TelemetryCommand>,
     ) -> TelemetryStream {
-        if Sdk::of(&metadata).can_move {
-            self.can_move.store(true, Ordering::Relaxed);
-        }
         match self.caller(metadata).and_then(|caller| self.members.join(&caller, true)) {
             Ok(member) => {
                 let open = Arc::clone(&self.long_calls);
