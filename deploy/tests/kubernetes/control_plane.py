@@ -69,7 +69,8 @@ class ControlPlane:
         common = [f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0"]
         self.spawn("kube-controller-manager", *common, f"--controllers={','.join(CONTROLLERS)}",
                    f"--flex-volume-plugin-dir={self.directory}/plugins", "--pvclaimbinder-sync-period=1s")
-        self.spawn("kube-scheduler", *common)
+        # A pod that misses the event of its claim being bound would otherwise wait for five minutes.
+        self.spawn("kube-scheduler", *common, "--pod-max-in-unschedulable-pods-duration=1s")
         for name in MACHINES:
             room = {"cpu": "64", "memory": "64Gi", "pods": "110"}
             self.request("POST", "/api/v1/nodes", {"metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}},

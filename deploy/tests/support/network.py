@@ -66,10 +66,12 @@ class Network:
         for setting in ("ip_forward", "conf/all/route_localnet"):
             pathlib.Path("/proc/sys/net/ipv4", setting).write_text("1")
         self.hosts_file = scratch("dns") / "hosts"
+        # dnsmasq reads the file as it starts, and afterwards only on SIGHUP.
+        marker = self.write_records()
         self.dns = subprocess.Popen(["dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file", "--user=root", "--no-resolv",
                                      "--no-hosts", "--local=/#/", "--bind-interfaces", f"--listen-address={GATEWAY}",
                                      f"--addn-hosts={self.hosts_file}"])
-        self.publish_records(reload=False)
+        self.wait_for_records(marker)
         self.apply_rules()
 
     def close(self) -> None:
@@ -92,7 +94,9 @@ class Network:
         with self.lock:
             if self.records.get(name, []) != addresses:
                 self.records[name] = addresses
-                self.publish_records(reload=True)
+                marker = self.write_records()
+                self.dns.send_signal(signal.SIGHUP)
+                self.wait_for_records(marker)
 
     def forward(self, address: str, port: int, targets: list[tuple[str, int]]) -> None:
         """Sends new connections for an address and port to a random target, or refuses them if there is none.
@@ -104,13 +108,15 @@ class Network:
                 self.forwards[address, port] = targets
                 self.apply_rules()
 
-    def publish_records(self, reload: bool) -> None:
-        """Writes the records, and waits until the DNS server serves them."""
+    def write_records(self) -> str:
+        """Writes the records, and returns a name that only this version of them has."""
         marker = f"generation-{next(self.generations)}.test"
         lines = [f"{address} {name}\n" for name, addresses in self.records.items() for address in addresses]
         self.hosts_file.write_text("".join(lines) + f"{GATEWAY} {marker}\n")
-        if reload:
-            self.dns.send_signal(signal.SIGHUP)
+        return marker
+
+    def wait_for_records(self, marker: str) -> None:
+        """Waits until the DNS server serves the records that include `marker`."""
         wait_for("the DNS server to load its records", lambda: socket.gethostbyname(marker), 30)
 
     def apply_rules(self) -> None:
