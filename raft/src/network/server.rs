@@ -251,7 +251,10 @@ impl Server {
         let Some(end) = request.entries.last().and_then(|entry| Some(entry.sealed()?.header.end())) else {
             return Ok(request);
         };
-        let (appended, left) = (log.ends().appended.0, log.capacity_toward(end.plus(RESERVED_BYTES)));
+        let (appended, left) = (
+            log.ends().appended.0,
+            log.capacity_toward(store::CommitlogOffset(end.0.saturating_add(RESERVED_BYTES))),
+        );
         let Err(rejection) = check_space(end.0, appended, left) else { return Ok(request) };
         let ends = request.entries.iter().map_while(|entry| Some(entry.sealed()?.header.end().0));
         let fitting = ends.take_while(|end| check_space(*end, appended, left).is_ok()).count();
