@@ -33,7 +33,7 @@ const UNSUPPORTED_BACKOFF: Duration = Duration::from_secs(60);
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(node.timer, POLL_INTERVAL, shutdown);
     let (mut last_role, mut due) = (None, Duration::ZERO);
-    while node.config.quorum.is_group && ticks.next().await {
+    while ticks.next().await && needs_record(&node) {
         let may_serve = node.group.is_caught_up();
         node.services.profiles.lock().has_served |= may_serve;
         let is_caught_up = node.group.views.borrow().is_caught_up();
@@ -47,6 +47,15 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
             record_settings(&node, term, profiles).await;
         }
     }
+}
+
+/// A standalone node records its settings only so that a restore knows whether it enforced access.
+fn needs_record(node: &Node) -> bool {
+    node.config.quorum.is_group
+        || !node.group.is_caught_up()
+        || SafetySettings::of(&node.config).enforces_access()
+            != SafetySettings::recorded(node.group.tables().properties())
+                .is_some_and(|recorded| recorded.enforces_access())
 }
 
 pub fn own(node: &Node) -> Profile {
