@@ -6,6 +6,7 @@
 //! To support a new request, write its handler in the `requests.rs` of its feature and add a row here.
 
 use bytes::Bytes;
+use protocol::code::dry_run;
 use protocol::{Command, RequestCode as code};
 
 use crate::request::permissions::Resource::{Cluster, Group, Groups, Topic, Topics};
@@ -417,6 +418,6 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::CHECK_CONSUME_ACCESS => any_node(CONSUME, PERMITTED),
         code::CHECK_ROUTE_ACCESS => any_node(&[Permission(Topic, &[Pub, Sub])], PERMITTED),
         code::GET_NODE_SHARE => any_node(GET_CLUSTER, sync_handler!(catalog::requests::node_share)),
-        _ => return None,
+        other => HandlerSpec { retry: Idempotent, ..spec_for(dry_run::change(other)?)? },
     })
 }

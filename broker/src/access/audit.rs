@@ -27,6 +27,7 @@ const LISTED_MAX: usize = 16;
 pub fn log_change(node: &Node, permissions: RequiredPermissions, request: &Request) {
     let is_write = |action: &Action| matches!(action, Action::Create | Action::Update | Action::Delete);
     if request.origin.connection().is_none()
+        || request.is_dry_run()
         || !permissions.iter().any(|permission| permission.1.iter().all(is_write))
     {
         return;

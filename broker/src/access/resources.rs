@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use protocol::code::dry_run;
 use protocol::command::admin::{
     CreateGroups, CreateTopics, QueryAssignment, SetMessageRequestMode, SubscriptionGroupConfig,
 };
@@ -86,7 +87,7 @@ fn named_resources(request: &Command) -> Result<NamedResources, JsonError> {
     let body = &request.body;
     let mut resources = NamedResources::default();
     let NamedResources { topics, groups } = &mut resources;
-    match request.code {
+    match dry_run::change(request.code).unwrap_or(request.code) {
         code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => {
             topics.extend(request.ext.get("b").map(str::to_owned));
         }

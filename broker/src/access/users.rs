@@ -136,6 +136,9 @@ pub async fn delete(node: &Node, request: &Request, name: &str) -> Result<(), Us
     let Some(existing) = find_user(node, name) else { return Ok(()) };
     check_super(node, request, &existing)?;
     check_not_last_super_user(node, &existing)?;
+    if request.is_dry_run() {
+        return Ok(());
+    }
     put(node, request.ticket(), name, None).await
 }
 
@@ -187,6 +190,9 @@ pub async fn delete_rules(
         return Ok(());
     }
     check_super(node, request, &existing)?;
+    if request.is_dry_run() {
+        return Ok(());
+    }
     put(node, request.ticket(), name, Some(user)).await
 }
 

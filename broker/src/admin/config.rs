@@ -105,6 +105,9 @@ pub async fn set(
     if let Some(mode) = properties.get("accessMode") {
         check_mode(node, mode)?;
     }
+    if request.is_dry_run() {
+        return Ok(());
+    }
     let summary = describe_changes(&node.live(), &properties);
     let affects_routes =
         properties.contains_key("brokerPermission") || properties.contains_key(GROUP_ADDRESS);

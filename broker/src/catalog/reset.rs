@@ -28,7 +28,10 @@ pub enum PlanError {
 pub fn preview(node: &Node, query: PreviewReset) -> Result<ResetPlan, PlanError> {
     let PreviewReset { group, topic, timestamp_ms } = query;
     check_size(node.group.tables().topic(&topic).map_or(0, |topic| topic.read_queue_nums.max(0) as usize))?;
-    let rows = rows_to_reset(node, &ResetOffset { topic, group, timestamp_ms, ..ResetOffset::default() })?;
+    let rows = rows_to_reset(
+        node,
+        &ResetOffset { topic, group, timestamp_ms, is_force: true, ..ResetOffset::default() },
+    )?;
     let describe = |row: OffsetRow| {
         let Position { stored, next, .. } = Position::of(node, &row.group, &row.topic, row.queue_id);
         QueueReset { queue_id: row.queue_id, consumer_offset: stored, from: next, to: row.queue_offset }

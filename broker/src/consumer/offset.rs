@@ -5,6 +5,7 @@ use protocol::command::offset::{QueryConsumerOffset, ResetOffset, UpdateConsumer
 use store::{Boundary, SearchError};
 use tokio::sync::oneshot;
 
+use crate::consumer::lag::Position;
 use crate::lookup::store_time_at;
 use crate::node::Node;
 use crate::node::offset_buffer::StoreOutcome;
@@ -205,9 +206,7 @@ pub fn rows_to_reset(node: &Node, header: &ResetOffset) -> Result<Vec<OffsetRow>
         }
         topic.read_queue_nums
     };
-    if has_several_broadcast_consumers(node, &header.group) {
-        return Err(ResetError::Broadcasting(header.group.clone()));
-    }
+    check_movable(node, &header.group)?;
     let requested_queue = header.queue_id.filter(|queue_id| *queue_id >= 0);
     let requested_offset = header.offset.filter(|offset| *offset >= 0);
     let queues = match requested_queue {
@@ -226,13 +225,13 @@ pub fn rows_to_reset(node: &Node, header: &ResetOffset) -> Result<Vec<OffsetRow>
                 offset.min(max)
             }
             _ if header.timestamp_ms == -1 => max,
-            _ => by_time(
-                node,
-                &header.topic,
-                queue_id,
-                plausible_time(node, header.timestamp_ms)?,
-                Boundary::Lower,
-            )?,
+            _ => {
+                let time_ms = plausible_time(node, header.timestamp_ms)?;
+                let target = by_time(node, &header.topic, queue_id, time_ms, Boundary::Lower)?;
+                // Without `isForce`, an offset only moves back. RocketMQ 4 honors that, and 5 does not.
+                let position = Position::of(node, &header.group, &header.topic, queue_id);
+                if header.is_force || position.stored.is_none() { target } else { target.min(position.next) }
+            }
         };
         let (group, topic) = (header.group.clone(), header.topic.clone());
         rows.push(OffsetRow { group, topic, queue_id, queue_offset });
@@ -240,9 +239,18 @@ pub fn rows_to_reset(node: &Node, header: &ResetOffset) -> Result<Vec<OffsetRow>
     Ok(rows)
 }
 
-fn has_several_broadcast_consumers(node: &Node, group: &str) -> bool {
+/// Checks that a reset would reach all of a group's consumers.
+///
+/// # Errors
+/// Fails if several of them are broadcasting.
+pub fn check_movable(node: &Node, group: &str) -> Result<(), ResetError> {
     let consumers = &node.clients().consumers;
-    consumers.message_model(group) == Some(MessageModel::Broadcasting) && consumers.clients(group).count() > 1
+    if consumers.message_model(group) == Some(MessageModel::Broadcasting)
+        && consumers.clients(group).count() > 1
+    {
+        return Err(ResetError::Broadcasting(group.to_owned()));
+    }
+    Ok(())
 }
 
 /// Refuses a number that was not meant as milliseconds. RocketMQ's tool passes on `20261227163017` or a time in

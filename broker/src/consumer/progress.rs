@@ -67,8 +67,8 @@ fn subscribed(node: &Node, group: &str, mut topics: BTreeSet<String>) -> BTreeSe
     topics
 }
 
-/// The read queues, and any beyond them in which the group has unread messages. RocketMQ's tools can strand those by
-/// shrinking a topic, or by adding only write queues.
+/// The read queues, and any beyond them in which the group has unread messages. A forced update of the topic can
+/// strand those.
 fn reported_queues(node: &Node, group: &str, topic: &str) -> Vec<i32> {
     let tables = node.group.tables();
     let Some(config) = tables.topic(topic) else { return Vec::new() };
@@ -182,17 +182,28 @@ pub enum CloneError {
     #[error(transparent)]
     /// The change could not be committed.
     Submit(#[from] SubmitError),
+    #[error(transparent)]
+    /// The destination cannot be reset.
+    Reset(#[from] offset::ResetError),
 }
 
 /// Copies one group's offsets to another.
 ///
 /// # Errors
 /// See [`CloneError`].
-pub async fn clone_offsets(node: &Node, header: &CloneGroupOffset) -> Result<(), CloneError> {
+pub async fn clone_offsets(
+    node: &Node,
+    header: &CloneGroupOffset,
+    is_dry_run: bool,
+) -> Result<(), CloneError> {
     names::validate_group(&header.dest_group)?;
+    offset::check_movable(node, &header.dest_group)?;
+    if is_dry_run {
+        return Ok(());
+    }
     let rows = rows_to_clone(node, header);
     let is_in_use = node.group.tables().topics_consumed_by(&header.dest_group).next().is_some();
-    if is_in_use {
+    if is_in_use || node.clients().consumers.view(&header.dest_group).is_some() {
         // A running consumer would ignore stored offsets, and an earlier reset would override them.
         offset::reset(node, rows).await?;
     } else {
@@ -211,10 +222,17 @@ fn rows_to_clone(node: &Node, header: &CloneGroupOffset) -> Vec<OffsetRow> {
     };
     let mut rows = Vec::new();
     for topic in topics.into_iter().filter(|topic| node.group.tables().topic(topic).is_some()) {
-        let queues: Vec<_> = node.group.tables().consumer_offsets(&header.src_group, &topic).collect();
-        for (queue_id, queue_offset) in queues {
-            let queue_offset = latest_offset(node, &header.src_group, &topic, queue_id)
-                .unwrap_or(queue_offset)
+        let queues_of = |group: &str| -> BTreeSet<_> {
+            node.group.tables().consumer_offsets(group, &topic).map(|(queue_id, _)| queue_id).collect()
+        };
+        let mut queues = queues_of(&header.src_group);
+        // The destination must also return to the start of the queues that the source has not read.
+        if !queues.is_empty() {
+            queues.extend(queues_of(&header.dest_group));
+        }
+        for queue_id in queues {
+            let position = Position::of(node, &header.src_group, &topic, queue_id);
+            let queue_offset = position.stored.unwrap_or(position.next)
                 - Unacked::of(node, &header.src_group, &topic, queue_id).below_offset;
             let (group, topic) = (header.dest_group.clone(), topic.clone());
             rows.push(OffsetRow { group, topic, queue_id, queue_offset });

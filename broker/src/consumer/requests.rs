@@ -158,8 +158,10 @@ pub async fn apply_reset(node: &Node, request: &Request, rows: Vec<OffsetRow>) -
         let tables = node.group.tables();
         rows.iter().map(|row| tables.consumer_offset(&row.group, &row.topic, row.queue_id)).collect()
     };
-    offset::reset(node, rows.clone()).await?;
-    record_reset(node, request, &rows, &before);
+    if !request.is_dry_run() {
+        offset::reset(node, rows.clone()).await?;
+        record_reset(node, request, &rows, &before);
+    }
     let queue = |topic, queue_id| node.group.message_queue(topic, queue_id);
     let rows = rows.into_iter().map(|row| (queue(row.topic, row.queue_id), row.queue_offset));
     Ok(success(request).with_body(ResetOffsetBody { offset_table: rows.collect() }.to_bytes()).into())
@@ -238,7 +240,7 @@ pub fn corrections(node: &Arc<Node>, request: &Request) -> HandlerResult {
 
 /// Handles `CLONE_GROUP_OFFSET` (314).
 pub async fn clone_offsets(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
-    progress::clone_offsets(&node, &CloneGroupOffset::read(&request)?).await?;
+    progress::clone_offsets(&node, &CloneGroupOffset::read(&request)?, request.is_dry_run()).await?;
     Ok(success(&request).into())
 }
 
@@ -246,6 +248,7 @@ impl From<CloneError> for RequestError {
     fn from(error: CloneError) -> Self {
         match error {
             CloneError::Submit(error) => error.into(),
+            CloneError::Reset(error) => error.into(),
             CloneError::InvalidName(error) => Self::rejected(code::INVALID_PARAMETER, error),
         }
     }

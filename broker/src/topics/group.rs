@@ -46,7 +46,7 @@ pub enum GroupError {
 /// See [`GroupError`].
 pub async fn update(
     node: &Node,
-    ticket: Ticket,
+    request: &Request,
     groups: Vec<SubscriptionGroupConfig>,
 ) -> Result<(), GroupError> {
     groups.iter().try_for_each(validate)?;
@@ -67,7 +67,11 @@ pub async fn update(
             ..group
         })
     });
-    Ok(put(node, ticket, groups.collect::<Result<_, _>>()?, false).await?)
+    let groups = groups.collect::<Result<_, _>>()?;
+    if request.is_dry_run() {
+        return Ok(());
+    }
+    Ok(put(node, request.ticket(), groups, false).await?)
 }
 
 fn validate(group: &SubscriptionGroupConfig) -> Result<(), GroupError> {
@@ -152,6 +156,9 @@ pub async fn delete(
     group: String,
     clean_offsets: bool,
 ) -> Result<(), SubmitError> {
+    if request.is_dry_run() {
+        return Ok(());
+    }
     node.clients().pull_offsets.forget_group(&group);
     let client = request.origin.client();
     let text = format!("{client} deleted group {group}");

@@ -4,6 +4,7 @@ pub mod attributes;
 pub mod create;
 pub mod defaults;
 pub mod group;
+pub mod layout;
 pub mod requests;
 mod retry_policy;
 pub mod topic;

@@ -15,6 +15,7 @@ use crate::node::Node;
 use crate::request::{HandlerResult, Request, RequestError, Response, success};
 use crate::state::data_version;
 use crate::topics::group::{self, GroupError};
+use crate::topics::layout;
 use crate::topics::topic::{self, TopicError};
 
 /// The read bit in RocketMQ's forbidden mask (`PermName.INDEX_PERM_READ`).
@@ -52,6 +53,7 @@ impl From<TopicError> for RequestError {
             | TopicError::Queues { .. }
             | TopicError::StrandsRetries { .. }
             | TopicError::AttributesTooLong { .. }
+            | TopicError::Layout(_)
             | TopicError::Mixed
             | TopicError::Perm(_) => code::INVALID_PARAMETER,
         };
@@ -104,20 +106,20 @@ pub fn system_topics(node: &Arc<Node>, request: &Request) -> Response {
 /// Handles `QUERY_TOPIC_CONSUME_BY_WHO` (300).
 pub fn topic_consumed_by(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let name = TopicRequest::read(request)?.topic;
-    let group_list = topic::consumed_by(node, &name).into_iter().collect();
+    let group_list = layout::consumed_by(node, &name).into_iter().collect();
     Ok(success(request).with_body(GroupList { group_list }.to_bytes()).into())
 }
 
 /// Handles `UPDATE_AND_CREATE_SUBSCRIPTIONGROUP` (200).
 pub async fn update_group(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let group = SubscriptionGroupConfig::read(&request.body)?;
-    group::update(&node, request.ticket(), vec![group]).await?;
+    group::update(&node, &request, vec![group]).await?;
     Ok(success(&request).into())
 }
 
 /// Handles `UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST` (225).
 pub async fn update_group_list(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
-    group::update(&node, request.ticket(), CreateGroups::read(&request.body)?.group_config_list).await?;
+    group::update(&node, &request, CreateGroups::read(&request.body)?.group_config_list).await?;
     Ok(success(&request).into())
 }
 

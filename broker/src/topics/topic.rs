@@ -16,6 +16,7 @@ use crate::state::{Change, FilterType, TopicConfig, WINDOW_ATTRIBUTE};
 use crate::stats::name as stat;
 use crate::topics::attributes::{self, AttributeError, TOPIC_ATTRIBUTES};
 use crate::topics::create;
+use crate::topics::layout::{self, LayoutError};
 
 /// More than enough for every supported attribute.
 const ATTRIBUTES_BYTES_MAX: usize = 4_096;
@@ -40,6 +41,8 @@ pub enum TopicError {
     Queues { field: &'static str, queues: i32 },
     #[error("readQueueNums {queues} would strand the retries waiting in queue {queue_id} of {topic}")]
     StrandsRetries { queues: i32, queue_id: i32, topic: String },
+    #[error("{0}. To do it anyway, use `trireme admin updateTopic --force`")]
+    Layout(#[from] LayoutError),
     #[error("attributes of {bytes} bytes exceed the limit of {ATTRIBUTES_BYTES_MAX} bytes")]
     AttributesTooLong { bytes: usize },
     #[error("MIXED message type is not supported.")]
@@ -63,7 +66,11 @@ pub async fn update(node: &Node, request: &Request, requested: Vec<CreateTopic>)
     let mut topics = Vec::new();
     for requested in requested {
         let existing = node.group.tables().topic(&requested.topic).cloned();
-        topics.push(build_config(node, requested, existing.as_ref())?);
+        let topic = build_config(node, requested, existing.as_ref())?;
+        if request.ext.bool("force") != Some(true) {
+            layout::check(node, existing.as_ref(), &topic)?;
+        }
+        topics.push(topic);
     }
     Ok(put(node, request, topics, false).await?)
 }
@@ -74,6 +81,7 @@ pub async fn update(node: &Node, request: &Request, requested: Vec<CreateTopic>)
 /// See [`TopicError`].
 pub async fn create_new(node: &Node, request: &Request, requested: CreateTopic) -> Result<(), TopicError> {
     let topic = build_config(node, requested, None)?;
+    layout::check(node, None, &topic)?;
     if node.group.tables().topic(&topic.name).is_some() {
         return Err(TopicError::Exists(topic.name));
     }
@@ -107,7 +115,7 @@ async fn put(
 ) -> Result<(), SubmitError> {
     let started = node.monotonic();
     let is_unchanged = topics.iter().all(|topic| node.group.tables().topic(&topic.name) == Some(topic));
-    if is_unchanged {
+    if is_unchanged || request.is_dry_run() {
         return Ok(());
     }
     // Record no events for new topics. A script that creates thousands would push everything else out of the
@@ -237,6 +245,9 @@ pub async fn delete(node: &Node, request: &Request, topic: String) -> Result<(),
     if is_system(node, &topic) {
         return Err(TopicError::System(topic));
     }
+    if request.is_dry_run() {
+        return Ok(());
+    }
     let change = Change::DeleteTopic { topic: topic.clone(), now_ms: node.now_ms() };
     node.group.submit_with(request.ticket(), vec![change]).await?;
     let client = request.origin.client();
@@ -271,12 +282,4 @@ pub fn system_topics(node: &Node) -> BTreeSet<String> {
     let tables = node.group.tables();
     let local = tables.topics().filter(|topic| is_system(node, &topic.name)).map(|topic| topic.name.clone());
     names::SYSTEM_TOPICS.iter().map(|topic| (*topic).to_owned()).chain(local).collect()
-}
-
-/// Returns the groups that subscribe to a topic or have offsets in it.
-pub fn consumed_by(node: &Node, topic: &str) -> BTreeSet<String> {
-    let mut groups: BTreeSet<String> =
-        node.group.tables().groups_consuming(topic).map(str::to_owned).collect();
-    groups.extend(node.clients().consumers.subscribed_to(topic).map(str::to_owned));
-    groups
 }

@@ -237,6 +237,17 @@ fn mistakes_and_plans_change_nothing(admin: &Admin<'_>) {
         1,
         "would strand",
     );
+    for (line, reason) in [
+        ("deleteTopic -t TBW102", "system topic"),
+        ("updateTopic -t Planned -a +no.such=1", "no.such"),
+        ("updateSubGroup -g planned --attributes +no.such=1", "no.such"),
+        ("updateBrokerConfig -k brokerName -v other", "cannot be changed"),
+        ("updateBrokerConfig -k fileReservedTime -v soon", "soon"),
+    ] {
+        admin.assert_fails(&line.split(' ').chain(["-c", CLUSTER, "--plan"]).collect::<Vec<_>>(), 1, reason);
+    }
+    admin.json(&["updateTopic", "-c", CLUSTER, "-t", "Forced", "-r", "1", "-w", "2", "--force"]);
+    admin.json(&["deleteTopic", "-c", CLUSTER, "-t", "Forced"]);
     let rewind = admin.json(&[&reset("20200102030405")[..], &["--plan"]].concat());
     assert_eq!([&rewind[0]["oldOffset"], &rewind[0]["offset"], &rewind[0]["redelivered"]], [2, 0, 2]);
     let state = || {

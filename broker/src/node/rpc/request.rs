@@ -34,6 +34,11 @@ impl Request {
         Self { command, origin, term: None, received_at, change: None, is_pinned: false }
     }
 
+    /// Whether the handler must stop once it has validated the change.
+    pub fn is_dry_run(&self) -> bool {
+        protocol::code::dry_run::change(self.code).is_some()
+    }
+
     /// The term and sequence number under which the request's changes must be proposed.
     pub fn ticket(&self) -> Ticket {
         Ticket { term: self.term, sequence: self.change.as_ref().map(|change| change.id) }

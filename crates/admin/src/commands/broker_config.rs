@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use client::Admin;
+use client::protocol::{Command, RequestCode};
 use futures_util::future::join_all;
 use serde_json::{Map, Value};
 
 use crate::command::{AdminCommand, JavaBool};
+use crate::commands::changes;
 use crate::context::{Context, EitherTarget, Target};
 use crate::printf::printf;
 use crate::report::{Report, plain};
@@ -118,10 +120,12 @@ impl AdminCommand for UpdateBrokerConfig {
         let nodes = if self.all.0 { context.nodes(&target).await? } else { context.leaders(&target).await? };
         let was = current_value(admin, &nodes, &self.key).await;
         let message = format!("set {}={} on {} (was {was})", self.key, self.value, nodes.join(", "));
-        if self.plan {
-            return Ok(Report::planned(&format!("ask the brokers to {message}")));
-        }
         let line = format!("{}={}\n", self.key, self.value);
+        if self.plan {
+            let request = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body(line);
+            changes::validate(admin, &nodes, request).await?;
+            return Ok(Report::planned(&message));
+        }
         context
             .for_each_node(&nodes, async |addr: &str| Ok(admin.update_broker_config_at(addr, &line).await?))
             .await?;

@@ -14,6 +14,7 @@ use serde_json::{Map, Value};
 use super::sub_group::changed_settings;
 use super::update_topic::{check_update, layout};
 use crate::command::AdminCommand;
+use crate::commands::changes;
 use crate::context::{Context, Target};
 use crate::file;
 use crate::report::Report;
@@ -57,10 +58,15 @@ impl AdminCommand for UpdateTopicList {
             }
         }
         let subject = describe(topics.len(), "topic", &addrs, changes);
+        let request = changes::update_topics(&topics, self.force);
         if self.plan {
+            changes::validate(admin, &addrs, request).await?;
             return Ok(Report::planned(&format!("update {subject}")));
         }
         for addr in &addrs {
+            if self.force && changes::try_send(admin, addr, request.clone()).await? {
+                continue;
+            }
             match admin.create_topics_at(addr, &topics).await {
                 // Brokers before 5.3.2 have no batch request.
                 Err(error) if error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => {
@@ -102,6 +108,7 @@ impl AdminCommand for UpdateSubGroupList {
         let addrs = context.leaders(&self.target).await?;
         let subject = describe(groups.len(), "group", &addrs, changed_settings(admin, &addrs, &groups).await);
         if self.plan {
+            changes::validate(admin, &addrs, changes::update_groups(&groups)).await?;
             return Ok(Report::planned(&format!("update {subject}")));
         }
         for addr in &addrs {

@@ -1,9 +1,10 @@
 //! `deleteTopic`: deletes a topic and its messages from a cluster.
 
 use client::Admin;
-use client::protocol::{ResponseCode, names};
+use client::protocol::{Command, RequestCode, ResponseCode, names};
 
 use crate::command::AdminCommand;
+use crate::commands::changes;
 use crate::context::Context;
 use crate::report::Report;
 
@@ -36,6 +37,8 @@ impl AdminCommand for DeleteTopic {
         parts.extend(pop_retries(admin, &addrs, |_, original| original == topic).await);
         let subject = format!("{}, with any delayed, timer and half messages for it", parts.join(", "));
         if plan {
+            let request = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).with("topic", &topic);
+            changes::validate(admin, &addrs, request).await?;
             return Ok(Report::planned(&format!("delete {subject}")));
         }
         admin.delete_topic(&cluster, &topic).await?;

@@ -6,6 +6,7 @@ mod bootstrap;
 mod broker;
 mod broker_config;
 mod broker_consume_stats;
+mod changes;
 mod cluster_list;
 mod config_list;
 mod connections;

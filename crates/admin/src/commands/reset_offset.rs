@@ -1,12 +1,14 @@
 //! `resetOffsetByTime`, `skipAccumulatedMessage` and `cloneGroupOffset`, which move consumer offsets.
 
 use anyhow::{bail, ensure};
+use client::protocol::command::offset::ResetOffset;
 use client::protocol::{Command, RequestCode, ResponseCode};
 use client::{Admin, MessageQueue, ResetTo};
 
 use super::offset_moves::{OffsetMoves, Offsets};
 use crate::classic;
 use crate::command::{AdminCommand, JavaBool};
+use crate::commands::changes;
 use crate::context::Context;
 use crate::report::Report;
 use crate::time;
@@ -139,6 +141,14 @@ impl Reset<'_> {
             None => leaders(admin, self.topic).await?,
         };
         let moves = OffsetMoves::read(admin, &addrs, self.group, self.topic, is_plan).await?;
+        if is_plan {
+            let (topic, group) = (self.topic.to_owned(), self.group.to_owned());
+            let timestamp_ms = if let ResetTo::Time(ms) = self.to { ms } else { -1 };
+            let header =
+                ResetOffset { topic, group, timestamp_ms, queue_id: self.queue_id, ..ResetOffset::default() };
+            let request = Command::request(RequestCode::INVOKE_BROKER_TO_RESET_OFFSET).with_header(&header);
+            changes::validate(admin, &addrs, request).await?;
+        }
         let mut offsets = Offsets::new();
         for addr in &addrs {
             offsets.extend(if is_plan {
@@ -277,27 +287,31 @@ impl AdminCommand for CloneGroupOffset {
         }
         ensure!(!offsets.is_empty(), "consumer group {source} has no offsets for topic {topic}");
         let moves = OffsetMoves::read(admin, &addrs, destination, topic, self.plan).await?;
+        // Only the broker's own copy moves running consumers, and replaces a pending reset.
+        let clone =
+            Command::request(RequestCode::CLONE_GROUP_OFFSET).with("topic", topic).with("offline", true);
+        let clone = clone.with("srcGroup", source).with("destGroup", destination);
+        let mut remaining = offsets.clone();
+        for (name, addr) in admin.leaders_of_topic(topic).await? {
+            let is_online = admin.consumer_connection_at(&addr, destination).await.is_ok();
+            if !is_online && !admin.topics_of_group_at(&addr, destination).await?.contains(topic) {
+                // Storing offsets needs either the permissions of a clone or those of a consumer.
+                if self.plan
+                    && changes::validate(admin, std::slice::from_ref(&addr), clone.clone()).await.is_err()
+                {
+                    let check = Command::request(RequestCode::CHECK_CONSUME_ACCESS).with("topic", topic);
+                    changes::try_send(admin, &addr, check.with("consumerGroup", destination)).await?;
+                }
+                continue;
+            }
+            if self.plan {
+                changes::validate(admin, &[addr], clone.clone()).await?;
+            } else if changes::try_send(admin, &addr, clone.clone()).await? {
+                remaining.retain(|queue, _| queue.broker_name != name);
+            }
+        }
         if !self.plan {
-            let mut in_use = Vec::new();
-            for addr in &addrs {
-                in_use.extend(
-                    admin.topics_of_group_at(addr, destination).await?.contains(topic).then_some(addr),
-                );
-            }
-            store(admin, destination, &offsets).await?;
-            // Only the broker's own copy moves running consumers, and replaces a pending reset.
-            for addr in in_use {
-                let clone = Command::request(RequestCode::CLONE_GROUP_OFFSET)
-                    .with("topic", topic)
-                    .with("offline", true);
-                let response =
-                    admin.ask_at(addr, clone.with("srcGroup", source).with("destGroup", destination)).await?;
-                let reason = response.remark.unwrap_or_default();
-                ensure!(
-                    response.code == ResponseCode::SUCCESS,
-                    "failed to move the consumers of {destination}: {reason}"
-                );
-            }
+            store(admin, destination, &remaining).await?;
         }
         let action = format!("set the offsets of group {destination} in topic {topic} to those of {source}");
         Ok(moves.report(&action, &offsets, |_| {

@@ -4,11 +4,13 @@ use anyhow::{Context as _, bail};
 use client::Admin;
 use client::protocol::command::admin::SubscriptionGroupConfig;
 use client::protocol::names;
+use client::protocol::{Command, RequestCode};
 use serde_json::{Value, json};
 
 use super::delete_topic::{contents, pop_retries};
 use super::update_topic::attributes;
 use crate::command::{AdminCommand, JavaBool};
+use crate::commands::changes;
 use crate::context::{Context, EitherTarget, Target};
 use crate::report::{Report, plain};
 
@@ -92,6 +94,8 @@ impl AdminCommand for UpdateSubGroup {
         lines.extend(changed_settings(admin, &addrs, std::slice::from_ref(&config)).await);
         let subject = lines.join("\n");
         if self.plan {
+            let request = changes::update_groups(&[config]);
+            changes::validate(admin, &addrs, request).await?;
             return Ok(Report::planned(&format!("update {subject}")));
         }
         for addr in &addrs {
@@ -179,6 +183,9 @@ impl AdminCommand for DeleteSubGroup {
         parts.extend(pop_retries(admin, &addrs, |group, _| group == self.group).await);
         let subject = parts.join(", ");
         if self.plan {
+            let request =
+                Command::request(RequestCode::DELETE_SUBSCRIPTIONGROUP).with("groupName", &self.group);
+            changes::validate(admin, &addrs, request).await?;
             return Ok(Report::planned(&format!("delete {subject}")));
         }
         for addr in &addrs {

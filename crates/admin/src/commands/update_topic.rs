@@ -9,6 +9,7 @@ use client::protocol::perm;
 use client::protocol::route::TopicConfig;
 
 use crate::command::{AdminCommand, JavaBool};
+use crate::commands::changes;
 use crate::context::{Context, EitherTarget, Target};
 use crate::report::Report;
 
@@ -81,12 +82,16 @@ impl AdminCommand for UpdateTopic {
             lines.extend(old.map(|old| format!("previously on {addr}: {}", layout(&old))));
         }
         let change = lines.join("\n");
+        let request = changes::update_topics(std::slice::from_ref(&config), self.force);
         if self.plan {
+            changes::validate(admin, &addrs, request).await?;
             return Ok(Report::planned(&format!("give topic {} {change}", self.topic)));
         }
         let mut classic = Vec::new();
         for addr in &addrs {
-            admin.create_topic_at(addr, &config).await?;
+            if !(self.force && changes::try_send(admin, addr, request.clone()).await?) {
+                admin.create_topic_at(addr, &config).await?;
+            }
             classic.push(format!("create topic to {addr} success."));
         }
         if self.order.0 {
@@ -114,6 +119,7 @@ pub(super) async fn check_update(
     is_forced: bool,
 ) -> anyhow::Result<Option<TopicConfig>> {
     let (topic, queues) = (&new.topic_name, new.read_queue_nums);
+    // Trireme checks both again. Its older releases and RocketMQ do not.
     ensure!(
         is_forced || new.write_queue_nums <= queues,
         "{topic} would have {} write queues, but consumers would read only {queues} of them. Correct that, or use --force",
@@ -219,13 +225,15 @@ impl AdminCommand for UpdateTopicPerm {
         for addr in context.leaders(&self.target.into()).await? {
             let config = admin.topic_config_at(&addr, &self.topic).await?;
             let before = config.perm;
+            // An empty map leaves the attributes unchanged.
+            let config = TopicConfig { perm: self.perm, attributes: BTreeMap::new(), ..config };
             if self.plan {
+                let request = changes::update_topics(&[config], false);
+                changes::validate(admin, std::slice::from_ref(&addr), request).await?;
                 changes.push(format!("from {} to {} on {addr}", perm::text(before), perm::text(self.perm)));
                 continue;
             }
             classic.push(format!("update topic perm from {before} to {} in {addr} success.", self.perm));
-            // An empty map leaves the attributes unchanged.
-            let config = TopicConfig { perm: self.perm, attributes: BTreeMap::new(), ..config };
             admin.create_topic_at(&addr, &config).await?;
             changes.push(format!(
                 "{addr}: the permission of {} is now {} (was {})",

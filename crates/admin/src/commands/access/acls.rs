@@ -2,10 +2,12 @@
 
 use anyhow::bail;
 use client::protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo};
+use client::protocol::{Command, RequestCode};
 use serde_json::json;
 
 use super::users::confirmation;
 use crate::command::AdminCommand;
+use crate::commands::changes;
 use crate::context::{Context, Target};
 use crate::report::{Report, Table};
 
@@ -125,6 +127,10 @@ impl AdminCommand for DeleteAcl {
                         .entries
                         .retain(|entry| resource.is_none() || entry.resource.as_deref() == resource);
                 }
+                let request = Command::request(RequestCode::AUTH_DELETE_ACL)
+                    .with("subject", &self.subject)
+                    .with("resource", resource.unwrap_or_default());
+                changes::validate(admin, std::slice::from_ref(addr), request).await?;
                 return Ok(Report::planned(&format!("delete these rules:\n{}", table(vec![acl]).to_text())));
             }
             bail!("{} has no rules", self.subject);

@@ -5,9 +5,11 @@
 
 use anyhow::bail;
 use client::protocol::command::access::UserInfo;
+use client::protocol::{Command, RequestCode};
 use serde_json::json;
 
 use crate::command::AdminCommand;
+use crate::commands::changes;
 use crate::context::{Context, Target};
 use crate::report::{Report, Table};
 
@@ -123,6 +125,9 @@ impl AdminCommand for DeleteUser {
         if self.plan {
             for addr in &nodes {
                 if admin.user_at(addr, &self.name).await?.is_some() {
+                    let request =
+                        Command::request(RequestCode::AUTH_DELETE_USER).with("username", &self.name);
+                    changes::validate(admin, &nodes, request).await?;
                     return Ok(Report::planned(&format!("delete user {} and its rules", self.name)));
                 }
             }
