@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use protocol::ResponseCode;
+use protocol::reason::Reason;
 
 use crate::error::{ClientError, Outcome};
 
@@ -81,8 +82,8 @@ fn backoff_after(attempt: u32) -> Duration {
 /// Whether an access rule denied the request. A topic that is not writable has the same code, so only the
 /// remark tells them apart.
 pub(crate) fn is_denial(error: &ClientError) -> bool {
-    matches!(error, ClientError::Refused { code: ResponseCode::NO_PERMISSION, remark, .. }
-        if remark.contains("has no permission to access"))
+    matches!(error, ClientError::Refused { code, remark, .. }
+        if Reason::from_remark(*code, remark) == Some(Reason::DeniedByRules))
 }
 
 /// Whether another attempt may help. The codes are those of Java's `DefaultMQProducer.retryResponseCodes`.

@@ -8,6 +8,7 @@
 //! between nodes ([`PeerHandler`]), so that a node needs only one address for its peers.
 
 mod caught_up;
+mod cause;
 mod config;
 mod election;
 mod error;
@@ -52,6 +53,7 @@ fn node_name_or_unknown(id: Option<NodeId>) -> String {
     id.map_or_else(|| "unknown".to_owned(), node_name)
 }
 
+pub use cause::Cause;
 pub use config::{ConfigError, NodeConfig, PeerSecret, Timing};
 pub use error::{
     CallError, CannotLead, ChangeError, ProposeError, ReadIndexError, ShutdownError, StartError,

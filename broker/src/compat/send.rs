@@ -16,7 +16,6 @@ use crate::node::Node;
 use crate::request::execute::execute;
 use crate::request::{
     HandlerFn, HandlerResult, HandlerSpec, Request, RequestError, ResponseSink, RetryPolicy, ServedBy,
-    error_response,
 };
 use crate::send::leader::check;
 use crate::send::leader::propose::{self, InFlightProposal, SendPlan};
@@ -54,8 +53,7 @@ async fn send(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
         Ok(ack) => Ok(response::ack_response(&node, &request, &ack).into()),
         Err(error) => match RequestError::from(error) {
             RequestError::Rejected(rejection) => {
-                let response =
-                    error_response(&request, rejection.code, rejection.remark).with("outcome", "none");
+                let response = rejection.into_response(&request).with("outcome", "none");
                 Ok(response::with_region(&node, response).into())
             }
             other => Err(other),

@@ -140,7 +140,7 @@ impl Authorizer<'_> {
         match decision {
             Ok(guard) => Some((spec, request, sink.with_guard(guard))),
             Err(rejection) => {
-                sink.send(error_response(&request, rejection.code, rejection.remark));
+                sink.send(rejection.into_response(&request));
                 None
             }
         }

@@ -157,7 +157,7 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         }
         Err(error) => {
             warn!(from, %error, "failed to decode a call from a peer");
-            PeerResponse::Failed(format!("{}: {error}", PeerResponse::UNDECODABLE))
+            PeerResponse::Failed(format!("{}: {error}", raft::Cause::UnknownCall))
         }
     }
 }

@@ -15,7 +15,6 @@ use crate::frontend::remoting::RemotingService;
 use crate::node::Node;
 use crate::request::{
     Batch, BatchHandler, HandlerSpec, Origin, Rejection, Request, ResponseSink, RetryPolicy, ServedBy,
-    error_response,
 };
 use crate::send::leader::session::sequence_of;
 use crate::send::requests::send_in_session;
@@ -144,6 +143,5 @@ impl Executor for SessionExecutor<'_> {
 }
 
 fn respond(responder: Responder, request: &Command, response: Result<Command, Rejection>) {
-    responder
-        .send(response.unwrap_or_else(|rejection| error_response(request, rejection.code, rejection.remark)));
+    responder.send(response.unwrap_or_else(|rejection| rejection.into_response(request)));
 }

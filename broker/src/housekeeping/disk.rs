@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use platform::Space;
 use platform::watch;
-use raft::{NodeId, node_name};
 use store::CommitlogOffset;
 use tracing::{error, info, warn};
 
@@ -50,12 +49,6 @@ pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     };
     let followers = watch_followers(&node, shutdown.clone());
     tokio::join!(own_disk, followers, relocate::run(Arc::clone(&node), shutdown.clone()));
-}
-
-/// The reason that a node with a full disk reports for declining leadership. The leader uses it to recognize
-/// such followers, including those that run older builds, so the text must not change.
-pub fn full_reason(node: NodeId) -> String {
-    format!("the disk of {} is full", node_name(node))
 }
 
 async fn check_disk(node: &Arc<Node>) -> io::Result<()> {
@@ -120,8 +113,9 @@ async fn watch_followers(node: &Node, shutdown: watch::Receiver<bool>) {
         let followers = voters.iter().filter(|id| **id != group.node_id());
         let responses = join_all(followers.map(|id| group.raft.may_lead(*id, FOLLOWER_TIMEOUT))).await;
         let rejections: Vec<_> = responses.into_iter().filter_map(Result::err).collect();
-        let is_any_full =
-            rejections.iter().any(|rejection| rejection.reason.contains(&full_reason(rejection.node)));
+        let is_any_full = rejections
+            .iter()
+            .any(|rejection| raft::Cause::DiskFull(rejection.node).explains(&rejection.reason));
         // A follower that is silent or unfit for another reason is not known to have space.
         let is_blocked = is_any_full && voters.len() - rejections.len() <= voters.len() / 2;
         reserve.is_reached_by_follower.store(is_any_full, Ordering::Relaxed);

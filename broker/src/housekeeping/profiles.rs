@@ -106,7 +106,7 @@ async fn query(node: &Node, peer: &PeerView) -> Option<(NodeId, Profile)> {
         PeerResponse::Profile(json) => {
             Some((peer.id, serde_json::from_str::<Profile>(&json).ok()?.received(before_ms, node.now_ms())))
         }
-        PeerResponse::Failed(reason) if reason.starts_with(PeerResponse::UNDECODABLE) => {
+        PeerResponse::Failed(reason) if raft::Cause::UnknownCall.explains(&reason) => {
             node.services.profiles.lock().unsupported_at.insert(peer.id, node.monotonic());
             None
         }

@@ -13,8 +13,8 @@ use platform::watch;
 use tracing::{info, warn};
 
 use crate::housekeeping::displace::Displacer;
+use crate::housekeeping::shortage;
 use crate::housekeeping::watchdog::is_available;
-use crate::housekeeping::{disk, shortage};
 use crate::node::Node;
 use crate::pull;
 use raft::node_name;
@@ -79,7 +79,7 @@ fn unregistered_reason(node: &Node) -> Option<String> {
 /// Returns why the group cannot rely on this node at the moment.
 pub fn unfit_reason(node: &Node) -> Option<String> {
     if node.group.is_own_disk_full() {
-        return Some(disk::full_reason(node.group.node_id()));
+        return Some(raft::Cause::DiskFull(node.group.node_id()).to_string());
     }
     let id = node.group.node_id();
     node.services.routes.is_draining().then(|| {

@@ -160,9 +160,6 @@ impl Record for PeerResponse {
 }
 
 impl PeerResponse {
-    /// The start of the `Failed` response to a request that a build does not know. Released builds send this text.
-    pub const UNDECODABLE: &str = "failed to decode the call";
-
     /// Encodes the response. One that is too large is replaced by `Failed`.
     pub fn to_bytes(&self) -> Bytes {
         let encoded = codec::encode(self).or_else(|error| codec::encode(&Self::Failed(error.to_string())));

@@ -13,7 +13,7 @@ use crate::state::{CancelDelayed, Change, ChangeId, NumberedChange, Outcome};
 /// The reason a change was not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {
-    /// Nothing was proposed, because there is no reachable leader. Forwarding nodes match on this message, so
+    /// Nothing was proposed, because there is no reachable leader. Older nodes match on this message, so
     /// it must not change.
     #[error("no leader is available")]
     NoLeader,

@@ -118,7 +118,7 @@ fn pop_error_response(
         PopResponse::default()
     };
     let response = match RequestError::from(error) {
-        RequestError::Rejected(rejection) => error_response(request, rejection.code, rejection.remark),
+        RequestError::Rejected(rejection) => rejection.into_response(request),
         // This node lost leadership. The client retries immediately and reaches the new leader, and anything
         // that was leased to it is redelivered.
         _ => error_response(request, code::POLLING_TIMEOUT, "the leader has changed"),
@@ -261,7 +261,7 @@ pub async fn change_invisible(node: Arc<Node>, request: Arc<Request>) -> Handler
     };
     let queue = ack::queue_of(&header.consumer_group, &header.topic, header.queue_id, &handle);
     if let Err(rejection) = check_queue(&node, &queue) {
-        return reject(error_response(&request, rejection.code, rejection.remark));
+        return reject(rejection.into_response(&request));
     }
     let held = LeaseHandle { offset: header.offset, pop_ms: handle.pop_ms };
     match ack::change_invisible_time(
@@ -276,9 +276,7 @@ pub async fn change_invisible(node: Arc<Node>, request: Arc<Request>) -> Handler
     {
         Ok(changed) => Ok(change_response(&request, &header, &handle, changed.ok()).into()),
         Err(error) => match RequestError::from(error) {
-            RequestError::Rejected(rejection) => {
-                reject(error_response(&request, rejection.code, rejection.remark))
-            }
+            RequestError::Rejected(rejection) => reject(rejection.into_response(&request)),
             leader_error => Err(leader_error),
         },
     }
@@ -340,7 +338,7 @@ pub async fn notification(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
         Err(PopError::TooManyWaiters(_)) => NotificationResponse { has_message: false, polling_full: true },
         Err(error) => match RequestError::from(error) {
             RequestError::Rejected(rejection) => {
-                let response = error_response(&request, rejection.code, rejection.remark);
+                let response = rejection.into_response(&request);
                 return Ok(response.with_header(&NotificationResponse::default()).into());
             }
             leader_error => return Err(leader_error),
@@ -359,9 +357,7 @@ pub async fn peek(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
         }
         Ok((messages, rest)) => (success(&request).with_remark("FOUND"), messages, rest),
         Err(error) => match RequestError::from(error) {
-            RequestError::Rejected(rejection) => {
-                (error_response(&request, rejection.code, rejection.remark), Vec::new(), 0)
-            }
+            RequestError::Rejected(rejection) => (rejection.into_response(&request), Vec::new(), 0),
             leader_error => return Err(leader_error),
         },
     };

@@ -10,7 +10,7 @@ use crate::node::Node;
 use crate::node::services::pull::read_result::{MessageBatch, ReadResult};
 use crate::node::services::pull::types::{Filter, HeldPull, PullContext};
 use crate::pull::error::{InvalidPull, PullError};
-use crate::request::{Request, error_response, unknown_outcome};
+use crate::request::{RawRequest, error_response, unknown_outcome};
 use crate::stats::name as stat;
 
 /// Sends the result of a read, after a delay if the consumer is being throttled.
@@ -86,7 +86,7 @@ fn suggested_broker_id(node: &Node, header: &PullRequest, filter: &Filter, confi
 }
 
 /// Returns how long to delay a cold response in favor of sends, if at all.
-fn throttle_delay(node: &Node, request: &Request, batch: &MessageBatch) -> Option<Duration> {
+fn throttle_delay(node: &Node, request: &RawRequest, batch: &MessageBatch) -> Option<Duration> {
     if !batch.is_cold {
         return None;
     }
@@ -100,9 +100,7 @@ pub fn from_error(request: &Command, error: PullError) -> Command {
         PullError::Invalid(InvalidPull::Forbidden(forbidden_type, remark)) => {
             error_response(request, code::NO_PERMISSION, remark).with("forbiddenType", forbidden_type as i32)
         }
-        PullError::Invalid(InvalidPull::Rejected(rejection)) => {
-            error_response(request, rejection.code, rejection.remark)
-        }
+        PullError::Invalid(InvalidPull::Rejected(rejection)) => rejection.into_response(request),
         PullError::CreateGroup(error) if error.is_definite() => {
             error_response(request, code::SERVICE_NOT_AVAILABLE, error.to_string()).with("outcome", "none")
         }

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::node::Node;
 use crate::reply::{self, ReplyError};
-use crate::request::{HandlerResult, Origin, Request, RequestError, ResponseSink, error_response, success};
+use crate::request::{HandlerResult, Origin, Request, RequestError, ResponseSink, success};
 use crate::send::leader::check;
 use crate::send::response;
 use crate::{compat, send};
@@ -21,7 +21,7 @@ pub async fn reply(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = SendRequest::read(&request)?;
     let admission = check::validate(&header, &node.live(), &node.group.tables(), || node.lock_ms());
     if let Err(rejection) = admission {
-        let response = error_response(&request, rejection.code, rejection.remark).with("outcome", "none");
+        let response = rejection.into_response(&request).with("outcome", "none");
         return Ok(response::with_region(&node, response).into());
     }
     let client = request.origin.client();

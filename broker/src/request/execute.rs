@@ -181,10 +181,10 @@ fn respond_with_error(spec: HandlerSpec, request: &Request, error: RequestError,
         RequestError::Rejected(rejection)
             if spec.served_by == ServedBy::AnyNode || rejection.code == code::SUCCESS =>
         {
-            sink.send(error_response(request, rejection.code, rejection.remark));
+            sink.send(rejection.into_response(request));
         }
         RequestError::Rejected(rejection) => {
-            sink.send(error_response(request, rejection.code, rejection.remark).with("outcome", "none"));
+            sink.send(rejection.into_response(request).with("outcome", "none"));
         }
         RequestError::NotLeader => sink.send(not_leader(request)),
         RequestError::Unknown(reason) => sink.send(unknown_outcome(request, &reason)),

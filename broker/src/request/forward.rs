@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use protocol::reason::Reason;
 use protocol::{Command, FrameError, ResponseCode};
 use raft::{CallError, NodeId, node_name};
 use store::codec::{self, TERM_OF_FORWARD_SINCE};
@@ -12,7 +13,6 @@ use tracing::debug;
 use crate::node::group::Group;
 use crate::node::leader::Leader;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
-use crate::node::submit::SubmitError;
 use crate::request::{error_response, is_unknown_outcome};
 use crate::state::ChangeId;
 
@@ -21,7 +21,7 @@ pub const FORWARD_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// How long to keep waiting for a node after it has lost leadership. A transfer takes only a few
 /// milliseconds.
 const DEPOSED_LEADER_TIMEOUT: Duration = Duration::from_millis(200);
-/// The remark sent when there is no leader. Forwarding nodes match on this text, so it must not change.
+/// The remark sent when there is no leader. Older nodes match on this text, so it must not change.
 const NO_LEADER_REMARK: &str = "no leader serves this broker group now";
 
 /// The outcome of forwarding a request.
@@ -149,7 +149,9 @@ fn decode_reply(frame: &[u8], request: &Command) -> Result<Command, ReplyError> 
 
 /// The response for when this node is not the leader and knows of no other. Clients retry it.
 pub fn not_leader(request: &Command) -> Command {
-    error_response(request, ResponseCode::SERVICE_NOT_AVAILABLE, NO_LEADER_REMARK).with("outcome", "none")
+    error_response(request, ResponseCode::SERVICE_NOT_AVAILABLE, NO_LEADER_REMARK)
+        .with(Reason::FIELD, Reason::NoLeader.name())
+        .with("outcome", "none")
 }
 
 /// Whether a reply means that its sender is not the leader.
@@ -157,9 +159,7 @@ pub fn not_leader(request: &Command) -> Command {
 /// The code alone is not enough: a leader uses the same code for its own rejections, such as a full disk, and
 /// those are final.
 pub fn is_not_leader(reply: &Command) -> bool {
-    let no_leader = SubmitError::NoLeader.to_string();
-    reply.code == ResponseCode::SERVICE_NOT_AVAILABLE
-        && reply.remark.as_deref().is_some_and(|remark| remark == NO_LEADER_REMARK || remark == no_leader)
+    Reason::of(reply) == Some(Reason::NoLeader)
 }
 
 #[cfg(test)]
@@ -167,6 +167,7 @@ mod tests {
     use protocol::RequestCode;
 
     use super::*;
+    use crate::node::submit::SubmitError;
 
     /// Regression test: a follower reported the leader's size limit rejection as a missing leader.
     #[test]
@@ -175,6 +176,7 @@ mod tests {
         let code = ResponseCode::SERVICE_NOT_AVAILABLE;
         let rejected = |remark: String| error_response(&request, code, remark).with("outcome", "none");
         assert!(is_not_leader(&not_leader(&request)));
+        assert!(is_not_leader(&rejected(NO_LEADER_REMARK.into())));
         assert!(is_not_leader(&rejected(SubmitError::NoLeader.to_string())));
         let no_room = "topics, groups and offsets take 9 bytes, 1 more would exceed the limit of 9 bytes";
         assert!(!is_not_leader(&rejected(SubmitError::Refused(no_room.into()).to_string())));

@@ -4,7 +4,7 @@ use protocol::command::send as send_header;
 use protocol::{Command, ExtFields, ResponseCode as code, message};
 
 use crate::node::Node;
-use crate::request::{Rejection, RequestError, ResponseSink, error_response, unknown_outcome};
+use crate::request::{Rejection, RequestError, ResponseSink, unknown_outcome};
 use crate::send::PendingSend;
 use crate::send::outcome::{SendAck, SendError, no_leader};
 
@@ -26,8 +26,7 @@ impl PendingSend {
 
     /// Reports that the message was not stored.
     pub fn reject(self, node: &Node, rejection: Rejection) {
-        let response =
-            error_response(&self.request, rejection.code, rejection.remark).with("outcome", "none");
+        let response = rejection.into_response(&self.request).with("outcome", "none");
         self.sink.send(with_region(node, response));
     }
 

@@ -159,6 +159,6 @@ fn response_to_send(
             None => unknown_outcome(command, "the previous leader may have recognized it as a duplicate"),
         });
     }
-    let Rejection { code, remark } = out_of_order();
+    let Rejection { code, remark, .. } = out_of_order();
     Some(error_response(command, code, remark).with("outcome", "none"))
 }

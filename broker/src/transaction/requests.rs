@@ -7,12 +7,13 @@ use protocol::ResponseCode as code;
 use protocol::command::admin::ResumeCheckHalfMessage;
 use protocol::command::send::EndTransaction;
 use protocol::message::sys_flag;
+use protocol::reason::Reason;
 use raft::ProposeError;
 
 use super::end::{self, Decision, EndError};
 use super::resume::{ResumeError, resume};
 use crate::node::Node;
-use crate::request::{HandlerResult, Request, RequestError, success};
+use crate::request::{HandlerResult, Rejection, Request, RequestError, success};
 
 /// Handles `END_TRANSACTION` (37).
 pub async fn end(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
@@ -41,7 +42,7 @@ pub async fn end(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
 impl From<EndError> for RequestError {
     fn from(error: EndError) -> Self {
         let code = match &error {
-            EndError::Rejected(rejection) => rejection.code,
+            EndError::Rejected(rejection) => return rejection.clone().into(),
             // The next leader can settle it.
             EndError::NotLeader => return Self::NotLeader,
             EndError::Propose(ProposeError::Unknown) => return Self::Unknown(error.to_string()),
@@ -53,7 +54,16 @@ impl From<EndError> for RequestError {
             EndError::TopicDeleted(_) => code::TOPIC_NOT_EXIST,
             _ => code::SYSTEM_ERROR,
         };
-        Self::rejected(code, error)
+        let reason = match error {
+            EndError::NotFound | EndError::WrongGroup | EndError::WrongHalf | EndError::WrongOffset => {
+                Some(Reason::UnknownTransaction)
+            }
+            EndError::Conflict { .. } | EndError::Forgotten(_) | EndError::TooLate { .. } => {
+                Some(Reason::TransactionEnded)
+            }
+            _ => None,
+        };
+        Rejection { code, remark: error.to_string(), reason }.into()
     }
 }
 
@@ -69,6 +79,41 @@ pub async fn resume_check(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
         Err(error) => {
             let remark = "Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC.";
             Err(RequestError::rejected(code::SYSTEM_ERROR, format!("{remark} {error}")))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::services::access::denied::{AccessDenied, ResourceAccess};
+
+    #[test]
+    fn remarks_keep_the_texts_that_older_nodes_match() {
+        let (access, from) = (ResourceAccess::topic("T", &[]), [10, 0, 0, 1].into());
+        let denials = [
+            AccessDenied::NoUser,
+            AccessDenied::UnknownUser("u".into()),
+            AccessDenied::DisabledUser("u".into()),
+            AccessDenied::BadSignature,
+            AccessDenied::NoResource,
+            AccessDenied::Malformed,
+            AccessDenied::Rules { user: "u".into(), access, from, is_denied: true },
+        ];
+        let errors = [
+            EndError::NotFound,
+            EndError::WrongGroup,
+            EndError::WrongHalf,
+            EndError::WrongOffset,
+            EndError::Forgotten(1),
+            EndError::Conflict { half: 1, is_commit: true },
+            EndError::TooLate { half: 1, age_ms: 2, limit_ms: 1 },
+        ];
+        for error in errors.into_iter().chain(denials.map(|denied| EndError::Rejected(denied.into()))) {
+            let RequestError::Rejected(Rejection { code, remark, reason }) = error.into() else {
+                panic!("not a rejection")
+            };
+            assert_eq!(Reason::from_remark(code, &remark), Some(reason.unwrap()), "{remark}");
         }
     }
 }

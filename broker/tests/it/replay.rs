@@ -104,7 +104,7 @@ const DIFFERENCES: &[(&str, &[Part], &str)] = &[
 //   Java exception.
 
 /// Fields that RocketMQ does not have.
-const EXTENSION_FIELDS: [&str; 5] = ["term", "index", "outcome", "totalTopicNum", "totalGroupNum"];
+const EXTENSION_FIELDS: [&str; 6] = ["term", "index", "outcome", "reason", "totalTopicNum", "totalGroupNum"];
 
 /// JSON fields that differ from run to run.
 const VOLATILE: [&str; 20] = [

@@ -24,6 +24,9 @@ pub mod names;
 pub mod perm;
 pub mod pop;
 pub mod proof;
+// Not part of the stable API: the broker matches it exhaustively, and it will grow.
+#[doc(hidden)]
+pub mod reason;
 pub mod route;
 pub mod signature;
 pub mod subscription;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use store::codec::Record;
 use store::slot::VALUE_BYTES_MAX;
 
+use crate::cause::Cause;
 use crate::membership::identity::GroupId;
 use crate::{NodeId, node_name};
 
@@ -75,7 +76,7 @@ impl Record for Roster {
 }
 
 /// The start of the rejection that an excluded process receives. It recognizes its fate by this text.
-pub(crate) const EXCLUDED: &str = "no longer a member: ";
+const EXCLUDED: Cause = Cause::Excluded;
 
 impl Roster {
     /// Whether the members have never been changed.

@@ -9,12 +9,10 @@ use platform::mutants::is_active;
 use super::messages::Hello;
 use super::peer::Peer;
 use super::state::{Alarm, Network};
+use crate::cause::Cause;
 use crate::membership::identity::DirectoryState;
-use crate::membership::roster::{EXCLUDED, ROSTER_SINCE, Roster};
+use crate::membership::roster::{ROSTER_SINCE, Roster};
 use crate::{NodeId, node_name};
-
-/// The middle of the rejection that a node sends to a caller that it has never heard of.
-const UNKNOWN: &str = " is not known to ";
 
 impl Network {
     /// The newest roster that this node knows.
@@ -78,7 +76,8 @@ impl Network {
         if let Some(exclusion) = self.roster().exclusion(hello.from, addr) {
             return Err(Stranger(exclusion));
         }
-        let peer = self.peer(hello.from).ok_or_else(|| Stranger(format!("{name}{UNKNOWN}{own_name}")))?;
+        let peer =
+            self.peer(hello.from).ok_or_else(|| Stranger(format!("{name}{}{own_name}", Cause::Stranger)))?;
         // A new directory takes over its member's name once it has a report from everyone. If the process at
         // the known address is still alive, the two would each cast that member's vote.
         if hello.incarnation.generation == 0 && self.is_elsewhere(&peer, addr) {
@@ -122,25 +121,25 @@ impl Network {
 
     /// Why this node is excluded from the group according to a peer, whose roster may be newer or older.
     pub(crate) fn reported_exclusion(&self) -> Option<String> {
-        self.find_rejection(|reason| reason.starts_with(EXCLUDED))
+        self.find_rejection(Cause::Excluded)
     }
 
     /// Whether this node has not joined a group, and a peer has never heard of it.
     pub(crate) fn is_waiting_to_be_added(&self) -> bool {
         self.group_id().is_none()
             && self.rosters.borrow().is_empty()
-            && (self.find_rejection(|reason| reason.contains(UNKNOWN)).is_some()
+            && (self.find_rejection(Cause::Stranger).is_some()
                 || (self.joins_group && self.peers.read().is_empty()))
     }
 
     /// Whether a peer's rejection only means that this node has not been added yet.
     pub(super) fn is_expected_rejection(&self, reason: &str) -> bool {
-        self.joins_group && self.group_id().is_none() && reason.contains(UNKNOWN)
+        self.joins_group && self.group_id().is_none() && Cause::Stranger.explains(reason)
     }
 
-    fn find_rejection(&self, is_match: impl Fn(&str) -> bool) -> Option<String> {
+    fn find_rejection(&self, cause: Cause) -> Option<String> {
         let peers = self.peers.read();
-        peers.values().find_map(|peer| peer.rejection.lock().clone().filter(|reason| is_match(reason)))
+        peers.values().find_map(|peer| peer.rejection.lock().clone().filter(|reason| cause.explains(reason)))
     }
 }
 

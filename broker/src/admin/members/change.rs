@@ -9,7 +9,7 @@ use web::views::{ChangePlan, PlanStatus};
 
 use super::admission;
 use super::call::{MEMBERS_SINCE, fetch, is_too_old};
-use crate::housekeeping::{disk, shortage};
+use crate::housekeeping::shortage;
 use crate::node::Node;
 use crate::node::member_call::{ChangeRequest, MemberError, MemberRequest};
 use crate::node::standing;
@@ -89,7 +89,10 @@ async fn check_departure(node: &Node, change: &MemberChange) -> Result<Option<St
     let partial = shortage::partial_copies(node).await;
     let is_short = |id: &NodeId| {
         let health = view.peers.iter().find(|peer| peer.id == *id).and_then(|peer| peer.health.as_ref());
-        partial.contains(id) || health.is_some_and(|health| health.unfit == Some(disk::full_reason(*id)))
+        partial.contains(id)
+            || health.is_some_and(|health| {
+                health.unfit.as_ref().is_some_and(|reason| raft::Cause::DiskFull(*id).explains(reason))
+            })
     };
     let is_down = view.peers.iter().any(|peer| peer.id == old && peer.health.is_none());
     let reason = if old == node.group.node_id() && !others.is_empty() && others.iter().all(is_short) {

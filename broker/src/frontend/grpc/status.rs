@@ -1,16 +1,30 @@
 //! Translates the pipeline's errors into statuses.
 
 use grpc::messages::{Code, Status};
+use protocol::reason::Reason;
 use protocol::{Command, ResponseCode as code};
 use remoting::LocalError;
-
-use crate::node::services::access::denied::AccessDenied;
 
 /// The status for an error response. An unknown outcome is an internal error, whose text says so.
 pub fn of_response(response: &Command) -> Status {
     let remark = response.remark.as_deref().unwrap_or_default();
-    let code = match response.code {
-        code::NO_PERMISSION if AccessDenied::is_remark(remark) => Code::Unauthorized,
+    let code = match Reason::of(response) {
+        Some(Reason::Unauthenticated | Reason::DeniedByRules) => Code::Unauthorized,
+        Some(Reason::UnknownTransaction) => {
+            return Status::new(Code::InvalidTransactionId, "this topic has no transaction with that id");
+        }
+        Some(Reason::TransactionEnded) => Code::BadRequest,
+        Some(Reason::NoLeader | Reason::SqlDisabled) | None => of_code(response.code),
+    };
+    if remark.is_empty() {
+        Status::new(code, format!("the broker responded with code {}", response.code))
+    } else {
+        Status::new(code, remark)
+    }
+}
+
+fn of_code(response_code: i32) -> Code {
+    match response_code {
         code::NO_PERMISSION => Code::Forbidden,
         // This is the only code after which a producer waits before it retries.
         code::SYSTEM_BUSY | code::SERVICE_NOT_AVAILABLE | code::POLLING_FULL => Code::TooManyRequests,
@@ -20,11 +34,6 @@ pub fn of_response(response: &Command) -> Status {
         code::MESSAGE_ILLEGAL | code::INVALID_PARAMETER | code::ILLEGAL_OPERATION => Code::BadRequest,
         code::REQUEST_CODE_NOT_SUPPORTED => Code::NotImplemented,
         _ => Code::InternalServerError,
-    };
-    if remark.is_empty() {
-        Status::new(code, format!("the broker responded with code {}", response.code))
-    } else {
-        Status::new(code, remark)
     }
 }
 

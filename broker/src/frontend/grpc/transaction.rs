@@ -9,7 +9,6 @@ use protocol::{Command, RequestCode};
 use super::caller::Caller;
 use super::{names, status};
 use crate::node::Node;
-use crate::transaction::EndError;
 
 /// The position of a half message. No node has to remember anything, so the id works at any node and at any time.
 #[derive(Clone, Copy, Debug)]
@@ -71,18 +70,5 @@ pub async fn end(caller: &Caller, request: EndTransactionRequest) -> Result<(), 
         transaction_id: None,
         topic: Some(topic.to_owned()),
     };
-    let ended = caller.request(Command::request(RequestCode::END_TRANSACTION).with_header(&header)).await;
-    ended.map(drop).map_err(blame_caller)
-}
-
-/// Remoting reports every refused decision as a system error, although no retry of these can succeed.
-fn blame_caller(status: Status) -> Status {
-    let wrong_ids = [EndError::NotFound, EndError::WrongGroup, EndError::WrongHalf, EndError::WrongOffset];
-    if wrong_ids.iter().any(|error| error.to_string() == status.message) {
-        Status::new(Code::InvalidTransactionId, "this topic has no transaction with that id")
-    } else if status.message.starts_with("half message ") {
-        Status::new(Code::BadRequest, status.message)
-    } else {
-        status
-    }
+    caller.request(Command::request(RequestCode::END_TRANSACTION).with_header(&header)).await.map(drop)
 }

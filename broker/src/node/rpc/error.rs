@@ -1,6 +1,7 @@
 //! Errors that handlers return. `execute.rs` turns them into responses or retries.
 
-use protocol::{FieldError, ResponseCode as code};
+use protocol::reason::Reason;
+use protocol::{Command, FieldError, ResponseCode as code};
 
 use crate::node::submit::SubmitError;
 
@@ -12,11 +13,27 @@ pub struct Rejection {
     pub code: i32,
     /// A human-readable explanation.
     pub remark: String,
+    /// Present if a caller must tell this rejection from others with the same code.
+    pub reason: Option<Reason>,
 }
 
 impl Rejection {
     pub fn new(code: i32, remark: impl Into<String>) -> Self {
-        Self { code, remark: remark.into() }
+        Self { code, remark: remark.into(), reason: None }
+    }
+
+    #[must_use]
+    pub fn because(self, reason: Reason) -> Self {
+        Self { reason: Some(reason), ..self }
+    }
+
+    /// Builds the response to `request`.
+    pub fn into_response(self, request: &Command) -> Command {
+        let response = Command::response_to(request, self.code).with_remark(self.remark);
+        match self.reason {
+            Some(reason) => response.with(Reason::FIELD, reason.name()),
+            None => response,
+        }
     }
 }
 
@@ -69,7 +86,10 @@ impl From<SubmitError> for RequestError {
     fn from(error: SubmitError) -> Self {
         match error {
             SubmitError::Unknown(_) => Self::Unknown(error.to_string()),
-            error => Self::rejected(code::SERVICE_NOT_AVAILABLE, error),
+            SubmitError::NoLeader => Rejection::new(code::SERVICE_NOT_AVAILABLE, error.to_string())
+                .because(Reason::NoLeader)
+                .into(),
+            SubmitError::Refused(_) => Self::rejected(code::SERVICE_NOT_AVAILABLE, error),
         }
     }
 }

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use protocol::{Command, ExtFields};
+use protocol::Command;
 use remoting::{Reply, Responder};
 use tokio::sync::oneshot;
 
@@ -95,9 +94,7 @@ impl ResponseSink {
     /// for the caller to send.
     fn into_responder(self, mut reply: Reply) -> Option<(Responder, Reply)> {
         if let Some(Err(rejection)) = self.guard.map(|guard| guard()) {
-            let head =
-                Command { ext: ExtFields::new(), body: Bytes::new(), code: rejection.code, ..reply.head };
-            reply = head.with_remark(rejection.remark).into();
+            reply = rejection.into_response(&reply.head).into();
         }
         if let Some(timer) = self.timer {
             timer.finish(reply.head.code);

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use protocol::reason::Reason;
 use protocol::{ResponseCode as code, names};
 
 use crate::node::rpc::Rejection;
@@ -79,17 +80,10 @@ pub enum AccessDenied {
     Rules { user: String, access: ResourceAccess, from: IpAddr, is_denied: bool },
 }
 
-impl AccessDenied {
-    /// Whether `remark` is that of a denied client request. RocketMQ uses the same response code for a topic or
-    /// group that is closed to everyone.
-    pub fn is_remark(remark: &str) -> bool {
-        let fixed = [Self::NoUser, Self::BadSignature, Self::NoResource, Self::Malformed];
-        remark.starts_with("User:") || fixed.iter().any(|denied| denied.to_string() == remark)
-    }
-}
-
 impl From<AccessDenied> for Rejection {
     fn from(denied: AccessDenied) -> Self {
-        Self::new(code::NO_PERMISSION, denied.to_string())
+        let is_by_rules = matches!(denied, AccessDenied::Rules { .. } | AccessDenied::NotSuperUser(_));
+        let reason = if is_by_rules { Reason::DeniedByRules } else { Reason::Unauthenticated };
+        Self::new(code::NO_PERMISSION, denied.to_string()).because(reason)
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use client::Admin;
+use client::protocol::reason::Reason;
 use serde_json::json;
 use web::views::{Access, Denial, ErrorBody};
 
@@ -208,7 +209,8 @@ async fn fixes(context: &Context, nodes: &NodeSelector, status: &AccessStatus) -
     for denial in &status.denials {
         let Denial { user, addr, client_id, resource, reason, .. } = denial;
         if denial.actions.is_empty()
-            || !reason.starts_with(&format!("User:{user} has no permission to access"))
+            || Reason::from_remark(client::protocol::ResponseCode::NO_PERMISSION, reason)
+                != Some(Reason::DeniedByRules)
         {
             lines.push(comment(&format!("{client_id} at {addr}: {reason} It needs a user and its password")));
         } else if is_pattern(denial) {

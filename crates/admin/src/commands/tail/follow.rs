@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use client::protocol::reason::Reason;
 use client::protocol::{ResponseCode, names};
 use client::{
     ClientError, MessageQueue, PullConsumer, PullOptions, PullResult, PullStatus, QueueRange, Selector,
@@ -241,7 +242,8 @@ impl<'a> Follower<'a> {
 }
 
 fn is_sql_disabled(error: &ClientError) -> bool {
-    matches!(error, ClientError::Refused { code: ResponseCode::SYSTEM_ERROR, remark, .. } if remark.contains("SQL92"))
+    matches!(error, ClientError::Refused { code, remark, .. }
+        if Reason::from_remark(*code, remark) == Some(Reason::SqlDisabled))
 }
 
 /// Whether retrying cannot help.
