@@ -9,9 +9,9 @@ use bytes::Bytes;
 use protocol::code::dry_run;
 use protocol::{Command, RequestCode as code};
 
-use crate::request::permissions::Resource::{Cluster, Group, Groups, Topic, Topics};
-use crate::request::permissions::{Permission, RequiredPermissions};
-use crate::request::{BatchHandler, HandlerFn, HandlerSpec, Request, RetryPolicy, ServedBy, success};
+use crate::access::permissions::Resource::{Cluster, Group, Groups, Topic, Topics};
+use crate::access::permissions::{Permission, RequiredPermissions};
+use crate::request::{BatchHandler, HandlerFn, HandlerSpec, RetryPolicy, ServedBy, success};
 use crate::state::Action::{Create, Delete, Get, List, Pub, Sub, Update};
 use crate::{
     access, admin, assignment, catalog, clients, compat, consumer, locks, lookup, pop, pull, reply, retry,
@@ -96,7 +96,7 @@ const fn at_most_once(spec: HandlerSpec) -> HandlerSpec {
 const RETRY_CHANGE: RetryPolicy = RetryPolicy::BySequence(success_response, &RetryPolicy::Never);
 
 #[expect(clippy::unnecessary_wraps, reason = "must match the signature of `RebuildResponse`")]
-fn success_response(request: &Request, _: &[Bytes]) -> Option<Command> {
+fn success_response(request: &Command, _: &[Bytes]) -> Option<Command> {
     Some(success(request))
 }
 

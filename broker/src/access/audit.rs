@@ -10,11 +10,11 @@ use settings::Properties;
 use tracing::info;
 
 use crate::access::authorize::{authenticate, printable};
+use crate::access::permissions::RequiredPermissions;
 use crate::access::requests::acl_subject;
 use crate::access::resources::requested_access;
 use crate::node::Node;
-use crate::request::Request;
-use crate::request::permissions::RequiredPermissions;
+use crate::node::rpc::RawRequest;
 use crate::state::Action;
 
 /// Maximum number of resources, rules or properties listed in one line.
@@ -24,7 +24,7 @@ const LISTED_MAX: usize = 16;
 ///
 /// `user` is present only if that user signed the request. A name without a valid signature is logged as
 /// `claimed`.
-pub fn log_change(node: &Node, permissions: RequiredPermissions, request: &Request) {
+pub fn log_change(node: &Node, permissions: RequiredPermissions, request: &RawRequest) {
     let is_write = |action: &Action| matches!(action, Action::Create | Action::Update | Action::Delete);
     if request.origin.connection().is_none()
         || request.is_dry_run()

@@ -3,15 +3,15 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use protocol::Command;
 use protocol::signature::{ACCESS_KEY, is_signed_with};
 
+use crate::access::permissions::RequiredPermissions;
 use crate::access::policy::{Decision, decide};
 use crate::access::resources::requested_access;
 use crate::config::Access;
 use crate::node::Node;
+use crate::node::rpc::RawRequest;
 use crate::node::services::access::denied::{AccessDenied, ResourceAccess};
-use crate::request::permissions::RequiredPermissions;
 use crate::state::User;
 
 /// Client-supplied text is truncated to this length in logs and reports.
@@ -26,8 +26,7 @@ pub fn authorize_request(
     node: &Node,
     access: &Access,
     permissions: RequiredPermissions,
-    request: &Command,
-    from: IpAddr,
+    request: &RawRequest,
 ) -> Result<Option<Arc<User>>, AccessDenied> {
     if access.authentication_whitelist.contains(&request.code) {
         return Ok(None);
@@ -39,6 +38,7 @@ pub fn authorize_request(
     let requested = requested_access(permissions, request, &node.config.identity.cluster)
         .map_err(|_| AccessDenied::Malformed)?;
     let requested = requested.ok_or(AccessDenied::NoResource)?;
+    let from = request.origin.client().ip();
     requested.iter().try_for_each(|requested| authorize(&user, requested, from))?;
     Ok(Some(user))
 }
@@ -47,10 +47,23 @@ pub fn authorize_request(
 ///
 /// # Errors
 /// Fails unless the request has a valid signature from an enabled user.
-pub fn authenticate(node: &Node, request: &Command) -> Result<Arc<User>, AccessDenied> {
+pub fn authenticate(node: &Node, request: &RawRequest) -> Result<Arc<User>, AccessDenied> {
+    if let Some(call) = &request.call {
+        return authenticate_call(node, call);
+    }
     // The tables are not locked while the signature is checked, since the body may be megabytes.
     let user = enabled_user(node, request.ext.get(ACCESS_KEY).unwrap_or_default())?;
     if is_signed_with(request, &user.password.0) { Ok(user) } else { Err(AccessDenied::BadSignature) }
+}
+
+/// Like [`authenticate`], for the headers of a gRPC call.
+///
+/// # Errors
+/// Fails unless they have a valid signature from an enabled user.
+pub fn authenticate_call(node: &Node, call: &grpc::Metadata) -> Result<Arc<User>, AccessDenied> {
+    let signature = call.signature.as_ref().ok_or(AccessDenied::NoUser)?;
+    let user = enabled_user(node, signature.user())?;
+    if signature.is_made_with(&user.password.0) { Ok(user) } else { Err(AccessDenied::BadSignature) }
 }
 
 /// Looks up a user by name.

@@ -14,9 +14,9 @@ use crate::access::authorize::{authorize, enabled_user, printable};
 use crate::config::AccessMode;
 use crate::node::Node;
 use crate::node::clients::ConnectionId;
+use crate::node::rpc::RawRequest;
 use crate::node::services::access::denial_log::Row;
 use crate::node::services::access::denied::{AccessDenied, ResourceAccess};
-use crate::request::Request;
 
 /// Maximum number of rows in a response. Even with the longest names, it stays within the size that
 /// `trireme admin` reads.
@@ -32,9 +32,6 @@ pub fn via_console(from: SocketAddr) -> SocketAddr {
     SocketAddr::new(from.ip(), CONSOLE_PORT)
 }
 
-/// The field in which the gRPC frontend names the client, since several may share a connection.
-pub const CLIENT_ID_FIELD: &str = "grpcClientId";
-
 /// The sender of a request.
 pub struct Caller<'a> {
     /// The user name that the caller claims, or empty if there is none.
@@ -48,12 +45,12 @@ pub struct Caller<'a> {
 
 impl<'a> Caller<'a> {
     /// The client that sent `request`.
-    pub fn of(request: &'a Request) -> Self {
+    pub fn of(request: &'a RawRequest) -> Self {
         Self {
             user: request.ext.get(ACCESS_KEY).unwrap_or_default(),
             from: request.origin.client(),
             connection: request.origin.connection().map(|connection| connection.id()),
-            client_id: request.ext.get(CLIENT_ID_FIELD),
+            client_id: request.call.as_ref().map(|call| call.client_id.as_str()),
         }
     }
 }

@@ -7,9 +7,10 @@ use protocol::command::access::{
 };
 use protocol::{Command, ResponseCode as code, json};
 
+use crate::access::gate::Request;
 use crate::access::users::{self, PolicyType, UserError, UserUpdate, has_rules, is_signed_by_super_user};
 use crate::node::Node;
-use crate::request::{HandlerResult, Request, RequestError, success};
+use crate::node::rpc::{HandlerResult, RequestError, success};
 use crate::state::{ResourcePattern, Rule, RuleError, Rules, User};
 
 const SUBJECT_PREFIX: &str = "User:";

@@ -10,8 +10,8 @@ use protocol::command::heartbeat::{CheckClientConfig, HeartbeatData, LockBatch};
 use protocol::command::pop::BatchAckRequest;
 use protocol::{Command, JsonError, RequestCode as code, names};
 
+use crate::access::permissions::{Permission, RequiredPermissions, Resource};
 use crate::node::services::access::denied::ResourceAccess;
-use crate::request::permissions::{Permission, RequiredPermissions, Resource};
 use crate::state::{Action, ResourceKind};
 
 /// Header fields that name topics, except in requests with one-letter field names.

@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
-use protocol::Command;
 use raft::Proposal;
 use store::codec;
 use tokio::sync::MutexGuard;
 
 use crate::access::authorize::authenticate;
+use crate::access::gate::Request;
 use crate::config::AccessMode;
 use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::submit::{SubmitError, Ticket, submit_effect};
-use crate::request::Request;
 use crate::state::{ResourcePattern, Rule, RuleError, Rules, SetUser, Tables, User};
 
 /// The reason a change to a user failed. The messages match RocketMQ's where it has one.
@@ -240,7 +239,7 @@ pub fn may_change_super(node: &Node, request: &Request) -> bool {
 }
 
 /// Whether a super user signed the request, regardless of the access mode.
-pub fn is_signed_by_super_user(node: &Node, request: &Command) -> bool {
+pub fn is_signed_by_super_user(node: &Node, request: &Request) -> bool {
     authenticate(node, request).is_ok_and(|user| user.is_super)
 }
 

@@ -14,6 +14,7 @@ use crate::clients::notify::notify;
 use crate::clients::sync;
 use crate::node::Node;
 use crate::node::clients::{ClientInfo, ConnectionId, ConsumerHeartbeat, Departure, Endpoint, Role};
+use crate::request::RawRequest;
 use crate::state::{GroupConfig, TopicConfig};
 use crate::topics::create;
 use crate::topics::defaults;
@@ -63,7 +64,12 @@ pub async fn create_missing(node: &Node, missing: MissingResources, client: &Cli
 }
 
 /// Describes the client that sent `request`.
-pub fn client_info(node: &Node, connection: &Connection, client_id: String, request: &Command) -> ClientInfo {
+pub fn client_info(
+    node: &Node,
+    connection: &Connection,
+    client_id: String,
+    request: &RawRequest,
+) -> ClientInfo {
     ClientInfo {
         endpoint: Endpoint::Local(connection.id()),
         client_id,
@@ -136,7 +142,7 @@ pub async fn register(node: &Node, connection: &Connection, beat: &HeartbeatData
 /// Records a connection that acts for a consumer group without having sent a heartbeat for it. A stock client
 /// does so for up to 30 s after it reconnects, and this keeps it a member in the meantime. The request must
 /// have been authorized.
-pub fn record_activity(node: &Node, connection: &Connection, request: &Command) {
+pub fn record_activity(node: &Node, connection: &Connection, request: &RawRequest) {
     let is_consumer_request = matches!(
         request.code,
         RequestCode::PULL_MESSAGE

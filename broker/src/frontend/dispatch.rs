@@ -1,8 +1,7 @@
 //! Request dispatch, shared by all client frontends.
 //!
 //! [`dispatch`] looks up each request in the handler table, authorizes it, and passes it to the frontend's
-//! [`Executor`]. This is the only place where client requests are admitted to a handler, so a frontend cannot
-//! skip the permission check.
+//! [`Executor`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,11 +12,13 @@ use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{Connection, Responder};
 use tracing::debug;
 
-use crate::access::{self, SendAuthCache};
+use crate::access;
+use crate::access::gate::Gate;
 use crate::node::Node;
 use crate::request::execute::execute;
 use crate::request::{
-    Batch, BatchHandler, HandlerFn, HandlerSpec, HandlerTable, Origin, Request, ResponseSink, error_response,
+    Batch, BatchHandler, HandlerFn, HandlerSpec, HandlerTable, Origin, RawRequest, Request, ResponseSink,
+    error_response,
 };
 use crate::{clients, reply};
 
@@ -58,7 +59,7 @@ pub fn dispatch(
     executor: &impl Executor,
 ) {
     let mut authorizer =
-        Authorizer { node, connection, received_at: node.monotonic(), cache: SendAuthCache::default() };
+        Authorizer { node, connection, received_at: node.monotonic(), gate: Gate::default() };
     let mut requests = requests
         .into_iter()
         .map(|(command, responder)| Incoming { spec: table(command.code), command, responder })
@@ -85,7 +86,7 @@ pub fn dispatch(
 }
 
 /// Builds the response to a request whose code is not in the handler table.
-pub fn unsupported(request: &Request) -> Command {
+pub fn unsupported(request: &RawRequest) -> Command {
     debug!(code = request.code, client = %request.origin.client(), "request code not supported");
     // The leading space is RocketMQ's.
     let remark = format!(" request type {} not supported", request.code);
@@ -117,7 +118,7 @@ struct Authorizer<'a> {
     node: &'a Arc<Node>,
     connection: &'a Arc<Connection>,
     received_at: Duration,
-    cache: SendAuthCache,
+    gate: Gate,
 }
 
 impl Authorizer<'_> {
@@ -125,24 +126,16 @@ impl Authorizer<'_> {
     fn authorize(&mut self, incoming: Incoming) -> Option<(HandlerSpec, Request, ResponseSink)> {
         let Incoming { spec, command, responder } = incoming;
         let timer = self.node.rpc_times.start(command.code, command.is_oneway());
+        let call = responder.context();
         let sink = ResponseSink::to_client(responder, timer);
-        let request = Request::new(command, Origin::Client(Arc::clone(self.connection)), self.received_at);
+        let origin = Origin::Client(Arc::clone(self.connection));
+        let request = RawRequest { call, ..RawRequest::new(command, origin, self.received_at) };
 
         let Some(spec) = spec else {
             sink.send(unsupported(&request));
             return None;
         };
-        let decision = if matches!(spec.handler, HandlerFn::Batch(_)) {
-            self.cache.permit(self.node, spec.permissions, &request).map(|()| None)
-        } else {
-            access::permit(self.node, spec.permissions, &request)
-        };
-        match decision {
-            Ok(guard) => Some((spec, request, sink.with_guard(guard))),
-            Err(rejection) => {
-                sink.send(rejection.into_response(&request));
-                None
-            }
-        }
+        let (request, sink) = self.gate.admit(self.node, spec.permissions, request, sink)?;
+        Some((spec, request, sink))
     }
 }

@@ -25,7 +25,7 @@ use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::submit::{self, LocalSubmitError, SubmitError, Ticket};
 use crate::request::execute::execute;
-use crate::request::{HandlerTable, Origin, Request, ResponseSink};
+use crate::request::{HandlerTable, Request, ResponseSink};
 use crate::send::leader::forwarded::ForwardedSends;
 use crate::send::wire::FrameHeader;
 use crate::state::{Change, Outcome, PendingChange};
@@ -196,12 +196,10 @@ async fn execute_forwarded(
     };
     let oneway = request.is_oneway();
     let (sender, reply) = oneshot::channel();
-    let request = Request {
-        term: ticket.term,
-        change: ticket.sequence.map(|sequence| Arc::new(PendingChange::from_peer(sequence))),
-        ..Request::new(request, Origin::Peer(client), node.monotonic())
-    };
-    // The forwarding node has already authorized the request.
+    let request = Request::from_peer(request, client, node.monotonic()).amend(|request| {
+        request.term = ticket.term;
+        request.change = ticket.sequence.map(|sequence| Arc::new(PendingChange::from_peer(sequence)));
+    });
     let sink = ResponseSink::to_task(sender);
     match table(request.code) {
         Some(spec) => execute(node, spec, request, sink),

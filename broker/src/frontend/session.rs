@@ -14,7 +14,8 @@ use crate::frontend::dispatch::{DefaultExecutor, Executor, dispatch};
 use crate::frontend::remoting::RemotingService;
 use crate::node::Node;
 use crate::request::{
-    Batch, BatchHandler, HandlerSpec, Origin, Rejection, Request, ResponseSink, RetryPolicy, ServedBy,
+    Batch, BatchHandler, HandlerSpec, Origin, RawRequest, Rejection, Request, ResponseSink, RetryPolicy,
+    ServedBy,
 };
 use crate::send::leader::session::sequence_of;
 use crate::send::requests::send_in_session;
@@ -101,7 +102,7 @@ impl SessionService {
                 return connection.close();
             }
             let request =
-                Request::new(command.clone(), Origin::Client(Arc::clone(connection)), node.monotonic());
+                RawRequest::new(command.clone(), Origin::Client(Arc::clone(connection)), node.monotonic());
             let (node, table) = (Arc::clone(node), *table);
             let (sessions, session) = (Arc::clone(&self.sessions), Arc::clone(session));
             platform::spawn(async move {
@@ -121,10 +122,12 @@ struct SessionExecutor<'a> {
 impl Executor for SessionExecutor<'_> {
     fn execute(&self, node: &Arc<Node>, spec: HandlerSpec, mut request: Request, mut sink: ResponseSink) {
         if spec.served_by == ServedBy::Leader {
-            (request.term, request.is_pinned) = (Some(self.session.term), true);
+            request =
+                request.amend(|request| (request.term, request.is_pinned) = (Some(self.session.term), true));
             if matches!(spec.retry, RetryPolicy::BySequence(..)) {
                 let id = ChangeId { run_id: self.session.id, sequence: sequence_of(&request) };
-                request.change = Some(Arc::new(PendingChange::from_peer(id)));
+                request =
+                    request.amend(|request| request.change = Some(Arc::new(PendingChange::from_peer(id))));
                 self.session.has_written.store(true, Ordering::Release);
             }
             // Long polls are idempotent, so fencing never waits for one.

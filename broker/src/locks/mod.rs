@@ -8,7 +8,7 @@ use protocol::route::MessageQueue;
 use crate::node::Node;
 use crate::node::clients::QueueKey;
 use crate::node::submit::SubmitError;
-use crate::request::Request;
+use crate::request::RawRequest;
 use crate::request::execute::client_id_of;
 use crate::state::{Change, LockedQueue, Outcome};
 
@@ -90,7 +90,7 @@ pub async fn unlock(node: &Node, batch: LockBatch) -> Result<(), SubmitError> {
 /// sender cannot be identified.
 pub fn conflicting_holder(
     node: &Node,
-    request: &Request,
+    request: &RawRequest,
     (group, topic, queue_id): QueueKey<'_>,
 ) -> Option<String> {
     let now_ms = node.lock_ms();

@@ -167,7 +167,7 @@ pub async fn dead_letter(node: Arc<Node>, request: Arc<Request>) -> HandlerResul
 }
 
 /// Builds the response to an acknowledgement from its outcome in the log.
-pub fn acked(request: &Request, values: &[Bytes]) -> Option<Command> {
+pub fn acked(request: &Command, values: &[Bytes]) -> Option<Command> {
     match codec::decode(values.first()?) {
         Ok(PopOutcome::Acked(states)) => Some(ack_response(request, &states)),
         _ => None,
@@ -283,7 +283,7 @@ pub async fn change_invisible(node: Arc<Node>, request: Arc<Request>) -> Handler
 }
 
 /// Builds the response to a change of invisible time from its outcome in the log.
-pub fn invisible_changed(request: &Request, values: &[Bytes]) -> Option<Command> {
+pub fn invisible_changed(request: &Command, values: &[Bytes]) -> Option<Command> {
     let header = ChangeInvisibleRequest::read(request).ok()?;
     let handle = header.handle.parse().ok()?;
     match codec::decode(values.first()?) {

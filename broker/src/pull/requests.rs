@@ -12,7 +12,7 @@ use crate::node::services::pull::types::{Fallbacks, HeldPull, PullContext};
 use crate::pull::step::{self, Attempt, Step};
 use crate::pull::{response, subscription};
 use crate::request::execute::{LeaderQuery, query_leader};
-use crate::request::{Request, ResponseSink, error_response};
+use crate::request::{RawRequest, Request, ResponseSink, error_response};
 
 /// The longest time that a pull is held, whatever the client requests. It must stay below the idle timeout of
 /// connections.
@@ -28,6 +28,7 @@ const EMPTY_RESPONSE_DELAY: Duration = Duration::from_millis(200);
 /// Handles one pull request. It is answered immediately, when a message arrives, or when its long poll
 /// expires.
 pub fn pull(node: &Arc<Node>, request: Request, sink: ResponseSink) {
+    let request = request.into_raw();
     serve(node, request, sink, Fallbacks { ask_leader: true, ask_client: true });
 }
 
@@ -48,7 +49,7 @@ pub fn finish_all(node: &Arc<Node>) {
     }
 }
 
-fn serve(node: &Arc<Node>, request: Request, sink: ResponseSink, fallbacks: Fallbacks) {
+fn serve(node: &Arc<Node>, request: RawRequest, sink: ResponseSink, fallbacks: Fallbacks) {
     let mut header = match PullRequest::read(&request) {
         Ok(header) => header,
         Err(error) => return sink.send(error_response(&request, code::SYSTEM_ERROR, error.to_string())),

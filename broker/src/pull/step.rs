@@ -21,7 +21,7 @@ use crate::node::submit::{self, Ticket};
 use crate::pull::check::check;
 use crate::pull::error::{InvalidPull, PullError};
 use crate::pull::read::{QueueRead, ReadLimits, ReadPlan, plan};
-use crate::request::Request;
+use crate::request::RawRequest;
 use crate::state::{Change, OffsetRow};
 use crate::topics::defaults;
 
@@ -219,7 +219,7 @@ fn fail(node: &Node, context: Box<PullContext>, error: PullError) -> Step {
 /// Whether to forward the pull to the leader, which may know a subscription that this node does not. With a
 /// shared client registry, that happens only while this node's copy is incomplete. Without one, the leader
 /// may redirect a consumer to a follower that has not yet received its heartbeat.
-fn needs_leader(node: &Node, request: &Request, error: &PullError) -> bool {
+fn needs_leader(node: &Node, request: &RawRequest, error: &PullError) -> bool {
     match error {
         PullError::Invalid(InvalidPull::Rejected(rejection)) => {
             let may_lack_clients = || {
@@ -245,7 +245,7 @@ fn is_subscription_stale(error: &PullError) -> bool {
 
 /// Whether the client can report its subscriptions on request. Only the Java client can, and only it sends
 /// pulls that are ahead of its heartbeats.
-fn can_report_subscriptions(request: &Request) -> bool {
+fn can_report_subscriptions(request: &RawRequest) -> bool {
     request.origin.connection().is_some() && request.language == Language::Java
 }
 

@@ -22,6 +22,7 @@ use crate::access::authorize::authenticate;
 use crate::access::push::may_receive_replies;
 use crate::node::clients::ConnectionId;
 use crate::node::{Node, serving_peers};
+use crate::request::RawRequest;
 use crate::request::forward;
 
 /// How long a client has to acknowledge a pushed reply. The reply's sender waits 3 s by default.
@@ -43,7 +44,7 @@ pub enum ReplyError {
 }
 
 /// Records the connection of a client whose message requests a reply. The send must already be authorized.
-pub fn register_requester(node: &Node, connection: ConnectionId, request: &Command) {
+pub fn register_requester(node: &Node, connection: ConnectionId, request: &RawRequest) {
     // Ignore sends to a retry topic. They come from a failed consumer, but carry the original sender's
     // properties.
     let (topic, properties_field) = match request.code {

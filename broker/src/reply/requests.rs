@@ -72,8 +72,8 @@ async fn store(node: &Arc<Node>, request: &Request) -> Option<Command> {
     let is_v1 = request.code == RequestCode::SEND_REPLY_MESSAGE;
     let code = if is_v1 { RequestCode::SEND_MESSAGE } else { RequestCode::SEND_MESSAGE_V2 };
     let (sender, stored) = oneshot::channel();
-    let command = Command { code, ..request.command.clone() };
-    let (request, sink) = (Request { command, ..request.clone() }, ResponseSink::to_task(sender));
+    let (request, sink) =
+        (request.clone().amend(|request| request.command.code = code), ResponseSink::to_task(sender));
     if node.group.supports_sequences() {
         send::requests::send(node, &mut std::iter::once((request, sink)));
     } else {

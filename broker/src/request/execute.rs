@@ -20,8 +20,9 @@ use crate::node::group::Group;
 use crate::node::leader::{LEADER_TIMEOUT, LeaderLocation, locate_leader};
 use crate::request::forward::{FORWARD_TIMEOUT, ForwardOutcome, forward, is_not_leader, not_leader};
 use crate::request::{
-    Attempt, HandlerFn, HandlerResult, HandlerSpec, Origin, RebuildResponse, Request, RequestError,
-    Resolution, Response, ResponseSink, RetryPolicy, ServedBy, error_response, success, unknown_outcome,
+    Attempt, HandlerFn, HandlerResult, HandlerSpec, Origin, RawRequest, RebuildResponse, Request,
+    RequestError, Resolution, Response, ResponseSink, RetryPolicy, ServedBy, error_response, success,
+    unknown_outcome,
 };
 
 use crate::state::ChangeStatus;
@@ -65,7 +66,8 @@ fn assign_sequence(node: &Node, mut spec: HandlerSpec, mut request: Request) -> 
         && request.change.is_none()
     {
         if node.group.supports_sequences() && matches!(request.origin, Origin::Client(_)) {
-            request.change = Some(Arc::new(node.services.applied_changes.register()));
+            request = request
+                .amend(|request| request.change = Some(Arc::new(node.services.applied_changes.register())));
         } else {
             spec.retry = *fallback;
         }
@@ -109,7 +111,7 @@ fn bind_to_term(node: &Node, spec: HandlerSpec, mut request: Request) -> (Reques
         let view = node.group.views.borrow();
         (view.applied_index, view.serving_term())
     };
-    request.term = request.term.or(serving_term);
+    request = request.amend(|request| request.term = request.term.or(serving_term));
     let deadline = node.monotonic() + FORWARD_TIMEOUT;
     let attempt = request.term.map(|term| Attempt { term, applied_index, deadline });
     (request, attempt)
@@ -166,7 +168,7 @@ fn finish(
 /// has ended.
 fn for_retry(request: &Request) -> Request {
     let is_bound = request.is_pinned || matches!(request.origin, Origin::Peer(_));
-    Request { term: request.term.filter(|_| is_bound), ..request.clone() }
+    request.clone().amend(|request| request.term = request.term.filter(|_| is_bound))
 }
 
 fn respond_with_error(spec: HandlerSpec, request: &Request, error: RequestError, sink: ResponseSink) {
@@ -368,11 +370,11 @@ const CLIENT_ID: &str = "clientId";
 
 fn with_client_id(node: &Node, request: Request) -> Request {
     let Some(client_id) = client_id_of(node, &request) else { return request };
-    Request { command: request.command.with(CLIENT_ID, client_id), ..request }
+    request.amend(|request| request.command.ext.insert(CLIENT_ID, &client_id))
 }
 
 /// The id of the consumer that sent `request`, if known.
-pub fn client_id_of(node: &Node, request: &Request) -> Option<String> {
+pub fn client_id_of(node: &Node, request: &RawRequest) -> Option<String> {
     let group = request.ext.get("consumerGroup").unwrap_or_default();
     match &request.origin {
         Origin::Client(connection) => node.clients().consumers.client_id(group, connection.id()),
@@ -403,8 +405,7 @@ mod tests {
 
     #[test]
     fn a_forwarded_request_is_not_retried_in_a_later_term() {
-        let origin = Origin::Peer(([127, 0, 0, 1], 1).into());
-        let request = Request::new(protocol::Command::request(0), origin, Duration::ZERO);
-        assert_eq!(for_retry(&Request { term: Some(7), ..request }).term, Some(7));
+        let request = Request::from_peer(Command::request(0), ([127, 0, 0, 1], 1).into(), Duration::ZERO);
+        assert_eq!(for_retry(&request.amend(|request| request.term = Some(7))).term, Some(7));
     }
 }

@@ -8,8 +8,8 @@ use futures_util::future::BoxFuture;
 use protocol::Command;
 use remoting::Reply;
 
+use crate::access::permissions::RequiredPermissions;
 use crate::node::Node;
-use crate::request::permissions::RequiredPermissions;
 use crate::request::{HandlerResult, Request, ResponseSink};
 
 /// Looks up the row for a request code. Returns `None` if the code is not supported.
@@ -50,7 +50,7 @@ pub enum Resolution {
 
 /// Rebuilds the response to an applied change from the results of its effects. Returns `None` if they cannot
 /// be decoded.
-pub type RebuildResponse = fn(&Request, &[Bytes]) -> Option<Command>;
+pub type RebuildResponse = fn(&Command, &[Bytes]) -> Option<Command>;
 
 /// What to do with a request if the leader fails while it is in flight.
 #[derive(Clone, Copy)]

@@ -13,14 +13,14 @@
 pub mod execute;
 pub mod forward;
 mod handler;
-pub mod permissions;
 
 pub use handler::{
     Attempt, Batch, BatchHandler, HandlerFn, HandlerSpec, HandlerTable, RebuildResponse, Resolution,
     RetryPolicy, ServedBy,
 };
 
+pub use crate::access::gate::Request;
 pub use crate::node::rpc::{
-    HandlerResult, Origin, PermissionGuard, Rejection, Request, RequestError, Response, ResponseSink,
-    error_response, is_unknown_outcome, success, unknown_outcome,
+    HandlerResult, Origin, RawRequest, Rejection, RequestError, Response, ResponseSink, error_response,
+    is_unknown_outcome, success, unknown_outcome,
 };

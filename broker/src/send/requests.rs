@@ -32,7 +32,7 @@ pub fn send(node: &Arc<Node>, batch: Batch<'_>) {
     let mut bundle = Vec::new();
     let mut bundle_bytes = 0;
     for (request, sink) in batch {
-        let Some(send) = PendingSend::decode(request, sink) else { continue };
+        let Some(send) = PendingSend::decode(request.into_raw(), sink) else { continue };
         let bytes = send.payload.estimated_bytes();
         if !fits(bundle.len() + 1, bundle_bytes + bytes) {
             submit::accept(node, std::mem::take(&mut bundle));
@@ -53,7 +53,7 @@ pub fn send_in_session(node: &Arc<Node>, session: &Arc<SessionSends>, token: &Ar
     let mut bundle_bytes = 0;
     for (request, sink) in batch {
         let sequence = sequence_of(&request);
-        let Some(send) = PendingSend::decode(request, sink) else { continue };
+        let Some(send) = PendingSend::decode(request.into_raw(), sink) else { continue };
         let bytes = send.payload.estimated_bytes();
         let is_complete = |bundle: &mut SessionBundle| {
             let count = bundle.sends.len();

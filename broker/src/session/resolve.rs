@@ -22,7 +22,7 @@ use super::{Session, Sessions, invalid_request, not_leader};
 use crate::config::AccessMode;
 use crate::node::Node;
 use crate::request::{
-    HandlerTable, Origin, Rejection, Request, RetryPolicy, error_response, success, unknown_outcome,
+    HandlerTable, Origin, RawRequest, Rejection, RetryPolicy, error_response, success, unknown_outcome,
 };
 use crate::send::leader::dedup::stored_original;
 use crate::send::leader::session::sequence_of;
@@ -44,7 +44,7 @@ pub async fn resolve(
     table: HandlerTable,
     sessions: &Sessions,
     session: &Session,
-    request: Request,
+    request: RawRequest,
 ) -> Result<Command, Rejection> {
     let previous = ResolveRequest::read(&request).map_err(invalid_request)?;
     let mut frames = BytesMut::from(&request.body[..]);
@@ -66,8 +66,9 @@ pub async fn resolve(
     let (reader, origin) = (Arc::clone(node), request.origin.clone());
     let responses = move || {
         let mut body = Vec::new();
-        for response in
-            in_flight.into_iter().filter_map(|command| response_to(&reader, table, &writes, &origin, command))
+        for response in in_flight
+            .into_iter()
+            .filter_map(|command| response_to(&reader, table, &writes, &origin, &command))
         {
             response.encode_to(&mut body).map_err(invalid_request)?;
         }
@@ -113,22 +114,21 @@ fn response_to(
     table: HandlerTable,
     writes: &SessionWrites,
     origin: &Origin,
-    command: Command,
+    command: &Command,
 ) -> Option<Command> {
     if is_send(command.code) {
-        return response_to_send(node, writes, origin, &command);
+        return response_to_send(node, writes, origin, command);
     }
     let spec = table(command.code)?;
     let RetryPolicy::BySequence(rebuild_response, _) = spec.retry else {
         let may_repeat = spec.is_replayable || matches!(spec.retry, RetryPolicy::Idempotent);
-        return (!may_repeat).then(|| unknown_outcome(&command, "the leader changed before it responded"));
+        return (!may_repeat).then(|| unknown_outcome(command, "the leader changed before it responded"));
     };
-    let Some(values) = writes.changes.get(&sequence_of(&command)) else {
-        return (!writes.is_complete).then(|| unknown_outcome(&command, NOT_IN_JOURNAL));
+    let Some(values) = writes.changes.get(&sequence_of(command)) else {
+        return (!writes.is_complete).then(|| unknown_outcome(command, NOT_IN_JOURNAL));
     };
-    let request = Request::new(command, origin.clone(), node.monotonic());
-    rebuild_response(&request, values)
-        .or_else(|| Some(unknown_outcome(&request, "the change was applied, but its result cannot be read")))
+    rebuild_response(command, values)
+        .or_else(|| Some(unknown_outcome(command, "the change was applied, but its result cannot be read")))
 }
 
 fn response_to_send(

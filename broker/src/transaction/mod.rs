@@ -19,5 +19,4 @@ mod resume;
 mod schedule;
 
 pub use check_back::{run_check_backs, senders_group};
-pub use end::EndError;
 pub use half::{HalfMessage, check_final_size, check_half, is_half};

@@ -34,6 +34,6 @@ pub use connection::Connection;
 pub use error::{CallError, NotSent, Unknown};
 pub use local::{LocalConnection, LocalError};
 pub use log_limit::LogLimit;
-pub use reply::{Handler, Reply, Responder};
+pub use reply::{Context, Handler, Reply, Responder};
 pub use server::Server;
 pub use shared::{Reservation, SharedLimits};

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use crate::budget::Permit;
 use crate::config::ServerConfig;
 use crate::connection::Connection;
-use crate::reply::{Handler, Reply, Responder};
+use crate::reply::{Context, Handler, Reply, Responder};
 
 /// The client's end of an in-process connection. Dropping it closes the connection.
 pub struct LocalConnection {
@@ -57,7 +57,11 @@ impl LocalConnection {
     ///
     /// # Errors
     /// See [`LocalError`].
-    pub fn call(&self, mut request: Command) -> impl Future<Output = Result<Reply, LocalError>> + use<> {
+    pub fn call(
+        &self,
+        mut request: Command,
+        context: Context,
+    ) -> impl Future<Output = Result<Reply, LocalError>> + use<> {
         let connection = &self.connection;
         let reply = if !connection.is_open() {
             Err(LocalError::Closed)
@@ -67,7 +71,7 @@ impl LocalConnection {
             request.opaque = connection.next_opaque();
             let (sender, receiver) = oneshot::channel();
             let permit = Permit::acquire(&connection.budget, request.body.len());
-            let responder = Responder::local(connection, permit, &request, sender);
+            let responder = Responder::local(connection, permit, &request, sender, context);
             self.handler.on_request(connection, request, responder);
             Ok(receiver)
         };

@@ -1,5 +1,6 @@
 //! The interface to the application: [`Handler`] receives requests, and [`Responder`] sends their replies.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -74,8 +75,11 @@ pub struct Responder {
     opaque: i32,
     oneway: bool,
     /// Takes the reply instead of the write queue, if the connection has no socket.
-    local: Option<oneshot::Sender<Reply>>,
+    local: Option<(oneshot::Sender<Reply>, Context)>,
 }
+
+/// What the caller on a [`LocalConnection`](crate::LocalConnection) passes to the handler besides its request.
+pub type Context = Arc<dyn Any + Send + Sync>;
 
 impl Responder {
     pub(crate) fn new(connection: &Arc<Connection>, permit: Permit, request: &Command) -> Self {
@@ -88,8 +92,14 @@ impl Responder {
         permit: Permit,
         request: &Command,
         sender: oneshot::Sender<Reply>,
+        context: Context,
     ) -> Self {
-        Self { local: Some(sender), ..Self::new(connection, permit, request) }
+        Self { local: Some((sender, context)), ..Self::new(connection, permit, request) }
+    }
+
+    /// The request's [`Context`], if it has this type. A request from a socket has none.
+    pub fn context<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
+        Arc::clone(&self.local.as_ref()?.1).downcast().ok()
     }
 
     /// Whether the request is one-way, in which case [`send`](Self::send) does nothing.
@@ -110,7 +120,7 @@ impl Responder {
     /// Queues the reply, overwriting its opaque and response flag. Does nothing if the connection is closed
     /// or the request is one-way.
     pub fn send(mut self, reply: impl Into<Reply>) {
-        if let Some(sender) = self.local.take() {
+        if let Some((sender, _)) = self.local.take() {
             let _ = sender.send(reply.into()); // the caller may be gone
         } else if let Some((connection, frame)) = self.encode(reply.into()) {
             connection.queue_replies([frame]);

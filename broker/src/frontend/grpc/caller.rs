@@ -1,23 +1,19 @@
 //! The caller of a gRPC call, on whose behalf requests enter the pipeline.
 //!
-//! A gRPC signature covers only a date, while the pipeline expects one over the request. If the first is valid,
-//! the request is signed with the same user's password. Otherwise it names the user but has no signature. The
-//! pipeline then makes every decision, and writes every report, as it does for a remoting client.
+//! The call's headers accompany each request, and the pipeline authenticates them once it has admitted the request.
 
 use std::sync::Arc;
 
 use grpc::Metadata;
 use grpc::messages::{Code, Status};
 use platform::watch;
-use protocol::signature::{ACCESS_KEY, Credentials};
+use protocol::signature::ACCESS_KEY;
 use protocol::{Command, ResponseCode};
 use remoting::{LocalConnection, Reply};
 
 use super::sdk::Sdk;
 use super::status;
-use crate::access::authorize::enabled_user;
-use crate::access::report::CLIENT_ID_FIELD;
-use crate::config::AccessMode;
+use crate::access::authorize::authenticate_call;
 use crate::node::Node;
 
 /// The same limit as for a remoting client.
@@ -81,8 +77,13 @@ impl Caller {
     ///
     /// # Errors
     /// Fails if there is no reply.
-    pub fn call(&self, request: Command) -> impl Future<Output = Result<Reply, Status>> + use<> {
-        let reply = self.connection.call(self.sign(Command { language: self.metadata.language, ..request }));
+    pub fn call(&self, mut request: Command) -> impl Future<Output = Result<Reply, Status>> + use<> {
+        request.language = self.metadata.language;
+        // The leader checks this user's access to the stored messages that a request names.
+        if let Some(signature) = &self.metadata.signature {
+            request.ext.insert(ACCESS_KEY, signature.user());
+        }
+        let reply = self.connection.call(request, self.metadata.clone());
         async { reply.await.map_err(status::of_local_error) }
     }
 
@@ -115,16 +116,8 @@ impl Caller {
         self.request(request).await.map(drop)
     }
 
-    fn sign(&self, mut request: Command) -> Command {
-        if self.node.live().access.mode != AccessMode::Off {
-            request.ext.insert(CLIENT_ID_FIELD, &self.metadata.client_id);
-        }
-        let Some(signature) = &self.metadata.signature else { return request };
-        match enabled_user(&self.node, signature.user()) {
-            Ok(user) if signature.is_made_with(&user.password.0) => {
-                Credentials::new(&user.name, &user.password.0).sign(request)
-            }
-            _ => request.with(ACCESS_KEY, signature.user()),
-        }
+    /// The name of the user that has signed the call, if the signature is valid.
+    pub fn user(&self) -> Option<String> {
+        authenticate_call(&self.node, &self.metadata).ok().map(|user| user.name.clone())
     }
 }

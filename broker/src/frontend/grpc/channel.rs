@@ -19,7 +19,7 @@ use super::caller::Caller;
 use super::departures::Departures;
 use super::members::{Members, Streamless};
 use super::pipeline::Pipeline;
-use super::renewal::{Closure, Renewals};
+use super::renewal::{CloseCause, Renewals};
 use super::sdk::Sdk;
 use super::{ack, names, receive, route, send, telemetry, transaction};
 use crate::node::Node;
@@ -84,7 +84,7 @@ impl Channel {
             self.is_multiplexed.store(true, Ordering::Relaxed);
         }
         // Any call counts, because a client that has been moved once may no longer have a stream.
-        if Sdk::of(&metadata).can_move {
+        if !self.can_move() && Sdk::of(&metadata).can_move {
             self.can_move.store(true, Ordering::Relaxed);
         }
         Caller::new(&self.node, &self.connection, self.leaving.subscribe(), metadata)
@@ -201,9 +201,9 @@ impl Messaging for Channel {
         let ends_clients = is_displaced || self.is_multiplexed.load(Ordering::Relaxed);
         self.members.close(is_displaced, ends_clients);
         self.renewals.close(match (is_displaced, ends_clients) {
-            (true, _) => Closure::Displaced,
-            (false, true) => Closure::Broken,
-            (false, false) => Closure::CallEnded,
+            (true, _) => CloseCause::Displaced,
+            (false, true) => CloseCause::Broken,
+            (false, false) => CloseCause::CallEnded,
         });
     }
 }

@@ -37,7 +37,7 @@ const STREAMLESS_MAX: usize = 16_384;
 /// How long such a consumer stays registered without a heartbeat. The slowest SDK sends one every 30 s.
 pub const SILENCE_MAX: Duration = Duration::from_secs(45);
 
-/// A client id, and the user that the client names.
+/// A client id, and the user that it has authenticated as.
 type Identity = (String, Option<String>);
 
 /// The consumers that are registered at this node by their heartbeats and receives alone.
@@ -52,8 +52,7 @@ impl Streamless {
 }
 
 fn identity(caller: &Caller) -> Identity {
-    let user = caller.metadata.signature.as_ref().map(|signature| signature.user().to_owned());
-    (caller.metadata.client_id.clone(), user)
+    (caller.metadata.client_id.clone(), caller.user())
 }
 
 /// The registered clients of one connection.
@@ -71,6 +70,8 @@ pub struct Members {
 pub struct Member {
     /// The client, on the connection under which it is registered.
     pub caller: Caller,
+    /// The user that it had authenticated as when it joined.
+    user: Option<String>,
     has_stream: bool,
     /// When the registration ends, unless the client has a stream.
     expires_at: Mutex<Instant>,
@@ -121,6 +122,7 @@ impl Members {
         }
         let member = Arc::new(Member {
             caller: caller.on(&self.pipeline.open_member(&self.link)),
+            user: caller.user(),
             has_stream,
             expires_at: Mutex::new(Instant::now() + SILENCE_MAX),
             _token: Arc::clone(&self.token),
@@ -143,12 +145,14 @@ impl Members {
     fn find(&self, caller: &Caller) -> Vec<Arc<Member>> {
         let joined =
             self.joined.lock().as_ref().and_then(|by_id| by_id.get(&caller.metadata.client_id).cloned());
-        let streamless = self.streamless.0.lock().get(&identity(caller)).cloned();
+        let identity = identity(caller);
+        let streamless = self.streamless.0.lock().get(&identity).cloned();
         let members = joined
             .iter()
             .flatten()
             .filter_map(Weak::upgrade)
-            .filter(|member| member.has_stream)
+            // A gateway may put other callers on the same connection.
+            .filter(|member| member.has_stream && (member.user.is_none() || identity.1.is_some()))
             .chain(streamless);
         members.filter(|member| member.connection().connection().is_open()).collect()
     }
@@ -283,7 +287,9 @@ impl Members {
             Some(group) => authorize_group(caller, group).await?,
             None => drop(caller.request(Command::request(RequestCode::UNREGISTER_CLIENT)).await?),
         }
-        for member in self.find(caller).iter().filter(|member| identity(&member.caller) == identity(caller)) {
+        for member in
+            self.find(caller).iter().filter(|member| member.user.is_none() || member.user == caller.user())
+        {
             member.connection().connection().close();
         }
         Ok(())

@@ -48,7 +48,7 @@ pub struct Renewals {
 
 /// Why a connection has closed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Closure {
+pub enum CloseCause {
     /// This node has sent its clients elsewhere. They are alive, so their leases are renewed one last time.
     Displaced,
     /// A client may have crashed on one of its messages, or lost a response. They are given back, and use up an attempt.
@@ -62,7 +62,7 @@ struct State {
     /// By client id, group and topic.
     holders: BTreeMap<(String, String, String), Holder>,
     has_task: bool,
-    closed: Option<Closure>,
+    closed: Option<CloseCause>,
 }
 
 struct Holder {
@@ -109,9 +109,9 @@ impl Renewals {
             receipts.into_iter().map(|receipt| HeldLease { receipt, delivered_at: granted_at, renew_at });
         let mut state = self.state.lock();
         match state.closed {
-            Some(Closure::Displaced) => return,
-            Some(Closure::Broken) => return Holder::new(consumer, leases.collect()).give_back(false),
-            Some(Closure::CallEnded) | None => {}
+            Some(CloseCause::Displaced) => return,
+            Some(CloseCause::Broken) => return Holder::new(consumer, leases.collect()).give_back(false),
+            Some(CloseCause::CallEnded) | None => {}
         }
         let key =
             (consumer.caller.metadata.client_id.clone(), consumer.group.clone(), consumer.topic.clone());
@@ -142,16 +142,16 @@ impl Renewals {
         }
     }
 
-    pub fn close(&self, closure: Closure) {
+    pub fn close(&self, cause: CloseCause) {
         let mut state = self.state.lock();
-        state.closed = Some(closure);
+        state.closed = Some(cause);
         self.release_departed(&mut state);
-        if closure == Closure::CallEnded {
+        if cause == CloseCause::CallEnded {
             return;
         }
         let holders = std::mem::take(&mut state.holders);
         drop(state);
-        if closure == Closure::Broken {
+        if cause == CloseCause::Broken {
             return holders.into_values().for_each(|holder| holder.give_back(false));
         }
         for Holder { consumer, leases, .. } in

@@ -9,6 +9,6 @@ mod response;
 mod sink;
 
 pub use error::{Rejection, RequestError};
-pub use request::{Origin, Request};
+pub use request::{Origin, RawRequest};
 pub use response::{HandlerResult, Response, error_response, is_unknown_outcome, success, unknown_outcome};
 pub use sink::{PermissionGuard, ResponseSink};

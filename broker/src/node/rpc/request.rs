@@ -12,11 +12,13 @@ use crate::node::submit::Ticket;
 use crate::state::PendingChange;
 
 /// A client request and its origin. Dereferences to the [`Command`], which holds the code, header fields and
-/// body.
+/// body. Handlers take it only once `access` has authorized it.
 #[derive(Clone)]
-pub struct Request {
+pub struct RawRequest {
     pub command: Command,
     pub origin: Origin,
+    /// The headers of the gRPC call that it was translated from. They never come from a frame, nor leave this node.
+    pub call: Option<Arc<grpc::Metadata>>,
     /// The only term in which the request may take effect. `None` if it changes nothing.
     pub term: Option<u64>,
     /// Monotonic time at which the request arrived.
@@ -28,10 +30,10 @@ pub struct Request {
     pub is_pinned: bool,
 }
 
-impl Request {
+impl RawRequest {
     /// Creates a request that is not yet bound to a term.
     pub fn new(command: Command, origin: Origin, received_at: Duration) -> Self {
-        Self { command, origin, term: None, received_at, change: None, is_pinned: false }
+        Self { command, origin, call: None, term: None, received_at, change: None, is_pinned: false }
     }
 
     /// Whether the handler must stop once it has validated the change.
@@ -45,7 +47,7 @@ impl Request {
     }
 }
 
-impl Deref for Request {
+impl Deref for RawRequest {
     type Target = Command;
 
     fn deref(&self) -> &Command {

@@ -46,8 +46,8 @@ impl ResponseSink {
 
     /// Runs `guard` before the response is sent, and sends its rejection instead if it fails.
     #[must_use]
-    pub fn with_guard(self, guard: Option<PermissionGuard>) -> Self {
-        Self { guard, ..self }
+    pub fn with_guard(self, guard: PermissionGuard) -> Self {
+        Self { guard: Some(guard), ..self }
     }
 
     /// Holds `token` until the response has been sent.

@@ -7,7 +7,7 @@ use protocol::command::pull::PullRequest;
 use protocol::subscription::SubscriptionData;
 use sql92::Expression;
 
-use crate::node::rpc::{Request, ResponseSink};
+use crate::node::rpc::{RawRequest, ResponseSink};
 use crate::node::services::pull::long_poll::{LongPolls, TagMatcher};
 
 /// The pulls that this node holds for long polling.
@@ -15,7 +15,7 @@ pub type HeldPulls = LongPolls<HeldPull>;
 
 /// A pull request and everything that is needed to respond to it or retry it.
 pub struct PullContext {
-    pub request: Request,
+    pub request: RawRequest,
     pub header: PullRequest,
     pub sink: ResponseSink,
     pub fallbacks: Fallbacks,

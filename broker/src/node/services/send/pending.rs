@@ -9,7 +9,7 @@ use protocol::message::{batch, properties};
 use protocol::{Command, ExtFields, ResponseCode as code};
 use serde::{Deserialize, Serialize};
 
-use crate::node::rpc::{Request, ResponseSink, error_response};
+use crate::node::rpc::{RawRequest, ResponseSink, error_response};
 
 /// A message or a batch, as the client sent it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,8 +54,8 @@ pub struct PendingSend {
 
 impl PendingSend {
     /// Decodes a send request. If its header is malformed, responds with an error and returns `None`.
-    pub fn decode(request: Request, sink: ResponseSink) -> Option<Self> {
-        let Request { mut command, origin, received_at, .. } = request;
+    pub fn decode(request: RawRequest, sink: ResponseSink) -> Option<Self> {
+        let RawRequest { mut command, origin, received_at, .. } = request;
         match SendRequest::read(&command) {
             Ok(header) => {
                 command.ext = ExtFields::new();

@@ -1,0 +1,183 @@
+//! Turns raw requests into authorized ones. Handlers take no others, so a frontend that skips the check does not compile.
+
+use std::net::SocketAddr;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use protocol::command::send::SendRequest;
+use protocol::signature::{ACCESS_KEY, Key};
+use protocol::{Command, RequestCode};
+
+use super::authorize::{authorize, authorize_request, enabled_user};
+use super::permissions::RequiredPermissions;
+use super::report::{self, Caller};
+use super::resources::requested_access;
+use crate::config::AccessMode;
+use crate::node::Node;
+use crate::node::rpc::{Origin, PermissionGuard, RawRequest, Rejection, ResponseSink};
+use crate::node::services::access::denied::{AccessDenied, ResourceAccess};
+use crate::state::User;
+
+/// A request that this node or a peer has authorized.
+#[derive(Clone)]
+pub struct Request(RawRequest);
+
+impl Request {
+    /// A request that a peer has forwarded on behalf of `client`. Peers authorize their own clients.
+    pub fn from_peer(node: &Node, command: Command, client: SocketAddr) -> Self {
+        Self(RawRequest::new(command, Origin::Peer(client), node.monotonic()))
+    }
+
+    /// Changes how the request is executed. `edit` must not change its caller or the resources that it names.
+    #[must_use]
+    pub fn amend(mut self, edit: impl FnOnce(&mut RawRequest)) -> Self {
+        edit(&mut self.0);
+        self
+    }
+
+    pub fn into_raw(self) -> RawRequest {
+        self.0
+    }
+}
+
+impl Deref for Request {
+    type Target = RawRequest;
+
+    fn deref(&self) -> &RawRequest {
+        &self.0
+    }
+}
+
+/// Authorizes the requests from one socket read.
+#[derive(Default)]
+pub struct Gate {
+    /// The key, user, code and topic of the last send. Most sends repeat them, so only their signature needs checking.
+    last_send: Option<(Key, Arc<User>, i32, String)>,
+}
+
+impl Gate {
+    /// Returns the request if it may proceed, and otherwise responds to it. The sink of a long poll checks it again
+    /// before the response is sent.
+    pub fn admit(
+        &mut self,
+        node: &Arc<Node>,
+        permissions: RequiredPermissions,
+        request: RawRequest,
+        mut sink: ResponseSink,
+    ) -> Option<(Request, ResponseSink)> {
+        if self.repeats_last_send(&request) {
+            return Some((Request(request), sink));
+        }
+        match check(node, permissions, &request) {
+            Ok(user) if is_long_poll(request.code) => {
+                sink = sink.with_guard(guard(node, permissions, &request, user))
+            }
+            Ok(Some(user)) if is_send(request.code) && request.call.is_none() => {
+                let topic = SendRequest::topic_of(&request).map(str::to_owned);
+                self.last_send = topic.map(|topic| (Key::new(&user.password.0), user, request.code, topic));
+            }
+            Ok(_) => {}
+            Err(rejection) => {
+                sink.send(rejection.into_response(&request));
+                return None;
+            }
+        }
+        Some((Request(request), sink))
+    }
+
+    fn repeats_last_send(&mut self, request: &RawRequest) -> bool {
+        self.last_send.as_mut().is_some_and(|(key, user, code, topic)| {
+            (request.code, SendRequest::topic_of(request)) == (*code, Some(topic.as_str()))
+                && request.ext.get(ACCESS_KEY) == Some(&user.name)
+                && key.has_signed(request)
+        })
+    }
+}
+
+fn is_send(request_code: i32) -> bool {
+    matches!(
+        request_code,
+        RequestCode::SEND_MESSAGE | RequestCode::SEND_MESSAGE_V2 | RequestCode::SEND_BATCH_MESSAGE
+    )
+}
+
+/// Applies the access mode. Returns the authorized user, or `None` if the request may proceed without one.
+fn check(
+    node: &Node,
+    permissions: RequiredPermissions,
+    request: &RawRequest,
+) -> Result<Option<Arc<User>>, Rejection> {
+    let live = node.live();
+    if live.access.mode == AccessMode::Off {
+        return Ok(None);
+    }
+    match authorize_request(node, &live.access, permissions, request) {
+        Ok(user) => Ok(user),
+        Err(denied) => {
+            let denials = collect_denials(node, permissions, request, &denied);
+            report::record(node, &Caller::of(request), denials);
+            if live.access.mode == AccessMode::Enforce { Err(denied.into()) } else { Ok(None) }
+        }
+    }
+}
+
+/// Collects every permission that a denied request lacks, so that a single run of `accessReport --fix` grants
+/// them all.
+fn collect_denials(
+    node: &Node,
+    permissions: RequiredPermissions,
+    request: &RawRequest,
+    first: &AccessDenied,
+) -> Vec<(Option<ResourceAccess>, AccessDenied)> {
+    let requested = requested_access(permissions, request, &node.config.identity.cluster)
+        .ok()
+        .flatten()
+        .unwrap_or_default();
+    if let AccessDenied::Rules { user, from, .. } = first
+        && let Ok(user) = enabled_user(node, user)
+    {
+        let denied =
+            |requested| authorize(&user, &requested, *from).err().map(|denied| (Some(requested), denied));
+        return requested.into_iter().filter_map(denied).take(report::ROWS_SHOWN_MAX).collect();
+    }
+    vec![(requested.into_iter().next(), first.clone())]
+}
+
+fn is_long_poll(request_code: i32) -> bool {
+    matches!(
+        request_code,
+        RequestCode::PULL_MESSAGE
+            | RequestCode::LITE_PULL_MESSAGE
+            | RequestCode::POP_MESSAGE
+            | RequestCode::NOTIFICATION
+    )
+}
+
+/// Builds the guard for a long poll. It authorizes the request again, unless `user` is unchanged since the
+/// first check.
+fn guard(
+    node: &Arc<Node>,
+    permissions: RequiredPermissions,
+    request: &RawRequest,
+    user: Option<Arc<User>>,
+) -> PermissionGuard {
+    // The node owns held pulls, so a strong reference would form a cycle.
+    let node = Arc::downgrade(node);
+    // Only the code matters for an unsigned request, so avoid copying its headers.
+    let is_signed = request.ext.contains(ACCESS_KEY);
+    let command = if is_signed { request.command.clone() } else { Command::request(request.code) };
+    let request = RawRequest {
+        call: request.call.clone(),
+        ..RawRequest::new(command, request.origin.clone(), request.received_at)
+    };
+    Box::new(move || {
+        let Some(node) = node.upgrade() else { return Ok(()) };
+        let access = &node.live().access;
+        let is_unchanged =
+            |user: Arc<User>| enabled_user(&node, &user.name).is_ok_and(|now| Arc::ptr_eq(&now, &user));
+        if access.mode == AccessMode::Enforce && !user.is_some_and(is_unchanged) {
+            authorize_request(&node, access, permissions, &request)?;
+        }
+        Ok(())
+    })
+}
