@@ -3,8 +3,10 @@
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use protocol::command::send::SendRequest;
+use protocol::reason::Reason;
 use protocol::signature::{ACCESS_KEY, Key};
 use protocol::{Command, RequestCode};
 
@@ -24,8 +26,8 @@ pub struct Request(RawRequest);
 
 impl Request {
     /// A request that a peer has forwarded on behalf of `client`. Peers authorize their own clients.
-    pub fn from_peer(node: &Node, command: Command, client: SocketAddr) -> Self {
-        Self(RawRequest::new(command, Origin::Peer(client), node.monotonic()))
+    pub fn from_peer(command: Command, client: SocketAddr, received_at: Duration) -> Self {
+        Self(RawRequest::new(command, Origin::Peer(client), received_at))
     }
 
     /// Changes how the request is executed. `edit` must not change its caller or the resources that it names.
@@ -70,7 +72,7 @@ impl Gate {
         }
         match check(node, permissions, &request) {
             Ok(user) if is_long_poll(request.code) => {
-                sink = sink.with_guard(guard(node, permissions, &request, user))
+                sink = sink.with_guard(guard(node, permissions, &request, user));
             }
             Ok(Some(user)) if is_send(request.code) && request.call.is_none() => {
                 let topic = SendRequest::topic_of(&request).map(str::to_owned);
@@ -78,6 +80,9 @@ impl Gate {
             }
             Ok(_) => {}
             Err(rejection) => {
+                if let Some(connection) = request.origin.connection() {
+                    connection.set_probation(rejection.reason == Some(Reason::Unauthenticated));
+                }
                 sink.send(rejection.into_response(&request));
                 return None;
             }

@@ -15,7 +15,8 @@ use crate::node::Node;
 use crate::request::Request;
 use crate::state::TopicConfig;
 use crate::topics::attributes::MESSAGE_TYPE;
-use crate::topics::topic::{consumed_by, is_system};
+use crate::topics::layout::consumed_by;
+use crate::topics::topic::is_system;
 
 /// Returns one page of topics. May block on the disk before it first yields.
 pub async fn list(node: &Node, request: &Request, viewer: &Viewer, query: &ListTopics) -> TopicPage {

@@ -136,6 +136,7 @@ impl Authorizer<'_> {
             return None;
         };
         let (request, sink) = self.gate.admit(self.node, spec.permissions, request, sink)?;
+        self.connection.set_probation(false);
         Some((spec, request, sink))
     }
 }

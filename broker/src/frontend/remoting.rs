@@ -6,6 +6,7 @@ use protocol::Command;
 use remoting::{Connection, Handler, Responder};
 
 use crate::clients;
+use crate::config::AccessMode;
 use crate::frontend::dispatch::{DefaultExecutor, dispatch};
 use crate::housekeeping::pause_detector;
 use crate::node::Node;
@@ -43,6 +44,7 @@ impl Handler for RemotingService {
     }
 
     fn on_open(&self, connection: &Arc<Connection>) {
+        connection.set_probation(self.node.live().access.mode == AccessMode::Enforce);
         self.node.lock_connections().insert(connection.id(), Arc::clone(connection));
     }
 

@@ -44,7 +44,9 @@ impl Handler for SessionService {
         }
         let proxy_requests =
             requests.extract_if(.., |(request, _)| matches!(request.code, WATCH_LEADER | OPEN_SESSION));
-        for (request, responder) in proxy_requests {
+        for (mut request, responder) in proxy_requests {
+            // Anyone may send these, and they wait.
+            request.body = bytes::Bytes::new();
             let (node, connection) = (Arc::clone(&self.remoting.node), Arc::clone(connection));
             let sessions = Arc::clone(&self.sessions);
             platform::spawn(async move {

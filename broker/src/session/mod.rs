@@ -14,13 +14,16 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use protocol::Command;
 use protocol::ResponseCode as code;
-use protocol::command::session::{OpenRequest, OpenResponse, WATCH_HOLD_MS, WatchRequest, WatchResponse};
+use protocol::command::session::{
+    ENFORCES_ACCESS, OpenRequest, OpenResponse, WATCH_HOLD_MS, WatchRequest, WatchResponse,
+};
 use rand::Rng;
 use remoting::Connection;
 use settings::Endpoint;
 use store::codec::{LEVEL_ADVICE, NUMBERED_SINCE};
 use tokio::time::{sleep, timeout};
 
+use crate::config::AccessMode;
 use crate::node::Node;
 use crate::request::{Rejection, success};
 use crate::send::leader::session::SessionSends;
@@ -148,7 +151,8 @@ pub async fn watch(
         check_level(node)?;
     }
     let grpc_addr = node.services.grpc_addresses.of(node.group.node_id());
-    Ok(success(request).with_header(&WatchResponse {
+    let enforces_access = node.live().access.mode == AccessMode::Enforce;
+    Ok(success(request).with(ENFORCES_ACCESS, enforces_access).with_header(&WatchResponse {
         broker_name: node.group.name().to_owned(),
         serving_term,
         applied_index,

@@ -31,6 +31,11 @@ pub trait Service: Send + Sync + 'static {
 
 /// The calls of `MessagingService` on one connection.
 pub trait Messaging: Send + Sync + 'static {
+    /// Whether a call lacks the credentials that the service requires. It is still served, but from separate memory.
+    fn is_stranger(&self, _metadata: &Metadata) -> bool {
+        false
+    }
+
     /// `QueryRoute`.
     fn query_route(
         self: Arc<Self>,

@@ -1,6 +1,7 @@
 //! The port of one broker group: gives each client connection a relay.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -64,6 +65,10 @@ impl Handler for Frontend {
         if let Some(relay) = relay {
             relay.on_requests(requests);
         }
+    }
+
+    fn on_open(&self, connection: &Arc<Connection>) {
+        connection.set_probation(self.group.enforces_access.load(Ordering::Relaxed));
     }
 
     fn on_close(&self, connection: &Arc<Connection>) {

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use platform::watch;
-use protocol::command::session::{WATCH_HOLD_MS, WATCH_LEADER, WatchRequest, WatchResponse};
+use protocol::command::session::{ENFORCES_ACCESS, WATCH_HOLD_MS, WATCH_LEADER, WatchRequest, WatchResponse};
 use protocol::route::BrokerData;
 use protocol::{Command, ResponseCode};
 use remoting::{Connection, Handler, Responder};
@@ -120,6 +120,8 @@ pub(crate) struct Group {
     pub grpc_nodes: watch::Sender<GrpcNodes>,
     /// A log index that the leader has applied.
     pub applied_index: AtomicI64,
+    /// Whether the leader requires credentials.
+    pub enforces_access: AtomicBool,
     pub counters: Counters,
     nodes: Mutex<Nodes>,
 }
@@ -131,6 +133,7 @@ impl Group {
             leader: watch::Sender::new(None),
             grpc_nodes: watch::Sender::new(GrpcNodes::default()),
             applied_index: AtomicI64::new(0),
+            enforces_access: AtomicBool::new(false),
             counters: Counters::default(),
             nodes: Mutex::default(),
         }
@@ -292,6 +295,7 @@ impl Group {
                 self.set_state(addr, NodeState::Following);
                 continue;
             }
+            self.enforces_access.store(response.ext.bool(ENFORCES_ACCESS) == Some(true), Ordering::Relaxed);
             self.applied_index.store(status.applied_index, Ordering::Relaxed);
             self.set_state(
                 addr,

@@ -29,6 +29,11 @@ enum RelayError {
 pub(crate) struct NamesrvFrontend(pub Arc<Directory>);
 
 impl Handler for NamesrvFrontend {
+    /// This port is open to anyone, and must not take the memory of the others.
+    fn on_open(&self, connection: &Arc<Connection>) {
+        connection.set_probation(true);
+    }
+
     fn on_request(&self, connection: &Arc<Connection>, request: Command, responder: Responder) {
         let directory = Arc::clone(&self.0);
         let host =

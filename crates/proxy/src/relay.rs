@@ -279,6 +279,7 @@ impl State {
                 continue;
             };
             if response.code == ResponseCode::SUCCESS {
+                responder.connection().set_probation(false);
                 self.remember(request);
             }
             matched.push((responder, response));

@@ -1,7 +1,7 @@
 //! The per-connection limit on memory and requests in flight.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use crate::lifecycle::Lifecycle;
 use crate::shared::SharedLimits;
@@ -15,6 +15,8 @@ pub(crate) struct Budget {
     requests: AtomicUsize,
     bytes_max: usize,
     requests_max: usize,
+    /// While this is set, new requests do not count against the shared limit; see `probation.rs`.
+    pub is_on_probation: AtomicBool,
     /// The limits shared by all connections.
     shared: Arc<SharedLimits>,
     /// Used to wake the reader when capacity frees up, and a finishing writer after the last request.
@@ -30,12 +32,24 @@ impl Budget {
     ) -> Self {
         assert!(bytes_max > 0 && requests_max > 0, "a connection must admit at least one request");
         let (bytes, requests) = (AtomicUsize::new(0), AtomicUsize::new(0));
-        Self { bytes, requests, bytes_max, requests_max, shared, lifecycle }
+        Self {
+            bytes,
+            requests,
+            bytes_max,
+            requests_max,
+            is_on_probation: AtomicBool::new(false),
+            shared,
+            lifecycle,
+        }
     }
 
     pub fn is_full(&self) -> bool {
         self.bytes.load(Ordering::Acquire) >= self.bytes_max
             || self.requests.load(Ordering::Acquire) >= self.requests_max
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Acquire)
     }
 
     /// Whether no request is in flight.
@@ -64,8 +78,9 @@ impl Permit {
     pub fn acquire(budget: &Arc<Budget>, bytes: usize) -> Self {
         budget.requests.fetch_add(1, Ordering::AcqRel);
         budget.bytes.fetch_add(bytes, Ordering::AcqRel);
-        budget.shared.acquire(bytes);
-        Self { budget: budget.clone(), bytes, request_bytes: bytes, requests: 1 }
+        let request_bytes = if budget.is_on_probation.load(Ordering::Relaxed) { 0 } else { bytes };
+        budget.shared.acquire(request_bytes);
+        Self { budget: budget.clone(), bytes, request_bytes, requests: 1 }
     }
 
     /// Adds the response's bytes to those of the request.

@@ -108,6 +108,18 @@ impl Connection {
         self.is_displaced.load(Ordering::Acquire)
     }
 
+    /// Sets whether the peer has yet to present the credentials that the server requires. If so, its requests use
+    /// separate memory, and it may be disconnected when that runs out.
+    pub fn set_probation(&self, is_on: bool) {
+        if self.is_on_probation() != is_on {
+            self.budget.is_on_probation.store(is_on, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn is_on_probation(&self) -> bool {
+        self.budget.is_on_probation.load(Ordering::Relaxed)
+    }
+
     /// Stores the handler's own state with the connection. Returns `false`, and drops `value`, if there
     /// already is an attachment.
     pub fn attach<T: Any + Send + Sync>(&self, value: T) -> bool {

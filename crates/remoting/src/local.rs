@@ -150,16 +150,16 @@ mod tests {
     async fn abandoned_requests_count_until_they_are_answered() {
         let keeper = Arc::new(Keeper::default());
         let local = open(&keeper);
-        drop(local.call(Command::request(1)));
-        let second = local.call(Command::request(2));
-        assert_eq!(local.call(Command::request(3)).await.unwrap_err(), LocalError::Overloaded);
+        drop(local.call(Command::request(1), Arc::new(())));
+        let second = local.call(Command::request(2), Arc::new(()));
+        assert_eq!(local.call(Command::request(3), Arc::new(())).await.unwrap_err(), LocalError::Overloaded);
         let requests = std::mem::take(&mut *keeper.requests.lock()).into_iter();
         Responder::send_all(
             requests.map(|(request, responder)| (responder, Command::response_to(&request, request.code))),
         );
         assert_eq!(second.await.unwrap().head.code, 2);
 
-        let dropped = local.call(Command::request(4));
+        let dropped = local.call(Command::request(4), Arc::new(()));
         keeper.requests.lock().clear();
         assert_eq!(dropped.await.unwrap_err(), LocalError::NoResponse);
         assert_eq!(*keeper.open.lock(), 1);
@@ -180,6 +180,6 @@ mod tests {
         assert_eq!(response.unwrap().code, 9);
         let (next, ()) = tokio::join!(local.next_request(), async { local.connection().displace() });
         assert!(next.is_none());
-        assert_eq!(local.call(Command::request(1)).await.unwrap_err(), LocalError::Closed);
+        assert_eq!(local.call(Command::request(1), Arc::new(())).await.unwrap_err(), LocalError::Closed);
     }
 }

@@ -13,6 +13,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use crate::budget::Permit;
 use crate::connection::Connection;
 use crate::log_limit::LogLimit;
+use crate::probation::{FREE_BYTES, Holding};
 use crate::reply::{Handler, Responder};
 use crate::shared::SharedLimits;
 
@@ -87,6 +88,7 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
     let mut idle = IdleTimer::new(connection);
     let (mut is_first, mut read_bytes) = (true, 0);
     let mut reservation = LargeFrameReservation { shared: &connection.limits.shared, bytes: 0 };
+    let mut holding = None;
     loop {
         loop {
             let may_wait = !connection.is_open() || !has_capacity(connection, &reservation);
@@ -112,6 +114,7 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
             }
         }
         batch.dispatch();
+        charge_probation(connection, &mut holding, &mut buf);
         if let Some(target) = handler.relays_to() {
             tokio::select! {
                 biased;
@@ -144,6 +147,32 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
             return ReadEnd::Tls;
         }
     }
+}
+
+/// Records how much a connection on probation holds.
+fn charge_probation<'a>(
+    connection: &'a Arc<Connection>,
+    holding: &mut Option<Holding<'a>>,
+    buf: &mut BytesMut,
+) {
+    let bytes = if connection.is_on_probation() { buf.len() + connection.budget.bytes() } else { 0 };
+    if bytes <= FREE_BYTES {
+        if holding.take().is_some() {
+            *buf = BytesMut::from(&buf[..]); // frees the allocation of a large frame
+        }
+        return;
+    }
+    let shared = &connection.limits.shared;
+    let enter = || {
+        let connection = Arc::clone(connection);
+        shared.probation.enter(Box::new(move || {
+            if connection.is_on_probation() {
+                tracing::debug!(peer = %connection.peer(), "closing a connection without credentials to free memory");
+                connection.close();
+            }
+        }))
+    };
+    holding.get_or_insert_with(enter).resize(bytes, shared.share_bytes());
 }
 
 /// Whether the next request may be read. A reader that has reserved memory for a frame always finishes it,
@@ -206,7 +235,7 @@ impl LargeFrameReservation<'_> {
         connection: &Connection,
         idle: &mut IdleTimer<'_>,
     ) -> Result<(), ReadEnd> {
-        while frame_bytes > READ_BYTES && self.bytes == 0 {
+        while frame_bytes > READ_BYTES && self.bytes == 0 && !connection.is_on_probation() {
             if self.shared.try_acquire(frame_bytes) {
                 self.bytes = frame_bytes;
                 return Ok(());

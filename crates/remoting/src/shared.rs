@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
+use crate::probation::Probation;
+
 /// The fraction of the open file limit that clients may use. The rest is for segments, queues, peers and
 /// HTTP.
 const FILES_FOR_CLIENTS: (u64, u64) = (1, 2);
@@ -29,6 +31,7 @@ pub struct SharedLimits {
     large_bytes_max: usize,
     /// Notified when a release may have unblocked a waiter.
     freed: Notify,
+    pub(crate) probation: Probation,
 }
 
 impl SharedLimits {
@@ -47,6 +50,7 @@ impl SharedLimits {
             bytes_max,
             large_bytes_max: bytes_max - bytes_max / 4,
             freed: Notify::new(),
+            probation: Probation::default(),
         }
     }
 
@@ -66,7 +70,12 @@ impl SharedLimits {
 
     /// Waits until there is memory for `bytes` of a request, and reserves it. The caller sets the deadline.
     pub async fn reserve(self: &Arc<Self>, bytes: usize) -> Reservation {
-        if bytes > SMALL_BYTES_MAX || self.is_full() {
+        self.reserve_part(bytes, bytes).await
+    }
+
+    /// Like [`reserve`](Self::reserve), for `bytes` of a request that has `total_bytes` in all.
+    pub async fn reserve_part(self: &Arc<Self>, bytes: usize, total_bytes: usize) -> Reservation {
+        if total_bytes > SMALL_BYTES_MAX || self.is_full() {
             return self.reserve_spare(bytes).await;
         }
         self.acquire(bytes);
@@ -83,6 +92,12 @@ impl SharedLimits {
             }
             freed.await;
         }
+    }
+
+    /// A quarter of the limit, but room for two of the largest requests. Callers without credentials get this much
+    /// besides the limit.
+    pub fn share_bytes(&self) -> usize {
+        (self.bytes_max / 4).max(2 * protocol::frame::FRAME_BYTES_MAX)
     }
 
     /// The bytes that requests hold now.

@@ -22,6 +22,8 @@ use super::pipeline::Pipeline;
 use super::renewal::{CloseCause, Renewals};
 use super::sdk::Sdk;
 use super::{ack, names, receive, route, send, telemetry, transaction};
+use crate::access::authorize::authenticate_call;
+use crate::config::AccessMode;
 use crate::node::Node;
 
 /// The state of one connection.
@@ -92,6 +94,11 @@ impl Channel {
 }
 
 impl Messaging for Channel {
+    fn is_stranger(&self, metadata: &Metadata) -> bool {
+        self.node.live().access.mode == AccessMode::Enforce
+            && authenticate_call(&self.node, metadata).is_err()
+    }
+
     fn query_route(
         self: Arc<Self>,
         metadata: Metadata,

@@ -106,20 +106,35 @@ pub(super) struct Calls {
     limits: Arc<SharedLimits>,
     activity: Arc<Activity>,
     streams: Arc<Semaphore>,
+    /// The bytes that this connection's incomplete requests may still take.
+    uploads: Arc<Semaphore>,
+    /// Serves the calls without valid credentials, under limits of its own.
+    for_strangers: Option<Arc<Self>>,
 }
 
 impl Calls {
     pub fn new(
         messaging: Arc<dyn Messaging>,
         limits: Arc<SharedLimits>,
+        stranger_limits: Arc<SharedLimits>,
         activity: Arc<Activity>,
     ) -> Arc<Self> {
-        Arc::new(Self { messaging, limits, activity, streams: Arc::new(Semaphore::new(STREAMING_CALLS_MAX)) })
+        let under = move |limits: Arc<SharedLimits>, for_strangers| {
+            Arc::new(Self {
+                messaging: Arc::clone(&messaging),
+                activity: Arc::clone(&activity),
+                streams: Arc::new(Semaphore::new(STREAMING_CALLS_MAX)),
+                uploads: Arc::new(Semaphore::new(limits.share_bytes().min(Semaphore::MAX_PERMITS))),
+                limits,
+                for_strangers,
+            })
+        };
+        under(limits, Some(under(stranger_limits, None)))
     }
 
     /// Starts a call. The headers are dropped before it waits for anything.
     pub fn respond(
-        self: Arc<Self>,
+        mut self: Arc<Self>,
         request: http::Request<Incoming>,
     ) -> BoxFuture<'static, http::Response<Body>> {
         self.activity.on_call();
@@ -129,6 +144,9 @@ impl Calls {
             return future::ready(response).boxed();
         }
         let metadata = Metadata::read(&head.headers);
+        if self.messaging.is_stranger(&metadata) {
+            self = self.for_strangers.clone().unwrap_or(self);
+        }
         let items = match route(head.uri.path()) {
             Route::Unary(kind, start) => self.unary(kind, start, metadata, body).boxed(),
             // A status in the response would come without the receipt handle, and the client would lose it.
@@ -147,7 +165,7 @@ impl Calls {
     }
 
     fn reader(&self, body: Incoming, kind: Kind) -> Reader {
-        Reader::new(body, kind, Arc::clone(&self.limits))
+        Reader::new(body, kind, Arc::clone(&self.limits), Arc::clone(&self.uploads))
     }
 
     async fn unary(

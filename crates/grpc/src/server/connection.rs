@@ -41,6 +41,8 @@ const CONNECTION_WINDOW_BYTES: u32 = 2 << 20;
 pub(super) struct Shared {
     pub service: Arc<dyn Service>,
     pub limits: Arc<SharedLimits>,
+    /// The memory for calls without valid credentials.
+    pub stranger_limits: Arc<SharedLimits>,
     pub stopped: watch::Receiver<bool>,
     pub log_limit: LogLimit,
 }
@@ -111,7 +113,12 @@ async fn run(
     let activity = Arc::new(Activity::default());
     let output = Output::new(socket.writer);
     let socket = tokio::io::join(Input::new(socket.reader, Arc::clone(&activity)), output.clone());
-    let calls = Calls::new(messaging, Arc::clone(&shared.limits), Arc::clone(&activity));
+    let calls = Calls::new(
+        messaging,
+        Arc::clone(&shared.limits),
+        Arc::clone(&shared.stranger_limits),
+        Arc::clone(&activity),
+    );
     let service = service_fn(move |request| Arc::clone(&calls).respond(request).map(Ok::<_, Infallible>));
     let mut work = Work { started: Started::default(), calls: FuturesUnordered::new(), output };
     let mut http2 = pin!(builder(work.started.clone()).serve_connection(TokioIo::new(socket), service));

@@ -54,7 +54,9 @@ impl Server {
     ) -> Self {
         let local = listener.local_addr();
         let (stop, stopped) = watch::channel(false);
-        let shared = Arc::new(Shared { service, limits, stopped, log_limit: LogLimit::default() });
+        let stranger_limits = Arc::new(SharedLimits::new(1, limits.share_bytes()));
+        let shared =
+            Arc::new(Shared { service, limits, stranger_limits, stopped, log_limit: LogLimit::default() });
         Self { local, stop, task: platform::spawn(run(listener, shared)) }
     }
 

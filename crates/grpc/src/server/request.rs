@@ -1,6 +1,6 @@
 //! Reading the messages of a request, within the limits on size, time and memory.
 //!
-//! A message is judged by its five-byte prefix, and its memory is reserved before any more of it is kept.
+//! A message is judged by its five-byte prefix, and its memory is reserved as its bytes arrive.
 //! tonic's decoder allocates as soon as it has seen the prefix, so it is not used.
 
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use bytes::{Buf, Bytes};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use remoting::{Reservation, SharedLimits};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::fields::{Counts, Kind};
@@ -68,7 +69,7 @@ impl From<RequestError> for Status {
 pub(super) struct Admitted {
     pub bytes: Bytes,
     /// The memory for the encoded and the decoded form.
-    pub memory: [Reservation; 2],
+    pub memory: Vec<Reservation>,
 }
 
 /// Waits briefly for `reservation`.
@@ -85,11 +86,13 @@ pub(super) struct Reader {
     chunk: Bytes,
     kind: Kind,
     limits: Arc<SharedLimits>,
+    /// The connection's share for incomplete requests, in bytes.
+    uploads: Arc<Semaphore>,
 }
 
 impl Reader {
-    pub fn new(body: Incoming, kind: Kind, limits: Arc<SharedLimits>) -> Self {
-        Self { body, chunk: Bytes::new(), kind, limits }
+    pub fn new(body: Incoming, kind: Kind, limits: Arc<SharedLimits>, uploads: Arc<Semaphore>) -> Self {
+        Self { body, chunk: Bytes::new(), kind, limits, uploads }
     }
 
     /// Reads the only message of a request.
@@ -112,7 +115,8 @@ impl Reader {
     }
 
     async fn admit(&mut self) -> Result<Admitted, RequestError> {
-        let mut prefix = self.take(PREFIX_BYTES).await?;
+        let mut memory = Vec::new();
+        let mut prefix = self.take(PREFIX_BYTES, &mut memory).await?;
         let (is_compressed, length) = (prefix.get_u8() != 0, prefix.get_u32() as usize);
         match self.kind {
             _ if is_compressed => return Err(RequestError::Compressed),
@@ -121,8 +125,7 @@ impl Reader {
             _ if length > REQUEST_BYTES_MAX => return Err(RequestError::TooLarge(length)),
             _ => {}
         }
-        let encoded = reserve(self.limits.reserve(length)).await?;
-        let bytes = self.take(length).await?;
+        let bytes = self.take(length, &mut memory).await?;
         let counts = Counts::of(self.kind, &bytes).ok_or(RequestError::NotProtobuf)?;
         if counts.messages > SEND_MESSAGES_MAX {
             return Err(RequestError::TooManyMessages(counts.messages));
@@ -130,18 +133,29 @@ impl Reader {
         if counts.fields > FIELDS_MAX {
             return Err(RequestError::TooManyFields(counts.fields));
         }
-        let decoded = reserve(self.limits.reserve(counts.decoded_bytes())).await?;
-        Ok(Admitted { bytes, memory: [encoded, decoded] })
+        memory.push(reserve(self.limits.reserve(counts.decoded_bytes())).await?);
+        Ok(Admitted { bytes, memory })
     }
 
     /// Reads `length` bytes. They are copied, because a slice would keep the connection's read buffer alive.
-    async fn take(&mut self, length: usize) -> Result<Bytes, RequestError> {
-        let mut bytes = Vec::with_capacity(length);
+    async fn take(&mut self, length: usize, memory: &mut Vec<Reservation>) -> Result<Bytes, RequestError> {
+        let (mut bytes, mut shares) = (Vec::new(), Vec::new());
         while bytes.len() < length {
             if !self.fill_in_time().await? {
                 return Err(RequestError::Incomplete);
             }
             let count = self.chunk.len().min(length - bytes.len());
+            if count == length {
+                memory.push(reserve(self.limits.reserve(length)).await?);
+                bytes.reserve_exact(length);
+            } else if bytes.len() + count > bytes.capacity() {
+                let capacity = (2 * (bytes.len() + count)).min(length);
+                let growth = capacity - bytes.capacity();
+                let share = Arc::clone(&self.uploads).try_acquire_many_owned(growth as u32);
+                shares.push(share.map_err(|_| RequestError::NoMemory)?);
+                memory.push(reserve(self.limits.reserve_part(growth, length)).await?);
+                bytes.reserve_exact(capacity - bytes.len());
+            }
             bytes.extend_from_slice(&self.chunk.split_to(count));
         }
         Ok(bytes.into())

@@ -21,6 +21,9 @@ pub const CLOSE_SESSION: i32 = 7_104;
 /// All of these codes.
 pub const CODES: RangeInclusive<i32> = WATCH_LEADER..=CLOSE_SESSION;
 
+/// A field beside [`WatchResponse`]: whether clients need credentials. Absent from older builds.
+pub const ENFORCES_ACCESS: &str = "enforcesAccess";
+
 /// A node holds a [`WATCH_LEADER`] request for at most this long.
 pub const WATCH_HOLD_MS: u64 = 500;
 
