@@ -13,6 +13,7 @@ use crate::topics::group;
 
 /// The parameters of one pop.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field of the request")]
 pub struct PopParams {
     pub group: String,
     pub topic: String,
@@ -33,6 +34,9 @@ pub struct PopParams {
     /// that keeps failing does not use up the attempts of those behind it. It also drains the retry topic, which
     /// holds the messages that failed before the group became FIFO.
     pub is_fifo_group: bool,
+    /// Whether to lease from one queue only, and stop before the first message group that repeats. The messages can then
+    /// be processed in any order.
+    pub has_distinct_groups: bool,
     /// The attempt id of an ordered pop. A retry with the same id gets the same messages.
     pub attempt: Option<String>,
 }

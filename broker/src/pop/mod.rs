@@ -346,6 +346,7 @@ async fn collect_candidates(
     candidates: &mut Candidates,
 ) -> Result<(), PopError> {
     if candidates.count >= params.count
+        || (params.has_distinct_groups && candidates.count > 0)
         || candidates.bytes >= node.live().messages.pull_bytes_max_in_memory
         || candidates.scans.len() >= propose::queues_max(node, params)
     {

@@ -38,6 +38,8 @@ const BATCH_ACK_MESSAGES_MAX: usize = 65_536;
 const INIT_MODE_MIN: i32 = 0;
 /// The field of a pop that sets [`PopParams::is_fifo_group`]. RocketMQ's clients do not send it.
 pub const FIFO_GROUP_FIELD: &str = "fifoGroup";
+/// The field that replaces a pop's count, and sets [`PopParams::has_distinct_groups`]. Older leaders ignore it.
+pub const DISTINCT_GROUPS_FIELD: &str = "maxMessageGroups";
 /// The field that sets [`PopParams::subscribed_at`]. With it, a notification stores a new group's start offsets too.
 /// RocketMQ's clients do not send it.
 pub const SUBSCRIBED_AT_FIELD: &str = "subscribedAt";
@@ -62,11 +64,13 @@ pub async fn pop(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
         Ok(filter) => filter,
         Err(error) => return Ok(pop_error_response(&node, &request, &header, error)),
     };
+    let distinct_groups = request.ext.i32(DISTINCT_GROUPS_FIELD)?;
     let params = PopParams {
         group: header.consumer_group.clone(),
         topic: header.topic.clone(),
         queue_id: header.queue_id,
-        count: header.max_msg_nums,
+        count: distinct_groups.unwrap_or(header.max_msg_nums),
+        has_distinct_groups: distinct_groups.is_some(),
         invisible_ms: header.invisible_ms.max(0),
         from_first: header.init_mode == INIT_MODE_MIN,
         subscribed_at: subscribed_at(&request)?,
@@ -319,6 +323,7 @@ fn unfiltered_params(group: String, topic: String, queue_id: i32, count: i32) ->
         filter: Filter::All,
         is_order: false,
         is_fifo_group: false,
+        has_distinct_groups: false,
         attempt: None,
     }
 }

@@ -1,9 +1,10 @@
 //! Scans one queue for messages that a group can pop.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::message;
+use protocol::message::{self, properties};
 
 use crate::node::Node;
 use crate::node::services::pull::read_result::{ReadResult, ReadStatus};
@@ -57,13 +58,29 @@ pub async fn scan_queue(
         result = read_from(node, &filter, queue, result.next, count).await?;
     }
     let from = if result.status == ReadStatus::NoMessageInQueue { from } else { result.requested };
-    let next = if result.status == ReadStatus::NoMessageInQueue { from } else { result.next };
-    let rest = (result.max - next).max(0);
+    let mut next = if result.status == ReadStatus::NoMessageInQueue { from } else { result.next };
     let messages = split_messages(&result).map_err(|error| PopError::Read(error.to_string()))?;
-    let messages = without_void(node, queue, messages);
+    let mut messages = without_void(node, queue, messages);
+    if params.has_distinct_groups
+        && let Some(index) = first_repeated_group(&messages)
+    {
+        // Whatever lies before `next` and is not leased counts as consumed.
+        next = messages[index].offset;
+        messages.truncate(index);
+    }
+    let rest = (result.max - next).max(0);
     let offsets = messages.iter().map(|message| message.offset).collect();
     let pop = QueuePop { queue: queue.clone(), expected_offset: known, from, next, offsets };
     Ok(QueueScan { pop, messages, rest })
+}
+
+/// The index of the first message whose message group came before. Those without one form a group of their own.
+fn first_repeated_group(messages: &[PoppedMessage]) -> Option<usize> {
+    let mut seen = BTreeSet::new();
+    messages.iter().position(|popped| {
+        let view = message::parse(&popped.unit).ok();
+        !seen.insert(view.and_then(|view| view.property(properties::SHARDING_KEY).map(str::to_owned)))
+    })
 }
 
 async fn read_from(

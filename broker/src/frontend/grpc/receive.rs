@@ -29,7 +29,7 @@ use super::renewal::{self, Renewals};
 use super::{names, settings, status};
 use crate::node::services::pop::waiters::ANY_QUEUE;
 use crate::pop::check::ATTEMPT_BYTES_MAX;
-use crate::pop::requests::{FIFO_GROUP_FIELD, SUBSCRIBED_AT_FIELD};
+use crate::pop::requests::{DISTINCT_GROUPS_FIELD, FIFO_GROUP_FIELD, SUBSCRIBED_AT_FIELD};
 use crate::request::is_unknown_outcome;
 
 /// The shortest invisible time that a simple consumer may ask for, as in RocketMQ's proxy.
@@ -247,6 +247,9 @@ impl Poll {
             // A pop could lease messages out of order.
             notification(&self.consumer.group, &self.consumer.topic)
         };
+        if rules.is_some_and(|rules| self.runs_groups_in_parallel(rules)) {
+            request.ext.insert_number(DISTINCT_GROUPS_FIELD, self.pop.max_msg_nums);
+        }
         if let Some(offset) = self.subscribed_at {
             request.ext.insert_number(SUBSCRIBED_AT_FIELD, offset.0);
         }
@@ -277,6 +280,14 @@ impl Poll {
     fn batch_size(&self, rules: GroupRules) -> i32 {
         let is_push = self.renewals.is_some();
         if rules.is_fifo && (is_push || rules.attempts_max == 1) { 1 } else { self.pop.max_msg_nums }
+    }
+
+    /// Whether a FIFO push consumer gets a batch after all, with one message of each message group.
+    fn runs_groups_in_parallel(&self, rules: GroupRules) -> bool {
+        rules.is_fifo
+            && rules.attempts_max > 1
+            && self.renewals.is_some()
+            && self.consumer.caller.sdk().takes_fifo_batches
     }
 
     /// Whether a topic that does not exist will be created by its first message.

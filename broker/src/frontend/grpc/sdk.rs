@@ -42,6 +42,8 @@ pub struct Sdk {
     pub rejects_new_codes: bool,
     /// A restarted container has the same client id as its predecessor.
     pub reuses_client_id: bool,
+    /// Its FIFO listeners can run message groups in parallel, and a shutdown waits for them.
+    pub takes_fifo_batches: bool,
 }
 
 /// What an SDK is assumed to do unless the table says otherwise.
@@ -58,6 +60,7 @@ const BASE: Sdk = Sdk {
     rejects_priority: false,
     rejects_new_codes: false,
     reuses_client_id: false,
+    takes_fifo_batches: false,
 };
 
 impl Sdk {
@@ -73,13 +76,18 @@ impl Sdk {
                 reopens_stream: true,
                 understands_reconnect: version() >= Some([5, 2, 2]),
                 reads_zlib: true,
+                takes_fifo_batches: version() >= Some([5, 0, 8]),
                 rejects_priority: version() < Some([5, 2, 0]),
                 ..BASE
             },
             // Go reads zlib from 5.1.2 on, but that reports the same version as its predecessor.
-            Language::Go => {
-                Self { address_lists: AddressLists::Any, brackets_ipv6: true, can_move: true, ..BASE }
-            }
+            Language::Go => Self {
+                address_lists: AddressLists::Any,
+                brackets_ipv6: true,
+                takes_fifo_batches: true,
+                can_move: true,
+                ..BASE
+            },
             Language::Cpp => cpp,
             Language::Python => Self { backoff: Dialect::ListOnly, ..cpp },
             Language::NodeJs if version().is_some_and(|version| version <= [1, 0, 8]) => Self {
