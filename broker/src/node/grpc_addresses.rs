@@ -2,7 +2,7 @@
 //!
 //! A node only knows its own address once it has bound the port, so the address is neither in the handshake nor
 //! in the log. `housekeeping/grpc_gossip.rs` exchanges this table with the peers instead. An address stays in
-//! the table while its node is down, which keeps routes stable.
+//! the table while its node is down, since clients may be configured with it.
 
 use std::collections::BTreeMap;
 

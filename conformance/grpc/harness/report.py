@@ -17,7 +17,14 @@ FEATURES = {
     "SQL92": ("sql",),
     "push consumer": ("retries", "dead-letter", "dead-letter-fifo", "renewal"),
 }
-PAUSE_CASES = {"leader-kills": "all nodes", "leader-kills-one-address": "one address"}
+# The endpoints and the fault of each case.
+PAUSE_CASES = {
+    "leader-kills": ("all nodes", "leader killed"),
+    "leader-kills-one-address": ("proxy", "leader killed"),
+    "leader-hangs": ("proxy", "leader hangs"),
+    "follower-hangs": ("proxy", "follower hangs"),
+    "routed-follower-hangs": ("the leader", "follower hangs"),
+}
 PAUSES = ("sends", "receives", "FIFO receives", "slowest message")
 
 
@@ -67,8 +74,8 @@ def feature_table(sdks: Sequence[Sdk], results: Sequence[Result]) -> str:
 
 
 def pause_table(sdks: Sequence[Sdk], results: Sequence[Result]) -> str:
-    """Each SDK's longest pauses while leaders were killed."""
+    """Each SDK's longest pauses while nodes failed."""
     titles = {sdk.name: sdk.title for sdk in sdks}
-    rows = [[titles[result.sdk], PAUSE_CASES[result.case], *(f"{result.pauses[name]:.1f} s" for name in PAUSES)]
+    rows = [[titles[result.sdk], *PAUSE_CASES[result.case], *(f"{result.pauses[name]:.1f} s" for name in PAUSES)]
             for result in results if result.case in PAUSE_CASES and result.pauses]
-    return markdown(["SDK", "endpoints", *PAUSES], rows)
+    return markdown(["SDK", "endpoints", "fault", *PAUSES], rows)

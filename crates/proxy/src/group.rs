@@ -33,6 +33,9 @@ const LEGACY_INTERVAL: Duration = Duration::from_secs(2);
 const FORGET_AFTER: Duration = Duration::from_secs(600);
 /// Bounds the tasks that a leader's list of voters can start. It is well above the size of any group.
 const VOTERS_MAX: usize = 16;
+/// How many reports in a row must show that a follower has a leader, while the proxy has none, before it takes the
+/// clients. After an election, the leader announces itself long before that.
+const DETOUR_AFTER_REPORTS: u32 = 3;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The destination of a group's requests.
@@ -43,6 +46,8 @@ pub(crate) struct Leader {
     pub term: Option<i64>,
     /// Whether the leader accepts a PROXY protocol header from this proxy.
     pub trusts_proxy: bool,
+    /// Whether this is a follower, which forwards to a leader that the proxy cannot reach. It has no sessions.
+    pub is_detour: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +56,10 @@ enum NodeState {
     /// The node responds but does not support sessions. Only the name server knows whether it is the leader.
     Legacy,
     Following,
+    /// A follower that stands in for the leader.
+    Detour {
+        trusts_proxy: bool,
+    },
     Leading {
         term: i64,
         trusts_proxy: bool,
@@ -206,24 +215,38 @@ impl Group {
     fn choose_leader(&self, nodes: &Nodes) {
         let leading = nodes.states.iter().filter_map(|(addr, state)| match *state {
             NodeState::Leading { term, trusts_proxy } => {
-                Some(Leader { addr: addr.clone(), term: Some(term), trusts_proxy })
+                Some(Leader { addr: addr.clone(), term: Some(term), trusts_proxy, is_detour: false })
             }
             _ => None,
         });
         let legacy =
             nodes.listed.leader_addr().filter(|addr| nodes.states.get(*addr) == Some(&NodeState::Legacy));
-        let legacy = legacy.map(|addr| Leader { addr: addr.to_owned(), term: None, trusts_proxy: false });
-        let leader = leading.max_by_key(|leader| leader.term).or(legacy);
+        let legacy = legacy.map(|addr| Leader {
+            addr: addr.to_owned(),
+            term: None,
+            trusts_proxy: false,
+            is_detour: false,
+        });
+        let detour = nodes.states.iter().find_map(|(addr, state)| match *state {
+            NodeState::Detour { trusts_proxy } => {
+                Some(Leader { addr: addr.clone(), term: None, trusts_proxy, is_detour: true })
+            }
+            _ => None,
+        });
+        let leader = leading.max_by_key(|leader| leader.term).or(legacy).or(detour);
         if *self.leader.borrow() == leader {
             return;
         }
         match &leader {
             None => info!(group = self.name, "lost the leader; holding requests"),
+            Some(Leader { addr, is_detour: true, .. }) => {
+                warn!(group = self.name, addr, "cannot reach the leader; relaying through a follower");
+            }
             Some(Leader { addr, term: None, .. }) => warn!(
                 group = self.name,
                 addr, "the leader does not support proxy sessions; sends in flight will fail if it dies"
             ),
-            Some(Leader { addr, term, trusts_proxy }) => {
+            Some(Leader { addr, term, trusts_proxy, .. }) => {
                 info!(
                     group = self.name,
                     addr,
@@ -266,7 +289,7 @@ impl Group {
     ) -> Result<std::convert::Infallible, PollError> {
         let closed = Arc::new(CloseSignal::default());
         let connection = upstream.connect(addr, None, closed.clone()).await?;
-        let mut known = WatchRequest::default();
+        let (mut known, mut detour_reports) = (WatchRequest::default(), 0_u32);
         loop {
             if self.lock().has_left(addr) {
                 return Err(PollError::Left);
@@ -291,8 +314,16 @@ impl Group {
             }
             self.set_report(addr, Some(NodeReport::new(addr, &status)));
             known.serving_term = Some(status.serving_term);
+            let is_needed =
+                self.leader.borrow().as_ref().is_none_or(|leader| leader.is_detour && leader.addr == addr);
+            detour_reports =
+                if is_needed && status.is_ready == Some(true) { detour_reports.saturating_add(1) } else { 0 };
             if status.serving_term == 0 {
-                self.set_state(addr, NodeState::Following);
+                let detour = NodeState::Detour { trusts_proxy: status.is_trusted };
+                self.set_state(
+                    addr,
+                    if detour_reports >= DETOUR_AFTER_REPORTS { detour } else { NodeState::Following },
+                );
                 continue;
             }
             self.enforces_access.store(response.ext.bool(ENFORCES_ACCESS) == Some(true), Ordering::Relaxed);

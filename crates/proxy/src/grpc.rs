@@ -30,6 +30,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a node may be unhealthy before its connections are closed. It spans two of the node's reports, so
 /// that an election closes none.
 const LEAVE_AFTER: Duration = Duration::from_secs(1);
+/// The same for a node that has missed a report or been deposed, which no election will cure.
+const LEAVE_SILENT_AFTER: Duration = Duration::from_millis(500);
 /// How long one direction may continue after the other has ended.
 const LINGER: Duration = Duration::from_secs(1);
 /// The buffer for each direction of a connection.
@@ -110,13 +112,14 @@ impl PassThrough {
         Err(io::Error::other(cause))
     }
 
-    /// Returns once the node at `addr` has been unhealthy for [`LEAVE_AFTER`] while another was healthy.
+    /// Returns once the node at `addr` has been unhealthy for a while, during which another was healthy.
     async fn wait_until_unhealthy(&self, addr: &str) {
         let mut nodes = self.group.grpc_nodes.subscribe();
         loop {
             // Neither wait can fail, because the group owns the sender.
             let _ = nodes.wait_for(|nodes| nodes.should_leave(addr)).await;
-            if timeout(LEAVE_AFTER, nodes.wait_for(|nodes| !nodes.should_leave(addr))).await.is_err() {
+            let patience = if nodes.borrow().is_follower(addr) { LEAVE_AFTER } else { LEAVE_SILENT_AFTER };
+            if timeout(patience, nodes.wait_for(|nodes| !nodes.should_leave(addr))).await.is_err() {
                 return;
             }
         }

@@ -65,6 +65,13 @@ impl GrpcNodes {
         self.0.values().filter_map(|report| report.target.clone()).collect()
     }
 
+    /// Whether the node with the gRPC port `addr` responds, and says that it does not lead.
+    pub fn is_follower(&self, addr: &str) -> bool {
+        self.0.values().any(|report| {
+            report.serving_term == 0 && report.target.as_ref().is_some_and(|target| target.addr == addr)
+        })
+    }
+
     /// Whether a client of the gRPC port `addr` would be better off at another node.
     pub fn should_leave(&self, addr: &str) -> bool {
         let healthy = self.healthy();

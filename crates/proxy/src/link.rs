@@ -35,6 +35,8 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 /// The minimum interval between checks for expired requests.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(20);
+/// How long the requests that went through a follower may take to finish, once there is a better way.
+const DETOUR_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Size limit for the request headers in one `RESOLVE_REQUESTS`.
 const RESOLVE_BYTES_MAX: usize = 1 << 20;
@@ -88,6 +90,9 @@ pub(crate) async fn run(relay: Arc<Relay>, upstream: Arc<Upstream>) {
             () = superseded(&mut linker.leaders, &leader) => false,
             () = sweep_until_finished(&relay) => true,
         };
+        if leader.is_detour && !is_finished {
+            let _ = timeout(DETOUR_DRAIN_TIMEOUT, drain(&relay, &link)).await; // the rest have an unknown outcome
+        }
         relay.detach();
         if is_finished {
             // When the proxy shuts down, its clients have not left: they will reconnect.
@@ -154,6 +159,14 @@ impl Linker<'_> {
     }
 }
 
+/// Holds new requests, and waits for those that could not be resent.
+async fn drain(relay: &Relay, link: &Link) {
+    relay.hold();
+    while link.connection.0.is_open() && relay.has_changes_in_flight() {
+        sleep(BACKOFF.0).await;
+    }
+}
+
 async fn superseded(leaders: &mut watch::Receiver<Option<Leader>>, leader: &Leader) {
     let _ = leaders.wait_for(|current| current.as_ref() != Some(leader)).await; // the relay keeps the sender alive
 }
@@ -177,7 +190,9 @@ async fn establish(
     }
     match previous.filter(|_| session.is_some()) {
         Some(previous) => resolve(relay, &connection.0, previous).await?,
-        None => relay.abandon_unresolved("lost the connection to a broker without proxy sessions"),
+        None => relay.abandon_unresolved(
+            "lost the connection to a broker without proxy sessions, or to a leader that is out of reach",
+        ),
     }
     for request in relay.registration() {
         // If this call fails, the client's next heartbeat registers the client.

@@ -52,6 +52,8 @@ struct State {
     /// The requests that register the client with another node: its last accepted heartbeat, and any later
     /// unregistrations.
     registration: Vec<Command>,
+    /// Whether requests wait although there is an upstream connection.
+    is_holding: bool,
     is_stopping: bool,
 }
 
@@ -105,9 +107,9 @@ impl Relay {
     }
 
     fn send_waiting(&self, state: &mut State) {
-        let State { upstream, sent, waiting, .. } = state;
+        let State { upstream, sent, waiting, is_holding, .. } = state;
         // A request queued on a closed connection would count as possibly applied.
-        let Some(upstream) = upstream.as_ref().filter(|upstream| upstream.is_open()) else {
+        let Some(upstream) = upstream.as_ref().filter(|upstream| upstream.is_open() && !*is_holding) else {
             return self.changed.notify_one();
         };
         let applied_index = self.group.applied_index.load(Ordering::Relaxed);
@@ -148,7 +150,16 @@ impl Relay {
         }
     }
 
-    /// Holds requests from now on.
+    /// Holds requests from now on, but still passes on responses.
+    pub fn hold(&self) {
+        self.lock().is_holding = true;
+    }
+
+    pub fn has_changes_in_flight(&self) -> bool {
+        !self.lock().sent.values().all(OpenRequest::is_idempotent)
+    }
+
+    /// Holds requests and ignores responses from now on.
     pub fn detach(&self) {
         self.lock().upstream = None;
     }
@@ -199,7 +210,7 @@ impl Relay {
                 None => state.waiting.push_back(open),
             }
         }
-        state.upstream = Some(upstream);
+        (state.upstream, state.is_holding) = (Some(upstream), false);
         self.send_waiting(&mut state);
     }
 

@@ -1,4 +1,10 @@
-"""Nodes are killed under load. Nothing that was acknowledged may be lost, and each message group keeps its order."""
+"""Nodes are killed or hang under load. Nothing that was acknowledged may be lost, and each message group keeps its order."""
+
+import contextlib
+import signal
+from collections.abc import Iterator
+
+from servers.cluster import Node
 
 from ..case import Case
 from ..clients import Connection
@@ -35,8 +41,57 @@ def leader_kills_one_address(scenario: Scenario) -> None:
     leader_kills(scenario)
 
 
+@contextlib.contextmanager
+def paused(node: Node) -> Iterator[None]:
+    """The node hangs, with its connections open."""
+    node.process.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        node.process.send_signal(signal.SIGCONT)
+
+
+def move_leadership_off(scenario: Scenario, node: Node) -> Node:
+    """Makes `node` a follower, and returns the leader."""
+    other = next(other for other in scenario.cluster.nodes if other is not node)
+    scenario.cluster.admin("transferLeader", "--to", other.id)
+    return other
+
+
+def leader_hangs(scenario: Scenario) -> None:
+    """The leader hangs while it has the proxy's clients."""
+    scenario.connection = Connection(scenario.cluster.address)
+    load = Load(scenario)
+    with paused(scenario.cluster.leader()):
+        load.wait_until_flowing()
+    load.finish()
+
+
+def follower_hangs(scenario: Scenario) -> None:
+    """A follower hangs while it has the proxy's clients."""
+    scenario.connection = Connection(scenario.cluster.address)
+    load, node = Load(scenario), scenario.cluster.leader()
+    move_leadership_off(scenario, node)
+    with paused(node):
+        load.wait_until_flowing()
+    load.finish()
+
+
+def routed_follower_hangs(scenario: Scenario) -> None:
+    """The first node in the route hangs. Clients that were given the leader's address continue at their next refresh."""
+    node = scenario.cluster.nodes[0]
+    scenario.connection = Connection(move_leadership_off(scenario, node).grpc)
+    load = Load(scenario)
+    with paused(node):
+        load.wait_until_flowing()
+    load.finish()
+
+
 CASES = [
     Case("follower-killed", follower_killed, is_exclusive=True, is_slow=True, has_faults=True),
     Case("leader-kills", leader_kills, needs=(Feature.ENDPOINT_LIST,), is_exclusive=True, has_faults=True),
     Case("leader-kills-one-address", leader_kills_one_address, is_exclusive=True, is_slow=True, has_faults=True),
+    Case("leader-hangs", leader_hangs, is_exclusive=True, is_slow=True, has_faults=True),
+    Case("follower-hangs", follower_hangs, is_exclusive=True, is_slow=True, has_faults=True),
+    Case("routed-follower-hangs", routed_follower_hangs, is_exclusive=True, is_slow=True, has_faults=True),
 ]

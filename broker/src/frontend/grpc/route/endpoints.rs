@@ -16,6 +16,8 @@ const HOST_BYTES_MAX: usize = 253;
 pub struct Client {
     sdk: Sdk,
     configured: Vec<Endpoint>,
+    /// The members of any group that do not respond.
+    pub silent: Vec<String>,
 }
 
 impl Client {
@@ -39,7 +41,7 @@ impl Client {
                 .then(|| Endpoint { host: host.to_owned(), port })
                 .filter(is_reachable)
         };
-        Ok(Self { sdk, configured: addresses.iter().filter_map(parse).collect() })
+        Ok(Self { sdk, configured: addresses.iter().filter_map(parse).collect(), silent: Vec::new() })
     }
 
     /// The endpoints of the answering node's group. `others` are the other groups in the route.
@@ -93,6 +95,10 @@ impl Client {
         let mut members = parse_all(&group.members);
         if self.sdk.spreads_calls && members.iter().any(|addr| contains(&group.available, addr)) {
             members.retain(|addr| contains(&group.available, addr));
+        }
+        // An SDK waits for a node that hangs instead of trying the next. Some never refresh a route, so two must remain.
+        if members.iter().filter(|addr| !contains(&self.silent, addr)).count() >= 2 {
+            members.retain(|addr| !contains(&self.silent, addr));
         }
         let best = group.available.first().and_then(|addr| Endpoint::parse(addr));
         self.encode(&members, best.as_ref().or(members.first()))

@@ -30,12 +30,13 @@ pub struct TopicGroup {
 ///
 /// # Errors
 /// Returns `TOPIC_NOT_FOUND` only if a name server confirms it, or none is configured.
-pub async fn find(node: &Node, topic: &str, client: &Client) -> Result<Vec<TopicGroup>, Status> {
+pub async fn find(node: &Node, topic: &str, mut client: Client) -> Result<Vec<TopicGroup>, Status> {
     let mut route = name_server::lookup(node, topic).await;
     let local = local_topic(node, topic, &mut route)?;
     let own = own_addresses(node);
     let others: Vec<_> =
         route.groups.into_values().map(|(group, _)| without_own_addresses(group, &own)).collect();
+    client.silent = silent_members(node, &others);
     let mut groups: Vec<_> = others
         .iter()
         .filter_map(|group| {
@@ -132,6 +133,15 @@ fn own_addresses(node: &Node) -> GrpcGroup {
         members: addresses.of_all(voters),
         ..GrpcGroup::default()
     }
+}
+
+/// The addresses of the peers that do not respond, and of the other groups' members that are not registered.
+fn silent_members(node: &Node, others: &[GroupRoute]) -> Vec<String> {
+    let peers = node.group.raft.view().peers.into_iter().filter(|peer| peer.health.is_none());
+    let unregistered = others.iter().flat_map(|GroupRoute { grpc, .. }| {
+        grpc.members.iter().filter(|addr| !grpc.available.contains(addr))
+    });
+    peers.filter_map(|peer| node.services.grpc_addresses.of(peer.id)).chain(unregistered.cloned()).collect()
 }
 
 /// If two groups share a host, the address that is assumed for the other one belongs to this one.

@@ -1,7 +1,7 @@
 //! `QueryRoute` and `QueryAssignment`, which any node answers by itself.
 //!
-//! Each broker group appears once, with broker id 0 and the addresses of all its members. Since every member serves
-//! every call, a route does not change when a node dies or the leader changes.
+//! Each broker group appears once, with broker id 0 and the addresses of its members that respond. Since every
+//! member serves every call, a route does not change with the leader.
 
 mod endpoints;
 mod groups;
@@ -94,7 +94,7 @@ async fn find_groups(
     topic: &str,
     configured: Option<&Endpoints>,
 ) -> Result<Vec<TopicGroup>, Status> {
-    groups::find(&caller.node, topic, &Client::new(caller.sdk(), configured)?).await
+    groups::find(&caller.node, topic, Client::new(caller.sdk(), configured)?).await
 }
 
 fn readable_queues(group: &TopicGroup) -> i32 {
