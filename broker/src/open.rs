@@ -312,7 +312,7 @@ fn open_store(
         deleted_unread: DeletedUnread::default(),
         backups: Backups::default(),
         lag_cache: LagCache::default(),
-        tls_server: tls::Server::new(config.tls.clone(), platform)?,
+        tls_server: tls::Server::for_hosts(config.tls.clone(), config.network.hosts(), platform)?,
         tls_client: tls_client.clone(),
         user_changes: tokio::sync::Mutex::default(),
         resends: tokio::sync::Mutex::default(),

@@ -131,6 +131,14 @@ impl Network {
         Endpoint { host: self.advertised_host.clone(), port: self.listen.port() }.to_string()
     }
 
+    /// The hosts under which clients are likely to reach this node.
+    pub(crate) fn hosts(&self) -> Vec<String> {
+        let own = [self.advertised_host.as_str(), "localhost", "127.0.0.1", "::1"].map(str::to_owned);
+        let shared =
+            self.grpc_endpoints.iter().chain(&self.group_address).filter_map(|addr| Endpoint::parse(addr));
+        own.into_iter().chain(shared.map(|addr| addr.host)).collect()
+    }
+
     /// Returns the address advertised for the group's second name.
     pub fn advertised_second_addr(&self) -> String {
         Endpoint { host: self.advertised_host.clone(), port: self.listen.port().saturating_add(1) }

@@ -58,9 +58,11 @@ pub(crate) struct Certified {
     pub(crate) not_after_ms: Option<u64>,
 }
 
-/// Generates a self-signed certificate that lasts for this process.
-pub(crate) fn self_signed() -> Result<Certified, TlsError> {
-    let generated = rcgen::generate_simple_self_signed(["trireme".to_owned()])?;
+/// Generates a self-signed certificate for `hosts` that lasts for this process.
+pub(crate) fn self_signed(hosts: &[String]) -> Result<Certified, TlsError> {
+    let mut names = vec!["trireme".to_owned()];
+    names.extend(hosts.iter().filter(|host| host.is_ascii()).cloned());
+    let generated = rcgen::generate_simple_self_signed(names)?;
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(generated.signing_key.serialize_der()));
     let key = CertifiedKey::from_der(vec![generated.cert.der().clone()], key, &provider())?;
     Ok(Certified { key: Arc::new(key), not_after_ms: None })
@@ -177,6 +179,15 @@ pub(crate) fn roots(pem: &[u8], path: &Path) -> Result<Arc<RootCertStore>, TlsEr
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_generated_certificate_names_its_hosts() {
+        let certified = self_signed(&["10.0.0.1", "mq.test", "né"].map(str::to_owned)).unwrap();
+        let parsed = rustls::server::ParsedCertificate::try_from(&certified.key.cert[0]).unwrap();
+        let names =
+            |host: &str| rustls::client::verify_server_name(&parsed, &host.try_into().unwrap()).is_ok();
+        assert_eq!(["10.0.0.1", "mq.test", "10.0.0.2"].map(names), [true, true, false]);
+    }
 
     #[test]
     #[expect(clippy::disallowed_methods, reason = "a test writes its own files")]

@@ -76,7 +76,7 @@ impl Loaded {
         let versions = &[&rustls::version::TLS13];
         let certified = match &settings.identity {
             Some(identity) => certificate::parse(identity, &files[0], &files[1])?,
-            None => certificate::self_signed()?,
+            None => certificate::self_signed(&[])?,
         };
         let resolver = Arc::new(SingleCertAndKey::from(certified.key));
         let trusted = settings.trust.as_ref().zip(files.last());

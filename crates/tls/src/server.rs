@@ -33,6 +33,8 @@ const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The TLS state for listening ports. Certificates are reloaded when their files change.
 pub struct Server {
     settings: ServerSettings,
+    /// The names in a generated certificate.
+    hosts: Vec<String>,
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     config: ArcSwapOption<Configs>,
@@ -80,8 +82,22 @@ impl Server {
     /// # Errors
     /// If a file cannot be used.
     pub fn new(settings: ServerSettings, platform: &Platform) -> Result<Arc<Self>, TlsError> {
+        Self::for_hosts(settings, Vec::new(), platform)
+    }
+
+    /// Like [`new`](Self::new), but a generated certificate names `hosts`. Some clients check the name even though they
+    /// trust any issuer.
+    ///
+    /// # Errors
+    /// If a file cannot be used.
+    pub fn for_hosts(
+        settings: ServerSettings,
+        hosts: Vec<String>,
+        platform: &Platform,
+    ) -> Result<Arc<Self>, TlsError> {
         let server = Self {
             settings,
+            hosts,
             disk: Arc::clone(&platform.disk),
             clock: Arc::clone(&platform.clock),
             config: ArcSwapOption::empty(),
@@ -106,7 +122,7 @@ impl Server {
         }
         let Certified { key, not_after_ms } = match &self.settings.identity {
             Some(identity) => certificate::parse(identity, &files[0], &files[1])?,
-            None => certificate::self_signed()?,
+            None => certificate::self_signed(&self.hosts)?,
         };
         certificate::check_renewal(identity, [self.not_after_ms(), not_after_ms], self.clock.wall_ms())?;
         let verifier = match (self.settings.client_auth, &self.settings.trust, files.last()) {
