@@ -11,6 +11,7 @@ use protocol::{Command, RequestCode as code};
 
 use crate::access::permissions::Resource::{Cluster, Group, Groups, Topic, Topics};
 use crate::access::permissions::{Permission, RequiredPermissions};
+use crate::frontend::combined_port;
 use crate::request::{BatchHandler, HandlerFn, HandlerSpec, RetryPolicy, ServedBy, success};
 use crate::state::Action::{Create, Delete, Get, List, Pub, Sub, Update};
 use crate::{
@@ -420,4 +421,12 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::GET_NODE_SHARE => any_node(GET_CLUSTER, sync_handler!(catalog::requests::node_share)),
         other => HandlerSpec { retry: Idempotent, ..spec_for(dry_run::change(other)?)? },
     })
+}
+
+/// The table of the port that also serves routes.
+pub fn spec_with_routes(request_code: i32) -> Option<HandlerSpec> {
+    match request_code {
+        code::GET_ROUTEINFO_BY_TOPIC => Some(any_node(NO_PERMISSIONS, async_handler!(combined_port::route))),
+        other => spec_for(other),
+    }
 }

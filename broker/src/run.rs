@@ -280,6 +280,21 @@ async fn serve(
         let server = Server::start(&*net, addr, handler, config.clone()).await;
         servers.push(server.map_err(|source| RunError::Listen { addr, what, source })?);
     }
+    if let Some(addr) = network.combined_listen {
+        let table = handlers::spec_with_routes;
+        let handler = Arc::new(Admission::new(node, table, RemotingService { table, ..service() }));
+        match Server::start(&*net, addr, handler, config.clone()).await {
+            Ok(server) => servers.push(server),
+            // Many programs use port 8080, and few clients do.
+            Err(error) => warn!(%addr, %error, "cannot listen on remotingListenPort; serving without it"),
+        }
+        if grpc_listener.is_some() {
+            tasks.spawn(platform::in_current_group(frontend::combined_port::announce(
+                Arc::clone(node),
+                stopping.clone(),
+            )));
+        }
+    }
     let grpc = grpc_listener
         .map(|listener| frontend::grpc::start(node, handlers::spec_for, listener, &config, stopping));
     Ok(Servers { remoting: servers, grpc })

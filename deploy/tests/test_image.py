@@ -85,7 +85,7 @@ class Image(unittest.TestCase):
     def test_it_holds_one_program_and_runs_as_user_3000(self):
         self.assertEqual((self.image.user, self.image.volumes), ("3000:3000", [DATA]))
         programs = {path.name: path.resolve().name for path in self.image.root.rglob("*bin/*")}
-        self.assertEqual(programs, dict.fromkeys(["mqadmin", "mqbroker", "mqnamesrv", "trireme"], "trireme"))
+        self.assertEqual(programs, dict.fromkeys(["mqadmin", "mqbroker", "mqnamesrv", "mqproxy", "trireme"], "trireme"))
         owned = [path for path in self.image.root.rglob("*") if path.lstat().st_uid != 0]
         self.assertEqual(owned, [self.image.root / DATA.lstrip("/")])
 

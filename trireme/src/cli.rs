@@ -20,7 +20,7 @@ Get started:
   trireme up
 Then point any RocketMQ client at 127.0.0.1:9876."))]
 #[command(
-    after_help = "When invoked as mqnamesrv, mqbroker or mqadmin (through a symlink, for example), it accepts \
+    after_help = "When invoked as mqnamesrv, mqbroker, mqproxy or mqadmin (through a symlink, for example), it accepts \
      RocketMQ's options.\n\nExit status: 0 on success, 1 on failure, 2 on a usage error."
 )]
 pub(crate) struct Cli {
@@ -40,6 +40,9 @@ pub(crate) enum Command {
     Broker(BrokerArgs),
     /// Run a proxy that hides failovers from clients
     Proxy(ProxyArgs),
+    /// Run a proxy with the options, file and ports of RocketMQ's
+    #[command(hide = true)]
+    Mqproxy(BrokerArgs),
     /// Check whether a server on this machine is ready; for health checks
     Ready(ReadyArgs),
     /// Inspect and manage a cluster (mqadmin)
@@ -72,7 +75,7 @@ impl Command {
             Self::Up(_) => true,
             Self::Namesrv(args) => !args.print_all,
             Self::Proxy(args) => !args.print_all,
-            Self::Broker(args) => !args.print_all && !args.print_important,
+            Self::Broker(args) | Self::Mqproxy(args) => !args.print_all && !args.print_important,
             _ => false,
         }
     }
@@ -268,7 +271,7 @@ pub(crate) struct ProxyArgs {
 }
 
 /// `trireme broker`.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(help_template = with_examples("\
 Examples:
   # a standalone node, for development
@@ -297,13 +300,13 @@ pub(crate) struct BrokerArgs {
     /// Print only the most important properties, and exit
     #[arg(short = 'm', long = "printImportantConfig")]
     pub print_important: bool,
-    /// Read rmq-proxy.json from RocketMQ's home, if it is there
+    /// Open port 8080, and read rmq-proxy.json from RocketMQ's home, if it is there
     #[arg(long, hide = true)]
     pub enable_proxy: bool,
     /// `-pc` in RocketMQ's script: the path of rmq-proxy.json
     #[arg(long = "proxyConfigPath", hide = true, value_name = "FILE")]
     pub proxy_config: Option<PathBuf>,
-    /// `-pm` in RocketMQ's script; ignored
+    /// `-pm` in RocketMQ's script: local or cluster
     #[arg(long = "proxyMode", hide = true, value_name = "MODE")]
     pub proxy_mode: Option<String>,
     /// Extra arguments such as autoCreateTopicEnable=true, which RocketMQ also ignores
@@ -335,13 +338,20 @@ pub(crate) fn expand_aliases(args: impl IntoIterator<Item = OsString>) -> Vec<Os
     let subcommand = match name {
         Some("mqnamesrv") => Some("namesrv"),
         Some("mqbroker") => Some("broker"),
+        Some("mqproxy") => Some("mqproxy"),
         Some("mqadmin") => Some("admin"),
         _ => None,
     };
     if let Some(subcommand) = subcommand {
         args.insert(1, subcommand.into());
     }
-    if args.get(1).is_some_and(|subcommand| subcommand == "broker") {
+    // Otherwise `-pc` would be read as `-p -c`.
+    if args.get(1).is_some_and(|subcommand| subcommand == "proxy")
+        && args.iter().any(|arg| arg == "-pc" || arg == "-pm")
+    {
+        args[1] = "mqproxy".into();
+    }
+    if args.get(1).is_some_and(|subcommand| subcommand == "broker" || subcommand == "mqproxy") {
         args.iter_mut().skip(2).for_each(expand_short_option);
     }
     args

@@ -8,6 +8,7 @@ mod java_options;
 mod log;
 mod machine;
 mod migrate;
+mod mqproxy;
 mod parent_watch;
 mod property_file;
 mod proxy_file;
@@ -46,8 +47,9 @@ fn main() -> ExitCode {
 
 /// Prints the help or a usage error. A server's usage error goes to its log collector, in the log format.
 fn report_usage(error: &clap::Error, subcommand: Option<&OsString>) -> ExitCode {
-    let is_server =
-        ["up", "namesrv", "broker", "proxy"].iter().any(|name| subcommand.is_some_and(|given| given == name));
+    let is_server = ["up", "namesrv", "broker", "proxy", "mqproxy"]
+        .iter()
+        .any(|name| subcommand.is_some_and(|given| given == name));
     if !(is_server && error.use_stderr() && matches!(log::select_format(), Ok(log::Format::Json))) {
         error.exit();
     }
@@ -65,6 +67,7 @@ fn run(command: &Command) -> anyhow::Result<ExitCode> {
         Command::Namesrv(args) => serve::namesrv(args),
         Command::Broker(args) => serve::broker(args),
         Command::Proxy(args) => serve::proxy(args),
+        Command::Mqproxy(args) => mqproxy::run(args),
         Command::Ready(args) => ready::run(args),
         Command::Admin(forwarded) => {
             let program = std::env::var_os(samples::CALLED_AS).or_else(|| std::env::args_os().next());

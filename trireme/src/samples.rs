@@ -49,7 +49,8 @@ const SAMPLES: [(&str, &str, &str); 16] = [
 
 /// Scripts that stand in for RocketMQ's, with the subcommand that each runs. Unlike links, they work with
 /// `sh mqbroker`.
-const WRAPPERS: [(&str, &str); 3] = [("mqbroker", "broker"), ("mqnamesrv", "namesrv"), ("mqadmin", "admin")];
+const WRAPPERS: [(&str, &str); 4] =
+    [("mqbroker", "broker"), ("mqproxy", "mqproxy"), ("mqnamesrv", "namesrv"), ("mqadmin", "admin")];
 
 /// The variable through which a wrapper passes its name, since POSIX `exec` cannot set the program name.
 pub(crate) const CALLED_AS: &str = "TRIREME_CALLED_AS";

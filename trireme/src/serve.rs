@@ -17,7 +17,7 @@ use crate::{java_options, log, machine, parent_watch, property_file, proxy_file,
 
 /// How long a server may take to shut down before the process exits anyway. Longer than the server's own
 /// deadlines.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// `trireme broker`, `mqbroker`.
 pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
@@ -36,6 +36,9 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
         }
         Some(path) => notices.extend(proxy_file::merge(&*platform.disk, &path, &mut properties)?),
         None => {}
+    }
+    if args.enable_proxy && properties.get("remotingListenPort").is_none() {
+        properties.set("remotingListenPort", "8080", Place::CommandLine);
     }
     let config = broker::BrokerConfig::read(properties, &machine::detect())?;
     if let Some(path) = &args.config {
@@ -193,14 +196,14 @@ fn check_any_key_known(file_keys: &BTreeSet<String>, notices: &[Notice]) -> anyh
 }
 
 /// Applies `--set key=value`.
-fn apply_overrides(properties: &mut Properties, pairs: &[String]) -> anyhow::Result<()> {
+pub(crate) fn apply_overrides(properties: &mut Properties, pairs: &[String]) -> anyhow::Result<()> {
     for pair in pairs {
         properties.set_pair(pair).map_err(|error| anyhow::anyhow!("--set {error}"))?;
     }
     Ok(())
 }
 
-fn log_notices(notices: &[Notice]) {
+pub(crate) fn log_notices(notices: &[Notice]) {
     for notice in notices {
         if notice.is_warning() {
             tracing::warn!("{notice}");
@@ -218,7 +221,7 @@ fn print_notices(notices: &[Notice]) {
 }
 
 /// Runs `server` until it exits, and tells it to shut down on SIGINT or SIGTERM.
-fn serve(
+pub(crate) fn serve(
     platform: Platform,
     shutdown_timeout: Duration,
     server: impl AsyncFnOnce(Platform, watch::Receiver<bool>) -> anyhow::Result<()>,

@@ -44,6 +44,11 @@ pub struct Network {
     /// `grpcEndpoints` (extension): the addresses that gRPC routes show for this group. Empty for `auto`, the
     /// default.
     pub grpc_endpoints: Vec<String>,
+    /// `bindAddress` and `remotingListenPort`: a client port that also serves routes, like that of RocketMQ's proxy.
+    /// `None` if the port is 0, the default.
+    pub combined_listen: Option<SocketAddr>,
+    /// `remotingAccessAddr`: the host in those routes. Default `brokerIP1`.
+    pub combined_host: String,
     /// `brokerIP1`: the host advertised to clients. Default the first non-loopback local address.
     pub advertised_host: String,
     /// `groupAddress`, live: the `host:port` that topic routes show instead of the nodes. Default none.
@@ -79,6 +84,13 @@ impl Network {
         let default_ip = machine.local_ip.to_string();
         let advertised_host = reader.text("brokerIP1", &default_ip);
         let ha_host = reader.text("brokerIP2", &default_ip);
+        let combined_host = reader.text("remotingAccessAddr", "");
+        let combined_host = if combined_host.is_empty() { advertised_host.clone() } else { combined_host };
+        if combined_host != advertised_host && !is_reachable(&Endpoint { host: combined_host.clone(), port })
+        {
+            reader.reject_value("remotingAccessAddr", "an address or a host name, without a port");
+        }
+        let combined_port = reader.integer("remotingListenPort", 0, 0..=65535, "") as u16;
         for (name, host) in [("brokerIP1", &advertised_host), ("brokerIP2", &ha_host)] {
             if host.parse::<IpAddr>().is_err() && Endpoint::parse(&format!("{host}:1")).is_none() {
                 reader.reject_value(name, "an address or a host name, without a port");
@@ -103,6 +115,8 @@ impl Network {
             http_listen: (http_port > 0).then(|| SocketAddr::new(http_ip, http_port)),
             grpc_listen: (grpc_port > 0).then(|| SocketAddr::new(bind, grpc_port)),
             is_grpc_port_default,
+            combined_listen: (combined_port > 0).then(|| SocketAddr::new(bind, combined_port)),
+            combined_host,
             grpc_endpoints: read_grpc_endpoints(reader),
             store_host: SocketAddr::new(store_ip, port),
             advertised_host,

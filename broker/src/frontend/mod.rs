@@ -1,6 +1,7 @@
 //! The network frontends. They decode requests, dispatch them to the feature modules and encode the results.
 
 pub mod admission;
+pub mod combined_port;
 mod dispatch;
 pub mod grpc;
 pub mod http;

@@ -51,6 +51,8 @@ pub struct Config {
     pub tls: ServerSettings,
     /// TLS settings for connections to nodes and name servers; `None` for plaintext.
     pub upstream_tls: Option<ClientSettings>,
+    /// A line to print once all ports are open.
+    pub started_line: Option<&'static str>,
     /// Every property with its value, sorted by name.
     pub effective: Vec<EffectiveValue>,
 }
@@ -107,6 +109,7 @@ impl Config {
             trusted_proxies: TrustedProxies::read(&mut reader),
             tls: ServerSettings::read(&mut reader),
             upstream_tls: ClientSettings::read(&mut reader),
+            started_line: None,
             effective: Vec::new(),
         };
         config.check(&mut reader);

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::config::{Config, VIP_PORT_OFFSET};
-use crate::frontend::Frontend;
+use crate::frontend::{Frontend, RouteHandler};
 use crate::group::Group;
 use crate::memory::ResponseMemory;
 use crate::ports;
@@ -42,6 +42,7 @@ pub(crate) struct Directory {
     pub server_config: ServerConfig,
     /// The groups in `grpcPorts`, which exist before a name server lists them.
     pub grpc_groups: BTreeMap<String, Arc<Group>>,
+    pub routes: RouteHandler,
     served: Mutex<BTreeMap<String, ServedGroup>>,
     /// When the last refresh began. Locked during a refresh, so that no group gets two ports.
     refreshed: tokio::sync::Mutex<Option<Instant>>,
@@ -75,6 +76,7 @@ impl Directory {
             config,
             net,
             server_config,
+            routes: RouteHandler::default(),
             served: Mutex::default(),
             refreshed: tokio::sync::Mutex::default(),
             namesrv_error: watch::Sender::new(None),
@@ -233,7 +235,12 @@ impl Directory {
 
     async fn serve(&self, name: &str, port: u16) -> io::Result<()> {
         let group = self.grpc_groups.get(name).cloned().unwrap_or_else(|| Arc::new(Group::new(name)));
-        let frontend = Arc::new(Frontend::new(group, Arc::clone(&self.upstream), Arc::clone(&self.memory)));
+        let frontend = Arc::new(Frontend::new(
+            group,
+            Arc::clone(&self.upstream),
+            Arc::clone(&self.memory),
+            Arc::clone(&self.routes),
+        ));
         let listen = |port| {
             Server::start(
                 &*self.net,

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Mutex, MutexGuard};
-use protocol::Command;
+use protocol::{Command, RequestCode};
 use remoting::{Connection, Handler, Responder};
 
 use crate::group::Group;
@@ -14,18 +14,27 @@ use crate::memory::ResponseMemory;
 use crate::relay::Relay;
 use crate::upstream::Upstream;
 
+/// Answers route requests, so that clients can use a group's port as their name server too.
+pub(crate) type RouteHandler = Arc<OnceLock<Arc<dyn Handler>>>;
+
 /// The handler of a group's port and of its VIP channel.
 pub(crate) struct Frontend {
     pub group: Arc<Group>,
     upstream: Arc<Upstream>,
     memory: Arc<ResponseMemory>,
+    routes: RouteHandler,
     /// By connection id.
     relays: Arc<Mutex<BTreeMap<u64, Arc<Relay>>>>,
 }
 
 impl Frontend {
-    pub fn new(group: Arc<Group>, upstream: Arc<Upstream>, memory: Arc<ResponseMemory>) -> Self {
-        Self { group, upstream, memory, relays: Arc::default() }
+    pub fn new(
+        group: Arc<Group>,
+        upstream: Arc<Upstream>,
+        memory: Arc<ResponseMemory>,
+        routes: RouteHandler,
+    ) -> Self {
+        Self { group, upstream, memory, routes, relays: Arc::default() }
     }
 
     pub fn relays(&self) -> Vec<Arc<Relay>> {
@@ -58,7 +67,15 @@ impl Handler for Frontend {
         self.on_requests(connection, vec![(request, responder)]);
     }
 
-    fn on_requests(&self, connection: &Arc<Connection>, requests: Vec<(Command, Responder)>) {
+    fn on_requests(&self, connection: &Arc<Connection>, mut requests: Vec<(Command, Responder)>) {
+        if let Some(routes) = self.routes.get() {
+            let queries =
+                requests.extract_if(.., |(request, _)| request.code == RequestCode::GET_ROUTEINFO_BY_TOPIC);
+            routes.on_requests(connection, queries.collect());
+            if requests.is_empty() {
+                return;
+            }
+        }
         let relay = connection
             .attachment::<Weak<Relay>>()
             .map_or_else(|| Some(self.start(connection)), Weak::upgrade);

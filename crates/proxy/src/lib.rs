@@ -92,9 +92,10 @@ async fn run_until_shutdown(
         .map(|net| tls::proxy_protocol::wrap(Arc::new(net), config.trusted_proxies.clone()));
     let directory = Directory::start(config, upstream, tls.wrap(net)).await?;
     let mut servers = Vec::new();
+    let handler =
+        Arc::clone(directory.routes.get_or_init(|| Arc::new(NamesrvFrontend(Arc::clone(&directory)))));
     if let Some(port) = namesrv_port {
-        let (addr, handler) =
-            (SocketAddr::new(bind, port), Arc::new(NamesrvFrontend(Arc::clone(&directory))));
+        let addr = SocketAddr::new(bind, port);
         servers.push(Server::start(&*directory.net, addr, handler, directory.server_config.clone()).await?);
     }
     let mut tasks = JoinSet::new();
@@ -116,6 +117,9 @@ async fn run_until_shutdown(
     tasks.spawn(tls.watch_files());
     tasks.spawn(Arc::clone(&directory).follow());
     info!(%bind, namesrv_port, http_port, "proxy started");
+    if let Some(line) = directory.config.started_line {
+        platform::Sink::stdout().line(line);
+    }
 
     let _ = shutdown.wait_for(|stop| *stop).await; // a dropped sender means the same
     drain(&directory).await;

@@ -101,6 +101,20 @@ impl Relay {
                     "manage users at a node's own address, not through the proxy".to_owned(),
                 )
             }
+            // A client with a stale route must not move this group's offsets to those of another.
+            RequestCode::PULL_MESSAGE
+            | RequestCode::LITE_PULL_MESSAGE
+            | RequestCode::UPDATE_CONSUMER_OFFSET
+                if request
+                    .ext
+                    .get("bname")
+                    .is_some_and(|name| !name.is_empty() && name != self.group.name) =>
+            {
+                (
+                    ResponseCode::SYSTEM_ERROR,
+                    format!("this port serves only the broker group {}", self.group.name),
+                )
+            }
             _ => return None,
         };
         Some(Command::response_to(request, code).with_remark(remark))
