@@ -3,13 +3,17 @@
 //! A message is judged by its five-byte prefix, and its memory is reserved as its bytes arrive.
 //! tonic's decoder allocates as soon as it has seen the prefix, so it is not used.
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use remoting::{Reservation, SharedLimits};
 use tokio::sync::Semaphore;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::fields::{Counts, Kind};
@@ -72,11 +76,19 @@ pub(super) struct Admitted {
     pub memory: Vec<Reservation>,
 }
 
+/// Like [`timeout`], but without a timer if `future` is ready at once, as it is for most requests.
+async fn within<T>(limit: Duration, mut future: Pin<&mut impl Future<Output = T>>) -> Result<T, Elapsed> {
+    match future.as_mut().now_or_never() {
+        Some(output) => Ok(output),
+        None => Box::pin(timeout(limit, future)).await,
+    }
+}
+
 /// Waits briefly for `reservation`.
 pub(super) async fn reserve(
     reservation: impl Future<Output = Reservation>,
 ) -> Result<Reservation, RequestError> {
-    timeout(MEMORY_TIMEOUT, reservation).await.map_err(|_| RequestError::NoMemory)
+    within(MEMORY_TIMEOUT, pin!(reservation)).await.map_err(|_| RequestError::NoMemory)
 }
 
 /// Splits the body of a request into messages.
@@ -111,7 +123,7 @@ impl Reader {
     }
 
     async fn message(&mut self) -> Result<Admitted, RequestError> {
-        timeout(UPLOAD_TIMEOUT, self.admit()).await.map_err(|_| RequestError::Timeout)?
+        within(UPLOAD_TIMEOUT, pin!(self.admit())).await.map_err(|_| RequestError::Timeout)?
     }
 
     async fn admit(&mut self) -> Result<Admitted, RequestError> {
@@ -165,7 +177,7 @@ impl Reader {
         if !self.chunk.is_empty() {
             return Ok(true);
         }
-        timeout(PAUSE_TIMEOUT, self.fill()).await.map_err(|_| RequestError::Timeout)?
+        within(PAUSE_TIMEOUT, pin!(self.fill())).await.map_err(|_| RequestError::Timeout)?
     }
 
     /// Waits until `chunk` is not empty. Returns `false` at the end of the request.
