@@ -230,7 +230,7 @@ pub fn rows_to_reset(node: &Node, header: &ResetOffset) -> Result<Vec<OffsetRow>
                 let target = by_time(node, &header.topic, queue_id, time_ms, Boundary::Lower)?;
                 // Without `isForce`, an offset only moves back. RocketMQ 4 honors that, and 5 does not.
                 let position = Position::of(node, &header.group, &header.topic, queue_id);
-                if header.is_force || position.stored.is_none() { target } else { target.min(position.next) }
+                if header.is_force { target } else { target.min(position.next) }
             }
         };
         let (group, topic) = (header.group.clone(), header.topic.clone());

@@ -158,7 +158,7 @@ async fn invalid_offsets_are_rejected() {
     assert_eq!(peer.store_offset("CG", "T", 1, 0).await.code, 0);
     // After a topic shrinks, the messages in its old queues can still be consumed.
     peer.send("T", 1, "", "x").await;
-    peer.create_topic("T", 1, 6).await;
+    peer.ok(create_topic("T", 1, 6).with("force", true)).await;
     assert_eq!(peer.store_offset("CG", "T", 1, 1).await.code, 0);
     node.stop().await;
 }
@@ -266,9 +266,59 @@ async fn unread_messages_beyond_the_read_queues_count_as_lag() {
         peer.send("T", queue_id, "", "x").await;
         peer.store_offset("G", "T", queue_id, offset).await;
     }
-    peer.create_topic("T", 1, 6).await;
+    peer.ok(create_topic("T", 1, 6).with("force", true)).await;
     let response = peer.ok(Command::request(code::GET_CONSUME_STATS).with("consumerGroup", "G")).await;
     let queues = ConsumeStats::read(&response.body).unwrap().offset_table;
     assert_eq!(queues.keys().map(|queue| queue.queue_id).collect::<Vec<_>>(), [0, 2]);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn no_tool_can_hide_unread_messages_without_force() {
+    let node = Node::start("").await;
+    let peer = node.connect().await;
+    peer.create_topic("T", 2, 6).await;
+    peer.send("T", 1, "", "x").await;
+    let (shrink, widen) = (create_topic("T", 1, 6), create_topic("T", 2, 6).with("writeQueueNums", 3));
+    for request in [shrink.clone(), widen.clone()] {
+        assert_eq!(peer.call(request).await.code, ResponseCode::INVALID_PARAMETER);
+    }
+    peer.pull("CG", "T", 1, 0).await;
+    let reset = Command::request(code::INVOKE_BROKER_TO_RESET_OFFSET).with("topic", "T").with("group", "CG");
+    for is_forced in [false, true] {
+        peer.ok(reset.clone().with("timestamp", i64::MAX).with("isForce", is_forced)).await;
+        assert_eq!(peer.consumer_offset("CG", "T", 1).await, (0, Some(is_forced.into())));
+        assert_eq!(peer.call(shrink.clone()).await.code == ResponseCode::SUCCESS, is_forced);
+    }
+    peer.ok(widen.clone().with("force", true)).await;
+    peer.ok(widen.with("perm", 4)).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_clone_rewinds_every_queue_and_refuses_broadcasting_consumers() {
+    let node = Node::start("").await;
+    let peers = [node.connect().await, node.connect().await];
+    let peer = &peers[0];
+    peer.create_topic("T", 2, 6).await;
+    for (group, queue_id) in [("From", 0), ("To", 1)] {
+        peer.send("T", queue_id, "", "x").await;
+        peer.pull(group, "T", queue_id, 0).await;
+        peer.store_offset(group, "T", queue_id, 1).await;
+    }
+    let clone = Command::request(code::CLONE_GROUP_OFFSET)
+        .with("topic", "T")
+        .with("srcGroup", "From")
+        .with("offline", true);
+    peer.ok(clone.clone().with("destGroup", "To")).await;
+    assert_eq!(
+        [peer.consumer_offset("To", "T", 0).await.1, peer.consumer_offset("To", "T", 1).await.1],
+        [Some(1), Some(0)]
+    );
+    for (peer, client) in peers.iter().zip(["a", "b"]) {
+        peer.heartbeat(&consumer_heartbeat(client, "All", "T", "*", 1).replace("CLUSTERING", "BROADCASTING"))
+            .await;
+    }
+    assert_eq!(peer.call(clone.with("destGroup", "All")).await.code, ResponseCode::INVALID_PARAMETER);
     node.stop().await;
 }

@@ -29,7 +29,7 @@ impl Admin {
     /// # Errors
     /// Fails if the name or permission is invalid, or the node rejects the request.
     pub async fn create_topic_at(&self, addr: &str, config: &TopicConfig) -> Result<(), ClientError> {
-        self.put_topic(addr, RequestCode::UPDATE_AND_CREATE_TOPIC, config).await
+        self.put_topic(addr, Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC), config).await
     }
 
     /// Creates a topic in one broker group, and never changes an existing one. A Trireme extension.
@@ -37,10 +37,23 @@ impl Admin {
     /// # Errors
     /// Fails like [`Admin::create_topic_at`], and with code 29 if the topic exists.
     pub async fn create_new_topic_at(&self, addr: &str, config: &TopicConfig) -> Result<(), ClientError> {
-        self.put_topic(addr, RequestCode::CREATE_NEW_TOPIC, config).await
+        self.put_topic(addr, Command::request(RequestCode::CREATE_NEW_TOPIC), config).await
     }
 
-    async fn put_topic(&self, addr: &str, code: i32, config: &TopicConfig) -> Result<(), ClientError> {
+    /// Like [`Self::create_topic_at`], but even if consumers could then not read all of the topic's messages.
+    ///
+    /// # Errors
+    /// Fails if the name is invalid or the node rejects the request.
+    pub async fn force_topic_at(&self, addr: &str, config: &TopicConfig) -> Result<(), ClientError> {
+        self.put_topic(
+            addr,
+            Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC).with("force", true),
+            config,
+        )
+        .await
+    }
+
+    async fn put_topic(&self, addr: &str, request: Command, config: &TopicConfig) -> Result<(), ClientError> {
         validate_topic(&config.topic_name)?;
         let attributes: Vec<String> =
             config.attributes.iter().map(|(key, value)| format_attribute(key, value)).collect();
@@ -55,7 +68,7 @@ impl Admin {
             order: config.order,
             attributes: Some(attributes.join(",")),
         };
-        self.call_with(addr, code, &header).await.map(drop)
+        self.call(addr, request.with_header(&header)).await.map(drop)
     }
 
     /// Atomically creates or updates several topics in one broker group.

@@ -1,7 +1,7 @@
 //! Changing the members of a group under load, with `trireme admin`.
 
 pub mod admission;
-mod commands;
+pub mod commands;
 mod drill;
 mod interrupted;
 mod load;

@@ -209,7 +209,7 @@ async fn plant_oddities(stage: &mut Stage) -> Vec<Case> {
         perm: perm::READ_WRITE,
         ..config
     };
-    stage.admin.create_topic_at(&stage.addr, &narrow).await.unwrap();
+    stage.admin.force_topic_at(&stage.addr, &narrow).await.unwrap();
     let beyond = harness::raw_client::Queue { queue_id: 1, ..queue("narrow") };
     let beyond = stage.call(stage.group.client.send_request(&beyond, b"body".to_vec(), "")).await;
     let blocked = json!({"verdict": {"kind": "blocked", "by": "queueNotReadable"}});

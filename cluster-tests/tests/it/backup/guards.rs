@@ -146,7 +146,30 @@ async fn assert_no_start_with(cluster: &Cluster, setting: &str) {
 #[ignore = "slow"]
 async fn a_restore_stays_closed_although_the_new_files_enforce_nothing() {
     let _permit = crate::fixture::permit().await;
-    let old = crate::members::admission::start_enforcing("restore-closed").await;
+    assert_restore_is_closed(crate::members::admission::start_enforcing("restore-closed").await).await;
+}
+
+#[tokio::test]
+async fn the_restore_of_a_standalone_node_stays_closed_too() {
+    let _permit = crate::fixture::permit().await;
+    let options = ClusterOptions { nodes: 1, ..ClusterOptions::new("restore-standalone") }
+        .with("enableDLegerCommitLog", false)
+        .with("authenticationEnabled", true)
+        .with("initAuthenticationUser", r#"{"username":"admin","password":"admin-password"}"#);
+    let old = Cluster::start(options).await.unwrap();
+    crate::members::commands::sign_in(&old, "admin");
+    eventually("the safety settings and the user", WAIT_TIMEOUT, async || {
+        let has_user =
+            old.admin(&["listUser", "-b", &old.broker_addr(0)]).output().await.ok()?.status.success();
+        let is_registered = old.admin(&["health"]).output().await.ok()?.status.success();
+        (has_user && is_registered && old.log(0).ok()?.contains("recorded the group's safety settings"))
+            .then_some(())
+    })
+    .await;
+    assert_restore_is_closed(old).await;
+}
+
+async fn assert_restore_is_closed(old: Cluster) {
     json(&old, "to b").await;
     let new =
         Cluster::prepare(ClusterOptions { nodes: 1, ..ClusterOptions::new("restore-open") }).await.unwrap();

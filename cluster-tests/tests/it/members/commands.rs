@@ -33,7 +33,7 @@ async fn get(cluster: &Cluster, node: usize, path: &str) -> HttpResponse {
     client::get(&TokioNet, &cluster.http_addr(node), path, HTTP_TIMEOUT).await.unwrap()
 }
 
-pub(super) fn sign_in(cluster: &Cluster, user: &str) {
+pub fn sign_in(cluster: &Cluster, user: &str) {
     let dir = cluster.dir().join(".config/trireme");
     OsDisk.create_dir_all(&dir).unwrap();
     files::write(&dir.join("tools.yml"), &format!("accessKey: {user}\nsecretKey: {user}-password\n"))

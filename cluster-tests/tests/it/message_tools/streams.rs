@@ -141,7 +141,7 @@ async fn tail_follows_new_queues_and_ends_with_its_reader(tools: &Tools) {
         perm: READ_WRITE,
         ..TopicConfig::default()
     };
-    tools.admin.create_topic_at(&tools.group.leader_addr().await, &narrow).await.unwrap();
+    tools.admin.force_topic_at(&tools.group.leader_addr().await, &narrow).await.unwrap();
     eventually("a notice about the unreadable queue", WAIT_TIMEOUT, async || {
         tools.run("tail -t live -e").await.errors.contains("skipping live@RaftNode00/3").then_some(())
     })

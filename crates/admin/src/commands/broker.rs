@@ -94,6 +94,10 @@ impl AdminCommand for DeleteExpiredCommitLog {
         let (hours, addrs) = (current_value(admin, &nodes, "fileReservedTime").await, nodes.join(", "));
         let subject = format!("segments older than {hours} hours");
         if self.plan {
+            // An empty update needs the same permission.
+            let request =
+                client::protocol::Command::request(client::protocol::RequestCode::UPDATE_BROKER_CONFIG);
+            super::changes::validate(admin, &nodes, request).await?;
             return Ok(Report::planned(&format!(
                 "delete the {subject}, read or not, in the groups of {addrs}"
             )));

@@ -82,14 +82,16 @@ impl AdminCommand for UpdateTopic {
             lines.extend(old.map(|old| format!("previously on {addr}: {}", layout(&old))));
         }
         let change = lines.join("\n");
-        let request = changes::update_topics(std::slice::from_ref(&config), self.force);
         if self.plan {
+            let request = changes::update_topics(std::slice::from_ref(&config), self.force);
             changes::validate(admin, &addrs, request).await?;
             return Ok(Report::planned(&format!("give topic {} {change}", self.topic)));
         }
         let mut classic = Vec::new();
         for addr in &addrs {
-            if !(self.force && changes::try_send(admin, addr, request.clone()).await?) {
+            if self.force {
+                admin.force_topic_at(addr, &config).await?;
+            } else {
                 admin.create_topic_at(addr, &config).await?;
             }
             classic.push(format!("create topic to {addr} success."));

@@ -42,7 +42,6 @@ pub async fn create(cx: &Context) -> Result<Page, PageError> {
     cx.admin().create_new_topic_at(NODE, &config).await.map_err(refusal)?;
     let content = html! {
         (notice(Tone::Good, tr!(lang, "The topic {name} is ready for producers.", "主题 {name} 已可供生产者使用。")))
-        (parts::unread_queues_warning(lang, &config))
         (parts::update_command(cx, &config, message_type))
     };
     Ok(done(cx, lang.pick("Topic created", "主题已创建"), content, name))
@@ -65,7 +64,11 @@ pub async fn change(cx: &Context) -> Result<Page, PageError> {
             "未做任何修改。有消费者组存在堆积，将无法收到被移除队列中的消息。请先只减少写队列数，或勾选确认框后继续。"
         )));
     }
-    cx.admin().create_topic_at(NODE, &config).await.map_err(refusal)?;
+    if cx.param("force").is_some() && config.write_queue_nums <= config.read_queue_nums {
+        cx.admin().force_topic_at(NODE, &config).await.map_err(refusal)?;
+    } else {
+        cx.admin().create_topic_at(NODE, &config).await.map_err(refusal)?;
+    }
     let namesrv = if config.order {
         at_name_servers(cx, update_order(cx, &config)).await
     } else {
