@@ -41,7 +41,20 @@ pub(crate) enum Command {
     /// Run a proxy that hides failovers from clients
     Proxy(ProxyArgs),
     /// Run a proxy with the options, file and ports of RocketMQ's
-    #[command(hide = true)]
+    #[command(
+        hide = true,
+        override_help = "\
+Run a proxy with the options, file and ports of RocketMQ's
+
+Usage: mqproxy [OPTIONS]
+
+Options:
+  -n ADDRS         Name servers, separated by semicolons; default $NAMESRV_ADDR
+  -pc FILE         The path of rmq-proxy.json
+  -pm MODE         cluster (the default), or local to run a node
+  -bc FILE         The node's property file, in local mode
+  --set KEY=VALUE  Override a property; repeatable"
+    )]
     Mqproxy(BrokerArgs),
     /// Check whether a server on this machine is ready; for health checks
     Ready(ReadyArgs),
@@ -347,7 +360,7 @@ pub(crate) fn expand_aliases(args: impl IntoIterator<Item = OsString>) -> Vec<Os
     }
     // Otherwise `-pc` would be read as `-p -c`.
     if args.get(1).is_some_and(|subcommand| subcommand == "proxy")
-        && args.iter().any(|arg| arg == "-pc" || arg == "-pm")
+        && args.iter().any(|arg| matches!(arg.to_string_lossy().split('=').next(), Some("-pc" | "-pm")))
     {
         args[1] = "mqproxy".into();
     }
@@ -365,13 +378,15 @@ pub(crate) fn admin_name(program: Option<&OsStr>) -> &'static str {
 
 /// Rewrites the two-letter options of RocketMQ's script, which clap cannot parse, as long options.
 fn expand_short_option(arg: &mut OsString) {
-    let long = match arg.to_str() {
-        Some("-pc") => "--proxyConfigPath",
-        Some("-pm") => "--proxyMode",
-        Some("-bc" | "--brokerConfigPath") => "--configFile",
+    let text = arg.to_str().unwrap_or_default();
+    let (name, value) = text.split_at(text.find('=').unwrap_or(text.len()));
+    let long = match name {
+        "-pc" => "--proxyConfigPath",
+        "-pm" => "--proxyMode",
+        "-bc" | "--brokerConfigPath" => "--configFile",
         _ => return,
     };
-    *arg = long.into();
+    *arg = format!("{long}{value}").into();
 }
 
 #[cfg(test)]

@@ -14,6 +14,8 @@ use crate::property_file;
 /// The variables from which RocketMQ's scripts and the JVM read options. Later ones win.
 const JAVA_OPTION_VARS: [&str; 5] =
     ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "JAVA_OPT", "JAVA_OPT_EXT", "_JAVA_OPTIONS"];
+/// The option that names `rmq-proxy.json`.
+pub(crate) const PROXY_FILE: &str = "com.rocketmq.proxy.configPath";
 const TLS_FILE: &str = "tls.config.file";
 /// RocketMQ reads this file if `tls.config.file` is not set.
 const DEFAULT_TLS_FILE: &str = "/etc/rocketmq/tls.properties";
@@ -74,6 +76,11 @@ pub(crate) fn merge(
     Ok(notices)
 }
 
+/// The value of a `-D` option.
+pub(crate) fn value(name: &str) -> Option<String> {
+    from_environment().get(name).map(|entry| entry.value.clone())
+}
+
 fn from_environment() -> Properties {
     let mut options = Properties::new();
     for variable in JAVA_OPTION_VARS {
@@ -101,7 +108,7 @@ fn deserves_warning(entry: &Entry) -> bool {
         "aclEnable",
         "accessMode",
     ];
-    entry.key.contains("rocketmq") || names.contains(&entry.key.as_str())
+    (entry.key.contains("rocketmq") && entry.key != PROXY_FILE) || names.contains(&entry.key.as_str())
 }
 
 fn describe(entry: &Entry) -> String {

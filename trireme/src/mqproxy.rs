@@ -16,6 +16,8 @@ use crate::{java_options, log, machine, proxy_file, serve};
 
 /// How long the brokers may take to start. A Compose file starts them at the same time.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(120);
+/// It outlasts the restart of a group or a name server.
+const REPLACED_AFTER: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The settings that become properties only once the broker groups are known.
@@ -42,8 +44,7 @@ pub(crate) fn run(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
         None | Some("cluster") => {}
         Some("local") => {
             // RocketMQ defaults to the home's broker.conf, whose security settings must not be missed.
-            let default =
-                || Some(proxy_file::in_home("broker.conf")).filter(|path| platform.disk.exists(path));
+            let default = || proxy_file::in_home(&*platform.disk, "broker.conf");
             args.config = args.config.or_else(|| member("brokerConfigPath").map(Into::into)).or_else(default);
             return serve::broker(&args);
         }
@@ -69,11 +70,22 @@ pub(crate) fn run(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
     log::init()?;
     serve::log_notices(&notices);
     serve::serve(platform, serve::SHUTDOWN_TIMEOUT, async |platform, mut shutdown| {
-        tokio::select! {
-            assigned = listeners.assign(&mut config, &platform) => assigned?,
-            _ = shutdown.wait_for(|stop| *stop) => return Ok(()),
+        let mut client = ClientConfig::from(config.namesrv_addrs.join(";"));
+        if let Some(settings) = config.upstream_tls.clone() {
+            client.platform.net = tls::Client::new(settings, &platform)?.wrap(platform.net.clone());
         }
-        Ok(proxy::run(config, platform, shutdown).await?)
+        let (admin, program) = (Admin::new(client, None), std::env::current_exe());
+        let group = tokio::select! {
+            group = listeners.assign(&admin, &mut config, &platform) => group?,
+            _ = shutdown.wait_for(|stop| *stop) => return Ok(()),
+        };
+        tokio::select! {
+            result = proxy::run(config, platform, shutdown) => Ok(result?),
+            () = listeners.wait_until_replaced(&admin, &group) => {
+                tracing::warn!(group, "the broker group is gone; restarting to serve another");
+                Err(serve::restart(&program?).into())
+            }
+        }
     })
 }
 
@@ -119,16 +131,17 @@ fn translate(
 }
 
 impl Listeners {
-    /// Waits for a broker group, and gives it the ports. Routes lead the clients to any other groups.
-    async fn assign(&self, config: &mut proxy::Config, platform: &Platform) -> anyhow::Result<()> {
-        let mut client = ClientConfig::from(config.namesrv_addrs.join(";"));
-        if let Some(settings) = config.upstream_tls.clone() {
-            client.platform.net = tls::Client::new(settings, platform)?.wrap(platform.net.clone());
-        }
-        let (admin, started) = (Admin::new(client, None), tokio::time::Instant::now());
+    /// Waits for a broker group, gives it the ports, and returns its name. Routes lead the clients to any other groups.
+    async fn assign(
+        &self,
+        admin: &Admin,
+        config: &mut proxy::Config,
+        platform: &Platform,
+    ) -> anyhow::Result<String> {
+        let started = tokio::time::Instant::now();
         let mut logged = String::new();
         let (groups, node) = loop {
-            match self.discover(&admin).await {
+            match self.discover(admin).await {
                 Ok(found) => break found,
                 Err(error) if started.elapsed() >= DISCOVERY_TIMEOUT => return Err(error),
                 Err(error) if error.to_string() != logged => {
@@ -139,8 +152,10 @@ impl Listeners {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         };
-        admin.shutdown().await;
-        if let [only] = &groups[..] {
+        // A group also takes the port two below its own.
+        if let [only] = &groups[..]
+            && self.remoting_port - 2 != self.grpc_port
+        {
             config.group_ports.insert(only.clone(), self.remoting_port);
         } else {
             config.namesrv_port = Some(self.remoting_port);
@@ -150,11 +165,26 @@ impl Listeners {
             matches!(socket, Ok(Ok(socket)) if socket.peer.ip() == socket.local.ip())
         };
         if node.port == self.grpc_port && is_local().await {
+            ensure!(
+                config.tls.mode != tls::Mode::Enforcing,
+                "mqproxy cannot apply tls.server.mode to {node}, which a node serves; choose another grpcServerPort"
+            );
             tracing::info!(%node, "a node on this machine already serves the gRPC port");
         } else {
             config.grpc_ports.insert(groups[0].clone(), self.grpc_port);
         }
-        Ok(())
+        Ok(groups[0].clone())
+    }
+
+    /// Returns once other groups have taken the place of `group`, as when a container is named after its new host.
+    async fn wait_until_replaced(&self, admin: &Admin, group: &String) {
+        let mut listed_at = tokio::time::Instant::now();
+        while listed_at.elapsed() < REPLACED_AFTER {
+            tokio::time::sleep(REPLACED_AFTER / 10).await;
+            if self.discover(admin).await.ok().is_none_or(|(groups, _)| groups.contains(group)) {
+                listed_at = tokio::time::Instant::now();
+            }
+        }
     }
 
     /// Returns the names of the groups, and the gRPC address of the first one's leader.

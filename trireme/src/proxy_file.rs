@@ -8,22 +8,29 @@ use serde_json::{Map, Value};
 use settings::{Entry, Notice, Place, Properties};
 
 use crate::cli::BrokerArgs;
-use crate::property_file;
+use crate::{java_options, property_file, samples};
 
 /// The file that RocketMQ would read with this command line, if any.
 pub(crate) fn find(disk: &dyn Disk, args: &BrokerArgs) -> Option<PathBuf> {
-    let default = in_home("rmq-proxy.json");
-    args.proxy_config.clone().or_else(|| (args.enable_proxy && disk.exists(&default)).then_some(default))
+    let default = || {
+        java_options::value(java_options::PROXY_FILE)
+            .map(Into::into)
+            .or_else(|| in_home(disk, "rmq-proxy.json"))
+    };
+    args.proxy_config.clone().or_else(|| args.enable_proxy.then(default)?)
 }
 
-/// The path of a configuration file in RocketMQ's home.
-pub(crate) fn in_home(name: &str) -> PathBuf {
-    let home = ["RMQ_PROXY_HOME", "ROCKETMQ_HOME"]
+/// A configuration file in RocketMQ's home, if it exists.
+pub(crate) fn in_home(disk: &dyn Disk, name: &str) -> Option<PathBuf> {
+    let named = ["RMQ_PROXY_HOME", "ROCKETMQ_HOME"]
         .into_iter()
         .filter_map(std::env::var_os)
         .find(|home| !home.is_empty());
-    // RocketMQ's scripts run in `bin`, and take its parent for the home.
-    Path::new(&home.unwrap_or_else(|| "..".into())).join("conf").join(name)
+    // RocketMQ's scripts are in `bin`, and take its parent for the home.
+    let script = std::env::var_os(samples::SCRIPT).or_else(|| std::env::args_os().next()).unwrap_or_default();
+    let guessed = vec![Path::new(&script).with_file_name(".."), "..".into(), ".".into()];
+    let homes = named.map_or(guessed, |home| vec![home.into()]);
+    homes.iter().map(|home| home.join("conf").join(name)).find(|path| disk.exists(path))
 }
 
 /// Reads the members of the file, except for those that are null.
@@ -48,11 +55,17 @@ pub(crate) fn merge(
     properties: &mut Properties,
 ) -> anyhow::Result<Option<Notice>> {
     let (mut ignored, file) = (Vec::new(), path.display());
+    let mut needs_certificate = false;
     for Entry { key: name, value, place, .. } in read(disk, path)?.entries() {
+        if name == "namesrvAddr" && !value.is_empty() {
+            properties.set_fallback(name, value, place.clone());
+            continue;
+        }
         let Some(key) = property_for(name, value) else {
             ignored.push(name.escape_debug().to_string());
             continue;
         };
+        needs_certificate |= key == "tls.test.mode.enable";
         if let Some(entry) = properties.get(key) {
             ensure!(
                 entry.value == *value,
@@ -63,12 +76,17 @@ pub(crate) fn merge(
             properties.set(key, value, place.clone());
         }
     }
+    ensure!(
+        !needs_certificate || properties.get("tls.server.certPath").is_some(),
+        "{file} turns off tlsTestModeEnable, so it needs tlsCertPath and tlsKeyPath"
+    );
     Ok((!ignored.is_empty()).then(|| Notice::Warning(format!("ignoring {} in {file}", ignored.join(", ")))))
 }
 
 /// The property that a member stands for. Properties apply to both client ports, so none may relax a setting.
 pub(crate) fn property_for<'a>(name: &'a str, value: &str) -> Option<&'a str> {
     match (name.to_ascii_lowercase().as_str(), value) {
+        (_, "") => None,
         ("grpcserverport", _) => Some("grpcServerPort"),
         ("remotinglistenport", _) => Some("remotingListenPort"),
         ("remotingaccessaddr", _) => Some("remotingAccessAddr"),
@@ -76,7 +94,7 @@ pub(crate) fn property_for<'a>(name: &'a str, value: &str) -> Option<&'a str> {
         ("tlscertpath" | "grpctlscertpath", _) => Some("tls.server.certPath"),
         ("tlskeypath" | "grpctlskeypath", _) => Some("tls.server.keyPath"),
         ("authenticationwhitelist" | "authorizationwhitelist", _) | (_, "false") => None,
-        ("enableacl", _) => Some("aclEnable"),
+        ("enableacl" | "aclenable", _) => Some("aclEnable"),
         // The broker knows these names, and refuses their misspellings.
         (lowercase, _) if lowercase.contains("auth") => Some(name),
         _ => None,

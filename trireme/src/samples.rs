@@ -54,6 +54,8 @@ const WRAPPERS: [(&str, &str); 4] =
 
 /// The variable through which a wrapper passes its name, since POSIX `exec` cannot set the program name.
 pub(crate) const CALLED_AS: &str = "TRIREME_CALLED_AS";
+/// The same for its path.
+pub(crate) const SCRIPT: &str = "TRIREME_SCRIPT";
 
 /// The name prefix of the shell completions.
 const COMPLETIONS_PREFIX: &str = "completions/";
@@ -102,7 +104,7 @@ fn wrapper(name: &str, subcommand: &str) -> String {
 program=$(dirname "$0")/trireme
 [ -f "$program" ] || program='{program}'
 [ -f "$program" ] || program=trireme
-export {CALLED_AS}={name}
+export {CALLED_AS}={name} {SCRIPT}="$0"
 exec "$program" {subcommand} "$@"
 "#
     )

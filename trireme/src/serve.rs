@@ -78,7 +78,7 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
 }
 
 /// Runs `program` in place of this process, which keeps its id and so needs no supervisor. Returns only on failure.
-fn restart(program: &Path) -> std::io::Error {
+pub(crate) fn restart(program: &Path) -> std::io::Error {
     log::flush();
     let mut args = std::env::args_os();
     std::process::Command::new(program).arg0(args.next().unwrap_or_default()).args(args).exec()

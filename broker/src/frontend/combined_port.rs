@@ -33,7 +33,12 @@ pub async fn route(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let is_second_name = |name: &str| names::first_name(name) == Some(node.group.name());
     route.broker_datas.retain(|group| !is_second_name(&group.broker_name));
     route.queue_datas.retain(|queues| !is_second_name(&queues.broker_name));
-    if let Some(own) = route.broker_datas.iter_mut().find(|group| group.broker_name == node.group.name()) {
+    // The route then already has an address that was chosen for clients.
+    let keeps_address =
+        node.live().network.group_address.is_some() && network.combined_host == network.advertised_host;
+    if !keeps_address
+        && let Some(own) = route.broker_datas.iter_mut().find(|group| group.broker_name == node.group.name())
+    {
         let addr = Endpoint { host: network.combined_host.clone(), port: listen.port() };
         own.broker_addrs = [(LEADER_BROKER_ID, addr.to_string())].into();
     }

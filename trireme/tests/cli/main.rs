@@ -87,6 +87,7 @@ fn samples_are_embedded_in_the_binary() {
             std::fs::write(&script, &sample.stdout).unwrap();
             let (argument, expected) = match name {
                 "mqadmin" => ("--help", "Usage: mqadmin"),
+                "mqproxy" => ("--help", "-pc FILE"),
                 "mqnamesrv" => ("-p", "listenPort=9876"),
                 _ => ("-p", "listenPort=10911"),
             };

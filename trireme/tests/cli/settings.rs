@@ -58,6 +58,9 @@ fn a_security_setting_in_the_proxy_file_is_applied_or_stops_the_start() {
     for (json, args, is_accepted, expected) in [
         (enforcing, "-p -pc conf/rmq-proxy.json", true, "accessMode=enforce\n"),
         (enforcing, "-p --enable-proxy", true, "grpcServerPort=28081\n"),
+        (enforcing, "-p -pc=conf/rmq-proxy.json", true, "accessMode=enforce\n"),
+        (r#"{"namesrvAddr":"ns:1"}"#, "-p --enable-proxy", true, "namesrvAddr=ns:1\n"),
+        (r#"{"tlsTestModeEnable":false}"#, "-p --enable-proxy", false, "needs tlsCertPath"),
         (enforcing, "-p", true, "accessMode=off\n"),
         (enforcing, "-p --enable-proxy --set authenticationEnabled=false", false, "remove one of them"),
         (
@@ -83,5 +86,27 @@ fn a_security_setting_in_the_proxy_file_is_applied_or_stops_the_start() {
         let output = command.output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(output.status.success() == is_accepted && text.contains(expected), "{json} {args}: {text}");
+    }
+}
+
+#[test]
+fn the_proxy_file_is_found_beside_the_script_or_through_a_java_option() {
+    let dir = tempfile::tempdir().unwrap();
+    let [file, script] = ["conf/rmq-proxy.json", "bin/mqbroker"].map(|name| dir.path().join(name));
+    let wrapper = Command::new(TRIREME).args(["conf", "mqbroker"]).output().unwrap().stdout;
+    for (path, content) in [(&file, &br#"{"authenticationEnabled": true}"#[..]), (&script, &wrapper)] {
+        std::fs::create_dir(path.parent().unwrap()).unwrap();
+        std::fs::write(path, content).unwrap();
+    }
+    let option = format!("-Dcom.rocketmq.proxy.configPath={}", file.display());
+    for (program, first, option) in [("/bin/sh", script.to_str().unwrap(), ""), (TRIREME, "broker", &option)]
+    {
+        let output = Command::new(program)
+            .args([first, "--enable-proxy", "-p"])
+            .env_clear()
+            .env("JAVA_OPT_EXT", option)
+            .output()
+            .unwrap();
+        assert!(String::from_utf8_lossy(&output.stdout).contains("accessMode=enforce\n"), "{output:?}");
     }
 }
