@@ -35,16 +35,18 @@ class Result:
 
 
 class Suite:
-    """One compiled upstream module: `e2e` or `test`."""
+    """One compiled upstream module: `e2e`, `grpc` or `test`. The first two use the same launcher."""
 
     def __init__(self, kind: str, module: pathlib.Path, cluster: Cluster) -> None:
-        self.kind = kind
+        self.kind = "e2e" if kind == "grpc" else kind
         self.module = module
         self.cluster = cluster
         self.launches = 0
         launcher = cluster.directory / "launcher"
-        self.class_path = f"{launcher}:{class_path_of(module)}"
-        subprocess.run([tool("javac"), "-proc:none", "-cp", self.class_path, "-d", launcher, *(HERE / kind).glob("*.java")],
+        # The SDK's shaded stubs must take precedence over those of `rocketmq-proto`.
+        sdk = module.glob("target/dependency/rocketmq-client-java-[0-9]*.jar")
+        self.class_path = ":".join(map(str, [launcher, *sdk, class_path_of(module)]))
+        subprocess.run([tool("javac"), "-proc:none", "-cp", self.class_path, "-d", launcher, *(HERE / self.kind).glob("*.java")],
                        check=True, timeout=TIMEOUT_S)
 
     def classes(self) -> list[str]:
@@ -78,7 +80,7 @@ class Suite:
         path.touch()
         groups = ",".join(f"{group}={address}" for group, address in route_addresses(self.cluster).items())
         properties = {
-            "e2e": {"namesrvAddr": namesrv, "junit.jupiter.execution.parallel.config.strategy": "fixed",
+            "e2e": {"namesrvAddr": namesrv, "endPoint": self.cluster.address, "junit.jupiter.execution.parallel.config.strategy": "fixed",
                     "junit.jupiter.execution.parallel.config.fixed.parallelism": str(threads)},
             "test": {"trireme.namesrvPort": namesrv.rpartition(":")[2], "trireme.cluster": self.cluster.name, "trireme.groups": groups},
         }[self.kind]

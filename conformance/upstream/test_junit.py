@@ -11,12 +11,13 @@ from .routes import add_groups, route_addresses
 
 @pytest.mark.counts_subtests
 @pytest.mark.timeout(3 * 3600)
-@pytest.mark.parametrize("kind", [pytest.param(kind, marks=pytest.mark.case(name=kind)) for kind in ("e2e", "test")])
+@pytest.mark.parametrize("kind", [pytest.param(kind, marks=pytest.mark.case(name=kind)) for kind in ("e2e", "grpc", "test")])
 def test_suite(cluster, kind, module, pytestconfig, subtests, record_property):
     suite, options = Suite(kind, module, cluster), pytestconfig.option
     classes = [name for name in suite.classes() if not options.only or any(part in name for part in options.only)]
     assert classes, f"{module}/target/test-classes has no matching test class"
-    cluster.up()
+    # RocketMQ's proxy creates no topics, and limits delays to a day.
+    cluster.up(settings=["autoCreateTopicEnable=false", "timerMaxDelaySec=86400"] if kind == "grpc" else [])
     # `test` expects three brokers. The order checks of `e2e` tell queues apart by id alone, so it needs a single one.
     add_groups(cluster, 2 if kind == "test" else 0)
     print(f"\n{len(classes)} classes; routes name {', '.join(route_addresses(cluster).values())}")

@@ -145,7 +145,8 @@ impl Consumer {
                 code::SUCCESS => Ok(response),
                 // Push consumers retry after every other status, without a limit.
                 code::NO_MESSAGE | code::TOPIC_NOT_EXIST | code::MESSAGE_ILLEGAL => {
-                    Err(Status::new(Code::InvalidReceiptHandle, response.remark.unwrap_or_default()))
+                    let text = format!("INVALID_RECEIPT_HANDLE: {}", response.remark.unwrap_or_default());
+                    Err(Status::new(Code::InvalidReceiptHandle, text))
                 }
                 code::REQUEST_CODE_NOT_SUPPORTED => Err(Status::new(
                     Code::TooManyRequests,
@@ -166,7 +167,10 @@ pub fn check_invisible_time(duration: Option<grpc::messages::Duration>, min_ms: 
     if (min_ms..=INVISIBLE_MS_MAX).contains(&ms) {
         return Ok(ms);
     }
-    let reason =
-        format!("invisible time of {ms} ms is outside the range of {min_ms} to {INVISIBLE_MS_MAX} ms");
+    // Applications look for the start of this text.
+    let size = if ms < min_ms { "small" } else { "large" };
+    let reason = format!(
+        "the invisibleTime is too {size}: {ms} ms is outside the range of {min_ms} to {INVISIBLE_MS_MAX} ms"
+    );
     Err(Status::new(Code::IllegalInvisibleTime, reason))
 }
