@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use protocol::command::heartbeat::{ConsumerData, HeartbeatData, MessageModel};
 use protocol::subscription::SubscriptionData;
-use protocol::{Command, RequestCode, names};
+use protocol::{RequestCode, names};
 use remoting::Connection;
 use tracing::{debug, info};
 

@@ -2,8 +2,10 @@
 
 mod clients;
 mod consume;
+mod mqproxy;
 mod proxy;
 mod route;
 mod send;
+mod strangers;
 pub mod support;
 mod transport;

@@ -351,3 +351,22 @@ async fn fail_over_and_upgrade(released: PathBuf, guarantee: Guarantee) {
     fixture.transfer_to(0).await;
     fixture.finish(guarantee).await;
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_proxy_that_cannot_reach_the_leader_uses_a_follower_and_returns_without_a_failure() {
+    let group =
+        TestGroup::start_exclusive(ClusterOptions::new("proxy-detour").with("brokerIP1", RELAY_IP)).await;
+    let mut addrs = group.cluster.broker_addrs();
+    let leader = addrs.remove(group.wait_for_convergence().await);
+    let _followers = Relay::start(addrs).await;
+    let fixture = Fixture::in_front_of(group).await;
+    fixture.producers.wait_for_acks().await;
+    assert!(fixture.proxy.log().unwrap().contains("relaying through a follower"));
+
+    let _leader = Relay::start(vec![leader]).await;
+    let has_returned = async || fixture.proxy.log().ok()?.contains("relaying to the leader").then_some(());
+    harness::eventually("the proxy to use the leader", WAIT_TIMEOUT, has_returned).await;
+    fixture.producers.wait_for_acks().await;
+    fixture.finish(Guarantee::Transparent).await;
+}

@@ -2,10 +2,12 @@
 //! cases of a test run concurrently.
 
 mod failover;
+mod fifo;
 mod gateway;
 mod leases;
 mod receives;
 mod start;
+mod upgrade;
 
 use client::{Admin, ClientConfig};
 use grpc::messages::{

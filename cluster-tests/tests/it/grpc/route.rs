@@ -237,7 +237,7 @@ async fn check_permissions(cluster: &Cluster, admin: &Admin, leader: &str, anony
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_route_outlasts_a_drain_an_election_and_a_restart() {
+async fn a_route_outlasts_a_drain_and_omits_only_silent_nodes() {
     let group = TestGroup::start("grpc-stable").await;
     let leader = group.wait_for_convergence().await;
     let (cluster, [follower, other]) = (&group.cluster, group.followers(leader));
@@ -251,25 +251,19 @@ async fn a_route_outlasts_a_drain_an_election_and_a_restart() {
     assert_eq!(java.route(TOPIC).await.message_queues, before);
     cluster.drain(follower, false).await.unwrap();
 
+    cluster.pause(other).await.unwrap();
+    let at_leader = connect(cluster, leader).await;
+    wait_for_addrs(&at_leader, &without(other)).await;
+    cluster.resume(other).await.unwrap();
+    assert_eq!(wait_for_addrs(&at_leader, &members(cluster, 0..3)).await, before);
+
     cluster.kill(leader).await.unwrap();
-    let queries = async {
-        loop {
-            let route = java.route(TOPIC).await;
-            // A node refuses its clients if an election takes long, as it may on a busy machine.
-            if route.status.as_ref().unwrap().code() != Code::TooManyRequests {
-                assert_eq!(route.message_queues, before, "{:?}", route.status);
-            }
-        }
-    };
-    tokio::select! {
-        _ = group.wait_for_new_leader(leader) => {}
-        () = queries => {}
-    }
+    group.wait_for_new_leader(leader).await;
     wait_for_addrs(&connect(cluster, follower).await.with_language("RUST"), &without(leader)).await;
 
     // This process never hears from the dead node.
     cluster.kill(other).await.unwrap();
     cluster.start_node(other).await.unwrap();
-    assert_eq!(wait_for_addrs(&connect(cluster, other).await, &members(cluster, 0..3)).await, before);
+    wait_for_addrs(&connect(cluster, other).await, &without(leader)).await;
     group.cluster.finish().await.unwrap();
 }

@@ -93,8 +93,8 @@ async fn a_bad_command_ends_its_telemetry_stream() {
 #[tokio::test]
 async fn without_memory_a_large_request_is_refused_and_small_ones_pass() {
     let fixture = Fixture::start().await;
-    let (hog, client) = (fixture.client().await, fixture.client().await);
-    let uploads = join_all((0..3).map(|_| status_of_stalled(&hog, "SendMessage", prefix(15 << 20))));
+    let (hog, client) = (join_all((0..3).map(|_| fixture.client())).await, fixture.client().await);
+    let uploads = join_all(hog.iter().map(|hog| status_of_stalled(hog, "SendMessage", unfinished(15 << 20))));
     let request = SendMessageRequest { messages: vec![message(4 << 20)] };
     let others = async {
         fixture.wait_for_memory(|used| used >= 45 << 20).await;
@@ -163,4 +163,27 @@ async fn long_polls_beyond_the_limit_are_refused_and_leave_room_for_other_calls(
     let (statuses, ()) = tokio::join!(polls, others);
     assert!(statuses.iter().all(|status| status.message == "ReceiveMessage"));
     assert_eq!(status_of(&client, "ReceiveMessage", &()).await.message, "ReceiveMessage");
+}
+
+/// A message of `length` bytes without its last byte.
+fn unfinished(length: usize) -> bytes::Bytes {
+    grpc::client::frame(&vec![0; length]).slice(..length + 4)
+}
+
+#[tokio::test]
+async fn a_claimed_length_takes_no_memory_and_one_connection_only_its_share() {
+    let fixture = Fixture::start().await;
+    let (hog, client) = (fixture.client().await, fixture.client().await);
+    let claims = join_all((0..60).map(|_| status_of_stalled(&hog, "SendMessage", prefix(15 << 20))));
+    let others = async {
+        fixture.wait_for_memory(|used| used >= 60 * 4096).await;
+        let request = SendMessageRequest { messages: vec![message(4 << 20)] };
+        assert_eq!(status_of(&client, "SendMessage", &request).await, Status::ok());
+    };
+    tokio::select! {
+        statuses = claims => panic!("{statuses:?}"),
+        () = others => {}
+    }
+    let uploads = (0..3).map(|_| Box::pin(status_of_stalled(&hog, "SendMessage", unfinished(12 << 20))));
+    assert_eq!(futures_util::future::select_all(uploads).await.0.code(), Code::TooManyRequests);
 }

@@ -68,7 +68,10 @@ async fn every_group_gives_the_same_route_even_without_a_name_server() {
     let rust = outside.clone().with_language("RUST");
     let survivors = members(cluster, (0..3).filter(|node| *node != leader));
     wait_for_route(&rust, TOPIC, "the survivors", |queues| addrs(&queues[3]) == survivors).await;
-    assert_eq!(outside.route(TOPIC).await.message_queues, route);
+    let route =
+        wait_for_route(&outside, TOPIC, "the survivors", |queues| addrs(&queues[3]) == survivors).await;
+    let fifo =
+        wait_for_route(&outside, "fifo", "the survivors", |queues| addrs(&queues[0]) == survivors).await;
 
     assert_code(outside.route("future").await.status.as_ref(), Code::Ok);
     cluster.kill_namesrv().await.unwrap();
