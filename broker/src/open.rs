@@ -188,15 +188,15 @@ pub async fn open_here(config: BrokerConfig, platform: &Platform) -> Result<Open
 /// Wakes held pulls and pops when a message is applied.
 struct LongPollWaker {
     pulls: Arc<HeldPulls>,
-    pops: Arc<PopWaiters>,
+    pops: [Arc<PopWaiters>; 2],
     /// Receives the held pulls for which a message has arrived.
     woken: mpsc::UnboundedSender<HeldPull>,
 }
 
 impl Listener for LongPollWaker {
     fn on_message(&self, unit: &MessageView<'_>, queue_offset: QueueOffset) {
-        if !self.pops.is_empty() {
-            self.pops.notify(unit.topic, unit.queue_id, unit.tag_hash());
+        for waiters in self.pops.iter().filter(|waiters| !waiters.is_empty()) {
+            waiters.notify(unit.topic, unit.queue_id, unit.tag_hash());
         }
         if self.pulls.is_empty() {
             return;
@@ -258,7 +258,7 @@ fn open_store(
     let (queues, index) = (Arc::new(queues), Arc::new(index));
     let tables = Arc::new(RwLock::new(Tables::default()));
     let held_pulls = Arc::new(HeldPulls::new(HELD_PULLS_MAX));
-    let pops = Arc::<PopWaiters>::default();
+    let [pops, parked_receives] = <[Arc<PopWaiters>; 2]>::default();
     let (woken, woken_rx) = mpsc::unbounded_channel();
     let (leased, leased_rx) = mpsc::unbounded_channel();
     let (topics_changed, topics_rx) = watch::channel(0);
@@ -266,7 +266,11 @@ fn open_store(
     let live = Arc::new(LiveConfig::new(config.clone()));
     let taken = AppliedRequests::new(platform.rng.rng("run").random());
     let lock_clock = Arc::new(LockClock::new(Arc::clone(&platform.clock)));
-    let waker = LongPollWaker { pulls: Arc::clone(&held_pulls), pops: Arc::clone(&pops), woken };
+    let waker = LongPollWaker {
+        pulls: Arc::clone(&held_pulls),
+        pops: [&pops, &parked_receives].map(Arc::clone),
+        woken,
+    };
     let apply = BrokerApply::new(
         Arc::clone(&queues),
         Arc::clone(&index),
@@ -294,6 +298,7 @@ fn open_store(
         throttle: Throttle::default(),
         pop_claims: QueueClaims::new(Arc::clone(&pops)),
         pop_waiters: pops,
+        parked_receives,
         lock_clock,
         timers: TimerState::default(),
         half_claims: TermClaims::default(),

@@ -94,7 +94,9 @@ impl PeerHandler for PeerService {
     fn has_readers(&self) -> bool {
         self.node.get().and_then(|(node, _)| node.upgrade()).is_none_or(|node| {
             let last_request = Duration::from_millis(node.services.last_request_ms.load(Ordering::Relaxed));
-            !node.services.held_pulls.is_empty() || node.monotonic() < last_request + CLIENT_ACTIVE_FOR
+            !node.services.held_pulls.is_empty()
+                || !node.services.parked_receives.is_empty()
+                || node.monotonic() < last_request + CLIENT_ACTIVE_FOR
         })
     }
 }

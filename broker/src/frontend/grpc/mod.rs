@@ -11,7 +11,7 @@
 //! | `sdk.rs` | what differs between the SDKs |
 //! | `route/` | routes and assignments |
 //! | `send.rs`, `outgoing.rs`, `transaction.rs` | producers' calls |
-//! | `receive.rs`, `delivered.rs`, `ack.rs`, `renewal.rs`, `departures.rs` | consumers' calls |
+//! | `receive.rs`, `parking.rs`, `delivered.rs`, `ack.rs`, `renewal.rs`, `departures.rs` | consumers' calls |
 //! | `telemetry.rs`, `members.rs`, `settings.rs`, `commands.rs` | registration, settings and the broker's commands |
 
 mod acceptor;
@@ -27,6 +27,7 @@ mod leased;
 mod members;
 mod names;
 mod outgoing;
+mod parking;
 mod pipeline;
 mod receipt;
 mod receive;

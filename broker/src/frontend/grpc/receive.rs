@@ -26,7 +26,7 @@ use super::caller::Caller;
 use super::leased::{Leased, LeasedMessage};
 use super::receipt::{Consumer, Receipt, check_invisible_time};
 use super::renewal::{self, Renewals};
-use super::{names, settings, status};
+use super::{names, parking, settings, status};
 use crate::node::services::pop::waiters::ANY_QUEUE;
 use crate::pop::check::ATTEMPT_BYTES_MAX;
 use crate::pop::requests::{DISTINCT_GROUPS_FIELD, FIFO_GROUP_FIELD, SUBSCRIBED_AT_FIELD};
@@ -196,6 +196,9 @@ impl Poll {
         let (mut available_at, opened_at) = (node.monotonic(), node.monotonic());
         let has_left =
             || self.renewals.as_ref().is_some_and(|renewals| renewals.has_left(&self.consumer, opened_at));
+        let is_unwanted = || {
+            is_canceled() || has_left() || caller.is_leaving() || !caller.connection.connection().is_open()
+        };
         loop {
             let started_at = node.monotonic();
             let round = self.round().await?;
@@ -204,6 +207,8 @@ impl Poll {
                 available_at = now;
             }
             let is_over = now >= self.deadline && !matches!(round, Round::GroupPending);
+            let may_park = matches!(round, Round::Empty)
+                && self.group_rules().is_some_and(|rules| self.queue_id(rules) >= 0);
             let (interval, status) = match round {
                 Round::Found(messages) if messages.is_empty() => (Duration::ZERO, no_message()),
                 Round::Found(messages) => {
@@ -223,8 +228,17 @@ impl Poll {
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
-            if is_canceled() || has_left() || caller.is_leaving() || !caller.connection.connection().is_open()
+            let wait = || self.deadline.saturating_sub(node.monotonic()).min(POP_WAIT_MAX);
+            while may_park
+                && !is_unwanted()
+                && parking::stays_drained(&self.consumer, self.pop.queue_id, wait()).await
             {
+                available_at = node.monotonic();
+                if available_at >= self.deadline {
+                    return Err(no_message());
+                }
+            }
+            if is_unwanted() {
                 return Err(no_message());
             }
         }
@@ -237,9 +251,7 @@ impl Poll {
             let wait = self.deadline.saturating_sub(caller.node.monotonic()).min(POP_WAIT_MAX);
             let poll_ms = wait.as_micros().div_ceil(1_000) as i64;
             let max_msg_nums = self.batch_size(rules);
-            // Only a FIFO push consumer has one receive open for each queue.
-            let queue_id =
-                if rules.is_fifo && self.renewals.is_some() { self.pop.queue_id } else { ANY_QUEUE };
+            let queue_id = self.queue_id(rules);
             let pop =
                 PopRequest { queue_id, poll_ms, max_msg_nums, order: rules.is_fifo, ..self.pop.clone() };
             Command::request(RequestCode::POP_MESSAGE).with_header(&pop).with(FIFO_GROUP_FIELD, rules.is_fifo)
@@ -270,6 +282,11 @@ impl Poll {
             _ if is_unknown_outcome(&reply.head) => Round::Unavailable(failure()),
             _ => return Err(failure()),
         })
+    }
+
+    /// Only a FIFO push consumer has one receive open for each queue.
+    fn queue_id(&self, rules: GroupRules) -> i32 {
+        if rules.is_fifo && self.renewals.is_some() { self.pop.queue_id } else { ANY_QUEUE }
     }
 
     /// How many messages to lease. Two kinds of FIFO consumer get one at a time:

@@ -1,9 +1,10 @@
 //! The batches of FIFO push consumers.
 
 use grpc::messages::{Code, MessageType};
-use harness::ClusterOptions;
+use harness::{ClusterOptions, WAIT_TIMEOUT, eventually};
+use protocol::{Command, RequestCode};
 
-use super::{Stage, assert_ack, assert_empty, change, collect, deliveries, push};
+use super::{Stage, assert_ack, assert_empty, change, collect, deliveries, polling, push};
 use crate::grpc::support::{GrpcClient, assert_code, message_with};
 
 /// Sends messages whose message group is their first letter.
@@ -41,5 +42,27 @@ async fn a_batch_stops_before_a_message_group_repeats() {
         assert_eq!(deliveries(&single), [expected]);
         assert_ack(client, name, &single, Code::Ok).await;
     }
+    an_idle_receive_leaves_the_leader_alone(&stage, &java, name).await;
     stage.group.cluster.finish().await.unwrap();
+}
+
+async fn an_idle_receive_leaves_the_leader_alone(stage: &Stage, client: &GrpcClient, name: &str) {
+    let mut request = polling(push(name), 60_000);
+    request.message_queue.as_mut().unwrap().id = 0;
+    let info = Command::request(RequestCode::POLLING_INFO)
+        .with("consumerGroup", name)
+        .with("topic", name)
+        .with("queueId", 0);
+    let send_later = async {
+        // This takes long enough for the other receive's first pop to end.
+        assert_empty(client, push(name), 1_500).await;
+        eventually("no pop to wait at the leader", WAIT_TIMEOUT, async || {
+            let response = stage.admin.ask_at(&stage.group.leader_addr().await, info.clone()).await.ok()?;
+            (response.ext.get("pollingNum")? == "0").then_some(())
+        })
+        .await;
+        send_in_groups(client, name, &["f1"]).await;
+    };
+    let (received, ()) = tokio::join!(client.receive(&request), send_later);
+    assert_eq!(deliveries(&received.messages), [("f1", 1)]);
 }
