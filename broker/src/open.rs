@@ -36,7 +36,7 @@ use crate::node::second_name::SecondName;
 use crate::node::services::backups::Backups;
 use crate::node::services::lag_cache::LagCache;
 use crate::node::services::pop::claims::QueueClaims;
-use crate::node::services::pop::waiters::PopWaiters;
+use crate::node::services::pop::waiters::{FORWARDED_POLLS_MAX, PopWaiters};
 use crate::node::services::pull::throttle::Throttle;
 use crate::node::services::pull::types::{HeldPull, HeldPulls};
 use crate::node::services::recent_removals::RecentRemovals;
@@ -299,6 +299,7 @@ fn open_store(
         pop_claims: QueueClaims::new(Arc::clone(&pops)),
         pop_waiters: pops,
         parked_receives,
+        forwarded_polls: tokio::sync::Semaphore::new(FORWARDED_POLLS_MAX),
         lock_clock,
         timers: TimerState::default(),
         half_claims: TermClaims::default(),

@@ -19,6 +19,7 @@ use crate::node::Node;
 use crate::node::group::Group;
 use crate::node::leader::{LEADER_TIMEOUT, LeaderLocation, locate_leader};
 use crate::request::forward::{FORWARD_TIMEOUT, ForwardOutcome, forward, is_not_leader, not_leader};
+use crate::request::long_poll::Hold;
 use crate::request::{
     Attempt, HandlerFn, HandlerResult, HandlerSpec, Origin, RawRequest, RebuildResponse, Request,
     RequestError, Resolution, Response, ResponseSink, RetryPolicy, ServedBy, error_response, success,
@@ -245,9 +246,13 @@ async fn resolve_by_sequence(
 
 /// Executes a leader-only request that arrived at a node that is not the leader.
 async fn execute_remote(node: Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
+    let (request, hold) = Hold::choose(&node, request);
     let request = Arc::new(if spec.forwards_client_id { with_client_id(&node, request) } else { request });
     match forward_until_resolved(&node, spec, &request).await {
-        Ok(Some(response)) => sink.respond(response),
+        Ok(Some(response)) => {
+            hold.finish(&response.reply.head).await;
+            sink.respond(response);
+        }
         // This node became the leader in the meantime.
         Ok(None) => execute(&node, spec, for_retry(&request), sink),
         Err(error) => respond_with_error(spec, &request, error, sink),

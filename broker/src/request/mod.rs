@@ -13,6 +13,7 @@
 pub mod execute;
 pub mod forward;
 mod handler;
+mod long_poll;
 
 pub use handler::{
     Attempt, Batch, BatchHandler, HandlerFn, HandlerSpec, HandlerTable, RebuildResponse, Resolution,

@@ -67,8 +67,10 @@ pub struct Services {
     pub pop_claims: QueueClaims,
     /// Pops that are waiting for a message.
     pub pop_waiters: Arc<PopWaiters>,
-    /// The gRPC receives that wait at this node, whatever its role, for their queue to get a message.
+    /// The receives and pops that wait at this node, whatever its role, for their queue to get a message.
     pub parked_receives: Arc<PopWaiters>,
+    /// One permit for each pop that this node may have waiting at the leader.
+    pub forwarded_polls: tokio::sync::Semaphore,
     /// The clock that queue locks expire by.
     pub lock_clock: Arc<LockClock>,
     /// Claims and clock offsets for timer messages.

@@ -4,6 +4,7 @@
 mod failover;
 mod fifo;
 mod gateway;
+mod idle;
 mod leases;
 mod receives;
 mod start;

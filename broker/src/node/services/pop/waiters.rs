@@ -20,6 +20,8 @@ pub const ANY_QUEUE: i32 = -1;
 const WAITERS_PER_KEY_MAX: usize = 1_024;
 /// Limit on all waiters: half of RocketMQ's `maxPopPollingSize`.
 const WAITERS_MAX: usize = 50_000;
+/// Limit on one follower's waiters at the leader: half of the calls that a peer may have in progress.
+pub const FORWARDED_POLLS_MAX: usize = 128;
 
 /// Too many pops are waiting already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
