@@ -21,5 +21,6 @@ def command(sdk: Sdk, _scratch: pathlib.Path) -> Command:
 
 
 FEATURES = frozenset(Feature) - {Feature.RECALL, Feature.PRIORITY, Feature.PUSH, Feature.CHANGE_INVISIBLE}
-RUST = Sdk(name="rust", title="Rust 5.0.0", features=FEATURES, install=install, command=command)
+DEFECTS = {"routed-follower-hangs": "it never refreshes a route"}
+RUST = Sdk(name="rust", title="Rust 5.0.0", features=FEATURES, install=install, command=command, defects=DEFECTS)
 SDKS = [RUST]
