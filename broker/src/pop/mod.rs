@@ -355,8 +355,10 @@ async fn collect_candidates(
         candidates.rest += (max - position.max(min)).max(0);
         return Ok(());
     }
-    let Some(claim) = node.services.pop_claims.try_claim(queue, &params.topic) else {
-        candidates.is_contended = true;
+    let Some(claim) = node.services.pop_claims.try_claim(queue.clone(), &params.topic) else {
+        // Idle pops collide on drained queues, which are not worth waiting for.
+        let (_, position) = start::position(node, params, &queue);
+        candidates.is_contended |= position < node.group.queue_ends(&queue.topic, queue.queue_id).1;
         return Ok(());
     };
     if let Err(held) = check_open(node, params, &claim.queue) {
