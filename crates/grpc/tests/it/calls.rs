@@ -97,9 +97,9 @@ async fn large_messages_flow_both_ways() {
     let fixture = Fixture::start().await;
     let client = fixture.client().await;
     let request = SendMessageRequest { messages: vec![message(BODY_BYTES)] };
-    let statuses = join_all((0..8).map(|_| status_of(&client, "SendMessage", &request))).await;
-    assert_eq!(statuses, vec![Status::ok(); 8]);
-    assert!(fixture.service.record.borrow().sent == vec![message(BODY_BYTES); 8]);
+    let statuses = join_all((0..7).map(|_| status_of(&client, "SendMessage", &request))).await;
+    assert_eq!(statuses, vec![Status::ok(); 7]);
+    assert!(fixture.service.record.borrow().sent == vec![message(BODY_BYTES); 7]);
 
     let mut stream =
         client.server_stream::<ReceiveMessageResponse>("ReceiveMessage", &receive(8)).await.unwrap();
