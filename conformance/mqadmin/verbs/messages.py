@@ -21,7 +21,7 @@ MESSAGE_VERBS = [
     Verb("sendMessage, system topic", ["sendMessage", "-t", "SCHEDULE_TOPIC_XXXX", "-p", "one"],
          refused="MQClientException: Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden."),
     Verb("sendMessage, read-only topic", ["sendMessage", "-t", "AdminReadOnly", "-p", "one"]),
-    Verb("updateTopic, read-only", ["updateTopic", "-c", CLUSTER, "-t", "AdminReadOnly", "-r", 1, "-w", 1, "-p", 4]),
+    Verb("updateTopic, read-only", ["updateTopic", "-c", CLUSTER, "-t", "AdminReadOnly", "-r", 4, "-w", 4, "-p", 4]),
     Verb("sendMessage, read-only topic again", ["sendMessage", "-t", "AdminReadOnly", "-p", "one"],
          refused="MQClientException: No route info of this topic: AdminReadOnly"),
     Verb("topicStatus", ["topicStatus", "-t", TOPIC], topic_total),
