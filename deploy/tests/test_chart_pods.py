@@ -29,6 +29,8 @@ NODES = [f"trireme-broker-a-{index}" for index in range(3)]
 # The manual's definition: a node is caught up if it has applied all that was committed this long ago.
 CAUGHT_UP_WITHIN_S = 2.5
 SEND_COUNT = re.compile(r'^rocketmq_rpc_latency_milliseconds_count{.*request_code="send_message.*} (\d+)$', re.MULTILINE)
+# A draining node moves its clients after this long. A Service that still has the node then may send them back to it.
+REDIRECT_DELAY_S = 5
 BACKLOG_MB = 20
 CATCH_UP_MB_PER_S = 2
 
@@ -42,6 +44,8 @@ class Sample:
     committed: int
     # For each pod that is being deleted, how many sends it has received.
     sends: dict[str, int] = dataclasses.field(default_factory=dict)
+    # Those among them to which a Service still sends new connections.
+    routed: set[str] = dataclasses.field(default_factory=set)
 
 
 def caught_up_nodes(samples):
@@ -114,6 +118,8 @@ class PodTest(unittest.TestCase):
         for name, pod in self.kubelet.pods().items():
             with contextlib.suppress(OSError, http.client.HTTPException):
                 if name in NODES and pod.is_terminating():
+                    if any(pod.host.address in dict(targets) for targets in dict(self.network.forwards).values()):
+                        sample.routed.add(name)
                     sample.sends[name] = sum(map(int, SEND_COUNT.findall(self.http(pod.host.address, "/metrics"))))
                 elif name in NODES:
                     status = json.loads(self.http(pod.host.address, "/status"))
@@ -168,14 +174,14 @@ class PodTest(unittest.TestCase):
         self.assertEqual(violations(results), [])
         self.assertEqual(grpc.failures, [])
         self.assertGreater(max(lagging_at, default=0) - min(lagging_at, default=0), 2 * DNS_CACHE_S, "the empty node must lag for a while")
-        # At this rate, sends would rarely meet a closing connection. So also check that the producers had left.
+        # At this rate, sends would rarely meet a closing connection. So also check that none could have.
         draining = [[(sample.at, sample.sends[name]) for sample in samples if name in sample.sends] for name in NODES]
         self.assertTrue(any(counts[0][1] < counts[-1][1] for counts in draining), "some node must have had producers to move")
-        late = [name for name, counts in zip(NODES, draining)
-                if counts[-1][1] not in [count for at, count in counts if at < counts[-1][0] - 1]]
-        print(f"nodes that got sends until they exited: {late}")
-        # Known gap: one producer sometimes stays at one node. The cause is unknown.
-        self.assertLessEqual(len(late), 1, late)
+        for name, counts in zip(NODES, draining):
+            lag_s = max((sample.at - counts[0][0] for sample in samples if name in sample.routed), default=0)
+            print(f"the Service dropped {name} after {lag_s:.1f} s")
+            self.assertLess(lag_s, REDIRECT_DELAY_S, "the stand-in for kube-proxy is too slow for a drain")
+            self.assertIn(counts[-1][1], [count for at, count in counts if at < counts[-1][0] - 1], f"{name} got sends until it exited")
         self.assertFalse(old_addresses & {pod.host.address for pod in self.kubelet.pods().values()})
         for name in NODES:
             pod = self.kubelet.pods()[name]

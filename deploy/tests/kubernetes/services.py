@@ -64,9 +64,7 @@ class Services:
                 forwards[address, port["port"]] = sorted((endpoint["addresses"][0], ports[port["name"]])
                                                          for endpoint, ports in ready if port["name"] in ports)
 
-        due_forwards = self.forwards.update(forwards)
-        for key in {*self.network.forwards, *due_forwards}:
-            self.network.forward(*key, due_forwards.get(key, []))
+        self.network.forward_all({key: [] for key in self.network.forwards} | self.forwards.update(forwards))
         due_records = self.records.update(records)
         for name in {*due_records, *(name for name in self.network.records if name.endswith(self.suffix))}:
             self.network.set_record(name, sorted(due_records.get(name, [])))

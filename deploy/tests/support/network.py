@@ -103,9 +103,13 @@ class Network:
 
         Established connections keep their target. This is how Docker publishes a port, and how kube-proxy implements a Service.
         """
+        self.forward_all({(address, port): targets})
+
+    def forward_all(self, forwards: dict[tuple[str, int], list[tuple[str, int]]]) -> None:
+        """Like `forward`, for several addresses and ports in one transaction."""
         with self.lock:
-            if self.forwards.get((address, port)) != targets:
-                self.forwards[address, port] = targets
+            if any(self.forwards.get(key) != targets for key, targets in forwards.items()):
+                self.forwards.update(forwards)
                 self.apply_rules()
 
     def write_records(self) -> str:
