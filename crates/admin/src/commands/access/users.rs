@@ -133,8 +133,13 @@ impl AdminCommand for DeleteUser {
             }
             bail!("user {} does not exist", self.name);
         }
+        let mut is_absent = true;
+        for addr in &nodes {
+            is_absent = is_absent && matches!(admin.user_at(addr, &self.name).await, Ok(None));
+        }
         context.for_each_node(&nodes, async |addr| Ok(admin.delete_user_at(addr, &self.name).await?)).await?;
-        Ok(confirmation("delete user", &format!("deleted user {}", self.name), &nodes))
+        let outcome = if is_absent { "nothing was deleted: there is no user" } else { "deleted user" };
+        Ok(confirmation("delete user", &format!("{outcome} {}", self.name), &nodes))
     }
 }
 
