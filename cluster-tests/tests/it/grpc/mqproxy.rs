@@ -15,9 +15,11 @@ use super::support::{GrpcClient, assert_code, message};
 use crate::fixture::{TOPIC, TestGroup};
 
 fn command(cluster: &Cluster, line: &str, file: &Value) -> Command {
-    files::write(&cluster.dir().join("rmq-proxy.json"), &file.to_string()).unwrap();
+    // A proxy reads its file again when it restarts.
+    let name = format!("rmq-proxy-{}.json", file["remotingListenPort"]);
+    files::write(&cluster.dir().join(&name), &file.to_string()).unwrap();
     let mut command = Command::new(cluster.admin(&[]).as_std().get_program());
-    command.args(line.split(' ')).args(["-pc", "rmq-proxy.json", "--set", "bindAddress=127.0.0.1"]);
+    command.args(line.split(' ')).args(["-pc", &name, "--set", "bindAddress=127.0.0.1"]);
     command
         .current_dir(cluster.dir())
         .env_clear()
