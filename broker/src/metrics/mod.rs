@@ -9,6 +9,7 @@ mod raft;
 mod storage;
 mod timers;
 mod traffic;
+mod usage;
 mod values;
 
 use std::collections::BTreeMap;
@@ -50,6 +51,7 @@ fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     }
     storage::collect(node, out)?;
     traffic::collect(node, out)?;
+    usage::collect(node, out)?;
     timers::collect(node, out)?;
     clients::collect(node, out)
 }
