@@ -28,7 +28,8 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(node.timer, INTERVAL, shutdown);
     let mut clock = ClockWatch::new(node.now_ms(), node.monotonic());
     while ticks.next().await {
-        // This goes first: after a suspension, the wall clock would otherwise appear to have jumped.
+        node.stats.log_growth.sample(node.monotonic(), node.group.log.ends().appended.0);
+        // This precedes the clock check: after a suspension, the wall clock would otherwise appear to have jumped.
         sync_with_peers(&node).await;
         watch_clock(&node, &mut clock);
         prefer_leader(&node).await;

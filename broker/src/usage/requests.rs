@@ -34,7 +34,6 @@ fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
     let limit = query.limit.clamp(0, ROWS_MAX) as usize;
     let (mut topics, mut quotas) = (topics::measure(node)?, quotas::list(node));
     let mut producers = node.stats.producers.busiest(node.monotonic());
-    let bytes_per_second: f64 = producers.iter().map(|producer| producer.bytes_per_second).sum();
     if let Some(name) = &query.topic {
         topics.retain(|topic| topic.name == *name);
         producers.retain(|producer| producer.topic == *name);
@@ -54,10 +53,11 @@ fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
     producers.truncate(limit);
     quotas.truncate(limit);
     let (available_bytes, ends) = (fullest_space(node)?.available_bytes, node.group.log.ends());
+    let growth = node.stats.log_growth.bytes_per_second(node.monotonic(), ends.appended.0);
     Ok(Usage {
         available_bytes,
         broker_name: node.group.name().to_owned(),
-        full_in_seconds: available_bytes.checked_div(bytes_per_second as u64),
+        full_in_seconds: available_bytes.checked_div(growth),
         log_bytes: ends.appended.0 - ends.min.0,
         producers,
         quotas,

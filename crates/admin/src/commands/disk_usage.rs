@@ -78,7 +78,7 @@ impl AdminCommand for DiskUsage {
 
 fn sections(usage: &Usage) -> Vec<Report> {
     let outlook = match usage.full_in_seconds {
-        None => "nothing is being sent".to_owned(),
+        None => "the log is not growing".to_owned(),
         Some(seconds) if seconds >= 2 * DAY_S => format!("enough for {} days at this rate", seconds / DAY_S),
         Some(seconds) => format!("enough for {} at this rate", duration(Duration::from_secs(seconds))),
     };
@@ -99,7 +99,7 @@ fn topics(usage: &Usage) -> Report {
         ("name", "Topic"),
         ("bytes", "Size"),
         ("messages", "Messages"),
-        ("bytesPerSecond", "Bytes/s"),
+        ("bytesPerSecond", "Sent/s"),
         ("oldest", "Oldest message"),
     ]);
     for topic in &usage.topics {

@@ -47,8 +47,8 @@ fn topics(cx: &Context, usage: &Usage) -> Markup {
         );
     };
     let columns = lang.pick(
-        ["Topic", ">Size", "Relative size", ">Messages", ">Bytes/s", ">Oldest message"],
-        ["主题", ">大小", "相对大小", ">消息数", ">字节/秒", ">最早的消息"],
+        ["Topic", ">Size", "Relative size", ">Messages", ">Sent/s", ">Oldest message"],
+        ["主题", ">大小", "相对大小", ">消息数", ">每秒发送", ">最早的消息"],
     );
     let rows = html! {
         @for topic in &usage.topics {

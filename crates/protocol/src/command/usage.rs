@@ -30,7 +30,7 @@ json_body! {
         pub available_bytes: u64 => "availableBytes",
         /// The broker group.
         pub broker_name: String => "brokerName",
-        /// Seconds until sends would use up that space if nothing were deleted; `None` without sends.
+        /// Seconds until the log would use up that space if nothing were deleted; `None` if it is not growing.
         pub full_in_seconds: Option<u64> => "fullInSeconds",
         /// The size of the log, which also holds deleted topics and changes to the tables.
         pub log_bytes: u64 => "logBytes",
