@@ -70,6 +70,7 @@ async fn quotas_hold_on_every_path_and_after_a_restart() {
             assert!(assert_code(response.status.as_ref(), Code::TooManyRequests).contains(reason));
         }
     }
+    send(&app, &addrs[0], "%RETRY%readers").await.unwrap();
     let report = usage(cluster, group.followers(leader)[0]).await;
     let quota = |kind, name| json!({"bytes": 1, "kind": kind, "messages": null, "name": name, "refused": 7});
     assert_eq!(report["quotas"], json!([quota("topic", "logs"), quota("user", "app")]));

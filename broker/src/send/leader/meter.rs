@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::ResponseCode as code;
+use protocol::{ResponseCode as code, names};
 
 use crate::node::Node;
 use crate::node::services::send::buckets::{Bucket, Scope};
@@ -25,9 +25,11 @@ impl Meter {
         let topic = send.header.topic.as_str();
         let tables = node.group.tables();
         let user = send.user.as_deref().filter(|user| tables.user(user).is_some());
+        // An orderly consumer sends its dead letters there, and its queue waits until that succeeds.
+        let payer = user.filter(|_| !topic.starts_with(names::RETRY_PREFIX));
         let quotas = [
             tables.topic_quota(topic).map(|quota| (Scope::Topic, topic, quota)),
-            user.and_then(|user| Some((Scope::User, user, tables.user_quota(user)?))),
+            payer.and_then(|user| Some((Scope::User, user, tables.user_quota(user)?))),
         ];
         drop(tables);
         let id = ProducerId {
