@@ -25,7 +25,7 @@ def test_a_refused_send_fails_and_passes_once_the_quota_is_gone(cluster, client)
     install_client(client)
     name = client.name.replace(".", "_")
     # The first message uses this up for minutes.
-    cluster.change("updateTopic", "-t", name, "-w", "8", "-a", "+quota.send.bytes=1")
+    cluster.admin("updateTopic", "-c", "RaftCluster", "-t", name, "-w", "8", "-a", "+quota.send.bytes=1")
     with contextlib.ExitStack() as programs:
         def start(role, options):
             home = cluster.directory / f"{name}-{role}"
@@ -38,7 +38,7 @@ def test_a_refused_send_fails_and_passes_once_the_quota_is_gone(cluster, client)
         wait_for("a refusal", lambda: sender.of("FAIL"), TIMEOUT_S)
         print(*sender.of("FAIL")[0].words)
         assert len(sender.of("ACK")) == 1
-        cluster.change("updateTopic", "-t", name, "-a", "-quota.send.bytes")
+        cluster.admin("updateTopic", "-c", "RaftCluster", "-t", name, "-a", "-quota.send.bytes")
         assert sender.wait_end(TIMEOUT_S) and len(sender.of("ACK")) == MESSAGES
         assert f'"messages":{MESSAGES},' in cluster.admin("usage", "-t", name, "--json")
         consumer = start("push", {})
