@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::command::usage::TopicUsage;
@@ -16,6 +17,14 @@ use crate::node::Node;
 const BUDGET_MESSAGES: u64 = 2_000_000;
 /// How long to wait for another caller's count.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the sizes if this node leads and can measure them promptly. A stalled disk must not hold up the other metrics.
+pub async fn measure_for_scrape(node: &Arc<Node>) -> Option<Vec<TopicUsage>> {
+    let leader = node.group.is_ready().then(|| Arc::clone(node))?;
+    let topics = node.platform.tasks.spawn_blocking(move || measure(&leader));
+    tokio::time::timeout(SCRAPE_TIMEOUT, topics).await.ok()?.ok()
+}
 
 /// Returns the sizes of the topics that have messages, largest first. May block on the disk.
 ///
