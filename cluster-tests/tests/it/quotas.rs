@@ -5,7 +5,7 @@ use grpc::messages::Code;
 use harness::raw_client::{Queue, RawClient};
 use harness::{ClientProxyOptions, Cluster, ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually};
 use platform::TokioNet;
-use protocol::ResponseCode;
+use protocol::{Command, ResponseCode};
 use serde_json::{Value, json};
 
 use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
@@ -14,8 +14,8 @@ use crate::members::commands::admin;
 
 const BODY_BYTES: usize = 20_000;
 
-/// Sends one message, and returns the remark if a quota refuses it.
-async fn send(client: &RawClient, addr: &str, topic: &str) -> Result<(), String> {
+/// Sends one message, and returns the response if a quota refuses it.
+async fn send(client: &RawClient, addr: &str, topic: &str) -> Result<(), Command> {
     let request = client.send_request(&Queue { topic: topic.into(), queue_id: 0 }, vec![0; BODY_BYTES], "");
     // Both the connection and the leader may be new.
     let response = eventually("a leader's response", WAIT_TIMEOUT, async || {
@@ -25,7 +25,7 @@ async fn send(client: &RawClient, addr: &str, topic: &str) -> Result<(), String>
     .await;
     match response.code {
         ResponseCode::SUCCESS => Ok(()),
-        ResponseCode::SYSTEM_BUSY => Err(response.remark.unwrap()),
+        ResponseCode::SYSTEM_BUSY => Err(response),
         _ => panic!("{response:?}"),
     }
 }
@@ -61,7 +61,7 @@ async fn quotas_hold_on_every_path_and_after_a_restart() {
     for (client, topic, reason) in limited {
         send(client, &addrs[0], topic).await.unwrap();
         for addr in &addrs {
-            assert!(send(client, addr, topic).await.unwrap_err().contains(reason));
+            assert!(send(client, addr, topic).await.unwrap_err().remark.unwrap().contains(reason));
             send(other, addr, TOPIC).await.unwrap();
         }
         for node in 0..3 {
@@ -88,7 +88,7 @@ async fn quotas_hold_on_every_path_and_after_a_restart() {
     }
     for (client, topic, reason) in limited {
         send(client, &addrs[0], topic).await.unwrap();
-        assert!(send(client, &addrs[1], topic).await.unwrap_err().contains(reason));
+        assert!(send(client, &addrs[1], topic).await.unwrap_err().remark.unwrap().contains(reason));
     }
     change(&group, "updateTopic -t logs -a +quota.send.bytes=1G", 0, &[]).await;
     change(&group, "updateTopic -t logs --plan", 0, &[": 3 read queues"]).await;
