@@ -43,7 +43,6 @@ pub mod testing;
 mod timer;
 mod topics;
 mod transaction;
-mod usage;
 mod why;
 
 pub use config::BrokerConfig;

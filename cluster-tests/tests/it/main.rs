@@ -40,7 +40,6 @@ mod pause;
 mod proxy;
 mod proxy_failover;
 mod purge;
-mod quotas;
 mod raw_peer;
 mod restart;
 mod restore;

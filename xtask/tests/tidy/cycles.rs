@@ -38,7 +38,6 @@ const BROKER_LAYERS: &[&[&str]] = &[
         "timer",
         "topics",
         "transaction",
-        "usage",
         "why",
     ],
     &["frontend"],

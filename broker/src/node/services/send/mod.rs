@@ -1,6 +1,5 @@
-//! State of the send path: pending sends, their order, the keys in flight, and quotas.
+//! State of the send path: pending sends, their order, and the keys in flight.
 
-pub mod buckets;
 pub mod in_flight;
 pub mod lanes;
 pub mod pending;
