@@ -40,7 +40,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/trireme
-          key: tools-${{ hashFiles('.ci/released', '.ci/setup', 'deploy/tests/support/tools.py') }}
+          key: tools-${{ hashFiles('Cargo.lock', '.ci/released', '.ci/setup', 'deploy/tests/support/tools.py') }}
       - run: .ci/run ${{ github.event_name == 'schedule' && '--all' || format('--since {0}', github.event.pull_request.base.sha || github.event.before) }}
 
   # Separate, because a new advisory can appear without any change here.

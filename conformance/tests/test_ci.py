@@ -53,6 +53,7 @@ class Repository:
 
 @pytest.fixture
 def repository(tmp_path_factory, monkeypatch):
+    monkeypatch.delenv("CI", raising=False)
     monkeypatch.setenv("TMPDIR", str(tmp_path_factory.mktemp("logs")))
     return Repository(tmp_path_factory.mktemp("repository"))
 
@@ -134,3 +135,20 @@ def test_every_covered_path_exists():
     paths = {path for row in rows if not row.startswith("#") for path in row.split()[2:]}
     assert paths
     assert [path for path in paths if not any(ROOT.glob(path))] == []
+
+
+def test_the_cache_never_supplies_the_build_of_another_checkout(tmp_path, monkeypatch):
+    monkeypatch.setenv("CI", "true")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    checkouts = {}
+    for count in (1, 2):
+        (tmp_path / str(count)).mkdir()
+        checkout = checkouts[count] = Repository(tmp_path / str(count))
+        shutil.copy(ROOT / ".ci/cache", checkout.path / ".ci/cache")
+        checkout.write("Cargo.toml", '[package]\nname = "app"\nedition = "2024"\n[workspace]\n[profile.ci]\ninherits = "dev"\n')
+        checkout.write("src/main.rs", f'fn main() {{ println!("{count} passed, 0 failed") }}')
+        subprocess.run(["cargo", "generate-lockfile"], cwd=checkout.path, check=True, timeout=60)
+        checkout.set_stage("cargo run --profile ci")
+    for count, checkout in checkouts.items():
+        assert checkout.run("unit").stdout.splitlines()[-1] == f"{count} passed, 0 failed"
+        assert not (checkout.path / "target").exists()
