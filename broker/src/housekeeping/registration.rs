@@ -166,12 +166,26 @@ async fn keep_registered(
             biased;
             changed = wanted.changed() => if changed.is_err() { return },
             () = wait_until_stale(&node, connection.as_deref(), period) => {}
+            () = lease_renewed(&node), if broker_id != 0 => {}
             _ = shutdown.wait_for(|stop| *stop) => break,
         }
     }
     done.send_replace(u64::MAX);
     if was_registered == Some(true) {
         unregister(&node, &client, &addr).await;
+    }
+}
+
+/// Resolves once a leader that has registered as a follower is ready, and never on other nodes.
+///
+/// A lease expires without a new view. If the next view renews it, [`follow_views`] sees no change.
+async fn lease_renewed(node: &Node) {
+    let mut views = node.group.raft.views();
+    let is_leader = |view: &raft::View| view.role == raft::Role::Leader;
+    let is_renewed =
+        views.wait_for(|view| view.is_ready() || !is_leader(view)).await.is_ok_and(|view| is_leader(&view));
+    if !is_renewed {
+        std::future::pending::<()>().await;
     }
 }
 
