@@ -89,6 +89,8 @@ struct Nodes {
     listed: BrokerData,
     /// The addresses of the voters, if the latest leader reported them.
     voters: Option<BTreeSet<String>>,
+    /// How many times in a row each follower has reported a leader, since the proxy last had one.
+    detour_reports: BTreeMap<String, u32>,
 }
 
 impl Nodes {
@@ -159,7 +161,7 @@ impl Group {
             self.start_polling(&mut nodes, addr, upstream);
         }
         nodes.listed = listed;
-        self.choose_leader(&nodes);
+        self.choose_leader(&mut nodes);
     }
 
     /// Records the voters that the node at `from` reported, if it is the leader, and starts polling the new
@@ -204,15 +206,30 @@ impl Group {
         if let Some(old) = nodes.states.get_mut(addr).filter(|old| **old != state) {
             debug!(group = self.name, addr, ?state, "node state changed");
             *old = state;
-            self.choose_leader(&nodes);
+            self.choose_leader(&mut nodes);
         }
+    }
+
+    /// Records a follower's report, and lets it stand in for the leader after [`DETOUR_AFTER_REPORTS`].
+    fn set_following(&self, addr: &str, is_ready: bool, trusts_proxy: bool) {
+        let mut nodes = self.lock();
+        let is_needed =
+            self.leader.borrow().as_ref().is_none_or(|leader| leader.is_detour && leader.addr == addr);
+        let reports = nodes.detour_reports.entry(addr.to_owned()).or_default();
+        *reports = if is_needed && is_ready { reports.saturating_add(1) } else { 0 };
+        let is_detour = *reports >= DETOUR_AFTER_REPORTS;
+        drop(nodes);
+        self.set_state(
+            addr,
+            if is_detour { NodeState::Detour { trusts_proxy } } else { NodeState::Following },
+        );
     }
 
     fn set_report(&self, addr: &str, report: Option<NodeReport>) {
         self.grpc_nodes.send_if_modified(|nodes| nodes.update(addr, report));
     }
 
-    fn choose_leader(&self, nodes: &Nodes) {
+    fn choose_leader(&self, nodes: &mut Nodes) {
         let leading = nodes.states.iter().filter_map(|(addr, state)| match *state {
             NodeState::Leading { term, trusts_proxy } => {
                 Some(Leader { addr: addr.clone(), term: Some(term), trusts_proxy, is_detour: false })
@@ -236,6 +253,9 @@ impl Group {
         let leader = leading.max_by_key(|leader| leader.term).or(legacy).or(detour);
         if *self.leader.borrow() == leader {
             return;
+        }
+        if leader.as_ref().is_some_and(|leader| !leader.is_detour) {
+            nodes.detour_reports.clear();
         }
         match &leader {
             None => info!(group = self.name, "lost the leader; holding requests"),
@@ -269,6 +289,7 @@ impl Group {
             self.set_report(&addr, None);
             sleep(RECONNECT_PAUSE).await;
             let mut nodes = self.lock();
+            nodes.detour_reports.remove(&addr);
             if nodes.is_listed(&addr) {
                 unlisted_since = None;
             } else if nodes.has_left(&addr) {
@@ -289,7 +310,7 @@ impl Group {
     ) -> Result<std::convert::Infallible, PollError> {
         let closed = Arc::new(CloseSignal::default());
         let connection = upstream.connect(addr, None, closed.clone()).await?;
-        let (mut known, mut detour_reports) = (WatchRequest::default(), 0_u32);
+        let mut known = WatchRequest::default();
         loop {
             if self.lock().has_left(addr) {
                 return Err(PollError::Left);
@@ -314,16 +335,8 @@ impl Group {
             }
             self.set_report(addr, Some(NodeReport::new(addr, &status)));
             known.serving_term = Some(status.serving_term);
-            let is_needed =
-                self.leader.borrow().as_ref().is_none_or(|leader| leader.is_detour && leader.addr == addr);
-            detour_reports =
-                if is_needed && status.is_ready == Some(true) { detour_reports.saturating_add(1) } else { 0 };
             if status.serving_term == 0 {
-                let detour = NodeState::Detour { trusts_proxy: status.is_trusted };
-                self.set_state(
-                    addr,
-                    if detour_reports >= DETOUR_AFTER_REPORTS { detour } else { NodeState::Following },
-                );
+                self.set_following(addr, status.is_ready == Some(true), status.is_trusted);
                 continue;
             }
             self.enforces_access.store(response.ext.bool(ENFORCES_ACCESS) == Some(true), Ordering::Relaxed);
@@ -346,5 +359,29 @@ impl Handler for CloseSignal {
 
     fn on_close(&self, _: &Arc<Connection>) {
         self.0.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A detour has no sessions, so it would fail the sends that the next leader can recover.
+    #[test]
+    fn reports_from_an_earlier_failover_do_not_count_toward_a_detour() {
+        let group = Group::new("group");
+        group.lock().states = ["n0", "n1"].map(|addr| (addr.to_owned(), NodeState::Following)).into();
+        for term in 1..=2 {
+            group.set_state("n0", NodeState::Leading { term, trusts_proxy: false });
+            group.set_state("n0", NodeState::Down("killed".to_owned()));
+            for _ in 1..DETOUR_AFTER_REPORTS {
+                group.set_following("n1", true, false);
+                assert_eq!(*group.leader.borrow(), None);
+            }
+        }
+        for _ in 0..2 {
+            group.set_following("n1", true, false);
+            assert!(group.leader.borrow().as_ref().is_some_and(|leader| leader.is_detour));
+        }
     }
 }
