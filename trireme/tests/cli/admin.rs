@@ -485,6 +485,7 @@ fn name_servers(admin: &Admin<'_>) {
     admin.text(&["updateOrderConf", "-t", TOPIC, "-m", "delete"]);
     assert_eq!(admin.json(&["updateOrderConf", "-t", TOPIC, "-m", "get"])["orderConf"], Value::Null);
     for (verb, perm) in [("wipeWritePerm", "R--"), ("addWritePerm", "RW-")] {
+        admin.assert_fails(&[verb, "-b", "misspelled"], 1, "broker group misspelled is not registered at");
         assert!(admin.json(&[verb, "-b", BROKER])[0]["topics"].as_i64().unwrap() > 0);
         admin.poll_until(&["topicRoute", "-t", TOPIC], |route| route[0]["perm"] == perm);
     }

@@ -31,7 +31,7 @@ impl AdminCommand for WipeWritePerm {
                 format!("stop routing producers to {}, one of {} broker groups", self.broker, groups.len());
             return Ok(Report::planned(&action));
         }
-        Ok(table(&self.broker, context.admin().await?.wipe_write_perm(&self.broker).await?))
+        report(context, &self.broker, context.admin().await?.wipe_write_perm(&self.broker).await?)
     }
 }
 
@@ -49,15 +49,25 @@ impl AdminCommand for AddWritePerm {
     const EXAMPLES: &'static [&'static str] = &["-b RaftNode00"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        Ok(table(&self.broker, context.admin().await?.add_write_perm(&self.broker).await?))
+        report(context, &self.broker, context.admin().await?.add_write_perm(&self.broker).await?)
     }
 }
 
-fn table(broker: &str, counts: Vec<(String, i32)>) -> Report {
+/// Fails if a name server changed no topic. `mqadmin` only prints the count of 0.
+fn report(context: &Context, broker: &str, counts: Vec<(String, i32)>) -> anyhow::Result<Report> {
+    let unaware: Vec<_> =
+        counts.iter().filter(|(_, count)| *count == 0).map(|(addr, _)| addr.as_str()).collect();
+    ensure!(
+        unaware.is_empty() || context.is_classic(),
+        "broker group {broker} is not registered at {}; changed the routes of {} of {} name servers",
+        unaware.join(", "),
+        counts.len() - unaware.len(),
+        counts.len()
+    );
     let mut table =
         Table::new(&[("namesrv", "Name server"), ("topics", "Topics concerned"), ("brokerName", "Broker")]);
     for (addr, count) in counts {
         table.push(vec![json!(addr), json!(count), json!(broker)]);
     }
-    Report::Table(table)
+    Ok(Report::Table(table))
 }

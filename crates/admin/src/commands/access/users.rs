@@ -3,7 +3,7 @@
 //! Changes are sent to every registered node, because RocketMQ brokers each keep their own users. A Trireme
 //! group accepts the repeated change without an error.
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use client::protocol::command::access::UserInfo;
 use client::protocol::{Command, RequestCode};
 use serde_json::json;
@@ -122,25 +122,32 @@ impl AdminCommand for DeleteUser {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
         let nodes = context.nodes(&self.target).await?;
+        let name = &self.name;
+        let exists = user_exists(admin, &nodes, name).await;
         if self.plan {
-            for addr in &nodes {
-                if admin.user_at(addr, &self.name).await?.is_some() {
-                    let request =
-                        Command::request(RequestCode::AUTH_DELETE_USER).with("username", &self.name);
-                    changes::validate(admin, &nodes, request).await?;
-                    return Ok(Report::planned(&format!("delete user {} and its rules", self.name)));
-                }
-            }
-            bail!("user {} does not exist", self.name);
+            ensure!(exists?, "user {name} does not exist");
+            let request = Command::request(RequestCode::AUTH_DELETE_USER).with("username", name);
+            changes::validate(admin, &nodes, request).await?;
+            return Ok(Report::planned(&format!("delete user {name} and its rules")));
         }
-        let mut is_absent = true;
-        for addr in &nodes {
-            is_absent = is_absent && matches!(admin.user_at(addr, &self.name).await, Ok(None));
-        }
-        context.for_each_node(&nodes, async |addr| Ok(admin.delete_user_at(addr, &self.name).await?)).await?;
-        let outcome = if is_absent { "nothing was deleted: there is no user" } else { "deleted user" };
-        Ok(confirmation("delete user", &format!("{outcome} {}", self.name), &nodes))
+        context.for_each_node(&nodes, async |addr| Ok(admin.delete_user_at(addr, name).await?)).await?;
+        let outcome = match exists {
+            Ok(true) => format!("deleted user {name}"),
+            Ok(false) => format!("nothing was deleted: there is no user {name}"),
+            // The caller may have permission to delete users, but not to read them.
+            Err(_) => format!("deleted user {name}, if it existed,"),
+        };
+        Ok(confirmation("delete user", &outcome, &nodes))
     }
+}
+
+async fn user_exists(admin: &client::Admin, nodes: &[String], name: &str) -> anyhow::Result<bool> {
+    for addr in nodes {
+        if admin.user_at(addr, name).await?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// One row per user. The broker includes passwords only if the caller is a super user.
