@@ -12,6 +12,9 @@ use super::load::VariedLoad;
 use super::{NEWEST, admin, state, succeed};
 use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
+/// How many entries a node may be behind when it takes over.
+const LAG_MAX: u64 = 20;
+
 /// How a node is stopped. Each leaves the next build something else to read.
 #[derive(Clone, Copy, PartialEq)]
 enum Stop {
@@ -127,6 +130,12 @@ async fn roll(group: &TestGroup, proxy: &ClientProxy, load: &VariedLoad, binary:
                 .map(drop)
         };
         cluster.wait_for("the node to catch up", has_caught_up).await;
+        // The load went on meanwhile, and a transfer to a node that lags ends in an election.
+        let keeps_up = |view: &ClusterView| {
+            (view.status(node)?.applied_index + LAG_MAX >= view.status(view.leader()?)?.commit_index)
+                .then_some(())
+        };
+        cluster.wait_for("the node to keep up", keeps_up).await;
         load.avoid(None).await;
         lead(group, node).await;
         load.wait_for_progress().await;
