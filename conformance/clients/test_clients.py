@@ -18,10 +18,13 @@ def pytest_generate_tests(metafunc):
     is_shared = metafunc.cls is TestSharedGroup
     parameters = []
     for client in CLIENTS:
-        marks = [pytest.mark.client(name=client.name), *([pytest.mark.xdist_group(client.name)] if is_shared else [])]
         cases = [case for case in cases_of(client) if (case not in OWN_GROUP) == is_shared] * metafunc.config.option.repeat
-        parameters += [pytest.param(client, case, id=f"{client.name}-{case}", marks=[*marks, pytest.mark.case(name=case)])
-                       for case in cases]
+        for case in cases:
+            marks = [pytest.mark.client(name=client.name), pytest.mark.case(name=case)]
+            if is_shared:
+                # Java's checks take longer than all other clients together, so they may run on another worker.
+                marks.append(pytest.mark.xdist_group(f"{client.name}-checks" if case in client.check_roles else client.name))
+            parameters.append(pytest.param(client, case, id=f"{client.name}-{case}", marks=marks))
     metafunc.parametrize(("client", "case"), parameters, indirect=["client"], scope="class")
 
 
