@@ -76,6 +76,14 @@ def test_a_change_selects_its_stage_until_a_pass_is_recorded(repository):
     assert sorted(repository.plan().values()) == ["always", "rotation"]
 
 
+def test_a_late_run_skips_only_the_rotation(repository, monkeypatch):
+    monkeypatch.setenv("SECONDS", "3601")  # Bash counts from this value
+    repository.write("pages/new", "")
+    lines = repository.run("--since", "HEAD").stdout.splitlines()
+    assert [line.split()[0] for line in lines if "SKIPPED" in line] == ["chart"]
+    assert lines[-1] == "2 passed, 0 failed, 1 skipped"
+
+
 def test_unchanged_stages_take_turns(repository):
     first = set(repository.plan("--since", "HEAD"))
     repository.commit()
