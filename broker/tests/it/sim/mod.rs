@@ -163,7 +163,7 @@ mod catches {
     #[test]
     #[ignore = "slow"]
     fn a_stale_leader_that_moves_consumers() {
-        mutant("stale-leader-read", Scenario::default(), 68, "was reported as moved");
+        mutant("stale-leader-read", Scenario::default(), 91, "was reported as moved");
     }
 
     #[test]
@@ -229,7 +229,7 @@ mod catches {
     #[test]
     #[ignore = "slow"]
     fn a_renewed_lease_expires_on_its_first_timer() {
-        mutant("renewed-lease-expires", with_pops(), 2, "popped again after only");
+        mutant("renewed-lease-expires", with_pops(), 4, "popped again after only");
     }
 
     #[test]
@@ -247,7 +247,7 @@ mod catches {
     #[test]
     #[ignore = "slow"]
     fn a_pull_that_skips_a_message() {
-        mutant("pull-skips", Scenario::default(), 0, "the next offset is");
+        mutant("pull-skips", Scenario::default(), 2, "the next offset is");
     }
 
     #[test]
@@ -265,7 +265,7 @@ mod catches {
     #[test]
     #[ignore = "slow"]
     fn a_resend_before_the_outcome_is_known() {
-        mutant("sent-again-unasked", with_pipelining(Faults::Random), 6, WRONGLY_STORED);
+        mutant("sent-again-unasked", with_pipelining(Faults::Random), 7, WRONGLY_STORED);
     }
 
     #[test]
@@ -277,13 +277,13 @@ mod catches {
     #[test]
     #[ignore = "slow"]
     fn new_sends_that_overtake_unsettled_ones() {
-        mutant("gate-open-early", with_pipelining(Faults::Random), 4, ", before ");
+        mutant("gate-open-early", with_pipelining(Faults::Random), 7, ", before ");
     }
 
     #[test]
     #[ignore = "slow"]
     fn sends_that_are_settled_too_early() {
-        mutant("settled-too-early", with_pipelining(Faults::Random), 4, WRONGLY_STORED);
+        mutant("settled-too-early", with_pipelining(Faults::Random), 7, WRONGLY_STORED);
     }
 
     #[test]
