@@ -143,7 +143,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts all processes, and waits until every node follows a leader that is ready.
+    /// Starts all processes, and waits until every node is ready and follows the same leader.
     ///
     /// # Errors
     /// If a process fails to start, or no leader is elected in time. The directory is then kept.
@@ -153,7 +153,10 @@ impl Cluster {
         for id in cluster.members() {
             cluster.start_node(id).await?;
         }
-        cluster.try_wait_for("a first leader that all follow", WAIT_TIMEOUT, ClusterView::converged).await?;
+        // A node that missed the first election names the leader before it votes or serves.
+        let is_ready =
+            |view: &ClusterView| view.converged().filter(|_| view.statuses().all(|(_, status)| status.ready));
+        cluster.try_wait_for("all nodes to be ready under a first leader", WAIT_TIMEOUT, is_ready).await?;
         Ok(cluster)
     }
 
