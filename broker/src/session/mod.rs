@@ -15,7 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 use protocol::Command;
 use protocol::ResponseCode as code;
 use protocol::command::session::{
-    ENFORCES_ACCESS, OpenRequest, OpenResponse, WATCH_HOLD_MS, WatchRequest, WatchResponse,
+    ENFORCES_ACCESS, GENERATED_NAMES, OpenRequest, OpenResponse, WATCH_HOLD_MS, WatchRequest, WatchResponse,
 };
 use rand::Rng;
 use remoting::Connection;
@@ -152,7 +152,11 @@ pub async fn watch(
     }
     let grpc_addr = node.services.grpc_addresses.of(node.group.node_id());
     let enforces_access = node.live().access.mode == AccessMode::Enforce;
-    Ok(success(request).with(ENFORCES_ACCESS, enforces_access).with_header(&WatchResponse {
+    let mut response = success(request).with(ENFORCES_ACCESS, enforces_access);
+    if let Some(names) = node.services.tls_server.generated_names() {
+        response = response.with(GENERATED_NAMES, names.join(";"));
+    }
+    Ok(response.with_header(&WatchResponse {
         broker_name: node.group.name().to_owned(),
         serving_term,
         applied_index,

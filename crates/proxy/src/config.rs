@@ -15,7 +15,7 @@ use tls::{ClientSettings, ServerSettings, TrustedProxies};
 pub(crate) const VIP_PORT_OFFSET: u16 = 2;
 
 const VOCABULARY: Vocabulary =
-    Vocabulary { aliases: &[], without_effect: &[], security: &["tls.*", "trustedProx*"] };
+    Vocabulary { aliases: &[], without_effect: &[], security: &["tls.*", "trustedProx*", "grpcTerm*"] };
 
 /// The configuration of a proxy.
 #[derive(Clone, Debug)]
@@ -38,6 +38,8 @@ pub struct Config {
     pub group_port_range: Option<RangeInclusive<u16>>,
     /// `grpcPorts`: the gRPC port of each listed broker group. Default none.
     pub grpc_ports: BTreeMap<String, u16>,
+    /// `grpcTerminateTls`: whether the TLS settings apply to the gRPC ports too. Default false.
+    pub terminates_grpc_tls: bool,
     /// `maxBufferedBytes`: the limit on the in-flight requests of all clients and, separately, on their
     /// unwritten responses.
     pub buffered_bytes_max: usize,
@@ -89,6 +91,7 @@ impl Config {
             ),
             group_ports: read_group_ports(&mut reader, "groupPorts"),
             grpc_ports: read_group_ports(&mut reader, "grpcPorts"),
+            terminates_grpc_tls: reader.safety_switch("grpcTerminateTls", false),
             group_port_range: reader.parsed(
                 "groupPortRange",
                 Some(20_000..=20_999),
@@ -133,6 +136,12 @@ impl Config {
                 "port {port} is used twice; a group also takes the port {VIP_PORT_OFFSET} below its own"
             );
             reader.reject(&["listenPort", "httpPort", "groupPorts", "grpcPorts"], reason);
+        }
+        if self.terminates_grpc_tls && self.tls.mode == tls::Mode::Disabled {
+            reader.reject(
+                &["grpcTerminateTls"],
+                "the proxy's TLS is off: check tls.server.mode and tls.server.certPath",
+            );
         }
         let is_served =
             |name: &String| self.group_port_range.is_some() || self.group_ports.contains_key(name);

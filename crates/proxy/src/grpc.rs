@@ -1,7 +1,7 @@
-//! A group's gRPC port: passes each client connection through to a healthy node, byte for byte.
+//! A group's gRPC port: passes each client connection through to a healthy node.
 //!
-//! The proxy parses neither TLS nor HTTP/2, so it cannot move a connection. It closes the connection instead,
-//! and the client connects again.
+//! HTTP/2 runs between the client and the node, so the proxy cannot move a connection. It closes the connection
+//! instead, and the client connects again.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use platform::{Connection, Listener};
 use remoting::LogLimit;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use crate::group::Group;
+use crate::grpc_splice::splice;
+use crate::grpc_tls::GrpcTls;
 use crate::upstream::Upstream;
 
 /// How long a new connection waits for a healthy node. After that it goes to any node, which decides for
@@ -32,19 +32,25 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 const LEAVE_AFTER: Duration = Duration::from_secs(1);
 /// The same for a node that has missed a report or been deposed, which no election will cure.
 const LEAVE_SILENT_AFTER: Duration = Duration::from_millis(500);
-/// How long one direction may continue after the other has ended.
-const LINGER: Duration = Duration::from_secs(1);
-/// The buffer for each direction of a connection.
-const BUFFER_BYTES: usize = 16 << 10;
 
 /// The pass-through for one group.
 pub(crate) struct PassThrough {
     pub group: Arc<Group>,
     pub upstream: Arc<Upstream>,
+    pub tls: Arc<GrpcTls>,
     /// Whether plaintext connections are rejected.
     pub requires_tls: bool,
     pub idle_timeout: Duration,
     pub log_limit: LogLimit,
+}
+
+/// A connection to a node, made for one client.
+struct Connected {
+    /// The node's gRPC address.
+    addr: String,
+    node: Connection,
+    /// The handshake that the proxy owes the client.
+    client_tls: Option<Arc<tls::Server>>,
 }
 
 impl PassThrough {
@@ -71,27 +77,33 @@ impl PassThrough {
         else {
             return;
         };
-        if self.requires_tls && first_byte != tls::FIRST_BYTE {
+        let uses_tls = first_byte == tls::FIRST_BYTE;
+        if self.requires_tls && !uses_tls {
             let client = client.peer;
             return self
                 .warn(&format!("closed a plaintext gRPC client, {client}: tls.server.mode is enforcing"));
         }
-        let (addr, node) = match self.connect((client.peer, client.local)).await {
-            Ok(connected) => connected,
-            Err(error) => return self.warn(&format!("closed a gRPC client: {error}")),
+        let Connected { addr, node, client_tls } =
+            match self.connect((client.peer, client.local), uses_tls).await {
+                Ok(connected) => connected,
+                Err(error) => return self.warn(&format!("closed a gRPC client: {error}")),
+            };
+        let client = match client_tls {
+            Some(tls) => tls.accept_h2(client).await,
+            None => Some(client),
         };
-        tokio::select! {
-            () = pass_through(client, node, self.idle_timeout) => {}
-            () = self.wait_until_unhealthy(&addr) => {
-                self.group.counters.grpc_displaced.fetch_add(1, Ordering::Relaxed);
-                self.warn(&format!("{addr} is down or behind; closing its gRPC clients so that they move"));
-            }
-        }
+        let Some(client) = client else { return };
+        let leave = async {
+            self.wait_until_unhealthy(&addr).await;
+            self.group.counters.grpc_displaced.fetch_add(1, Ordering::Relaxed);
+            self.warn(&format!("{addr} is down or behind; closing its gRPC clients so that they move"));
+        };
+        splice(client, node, self.idle_timeout, leave).await;
     }
 
-    /// Connects to the best node that accepts, and returns its gRPC address too. `client` is the peer and the
-    /// local address of the client's connection.
-    async fn connect(&self, client: (SocketAddr, SocketAddr)) -> io::Result<(String, Connection)> {
+    /// Connects to the best node that accepts. `client` is the peer and the local address of the client's
+    /// connection.
+    async fn connect(&self, client: (SocketAddr, SocketAddr), uses_tls: bool) -> io::Result<Connected> {
         let started = Instant::now();
         let mut cause = "no responding node serves gRPC".to_owned();
         while started.elapsed() < NODE_TIMEOUT {
@@ -101,9 +113,10 @@ impl PassThrough {
             }
             for target in targets {
                 let on_behalf_of = target.trusts_proxy.then_some(client);
-                let connecting = self.upstream.connect_plain(&target.addr, on_behalf_of);
+                let tls = self.tls.sides(uses_tls, &target)?;
+                let connecting = self.upstream.dial(&target.addr, on_behalf_of, tls.node.as_ref());
                 match timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or_else(|late| Err(late.into())) {
-                    Ok(node) => return Ok((target.addr, node)),
+                    Ok(node) => return Ok(Connected { addr: target.addr, node, client_tls: tls.client }),
                     Err(error) => cause = format!("cannot connect to {}: {error}", target.addr),
                 }
             }
@@ -130,32 +143,4 @@ impl PassThrough {
             warn!(group = self.group.name, suppressed, "{message}");
         }
     }
-}
-
-/// Copies in both directions until either side closes, or nothing has moved for `idle_timeout`.
-async fn pass_through(client: Connection, node: Connection, idle_timeout: Duration) {
-    let progress = Notify::new();
-    let mut requests = std::pin::pin!(copy(client.reader, node.writer, &progress));
-    let mut responses = std::pin::pin!(copy(node.reader, client.writer, &progress));
-    let idle = async { while timeout(idle_timeout, progress.notified()).await.is_ok() {} };
-    let remaining = tokio::select! {
-        () = &mut requests => responses,
-        () = &mut responses => requests,
-        () = idle => return,
-    };
-    let _ = timeout(LINGER, remaining).await; // the connection is closed either way
-}
-
-async fn copy(
-    mut from: Box<dyn AsyncRead + Send + Unpin>,
-    mut to: Box<dyn AsyncWrite + Send + Unpin>,
-    progress: &Notify,
-) {
-    let mut buffer = Vec::with_capacity(BUFFER_BYTES);
-    while from.read_buf(&mut buffer).await.is_ok_and(|bytes| bytes > 0) && to.write_all(&buffer).await.is_ok()
-    {
-        buffer.clear();
-        progress.notify_one();
-    }
-    let _ = to.shutdown().await; // it may be closed already
 }

@@ -14,6 +14,8 @@ pub(crate) struct GrpcTarget {
     pub addr: String,
     /// Whether the node accepts a PROXY protocol header from this proxy.
     pub trusts_proxy: bool,
+    /// See [`protocol::command::session::GENERATED_NAMES`].
+    pub generated_names: Option<String>,
 }
 
 /// What a node last reported.
@@ -32,11 +34,12 @@ pub(crate) struct GrpcNodes(BTreeMap<String, NodeReport>);
 
 impl NodeReport {
     /// Reads the response of the node whose client address is `node`.
-    pub fn new(node: &str, status: &WatchResponse) -> Self {
+    pub fn new(node: &str, status: &WatchResponse, generated_names: Option<&str>) -> Self {
         let port = status.grpc_port.and_then(|port| u16::try_from(port).ok());
         let target = Endpoint::parse(node).zip(port).map(|(node, port)| GrpcTarget {
             addr: Endpoint { port, ..node }.to_string(),
             trusts_proxy: status.is_trusted,
+            generated_names: generated_names.map(str::to_owned),
         });
         Self { target, serving_term: status.serving_term, is_ready: status.is_ready == Some(true) }
     }
@@ -90,8 +93,8 @@ mod tests {
             let status =
                 WatchResponse { serving_term, is_ready: Some(is_ready), grpc_port, ..Default::default() };
             let node = format!("{host}:10911");
-            assert!(nodes.update(&node, Some(NodeReport::new(&node, &status))));
-            assert!(!nodes.update(&node, Some(NodeReport::new(&node, &status))));
+            assert!(nodes.update(&node, Some(NodeReport::new(&node, &status, None))));
+            assert!(!nodes.update(&node, Some(NodeReport::new(&node, &status, None))));
         }
         nodes
     }

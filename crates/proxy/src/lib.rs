@@ -8,7 +8,8 @@
 //! | `group.rs` | tracks the leader of one group |
 //! | `frontend.rs`, `relay.rs`, `open_request.rs`, `memory.rs` | relays one client connection, and keeps its open requests |
 //! | `link.rs`, `upstream.rs` | connects it to the leader, and moves it to the next one |
-//! | `grpc.rs`, `grpc_nodes.rs` | passes gRPC connections through to a healthy node |
+//! | `grpc.rs`, `grpc_nodes.rs`, `grpc_tls.rs`, `grpc_splice.rs` | passes gRPC connections through to a healthy node |
+//! | `grpc_calls.rs` | makes a gRPC client repeat the queries that its node left unanswered |
 //!
 //! The protocol between proxy and node is `protocol::command::session`.
 
@@ -18,7 +19,10 @@ mod directory;
 mod frontend;
 mod group;
 mod grpc;
+mod grpc_calls;
 mod grpc_nodes;
+mod grpc_splice;
+mod grpc_tls;
 mod http;
 mod link;
 mod memory;
@@ -45,6 +49,7 @@ pub use config::Config;
 use accept::ClientNet;
 use directory::Directory;
 use grpc::PassThrough;
+use grpc_tls::{GrpcTls, TlsSides};
 use namesrv::NamesrvFrontend;
 use relay::Relay;
 use upstream::Upstream;
@@ -84,6 +89,8 @@ async fn run_until_shutdown(
 ) -> Result<(), StartError> {
     let tls = tls::Server::new(config.tls.clone(), &platform)?;
     let upstream = Upstream::new(&config, &platform)?;
+    let own_tls = TlsSides { client: Some(Arc::clone(&tls)), node: upstream.tls.clone() };
+    let grpc_tls = Arc::new(GrpcTls::new(config.terminates_grpc_tls.then_some(own_tls), &platform)?);
     let (bind, namesrv_port, http_port) = (config.bind, config.namesrv_port, config.http_port);
     let clients = ClientNet::new(Arc::new(ResettingNet));
     // A reset could discard a node's last responses, and gRPC clients do notice a graceful close.
@@ -99,7 +106,7 @@ async fn run_until_shutdown(
         servers.push(Server::start(&*directory.net, addr, handler, directory.server_config.clone()).await?);
     }
     let mut tasks = JoinSet::new();
-    serve_grpc(&directory, &*grpc_net, &mut tasks).await?;
+    serve_grpc(&directory, &*grpc_net, &grpc_tls, &mut tasks).await?;
     // HTTP keeps responding during the shutdown, so that probes can observe it.
     let (_keep_serving, http_shutdown) = watch::channel(false);
     if let Some(port) = http_port {
@@ -140,7 +147,12 @@ async fn run_until_shutdown(
 }
 
 /// Opens the ports in `grpcPorts`.
-async fn serve_grpc(directory: &Directory, net: &dyn Net, tasks: &mut JoinSet<()>) -> io::Result<()> {
+async fn serve_grpc(
+    directory: &Directory,
+    net: &dyn Net,
+    tls: &Arc<GrpcTls>,
+    tasks: &mut JoinSet<()>,
+) -> io::Result<()> {
     let config = &directory.config;
     for (name, group) in &directory.grpc_groups {
         let addr = SocketAddr::new(config.bind, config.grpc_ports[name]);
@@ -150,12 +162,13 @@ async fn serve_grpc(directory: &Directory, net: &dyn Net, tasks: &mut JoinSet<()
         let pass_through = PassThrough {
             group: Arc::clone(group),
             upstream: Arc::clone(&directory.upstream),
+            tls: Arc::clone(tls),
             requires_tls: config.tls.mode == tls::Mode::Enforcing,
             idle_timeout: config.idle_close,
             log_limit: LogLimit::default(),
         };
         tasks.spawn(Arc::new(pass_through).serve(listener));
-        info!(group = name, port = addr.port(), "listening for gRPC clients; their TLS ends at the nodes");
+        info!(group = name, port = addr.port(), "listening for gRPC clients");
     }
     Ok(())
 }

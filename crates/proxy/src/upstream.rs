@@ -22,7 +22,7 @@ const NAMESRV_TIMEOUT: Duration = Duration::from_millis(1_200);
 /// Dials nodes, and calls name servers.
 pub(crate) struct Upstream {
     net: Arc<dyn Net>,
-    tls: Option<Arc<tls::Client>>,
+    pub tls: Option<Arc<tls::Client>>,
     client: Client,
     namesrv_addrs: Vec<String>,
     /// Index of the name server that responded most recently.
@@ -68,28 +68,27 @@ impl Upstream {
         on_behalf_of: Option<&Connection>,
         handler: Arc<dyn Handler>,
     ) -> io::Result<OwnedConnection> {
-        let mut net = self.net_for(on_behalf_of.map(|client| (client.peer(), client.local())));
-        if let Some(tls) = &self.tls {
-            net = tls.wrap(net);
-        }
-        let socket = timeout(CONNECT_TIMEOUT, net.connect(addr)).await??;
+        let client = on_behalf_of.map(|client| (client.peer(), client.local()));
+        let socket = timeout(CONNECT_TIMEOUT, self.dial(addr, client, self.tls.as_ref())).await??;
         Ok(OwnedConnection(self.client.adopt(socket, handler)))
     }
 
-    /// Like [`Self::connect`], but without TLS, framing or a timeout. `on_behalf_of` is the peer and the local
-    /// address of a client connection.
-    pub async fn connect_plain(
+    /// Like [`Self::connect`], but without framing or a timeout. `on_behalf_of` is the peer and the local address
+    /// of a client connection.
+    pub async fn dial(
         &self,
         addr: &str,
         on_behalf_of: Option<(SocketAddr, SocketAddr)>,
+        tls: Option<&Arc<tls::Client>>,
     ) -> io::Result<platform::Connection> {
-        self.net_for(on_behalf_of).connect(addr).await
-    }
-
-    fn net_for(&self, client: Option<(SocketAddr, SocketAddr)>) -> Arc<dyn Net> {
-        let net = Arc::clone(&self.net);
-        let Some((peer, local)) = client else { return net };
-        Arc::new(WithHeader { net, header: tls::proxy_protocol::v2_header(peer, local) })
+        let mut net = Arc::clone(&self.net);
+        if let Some((peer, local)) = on_behalf_of {
+            net = Arc::new(WithHeader { net, header: tls::proxy_protocol::v2_header(peer, local) });
+        }
+        if let Some(tls) = tls {
+            net = tls.wrap(net);
+        }
+        net.connect(addr).await
     }
 
     /// Tries the name servers in turn until one responds.

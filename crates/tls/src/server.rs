@@ -192,6 +192,18 @@ impl Server {
         }
     }
 
+    /// Runs the handshake of [`wrap_h2`](Self::wrap_h2) on one connection. Returns `None` if it fails.
+    pub async fn accept_h2(&self, connection: Connection) -> Option<Connection> {
+        Some(self.detect_and_accept(connection, Some(b"h2")).await?.0)
+    }
+
+    /// The names in the generated certificate, provided that TLS is on and authenticates neither side.
+    pub fn generated_names(&self) -> Option<&[String]> {
+        let ServerSettings { mode, identity, client_auth, .. } = &self.settings;
+        (*mode != Mode::Disabled && identity.is_none() && *client_auth == ClientAuth::None)
+            .then_some(&self.hosts)
+    }
+
     /// Detects whether a connection uses TLS, and runs the handshake if so, offering `alpn`. Returns `None` to
     /// close it.
     async fn detect_and_accept(
@@ -418,5 +430,20 @@ mod tests {
         write(&of_client, "", "");
         assert!(echo(&server, &*net, b"oars").await.is_ok(), "the old certificate stays");
         assert!(client.alarm().unwrap().contains("cert.pem has no certificate"));
+    }
+
+    #[test]
+    fn generated_names_are_withheld_if_tls_is_off_or_authenticates_clients() {
+        let hosts = vec!["n0".to_owned()];
+        for (mode, client_auth, is_reported) in [
+            (Mode::Permissive, ClientAuth::None, true),
+            (Mode::Disabled, ClientAuth::None, false),
+            (Mode::Enforcing, ClientAuth::Optional, false),
+            (Mode::Enforcing, ClientAuth::Require, false),
+        ] {
+            let settings = ServerSettings { mode, client_auth, ..ServerSettings::default() };
+            let server = Server::for_hosts(settings, hosts.clone(), &Platform::os()).unwrap();
+            assert_eq!(server.generated_names(), is_reported.then_some(&hosts[..]));
+        }
     }
 }

@@ -2,14 +2,16 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use grpc::messages::{Code, Duration, ReceiveMessageRequest};
+use grpc::messages::{Code, Duration, ReceiveMessageRequest, Status};
 use harness::raw_client::Queue;
-use harness::{ClientProxy, ClientProxyOptions, ClusterOptions, GROUP_NAME, WAIT_TIMEOUT, eventually};
+use harness::{ClientProxy, ClientProxyOptions, ClusterOptions, GROUP_NAME, WAIT_TIMEOUT, eventually, files};
 use platform::{Connection, Listener, Net, Platform, PortBlock, TokioNet};
-use tokio::io::AsyncWriteExt;
+use tls::{ClientSettings, Identity};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::support::{GrpcClient, assert_code, endpoints, message, receive_request};
@@ -41,9 +43,19 @@ struct Proxied {
     group: TestGroup,
     proxy: ClientProxy,
     addr: String,
+    _ports: PortBlock,
 }
 
 impl Proxied {
+    async fn start(nodes: ClusterOptions, proxy: ClientProxyOptions) -> Self {
+        let group = TestGroup::start_with(nodes).await;
+        group.client.create_topic(&group.leader_addr().await, TOPIC, 1, REQUEST_TIMEOUT).await.unwrap();
+        let ports = PortBlock::claim().unwrap();
+        let proxy = proxy.with("grpcPorts", format!("{GROUP_NAME}={}", ports.port(1)));
+        let proxy = group.cluster.start_proxy(proxy).await.unwrap();
+        Self { group, proxy, addr: format!("127.0.0.1:{}", ports.port(1)), _ports: ports }
+    }
+
     async fn wait_for_metric(&self, name: &str, value: u64) {
         let (name, value) = (format!("rocketmq_proxy_grpc_{name}"), format!(" {value}"));
         eventually(&format!("{name} to be{value}"), WAIT_TIMEOUT, async || {
@@ -54,11 +66,11 @@ impl Proxied {
     }
 
     /// Connects while all nodes are healthy. Returns the client and the leader, which it is connected to.
-    async fn connect_to_leader(&self) -> (GrpcClient, usize) {
+    async fn connect_to_leader(&self, net: &dyn Net) -> (GrpcClient, usize) {
         let leader = self.group.wait_for_convergence().await;
         self.wait_for_metric("nodes", 3).await;
         self.proxy.wait_until_ready().await.unwrap();
-        let client = GrpcClient::connect_to(&TokioNet, &self.addr, "proxied").await;
+        let client = GrpcClient::connect_to(net, &self.addr, "proxied").await;
         send(&client).await;
         (client, leader)
     }
@@ -69,10 +81,9 @@ impl Proxied {
         send(&GrpcClient::connect_to(&TokioNet, &self.addr, "proxied").await).await;
     }
 
-    /// TLS ends at the node, which learns the client's address and repeats the proxy's in routes.
+    /// With TLS too, the node learns the client's address and repeats the proxy's in routes.
     async fn check_addresses(&self) {
-        let net =
-            tls::wrap_client(Arc::new(Balancer), &tls::ClientSettings::default(), &Platform::os()).unwrap();
+        let net = tls::wrap_client(Arc::new(Balancer), &ClientSettings::default(), &Platform::os()).unwrap();
         let client = GrpcClient::connect_to(&*net, &self.addr, "balanced").await;
         send(&client).await;
         let broker = client.route(TOPIC).await.message_queues.remove(0).broker.unwrap();
@@ -93,22 +104,85 @@ async fn send(client: &GrpcClient) {
     eventually("a send", WAIT_TIMEOUT, is_stored).await;
 }
 
+/// Checks that `fault` refuses an open query, so that a gRPC library repeats it, but not an open send.
+async fn expect_to_repeat_queries(client: &GrpcClient, fault: impl Future<Output = anyhow::Result<()>>) {
+    // The node waits for a request that never comes.
+    let error_of = async |method| {
+        let result = timeout(WAIT_TIMEOUT, client.raw.bidirectional::<Status>(method)).await.unwrap();
+        result.err().expect("the call fails").to_string()
+    };
+    let (query, sent, ()) = tokio::join!(error_of("QueryAssignment"), error_of("SendMessage"), async {
+        send(client).await;
+        fault.await.unwrap();
+    });
+    assert!(query.contains("REFUSED_STREAM"), "{query}");
+    assert!(!sent.contains("REFUSED_STREAM"), "{sent}");
+}
+
+fn tls_net(trusted: Option<&Identity>, identity: Option<&Identity>) -> Arc<dyn Net> {
+    let settings = ClientSettings {
+        trust: trusted.map(|server| server.certificate.clone()),
+        identity: identity.cloned(),
+    };
+    tls::wrap_client(Arc::new(TokioNet), &settings, &Platform::os()).unwrap()
+}
+
+fn self_signed(dir: &Path, name: &str) -> Identity {
+    let generated = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+    let identity =
+        Identity { certificate: dir.join(format!("{name}.pem")), key: dir.join(format!("{name}.key")) };
+    files::write(&identity.certificate, &generated.cert.pem()).unwrap();
+    files::write(&identity.key, &generated.signing_key.serialize_pem()).unwrap();
+    identity
+}
+
+fn nodes_with(name: &str, identity: &Identity) -> ClusterOptions {
+    ClusterOptions::new(name)
+        .with("tls.server.certPath", identity.certificate.display())
+        .with("tls.server.keyPath", identity.key.display())
+}
+
+#[tokio::test]
+async fn a_configured_certificate_reaches_the_client() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = self_signed(dir.path(), "node");
+    let test = Proxied::start(nodes_with("grpc-proxy-tls", &node), ClientProxyOptions::default()).await;
+    test.connect_to_leader(&*tls_net(Some(&node), None)).await;
+    test.group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_proxy_that_terminates_tls_checks_certificates_and_refuses_open_queries() {
+    let dir = tempfile::tempdir().unwrap();
+    let [node, proxy, app] = ["node", "proxy", "app"].map(|name| self_signed(dir.path(), name));
+    let options = ClientProxyOptions::default()
+        .with("grpcTerminateTls", true)
+        .with("tls.enable", true)
+        .with("tls.server.certPath", proxy.certificate.display())
+        .with("tls.server.keyPath", proxy.key.display())
+        .with("tls.server.need.client.auth", "require")
+        .with("tls.server.authClient", true)
+        .with("tls.server.trustCertPath", app.certificate.display());
+    let test = Proxied::start(nodes_with("grpc-proxy-terminates", &node), options).await;
+    let (client, _) = test.connect_to_leader(&*tls_net(Some(&proxy), Some(&app))).await;
+
+    let mut anonymous = tls_net(Some(&proxy), None).connect(&test.addr).await.unwrap();
+    let error = timeout(WAIT_TIMEOUT, anonymous.reader.read_u8()).await.unwrap().unwrap_err();
+    assert!(error.to_string().contains("CertificateRequired"), "{error}");
+
+    expect_to_repeat_queries(&client, test.group.cluster.kill_together(&[0, 1, 2])).await;
+    test.group.cluster.finish().await.unwrap();
+}
+
 #[tokio::test]
 async fn a_connection_outlasts_a_change_of_leader_but_not_its_node() {
-    let group =
-        TestGroup::start_with(ClusterOptions::new("grpc-proxy").with("trustedProxies", "127.0.0.1")).await;
-    group.client.create_topic(&group.leader_addr().await, TOPIC, 1, REQUEST_TIMEOUT).await.unwrap();
-    let ports = PortBlock::claim().unwrap();
-    let options = ClientProxyOptions::default()
-        .with("grpcPorts", format!("{GROUP_NAME}={}", ports.port(1)))
-        .with("trustedProxies", "127.0.0.1");
-    let proxy = group.cluster.start_proxy(options).await.unwrap();
-    let test = Proxied { group, proxy, addr: format!("127.0.0.1:{}", ports.port(1)) };
+    let nodes = ClusterOptions::new("grpc-proxy").with("trustedProxies", "127.0.0.1");
+    let test = Proxied::start(nodes, ClientProxyOptions::default().with("trustedProxies", "127.0.0.1")).await;
     let (group, cluster) = (&test.group, &test.group.cluster);
     test.check_addresses().await;
     test.wait_for_metric("connections", 0).await;
 
-    let (client, old) = test.connect_to_leader().await;
+    let (client, old) = test.connect_to_leader(&TokioNet).await;
     cluster.transfer_leader(old, group.followers(old)[0]).await.unwrap();
     // The poll lasts longer than the proxy would take to close the connection.
     let long_polling_timeout = Some(Duration::from_ms(2_500));
@@ -123,18 +197,18 @@ async fn a_connection_outlasts_a_change_of_leader_but_not_its_node() {
     test.wait_for_metric("displaced", 1).await;
     cluster.resume(old).await.unwrap();
 
-    let (client, leader) = test.connect_to_leader().await;
-    cluster.pause(leader).await.unwrap();
+    let (client, leader) = test.connect_to_leader(&*tls_net(None, None)).await;
+    expect_to_repeat_queries(&client, cluster.pause(leader)).await;
     test.expect_to_move(client).await;
     cluster.resume(leader).await.unwrap();
 
-    let (client, leader) = test.connect_to_leader().await;
+    let (client, leader) = test.connect_to_leader(&TokioNet).await;
     cluster.links().isolate(leader);
     test.expect_to_move(client).await;
     cluster.links().heal();
 
-    let (client, leader) = test.connect_to_leader().await;
-    cluster.kill(leader).await.unwrap();
+    let (client, leader) = test.connect_to_leader(&TokioNet).await;
+    expect_to_repeat_queries(&client, cluster.kill(leader)).await;
     test.expect_to_move(client).await;
 
     // Without a node to go to, a client is not left waiting.
@@ -142,6 +216,6 @@ async fn a_connection_outlasts_a_change_of_leader_but_not_its_node() {
     let client = GrpcClient::connect_to(&TokioNet, &test.addr, "alone").await;
     timeout(WAIT_TIMEOUT, client.raw.closed()).await.expect("the connection is closed");
     cluster.heal().await.unwrap();
-    test.connect_to_leader().await;
+    test.connect_to_leader(&TokioNet).await;
     test.group.verify().await;
 }

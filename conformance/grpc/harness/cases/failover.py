@@ -9,10 +9,13 @@ from servers.cluster import Node
 from ..case import Case
 from ..clients import Connection
 from ..load import Load
+from ..message import expect
 from ..scenario import Scenario
 from ..sdk import Feature
 
 KILLS = 3
+# SDKs wait 1 s after a failed receive. One that has dropped its queues waits for up to 5 s.
+RECEIVE_LAG_MAX_S = 2.5
 
 
 def follower_killed(scenario: Scenario) -> None:
@@ -58,6 +61,12 @@ def move_leadership_off(scenario: Scenario, node: Node) -> Node:
     return other
 
 
+def expect_receives_to_resume_with_sends(scenario: Scenario) -> None:
+    """Compares the two pauses, since a busy machine lengthens both."""
+    sends, receives = scenario.figures["sends"], scenario.figures["receives"]
+    expect(receives <= sends + RECEIVE_LAG_MAX_S, f"receives paused for {receives:.1f} s, but sends for only {sends:.1f} s")
+
+
 def leader_hangs(scenario: Scenario) -> None:
     """The leader hangs while it has the proxy's clients."""
     scenario.connection = Connection(scenario.cluster.address)
@@ -65,6 +74,7 @@ def leader_hangs(scenario: Scenario) -> None:
     with paused(scenario.cluster.leader()):
         load.wait_until_flowing()
     load.finish()
+    expect_receives_to_resume_with_sends(scenario)
 
 
 def follower_hangs(scenario: Scenario) -> None:
@@ -75,6 +85,7 @@ def follower_hangs(scenario: Scenario) -> None:
     with paused(node):
         load.wait_until_flowing()
     load.finish()
+    expect_receives_to_resume_with_sends(scenario)
 
 
 def routed_follower_hangs(scenario: Scenario) -> None:
