@@ -1,8 +1,8 @@
-//! The calls in flight on a gRPC connection, and the frames that make the client repeat its queries elsewhere.
+//! The calls in flight on a gRPC connection, and the frames that make the client repeat them elsewhere.
 //!
-//! SDKs retry a failed send or receive, but not a failed query: Go's push consumer drops all its queues until
-//! the next one, 5 s later. A gRPC library does repeat a call that ends with `REFUSED_STREAM`. That code promises
-//! that the call had no effect, so it is used only for calls that are safe to repeat.
+//! Go's push consumer drops all its queues for 5 s if an assignment query fails, and it cancels that query if any
+//! other unary call loses its connection. A gRPC library hides the failure, and repeats the call, if it ends with
+//! `REFUSED_STREAM`. The node may have executed the call, so that code is used only where twice is as good as once.
 //!
 //! The traffic is only observed. Flow control and every limit remain between the client and the node.
 
@@ -19,12 +19,18 @@ use tokio::io::{AsyncRead, Join, ReadBuf, Sink};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const END_HEADERS: u8 = 0x4;
-const QUERIES: [&str; 2] = [
-    "/apache.rocketmq.v2.MessagingService/QueryAssignment",
-    "/apache.rocketmq.v2.MessagingService/QueryRoute",
+const SERVICE: &str = "/apache.rocketmq.v2.MessagingService/";
+/// The last three end the lease that their receipt handle names, which can happen only once.
+const REPEATABLE: [&str; 6] = [
+    "QueryRoute",
+    "QueryAssignment",
+    "Heartbeat",
+    "AckMessage",
+    "ChangeInvisibleDuration",
+    "ForwardMessageToDeadLetterQueue",
 ];
-/// Further unanswered queries fail with the connection, like other calls.
-const QUERIES_MAX: usize = 1_024;
+/// Further calls fail with the connection.
+const UNANSWERED_MAX: usize = 1_024;
 /// Above the nodes' limit.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 
@@ -36,7 +42,8 @@ pub(crate) struct Calls {
     requests: Option<Box<Codec<Join<Input, Sink>, Bytes>>>,
     /// The newest call that the node may have seen.
     last_call: StreamId,
-    unanswered_queries: BTreeSet<StreamId>,
+    /// The repeatable calls that the node has not begun to answer.
+    unanswered: BTreeSet<StreamId>,
     responses: FrameHeads,
     /// Whether the node has sent its first frame, and is not within a header block.
     accepts_frames: bool,
@@ -51,7 +58,7 @@ impl Calls {
             preface: PREFACE,
             requests: Some(Box::new(requests)),
             last_call: StreamId::ZERO,
-            unanswered_queries: BTreeSet::new(),
+            unanswered: BTreeSet::new(),
             responses: FrameHeads::default(),
             accepts_frames: false,
             has_sent_goaway: false,
@@ -74,12 +81,12 @@ impl Calls {
             match frame?.ok()? {
                 Frame::Headers(headers) if headers.stream_id() > self.last_call => {
                     self.last_call = headers.stream_id();
-                    let is_query = headers.into_parts().0.path.is_some_and(|path| QUERIES.contains(&&*path));
-                    if is_query && self.unanswered_queries.len() < QUERIES_MAX {
-                        self.unanswered_queries.insert(self.last_call);
+                    let may_repeat = headers.into_parts().0.path.is_some_and(|path| is_repeatable(&path));
+                    if may_repeat && self.unanswered.len() < UNANSWERED_MAX {
+                        self.unanswered.insert(self.last_call);
                     }
                 }
-                Frame::Reset(reset) => drop(self.unanswered_queries.remove(&reset.stream_id())),
+                Frame::Reset(reset) => drop(self.unanswered.remove(&reset.stream_id())),
                 _ => {}
             }
         }
@@ -93,7 +100,7 @@ impl Calls {
             self.accepts_frames = !has_headers || head.flag() & END_HEADERS != 0;
             self.has_sent_goaway |= head.kind() == Kind::GoAway;
             if has_headers || head.kind() == Kind::Reset {
-                self.unanswered_queries.remove(&head.stream_id());
+                self.unanswered.remove(&head.stream_id());
             }
         }
     }
@@ -104,15 +111,19 @@ impl Calls {
         if self.requests.is_none() || !self.accepts_frames || !self.responses.is_between_frames() {
             return frames;
         }
-        // This comes first, so that the client repeats the queries on a new connection.
+        // This comes first, so that the client repeats the calls on a new connection.
         if !self.has_sent_goaway {
             GoAway::new(self.last_call, Reason::NO_ERROR).encode(&mut frames);
         }
-        for &query in &self.unanswered_queries {
-            Reset::new(query, Reason::REFUSED_STREAM).encode(&mut frames);
+        for &call in &self.unanswered {
+            Reset::new(call, Reason::REFUSED_STREAM).encode(&mut frames);
         }
         frames
     }
+}
+
+fn is_repeatable(path: &str) -> bool {
+    path.strip_prefix(SERVICE).is_some_and(|method| REPEATABLE.contains(&method))
 }
 
 /// Finds the frames in a byte stream without buffering their payloads, which can be megabytes long.
@@ -191,7 +202,7 @@ mod tests {
         frame(Kind::Reset, 0, id, &[0, 0, 0, 7])
     }
 
-    /// Query 1 is answered, 5 is canceled, 3 and 7 are open, and 9 is a send.
+    /// Call 1 is answered, 5 is canceled, 3 and 7 are open, and 9 is a send.
     fn traffic() -> [Vec<u8>; 2] {
         let requests = [
             PREFACE.to_vec(),
@@ -199,7 +210,7 @@ mod tests {
             frame(Kind::Headers, END_HEADERS, 3, &[0xbe]), // the same path, from the table
             call(5, "QueryRoute"),
             frame(Kind::Reset, 0, 5, &[0, 0, 0, 8]),
-            call(7, "QueryRoute"),
+            call(7, "Heartbeat"),
             call(9, "SendMessage"),
             frame(Kind::Data, 0, 9, &call(11, "QueryRoute")),
         ];
@@ -220,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn only_unanswered_queries_are_refused_however_the_bytes_arrive() {
+    fn only_open_repeatable_calls_are_refused_however_the_bytes_arrive() {
         let [requests, responses] = traffic();
         for chunk_bytes in 1..=requests.len() {
             assert_eq!(
@@ -253,11 +264,11 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_tracked_queries_is_limited() {
-        let calls = (0..2 * QUERIES_MAX as u32).flat_map(|index| call(2 * index + 1, "QueryRoute"));
+    fn the_number_of_tracked_calls_is_limited() {
+        let calls = (0..2 * UNANSWERED_MAX as u32).flat_map(|index| call(2 * index + 1, "QueryRoute"));
         let requests: Vec<_> = PREFACE.iter().copied().chain(calls).collect();
         let frames = closing_frames(&requests, &frame(Kind::Settings, 0, 0, &[]), 16 << 10);
-        assert_eq!(frames.len(), goaway(0).len() + QUERIES_MAX * refusal(1).len());
+        assert_eq!(frames.len(), goaway(0).len() + UNANSWERED_MAX * refusal(1).len());
     }
 
     #[test]

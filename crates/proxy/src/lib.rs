@@ -9,7 +9,7 @@
 //! | `frontend.rs`, `relay.rs`, `open_request.rs`, `memory.rs` | relays one client connection, and keeps its open requests |
 //! | `link.rs`, `upstream.rs` | connects it to the leader, and moves it to the next one |
 //! | `grpc.rs`, `grpc_nodes.rs`, `grpc_tls.rs`, `grpc_splice.rs` | passes gRPC connections through to a healthy node |
-//! | `grpc_calls.rs` | makes a gRPC client repeat the queries that its node left unanswered |
+//! | `grpc_calls.rs` | makes a gRPC client repeat the calls that its node left unanswered |
 //!
 //! The protocol between proxy and node is `protocol::command::session`.
 

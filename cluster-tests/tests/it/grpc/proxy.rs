@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use grpc::messages::{Code, Duration, ReceiveMessageRequest, Status};
 use harness::raw_client::Queue;
 use harness::{ClientProxy, ClientProxyOptions, ClusterOptions, GROUP_NAME, WAIT_TIMEOUT, eventually, files};
@@ -104,18 +104,25 @@ async fn send(client: &GrpcClient) {
     eventually("a send", WAIT_TIMEOUT, is_stored).await;
 }
 
-/// Checks that `fault` refuses an open query, so that a gRPC library repeats it, but not an open send.
-async fn expect_to_repeat_queries(client: &GrpcClient, fault: impl Future<Output = anyhow::Result<()>>) {
+/// Checks that `fault` refuses a consumer's open calls, so that a gRPC library repeats them, but not an open send.
+async fn expect_to_repeat_calls(client: &GrpcClient, fault: impl Future<Output = anyhow::Result<()>>) {
     // The node waits for a request that never comes.
     let error_of = async |method| {
         let result = timeout(WAIT_TIMEOUT, client.raw.bidirectional::<Status>(method)).await.unwrap();
         result.err().expect("the call fails").to_string()
     };
-    let (query, sent, ()) = tokio::join!(error_of("QueryAssignment"), error_of("SendMessage"), async {
+    let methods = [
+        "QueryAssignment",
+        "Heartbeat",
+        "AckMessage",
+        "ChangeInvisibleDuration",
+        "ForwardMessageToDeadLetterQueue",
+    ];
+    let (errors, sent, ()) = tokio::join!(join_all(methods.map(&error_of)), error_of("SendMessage"), async {
         send(client).await;
         fault.await.unwrap();
     });
-    assert!(query.contains("REFUSED_STREAM"), "{query}");
+    assert!(errors.iter().all(|error| error.contains("REFUSED_STREAM")), "{errors:?}");
     assert!(!sent.contains("REFUSED_STREAM"), "{sent}");
 }
 
@@ -152,7 +159,7 @@ async fn a_configured_certificate_reaches_the_client() {
 }
 
 #[tokio::test]
-async fn a_proxy_that_terminates_tls_checks_certificates_and_refuses_open_queries() {
+async fn a_proxy_that_terminates_tls_checks_certificates_and_refuses_open_calls() {
     let dir = tempfile::tempdir().unwrap();
     let [node, proxy, app] = ["node", "proxy", "app"].map(|name| self_signed(dir.path(), name));
     let options = ClientProxyOptions::default()
@@ -170,7 +177,7 @@ async fn a_proxy_that_terminates_tls_checks_certificates_and_refuses_open_querie
     let error = timeout(WAIT_TIMEOUT, anonymous.reader.read_u8()).await.unwrap().unwrap_err();
     assert!(error.to_string().contains("CertificateRequired"), "{error}");
 
-    expect_to_repeat_queries(&client, test.group.cluster.kill_together(&[0, 1, 2])).await;
+    expect_to_repeat_calls(&client, test.group.cluster.kill_together(&[0, 1, 2])).await;
     test.group.cluster.finish().await.unwrap();
 }
 
@@ -198,7 +205,7 @@ async fn a_connection_outlasts_a_change_of_leader_but_not_its_node() {
     cluster.resume(old).await.unwrap();
 
     let (client, leader) = test.connect_to_leader(&*tls_net(None, None)).await;
-    expect_to_repeat_queries(&client, cluster.pause(leader)).await;
+    expect_to_repeat_calls(&client, cluster.pause(leader)).await;
     test.expect_to_move(client).await;
     cluster.resume(leader).await.unwrap();
 
@@ -208,7 +215,7 @@ async fn a_connection_outlasts_a_change_of_leader_but_not_its_node() {
     cluster.links().heal();
 
     let (client, leader) = test.connect_to_leader(&TokioNet).await;
-    expect_to_repeat_queries(&client, cluster.kill(leader)).await;
+    expect_to_repeat_calls(&client, cluster.kill(leader)).await;
     test.expect_to_move(client).await;
 
     // Without a node to go to, a client is not left waiting.
