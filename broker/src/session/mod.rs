@@ -15,7 +15,8 @@ use parking_lot::{Mutex, MutexGuard};
 use protocol::Command;
 use protocol::ResponseCode as code;
 use protocol::command::session::{
-    ENFORCES_ACCESS, GENERATED_NAMES, OpenRequest, OpenResponse, WATCH_HOLD_MS, WatchRequest, WatchResponse,
+    ENFORCES_ACCESS, GENERATED_NAMES, OpenRequest, OpenResponse, REQUIRES_CERTIFICATE, WATCH_HOLD_MS,
+    WatchRequest, WatchResponse,
 };
 use rand::Rng;
 use remoting::Connection;
@@ -152,7 +153,9 @@ pub async fn watch(
     }
     let grpc_addr = node.services.grpc_addresses.of(node.group.node_id());
     let enforces_access = node.live().access.mode == AccessMode::Enforce;
-    let mut response = success(request).with(ENFORCES_ACCESS, enforces_access);
+    let mut response = success(request)
+        .with(ENFORCES_ACCESS, enforces_access)
+        .with(REQUIRES_CERTIFICATE, node.config.tls.client_auth == tls::ClientAuth::Require);
     if let Some(names) = node.services.tls_server.generated_names() {
         response = response.with(GENERATED_NAMES, names.join(";"));
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use settings::{
     EffectiveValue, Endpoint, HOST_AND_PORT, Notice, Properties, Reader, SettingErrors, Vocabulary,
 };
-use tls::{ClientSettings, ServerSettings, TrustedProxies};
+use tls::{ClientAuth, ClientSettings, Mode, ServerSettings, TrustedProxies};
 
 /// Clients with the VIP channel enabled connect this many ports below the address in the route.
 pub(crate) const VIP_PORT_OFFSET: u16 = 2;
@@ -129,6 +129,20 @@ impl Config {
         self.namesrv_port.into_iter().chain(self.http_port).chain(group_ports).chain(grpc_ports)
     }
 
+    fn check_grpc_tls(&self, reader: &mut Reader) {
+        let has_identity = self.upstream_tls.as_ref().is_some_and(|tls| tls.identity.is_some());
+        let reason = match (self.tls.mode, self.tls.client_auth) {
+            (Mode::Disabled, _) => "the proxy's TLS is off: check tls.server.mode and tls.server.certPath",
+            (Mode::Enforcing, ClientAuth::Require) => return,
+            _ if has_identity => {
+                "any client could reach the nodes with the proxy's certificate: set \
+                 tls.server.need.client.auth=require and tls.server.mode=enforcing"
+            }
+            _ => return,
+        };
+        reader.reject(&["grpcTerminateTls"], reason);
+    }
+
     fn check(&self, reader: &mut Reader) {
         let mut seen = BTreeSet::new();
         if let Some(port) = self.fixed_ports().find(|port| !seen.insert(*port)) {
@@ -137,11 +151,8 @@ impl Config {
             );
             reader.reject(&["listenPort", "httpPort", "groupPorts", "grpcPorts"], reason);
         }
-        if self.terminates_grpc_tls && self.tls.mode == tls::Mode::Disabled {
-            reader.reject(
-                &["grpcTerminateTls"],
-                "the proxy's TLS is off: check tls.server.mode and tls.server.certPath",
-            );
+        if self.terminates_grpc_tls {
+            self.check_grpc_tls(reader);
         }
         let is_served =
             |name: &String| self.group_port_range.is_some() || self.group_ports.contains_key(name);
@@ -251,6 +262,11 @@ pub(crate) mod tests {
             (
                 "namesrvAddr=a:1\ngroupPorts=x=10911\ngroupPortRange=none\ngrpcPorts=y=8081",
                 "\"y\" is not served",
+            ),
+            ("namesrvAddr=a:1\ngrpcTerminateTls=true\ntls.server.mode=disabled", "TLS is off"),
+            (
+                "namesrvAddr=a:1\ngrpcTerminateTls=true\ntls.enable=true\ntls.client.certPath=c\ntls.client.keyPath=k",
+                "with the proxy's certificate",
             ),
             ("namesrvAddr=a:1\ngroupPortRange=9-1", "first-last"),
             ("namesrvAddr=a:1\nadvertiseHost=h:1", "without a port"),

@@ -10,9 +10,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use platform::watch;
-use protocol::command::session::{
-    ENFORCES_ACCESS, GENERATED_NAMES, WATCH_HOLD_MS, WATCH_LEADER, WatchRequest, WatchResponse,
-};
+use protocol::command::session::{ENFORCES_ACCESS, WATCH_HOLD_MS, WATCH_LEADER, WatchRequest, WatchResponse};
 use protocol::route::BrokerData;
 use protocol::{Command, ResponseCode};
 use remoting::{Connection, Handler, Responder};
@@ -20,7 +18,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
-use crate::grpc_nodes::{GrpcNodes, NodeReport};
+use crate::grpc_nodes::{GrpcNodes, NodeReport, NodeTls};
 use crate::upstream::Upstream;
 
 /// A node that leaves a poll unanswered for this long counts as down.
@@ -335,7 +333,7 @@ impl Group {
             if status.broker_name != self.name {
                 return Err(PollError::OtherGroup(status.broker_name));
             }
-            self.set_report(addr, Some(NodeReport::new(addr, &status, response.ext.get(GENERATED_NAMES))));
+            self.set_report(addr, Some(NodeReport::new(addr, &status, NodeTls::read(&response))));
             known.serving_term = Some(status.serving_term);
             if status.serving_term == 0 {
                 self.set_following(addr, status.is_ready == Some(true), status.is_trusted);

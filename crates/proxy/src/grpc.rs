@@ -113,10 +113,13 @@ impl PassThrough {
             }
             for target in targets {
                 let on_behalf_of = target.trusts_proxy.then_some(client);
-                let tls = self.tls.sides(uses_tls, &target)?;
-                let connecting = self.upstream.dial(&target.addr, on_behalf_of, tls.node.as_ref());
+                let connecting = async {
+                    let tls = self.tls.sides(uses_tls, &target)?;
+                    let node = self.upstream.dial(&target.addr, on_behalf_of, tls.node.as_ref()).await?;
+                    io::Result::Ok(Connected { addr: target.addr.clone(), node, client_tls: tls.client })
+                };
                 match timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or_else(|late| Err(late.into())) {
-                    Ok(node) => return Ok(Connected { addr: target.addr, node, client_tls: tls.client }),
+                    Ok(connected) => return Ok(connected),
                     Err(error) => cause = format!("cannot connect to {}: {error}", target.addr),
                 }
             }

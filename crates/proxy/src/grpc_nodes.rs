@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use protocol::command::session::WatchResponse;
+use protocol::Command;
+use protocol::command::session::{GENERATED_NAMES, REQUIRES_CERTIFICATE, WatchResponse};
 use settings::Endpoint;
 
 /// A node's gRPC port.
@@ -14,8 +15,16 @@ pub(crate) struct GrpcTarget {
     pub addr: String,
     /// Whether the node accepts a PROXY protocol header from this proxy.
     pub trusts_proxy: bool,
-    /// See [`protocol::command::session::GENERATED_NAMES`].
+    pub tls: NodeTls,
+}
+
+/// A node's TLS settings, as far as it reports them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct NodeTls {
+    /// See [`GENERATED_NAMES`].
     pub generated_names: Option<String>,
+    /// See [`REQUIRES_CERTIFICATE`].
+    pub requires_certificate: Option<bool>,
 }
 
 /// What a node last reported.
@@ -32,14 +41,23 @@ pub(crate) struct NodeReport {
 #[derive(Debug, Default)]
 pub(crate) struct GrpcNodes(BTreeMap<String, NodeReport>);
 
+impl NodeTls {
+    pub fn read(response: &Command) -> Self {
+        Self {
+            generated_names: response.ext.get(GENERATED_NAMES).map(str::to_owned),
+            requires_certificate: response.ext.bool(REQUIRES_CERTIFICATE),
+        }
+    }
+}
+
 impl NodeReport {
     /// Reads the response of the node whose client address is `node`.
-    pub fn new(node: &str, status: &WatchResponse, generated_names: Option<&str>) -> Self {
+    pub fn new(node: &str, status: &WatchResponse, tls: NodeTls) -> Self {
         let port = status.grpc_port.and_then(|port| u16::try_from(port).ok());
         let target = Endpoint::parse(node).zip(port).map(|(node, port)| GrpcTarget {
             addr: Endpoint { port, ..node }.to_string(),
             trusts_proxy: status.is_trusted,
-            generated_names: generated_names.map(str::to_owned),
+            tls,
         });
         Self { target, serving_term: status.serving_term, is_ready: status.is_ready == Some(true) }
     }
@@ -93,8 +111,8 @@ mod tests {
             let status =
                 WatchResponse { serving_term, is_ready: Some(is_ready), grpc_port, ..Default::default() };
             let node = format!("{host}:10911");
-            assert!(nodes.update(&node, Some(NodeReport::new(&node, &status, None))));
-            assert!(!nodes.update(&node, Some(NodeReport::new(&node, &status, None))));
+            assert!(nodes.update(&node, Some(NodeReport::new(&node, &status, NodeTls::default()))));
+            assert!(!nodes.update(&node, Some(NodeReport::new(&node, &status, NodeTls::default()))));
         }
         nodes
     }

@@ -90,7 +90,7 @@ async fn run_until_shutdown(
     let tls = tls::Server::new(config.tls.clone(), &platform)?;
     let upstream = Upstream::new(&config, &platform)?;
     let own_tls = TlsSides { client: Some(Arc::clone(&tls)), node: upstream.tls.clone() };
-    let grpc_tls = Arc::new(GrpcTls::new(config.terminates_grpc_tls.then_some(own_tls), &platform)?);
+    let grpc_tls = Arc::new(GrpcTls::new(&config, own_tls, &platform)?);
     let (bind, namesrv_port, http_port) = (config.bind, config.namesrv_port, config.http_port);
     let clients = ClientNet::new(Arc::new(ResettingNet));
     // A reset could discard a node's last responses, and gRPC clients do notice a graceful close.

@@ -149,12 +149,35 @@ fn nodes_with(name: &str, identity: &Identity) -> ClusterOptions {
         .with("tls.server.keyPath", identity.key.display())
 }
 
+fn proxy_that_requires(app: &Identity) -> ClientProxyOptions {
+    ClientProxyOptions::default()
+        .with("tls.server.need.client.auth", "require")
+        .with("tls.server.authClient", true)
+        .with("tls.server.trustCertPath", app.certificate.display())
+}
+
 #[tokio::test]
-async fn a_configured_certificate_reaches_the_client() {
+async fn configured_certificates_pass_through_in_both_directions() {
     let dir = tempfile::tempdir().unwrap();
-    let node = self_signed(dir.path(), "node");
-    let test = Proxied::start(nodes_with("grpc-proxy-tls", &node), ClientProxyOptions::default()).await;
-    test.connect_to_leader(&*tls_net(Some(&node), None)).await;
+    let [node, app] = ["node", "app"].map(|name| self_signed(dir.path(), name));
+    let nodes = nodes_with("grpc-proxy-tls", &node)
+        .with("tls.server.need.client.auth", "require")
+        .with("tls.server.authClient", true)
+        .with("tls.server.trustCertPath", app.certificate.display());
+    let test = Proxied::start(nodes, proxy_that_requires(&app)).await;
+    test.connect_to_leader(&*tls_net(Some(&node), Some(&app))).await;
+    test.group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_client_is_closed_if_nobody_would_check_its_required_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    let proxy = proxy_that_requires(&self_signed(dir.path(), "app"));
+    let test = Proxied::start(ClusterOptions::new("grpc-proxy-unchecked"), proxy).await;
+    test.wait_for_metric("nodes", 3).await;
+    assert!(timeout(WAIT_TIMEOUT, tls_net(None, None).connect(&test.addr)).await.unwrap().is_err());
+    let names_remedy = async || test.proxy.log().ok()?.contains("set grpcTerminateTls=true").then_some(());
+    eventually("the remedy in the log", WAIT_TIMEOUT, names_remedy).await;
     test.group.cluster.finish().await.unwrap();
 }
 
@@ -162,14 +185,11 @@ async fn a_configured_certificate_reaches_the_client() {
 async fn a_proxy_that_terminates_tls_checks_certificates_and_refuses_open_calls() {
     let dir = tempfile::tempdir().unwrap();
     let [node, proxy, app] = ["node", "proxy", "app"].map(|name| self_signed(dir.path(), name));
-    let options = ClientProxyOptions::default()
+    let options = proxy_that_requires(&app)
         .with("grpcTerminateTls", true)
         .with("tls.enable", true)
         .with("tls.server.certPath", proxy.certificate.display())
-        .with("tls.server.keyPath", proxy.key.display())
-        .with("tls.server.need.client.auth", "require")
-        .with("tls.server.authClient", true)
-        .with("tls.server.trustCertPath", app.certificate.display());
+        .with("tls.server.keyPath", proxy.key.display());
     let test = Proxied::start(nodes_with("grpc-proxy-terminates", &node), options).await;
     let (client, _) = test.connect_to_leader(&*tls_net(Some(&proxy), Some(&app))).await;
 

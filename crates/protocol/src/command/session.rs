@@ -26,6 +26,8 @@ pub const ENFORCES_ACCESS: &str = "enforcesAccess";
 /// A field beside [`WatchResponse`]: the names in the node's certificate, separated by semicolons. Present only if
 /// its TLS authenticates neither side: the certificate is generated, and clients are not asked for one.
 pub const GENERATED_NAMES: &str = "generatedNames";
+/// A field beside [`WatchResponse`]: whether TLS clients need a certificate. Absent from older builds.
+pub const REQUIRES_CERTIFICATE: &str = "requiresCertificate";
 
 /// A node holds a [`WATCH_LEADER`] request for at most this long.
 pub const WATCH_HOLD_MS: u64 = 500;
