@@ -77,6 +77,8 @@ enum PollError {
     Field(#[from] protocol::FieldError),
     #[error("it belongs to the group {0:?}")]
     OtherGroup(String),
+    #[error("{0}; if the node enforces TLS, set tls.enable=true")]
+    FirstPlaintextCall(remoting::CallError),
     #[error("it has left the group")]
     Left,
 }
@@ -318,7 +320,12 @@ impl Group {
             let request = Command::request_of_broker(WATCH_LEADER).with_header(&known);
             let mut call = std::pin::pin!(connection.0.call(request, WATCH_TIMEOUT));
             let response = if let Ok(response) = timeout(WATCH_OVERDUE, &mut call).await {
-                response?
+                let may_need_tls = upstream.tls.is_none() && known.serving_term.is_none();
+                response.map_err(if may_need_tls {
+                    PollError::FirstPlaintextCall
+                } else {
+                    PollError::Call
+                })?
             } else {
                 self.set_report(addr, None);
                 call.await?
