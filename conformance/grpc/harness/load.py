@@ -18,6 +18,8 @@ MESSAGE_GROUPS = ("order-1", "order-2", "order-3", "order-4")
 INTERVAL_S = 0.1
 # How many new messages of each group must get through before the load counts as flowing.
 PROGRESS = 10
+# How long the listener of a busy consumer works on a message.
+WORK_S = 0.3
 
 
 def longest_gap(times: Iterable[float], start: float, end: float) -> float:
@@ -25,11 +27,22 @@ def longest_gap(times: Iterable[float], start: float, end: float) -> float:
     return max(later - earlier for earlier, later in itertools.pairwise([start, *(at for at in times if start < at < end), end]))
 
 
+def receive_pause(consumer: Consumer, start: float, end: float) -> float:
+    """The longest time without a new message."""
+    return longest_gap((delivery.at for delivery in first_deliveries(consumer.deliveries)), start, end)
+
+
 def fifo_pause(consumer: Consumer, start: float, end: float) -> float:
     """The longest time for which any one message group made no progress."""
     deliveries = first_deliveries(consumer.deliveries)
     times = ([delivery.at for delivery in deliveries if delivery.message.message_group == group] for group in MESSAGE_GROUPS)
     return max(longest_gap(each, start, end) for each in times)
+
+
+def work(_delivery: object) -> bool:
+    """A listener that is slow enough for a fault to fall between a delivery and its acknowledgment."""
+    time.sleep(WORK_S)
+    return True
 
 
 class Sender:
@@ -78,15 +91,22 @@ class Sender:
 class Load:
     """The senders, an unordered consumer, and a FIFO consumer of each kind, each in a consumer group of its own."""
 
-    def __init__(self, scenario: Scenario) -> None:
+    def __init__(self, scenario: Scenario, busy_consumers: int = 0) -> None:
         self._scenario = scenario
         scenario.create_topic("FIFO")
         self._fifo = scenario.consumers(is_fifo=True)
-        self._unordered: Consumer = scenario.push() if Feature.PUSH in scenario.sdk.features else scenario.simple().run()
+        has_push = Feature.PUSH in scenario.sdk.features
+        self._unordered: Consumer = scenario.push() if has_push else scenario.simple().run()
         self._senders = [Sender(scenario, scenario.producer(), group) for group in MESSAGE_GROUPS]
         for sender in self._senders:
             sender.start()
             scenario.cleanup.callback(sender.stop)
+        # They start about a second apart, so that a fault hits each at another point between two assignment queries.
+        self._busy: list[Consumer] = []
+        for _ in range(busy_consumers if has_push else 0):
+            self.wait_until_flowing()
+            self._busy.append(scenario.push(handler=work))
+        scenario.wait("the busy consumers to start", lambda: all(consumer.deliveries for consumer in self._busy))
         self.wait_until_flowing()
         # Pauses before this are the clients' startup.
         self._started_at = time.time()
@@ -100,6 +120,8 @@ class Load:
     def finish(self) -> None:
         """Stops sending, fails on any loss or reordering, and records the longest pauses."""
         scenario = self._scenario
+        now = time.time()
+        scenario.wait("the busy consumers to resume", lambda: all(consumer.deliveries[-1].at > now for consumer in self._busy))
         period = (self._started_at, time.time())
         scenario.wait("the last sends", lambda: [sender.stop() for sender in self._senders].count(False) == 0)
         sent = [message for sender in self._senders for message, _ in sender.acknowledged]
@@ -110,7 +132,7 @@ class Load:
             check_order(sent, consumer.deliveries)
         scenario.figures = {
             "sends": max(longest_gap((at for _, at in sender.acknowledged), *period) for sender in self._senders),
-            "receives": longest_gap((delivery.at for delivery in first_deliveries(self._unordered.deliveries)), *period),
+            "receives": max(receive_pause(consumer, *period) for consumer in [self._unordered, *self._busy]),
             "FIFO receives": max(fifo_pause(consumer, *period) for consumer in self._fifo),
             "slowest message": self._slowest_message(),
         }

@@ -70,7 +70,7 @@ def expect_receives_to_resume_with_sends(scenario: Scenario) -> None:
 def leader_hangs(scenario: Scenario) -> None:
     """The leader hangs while it has the proxy's clients."""
     scenario.connection = Connection(scenario.cluster.address)
-    load = Load(scenario)
+    load = Load(scenario, busy_consumers=5)
     with paused(scenario.cluster.leader()):
         load.wait_until_flowing()
     load.finish()
