@@ -133,6 +133,12 @@ pub(crate) fn proxy_tls(server: &ServerSettings, upstream: Option<&ClientSetting
         text.push_str("tls.enable = true\n");
         text.extend(upstream.identity.as_ref().map(|identity| identity_lines("client", identity)));
     }
+    // It has the nodes' certificate, so clients see no difference. Their own certificates go to the nodes.
+    let is_anonymous =
+        server.client_auth == ClientAuth::None && upstream.is_none_or(|tls| tls.identity.is_none());
+    if server.mode != Mode::Disabled && server.identity.is_some() && is_anonymous {
+        text.push_str("grpcTerminateTls = true\n");
+    }
     text
 }
 

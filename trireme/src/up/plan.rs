@@ -578,6 +578,7 @@ mod tests {
         let checked = ["tls.server.authClient=true", "tls.server.trustCertPath=/k/ca.pem"];
         for set in [
             vec![],
+            own.to_vec(),
             vec!["tls.test.mode.enable=false"],
             vec!["tls.server.mode=enforcing"],
             [&own[..], &checked, &["tls.server.need.client.auth=optional"]].concat(),
@@ -593,7 +594,9 @@ mod tests {
                 (tls::ServerSettings::read(&mut reader), tls::ClientSettings::read(&mut reader))
             };
             let (node_tls, _) = read(&plan.nodes[0].process);
-            assert_eq!(read(&plan.proxy.unwrap().process), (node_tls, plan.tls), "{set:?}");
+            let proxy = plan.proxy.unwrap().process;
+            assert_eq!(read(&proxy), (node_tls, plan.tls), "{set:?}");
+            assert_eq!(proxy.conf_text.contains("grpcTerminateTls = true"), set == own, "{set:?}");
         }
     }
 
