@@ -16,7 +16,7 @@ use crate::request::{BatchHandler, HandlerFn, HandlerSpec, RetryPolicy, ServedBy
 use crate::state::Action::{Create, Delete, Get, List, Pub, Sub, Update};
 use crate::{
     access, admin, assignment, catalog, clients, compat, consumer, locks, lookup, pop, pull, reply, retry,
-    send, timer, topics, transaction, why,
+    send, timer, topics, transaction, usage, why,
 };
 
 /// Wraps a handler that responds immediately.
@@ -376,6 +376,9 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::AUTH_UPDATE_USER => {
             leader_only(RETRY_CHANGE, UPDATE_CLUSTER, async_handler!(access::requests::update_user))
         }
+        code::UPDATE_USER_ATTRIBUTES => {
+            leader_only(RETRY_CHANGE, UPDATE_CLUSTER, async_handler!(usage::requests::update_user_attributes))
+        }
         code::AUTH_DELETE_USER => {
             leader_only(RETRY_CHANGE, UPDATE_CLUSTER, async_handler!(access::requests::delete_user))
         }
@@ -396,6 +399,7 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
             leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::list_acls))
         }
         // A listing needs only a user, because it leaves out the rows that the user may not see.
+        code::GET_USAGE => listing(GET_CLUSTER, sync_handler!(usage::requests::usage)),
         code::LIST_TOPICS => listing(NO_PERMISSIONS, async_handler!(catalog::requests::list_topics)),
         code::LIST_GROUPS => listing(NO_PERMISSIONS, async_handler!(catalog::requests::list_groups)),
         code::LIST_CLIENTS => listing(NO_PERMISSIONS, sync_handler!(catalog::requests::list_clients)),

@@ -43,6 +43,7 @@ pub mod testing;
 mod timer;
 mod topics;
 mod transaction;
+mod usage;
 mod why;
 
 pub use config::BrokerConfig;

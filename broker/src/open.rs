@@ -41,6 +41,7 @@ use crate::node::services::pull::throttle::Throttle;
 use crate::node::services::pull::types::{HeldPull, HeldPulls};
 use crate::node::services::recent_removals::RecentRemovals;
 use crate::node::services::route_cache::RouteCache;
+use crate::node::services::send::buckets::Buckets;
 use crate::node::services::send::sequencer::Sequencer;
 use crate::node::services::term_claims::TermClaims;
 use crate::node::services::timer::state::TimerState;
@@ -318,6 +319,8 @@ fn open_store(
         deleted_unread: DeletedUnread::default(),
         backups: Backups::default(),
         lag_cache: LagCache::default(),
+        queue_sizes: Mutex::default(),
+        quota_buckets: Buckets::default(),
         tls_server: tls::Server::for_hosts(config.tls.clone(), config.network.hosts(), platform)?,
         tls_client: tls_client.clone(),
         user_changes: tokio::sync::Mutex::default(),

@@ -173,7 +173,7 @@ class ScrapedGroup(unittest.TestCase):
     def test_a_healthy_group_fills_the_dashboard_and_raises_no_alert(self):
         load = StockLoad(["go"], ("plain",))
         for topic in [*load.topics(), "%DLQ%billing"]:
-            self.admin("updateTopic", "-c", "RaftCluster", "-t", topic)
+            self.admin("updateTopic", "-c", "RaftCluster", "-t", topic, "-w", "8", "-a", "+quota.send.bytes=1G")
         self.admin("sendMessage", "-t", "%DLQ%billing", "-p", "undeliverable")
         self.addCleanup(load.kill)
         load.start(NAMESRV)

@@ -61,9 +61,10 @@ fn with_resource_fields(request: &Command) -> Command {
 /// The user whose account or rules the request changes.
 fn subject(request: &Command) -> Option<String> {
     match request.code {
-        code::AUTH_CREATE_USER | code::AUTH_UPDATE_USER | code::AUTH_DELETE_USER => {
-            request.ext.get("username").map(str::to_owned)
-        }
+        code::AUTH_CREATE_USER
+        | code::AUTH_UPDATE_USER
+        | code::AUTH_DELETE_USER
+        | code::UPDATE_USER_ATTRIBUTES => request.ext.get("username").map(str::to_owned),
         code::AUTH_CREATE_ACL | code::AUTH_UPDATE_ACL => {
             acl_subject(request, &AclInfo::read(&request.body).ok()?)
         }
@@ -87,6 +88,7 @@ fn details(request: &Command) -> Vec<String> {
             policies.iter().flat_map(|policy| &policy.entries).map(rule_text).collect()
         }
         code::AUTH_DELETE_ACL => vec![field("resource").unwrap_or_else(|| "all rules".to_owned())],
+        code::UPDATE_USER_ATTRIBUTES => field("attributes").into_iter().collect(),
         code::RESUME_CHECK_HALF_MESSAGE => field("msgId").into_iter().collect(),
         code::UPDATE_BROKER_CONFIG => {
             let Ok(properties) = Properties::parse(&request.body, "updateBrokerConfig") else {

@@ -1,9 +1,10 @@
 //! User and ACL management. The leader makes these changes one at a time.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use raft::Proposal;
-use store::codec;
+use store::codec::{self, Record};
 use tokio::sync::MutexGuard;
 
 use crate::access::authorize::authenticate;
@@ -12,7 +13,7 @@ use crate::config::AccessMode;
 use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::submit::{SubmitError, Ticket, submit_effect};
-use crate::state::{ResourcePattern, Rule, RuleError, Rules, SetUser, Tables, User};
+use crate::state::{ResourcePattern, Rule, RuleError, Rules, SetUser, SetUserAttributes, Tables, User};
 
 /// The reason a change to a user failed. The messages match RocketMQ's where it has one.
 #[derive(Debug, thiserror::Error)]
@@ -126,6 +127,24 @@ pub async fn update(node: &Node, request: &Request, name: &str, update: UserUpda
     put(node, request.ticket(), name, Some(user)).await
 }
 
+/// Replaces a user's attributes with what `change` makes of them.
+///
+/// # Errors
+/// The error of `change`, or a [`UserError`].
+pub async fn change_attributes<E: From<UserError>>(
+    node: &Node,
+    request: &Request,
+    name: &str,
+    change: impl FnOnce(&BTreeMap<String, String>) -> Result<BTreeMap<String, String>, E>,
+) -> Result<(), E> {
+    let _guard = lock_users(node).await;
+    let existing = find_user(node, name).ok_or(UserError::NotFound)?;
+    check_super(node, request, &existing)?;
+    let before = node.group.tables().user_attributes(name).cloned().unwrap_or_default();
+    let effect = SetUserAttributes { name: name.to_owned(), attributes: change(&before)? };
+    Ok(commit(node, request.ticket(), effect).await?)
+}
+
 /// Deletes a user and its rules. Deleting a user that does not exist succeeds.
 ///
 /// # Errors
@@ -220,6 +239,10 @@ fn find_user(node: &Node, name: &str) -> Option<Arc<User>> {
 async fn put(node: &Node, ticket: Ticket, name: &str, user: Option<User>) -> Result<(), UserError> {
     let effect = SetUser { name: name.to_owned(), user };
     node.group.reserve_space_for_user(&effect)?;
+    commit(node, ticket, effect).await
+}
+
+async fn commit(node: &Node, ticket: Ticket, effect: impl Record) -> Result<(), UserError> {
     let level = node.group.views.borrow().group_feature_level;
     let record = codec::encode_at(&effect, level).map_err(|error| SubmitError::Refused(error.to_string()))?;
     submit_effect(&node.group.raft, ticket, Proposal::command(record), SUBMIT_TIMEOUT).await?;

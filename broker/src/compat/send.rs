@@ -48,7 +48,7 @@ pub fn accept(node: &Arc<Node>, request: Request, mut sink: ResponseSink) {
 async fn send(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = SendRequest::read(&request)?;
     let client = request.origin.client();
-    let send = SendPayload { header, body: request.body.clone(), client, is_probe: false };
+    let send = SendPayload { header, body: request.body.clone(), client, is_probe: false, user: None };
     match start(&node, request.term.ok_or(RequestError::NotLeader)?, send).await {
         Ok(ack) => Ok(response::ack_response(&node, &request, &ack).into()),
         Err(error) => match RequestError::from(error) {

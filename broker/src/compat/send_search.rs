@@ -69,6 +69,7 @@ pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxF
             body: request.body.clone(),
             client: request.origin.client(),
             is_probe: false,
+            user: None,
         };
         let Some(identity) = SendIdentity::of(&send) else {
             return Resolution::Unknown("the message has no unique key to search for".to_owned());
@@ -210,6 +211,7 @@ mod tests {
             body: request.body.clone(),
             client: client(),
             is_probe: false,
+            user: None,
         })
     }
 

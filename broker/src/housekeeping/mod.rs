@@ -47,6 +47,7 @@ pub mod periodic;
 pub mod prefer_leader;
 pub mod profiles;
 pub mod queue_flush;
+mod quota_events;
 pub mod rates;
 pub mod registration;
 mod relocate;

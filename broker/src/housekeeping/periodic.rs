@@ -1,4 +1,4 @@
-//! The tasks that run every ten seconds, in order: clock checks, preferred leader, statistics, idle clients
+//! The tasks that run every ten seconds, in order: clock checks, preferred leader, statistics, quotas, idle clients
 //! and retention.
 
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use crate::housekeeping::clock_watch::ClockWatch;
 use crate::housekeeping::idle_clients::disconnect_idle_clients;
 use crate::housekeeping::peer_clocks::sync_with_peers;
 use crate::housekeeping::prefer_leader::prefer_leader;
+use crate::housekeeping::quota_events;
 use crate::housekeeping::retention::expire;
 use crate::node::Node;
 use crate::node::local_time;
@@ -27,11 +28,14 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let mut ticks = Ticks::new(node.timer, INTERVAL, shutdown);
     let mut clock = ClockWatch::new(node.now_ms(), node.monotonic());
     while ticks.next().await {
-        // This goes first: after a suspension, the wall clock would otherwise appear to have jumped.
+        node.stats.log_growth.sample(node.monotonic(), node.group.log.ends().appended.0);
+        // This precedes the clock check: after a suspension, the wall clock would otherwise appear to have jumped.
         sync_with_peers(&node).await;
         watch_clock(&node, &mut clock);
         prefer_leader(&node).await;
         node.stats.sample(node.monotonic().as_secs(), local_time::date(node.now_ms()));
+        quota_events::report(&node);
+        node.stats.producers.rotate(node.monotonic());
         disconnect_idle_clients(&node);
         if let Err(error) = expire(&node, false).await {
             warn!(%error, "failed to delete old segments; retrying");

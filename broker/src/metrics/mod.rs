@@ -9,12 +9,14 @@ mod raft;
 mod storage;
 mod timers;
 mod traffic;
+mod usage;
 mod values;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use protocol::command::usage::TopicUsage;
 use web::metrics::{Families, Format};
 
 use crate::events::observer;
@@ -22,7 +24,7 @@ use crate::node::Node;
 use ::raft::node_name;
 
 /// Renders all metrics. It reads the log to find message ages, so it may block on the disk.
-pub fn render(node: &Arc<Node>, format: Format) -> String {
+pub fn render(node: &Arc<Node>, format: Format, topics: Vec<TopicUsage>) -> String {
     let common = vec![
         ("cluster", node.config.identity.cluster.clone()),
         ("node_type", "broker".to_owned()),
@@ -30,10 +32,10 @@ pub fn render(node: &Arc<Node>, format: Format) -> String {
         ("peer_id", node_name(node.group.node_id())),
     ];
     let node = Arc::clone(node);
-    format.write(common, move |families| collect(&node, families))
+    format.write(common, move |families| collect(&node, &topics, families))
 }
 
-fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
+fn collect(node: &Node, topics: &[TopicUsage], out: &mut Families<'_>) -> fmt::Result {
     let view = node.group.raft.view();
     raft::collect(node, &view, out)?;
     let alarms = observer::alarms(node, &view).len();
@@ -50,6 +52,7 @@ fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     }
     storage::collect(node, out)?;
     traffic::collect(node, out)?;
+    usage::collect(node, topics, out)?;
     timers::collect(node, out)?;
     clients::collect(node, out)
 }

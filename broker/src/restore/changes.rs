@@ -123,6 +123,7 @@ fn describe(effect: &Effect) -> Option<String> {
     Some(match effect {
         Effect::Change(change) => describe_change(change)?,
         Effect::SetUser(set) if set.user.is_some() => format!("update user {}", set.name),
+        Effect::SetUserAttributes(set) => format!("update the attributes of user {}", set.name),
         Effect::SetUser(set) => format!("delete user {}", set.name),
         Effect::SetPopMode(mode) => format!("set the consume mode of group {} on {}", mode.group, mode.topic),
         Effect::AdvanceLogStart(start) => {

@@ -14,6 +14,7 @@ use store::codec::{self, CodecError, NUMBERED_SINCE, Record};
 use crate::request::{Rejection, RequestError};
 use crate::send::SendPayload;
 use crate::send::outcome::{SendAck, SendError, no_leader};
+use crate::state::quota::QUOTAS_SINCE;
 
 /// Size limit for one record, comfortably above the largest message with its properties.
 const BYTES_MAX: usize = 32 << 20;
@@ -66,12 +67,32 @@ impl Record for WireBundle<'_> {
     const BYTES_MAX: usize = BYTES_MAX;
 }
 
-/// Encodes a bundle for inclusion in a frame.
+/// The user of each send in the preceding bundle. It is left out if none has one.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct BundleUsers<'a>(Vec<Option<Cow<'a, str>>>);
+
+impl Record for BundleUsers<'_> {
+    const KIND: u16 = 0x0318;
+    const NAME: &'static str = "sends-users";
+    const SINCE: u16 = QUOTAS_SINCE;
+    const BYTES_MAX: usize = BYTES_MAX;
+}
+
+/// Encodes a bundle for inclusion in a frame, at the group's feature `level`.
 ///
 /// # Errors
 /// Returns an error if the bundle exceeds the record size limit.
-pub fn encode_bundle<'a>(sends: impl Iterator<Item = &'a SendPayload>) -> Result<Bytes, CodecError> {
-    Ok(Bytes::from(codec::encode(&WireBundle(sends.map(Cow::Borrowed).collect()))?))
+pub fn encode_bundle<'a>(
+    sends: impl Iterator<Item = &'a SendPayload>,
+    level: u16,
+) -> Result<Bytes, CodecError> {
+    let bundle = WireBundle(sends.map(Cow::Borrowed).collect());
+    let mut bytes = codec::encode(&bundle)?;
+    if level >= QUOTAS_SINCE && bundle.0.iter().any(|send| send.user.is_some()) {
+        let users = bundle.0.iter().map(|send| send.user.as_deref().map(Cow::Borrowed));
+        codec::encode_into(&BundleUsers(users.collect()), &mut bytes)?;
+    }
+    Ok(Bytes::from(bytes))
 }
 
 /// Decodes a frame.
@@ -80,9 +101,16 @@ pub fn encode_bundle<'a>(sends: impl Iterator<Item = &'a SendPayload>) -> Result
 /// Returns an error if the frame is malformed or does not contain as many sends as its header declares.
 pub fn decode_frame(mut frame: &[u8]) -> Result<(FrameHeader, Vec<SendPayload>), CodecError> {
     let header: FrameHeader = codec::decode_prefix(&mut frame)?;
-    let mut sends = Vec::new();
+    let mut sends: Vec<SendPayload> = Vec::new();
     while !frame.is_empty() {
+        let first = sends.len();
         sends.extend(codec::decode_prefix::<WireBundle<'_>>(&mut frame)?.0.into_iter().map(Cow::into_owned));
+        if codec::kind_of(frame) == Some(BundleUsers::KIND) {
+            let users = codec::decode_prefix::<BundleUsers<'_>>(&mut frame)?.0;
+            for (send, user) in sends[first..].iter_mut().zip(users) {
+                send.user = user.map(Cow::into_owned);
+            }
+        }
     }
     let count = if header.is_expired { Some(0) } else { header.count() };
     if count != Some(sends.len() as u64)
@@ -200,7 +228,7 @@ mod tests {
             ..SendRequest::default()
         };
         let client = "127.0.0.1:4321".parse().unwrap();
-        SendPayload { header, body: Bytes::from_static(b"body"), client, is_probe: false }
+        SendPayload { header, body: Bytes::from_static(b"body"), client, is_probe: false, user: None }
     }
 
     fn head() -> FrameHeader {
@@ -218,6 +246,7 @@ mod tests {
     #[test]
     fn encoding_is_stable() {
         golden(&[head()], &[]);
+        golden(&[BundleUsers(vec![None, Some("app".into())])], &[]);
         golden(&[WireBundle(vec![Cow::Owned(send())])], &[]);
         let store_host = "127.0.0.1:10911".parse().unwrap();
         let (unique_key, recall_handle) = (None, Some("handle".into()));
@@ -244,15 +273,15 @@ mod tests {
 
     #[test]
     fn a_frame_must_contain_as_many_sends_as_its_header_declares() {
-        let sends = [send(), send()];
+        let sends = [send(), SendPayload { user: Some("app".into()), ..send() }];
         let mut frame = codec::encode(&head()).unwrap();
         for send in &sends {
-            frame.extend(encode_bundle([send].into_iter()).unwrap());
+            frame.extend(encode_bundle([send].into_iter(), QUOTAS_SINCE).unwrap());
         }
         let (read_head, read_sends) = decode_frame(&frame).unwrap();
         assert_eq!((read_head, read_sends.len()), (head(), 2));
         assert_eq!(read_sends[1], sends[1]);
-        frame.extend(encode_bundle([&sends[0]].into_iter()).unwrap());
+        frame.extend(encode_bundle([&sends[0]].into_iter(), QUOTAS_SINCE).unwrap());
         assert!(
             decode_frame(&frame)
                 .unwrap_err()

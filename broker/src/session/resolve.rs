@@ -138,7 +138,13 @@ fn response_to_send(
     command: &Command,
 ) -> Option<Command> {
     let (sequence, header) = (sequence_of(command), SendRequest::read(command).ok()?);
-    let send = SendPayload { header, body: command.body.clone(), client: origin.client(), is_probe: false };
+    let send = SendPayload {
+        header,
+        body: command.body.clone(),
+        client: origin.client(),
+        is_probe: false,
+        user: None,
+    };
     if let Some(receipt) = writes.sends.get(&sequence) {
         return Some(match read_ack(node, &send, receipt.clone()) {
             Some(ack) => response::ack_response(node, command, &ack),

@@ -258,6 +258,10 @@ impl BrokerApply {
                 self.tables.write().set_filters(effect);
                 Bytes::new()
             }
+            Effect::SetUserAttributes(effect) => {
+                let changed = self.tables.write().set_user_attributes(effect);
+                encode_outcome(&Outcome::Done { changed }, log_index)
+            }
             Effect::SetUser(effect) => {
                 let changed = self.tables.write().set_user(effect);
                 self.signals.access_changed.send_modify(|count| *count += 1);

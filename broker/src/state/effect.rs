@@ -9,7 +9,7 @@ use store::codec::{self, CodecError, EFFECTS_SINCE, Record};
 use super::{
     Ack, AdvanceLogStart, CancelDelayed, Change, ChangeLease, GiveBack, HalfEnded, HalvesChecked,
     NumberedChange, Pop, Relocate, Renew, Revive, SendRange, SetFilters, SetPopMode, SetUser,
-    TimersCompleted,
+    SetUserAttributes, TimersCompleted,
 };
 
 /// A decoded effect.
@@ -47,6 +47,8 @@ pub enum Effect {
     SetFilters(SetFilters),
     /// Creates, updates or deletes a user.
     SetUser(SetUser),
+    /// Replaces a user's attributes.
+    SetUserAttributes(SetUserAttributes),
     /// Deletes the messages below a commitlog offset.
     AdvanceLogStart(AdvanceLogStart),
     /// Records the sequence numbers of its units. It changes no table.
@@ -79,6 +81,7 @@ impl Effect {
             Some(SetPopMode::KIND) => codec::decode(record).map(Self::SetPopMode),
             Some(SetFilters::KIND) => codec::decode(record).map(Self::SetFilters),
             Some(SetUser::KIND) => codec::decode(record).map(Self::SetUser),
+            Some(SetUserAttributes::KIND) => codec::decode(record).map(Self::SetUserAttributes),
             Some(AdvanceLogStart::KIND) => codec::decode(record).map(Self::AdvanceLogStart),
             _ => codec::decode(record).map(Self::Change),
         }

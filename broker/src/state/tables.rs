@@ -26,12 +26,14 @@ use super::offsets::{ConsumerOffsets, PendingResets};
 use super::pops::PopTable;
 use super::properties::Properties;
 use super::queue_starts::QueueStarts;
+use super::quota::Quota;
 use super::relocations::{Relocate, Relocations};
 use super::request_modes::RequestModes;
 use super::returned_leases::ReturnedLeases;
 use super::section::{ENTRY_BYTES, Section, SectionSink, string_bytes, string_map_bytes};
 use super::timers::{TimerNotPending, Timers, TimersCompleted};
 use super::topics::Topics;
+use super::user_attributes::{SetUserAttributes, UserAttributes};
 use super::users::Users;
 use super::{
     Change, DedupKey, GroupConfig, LevelDelivered, LockedQueue, OffsetRow, Outcome, RequestMode, SetFilters,
@@ -103,6 +105,7 @@ tables! {
     users: Users,
     relocations: Relocations,
     log_start: LogStart,
+    user_attributes: UserAttributes,
 }
 
 /// The limit on the tables' total size. They live in memory, so requests that would grow them further are
@@ -437,7 +440,30 @@ impl Tables {
 
     /// Creates, updates or deletes a user, and returns whether anything changed.
     pub fn set_user(&mut self, effect: &SetUser) -> bool {
+        if effect.user.is_none() {
+            self.user_attributes.by_user.remove(&effect.name);
+        }
         self.users.set(effect)
+    }
+
+    /// The user's attributes, if it has any.
+    pub fn user_attributes(&self, name: &str) -> Option<&BTreeMap<String, String>> {
+        self.user_attributes.by_user.get(name)
+    }
+
+    /// Replaces a user's attributes, and returns whether anything changed.
+    pub fn set_user_attributes(&mut self, effect: &SetUserAttributes) -> bool {
+        self.user(&effect.name).is_some() && self.user_attributes.set(effect)
+    }
+
+    /// The user's send quota.
+    pub fn user_quota(&self, name: &str) -> Option<Quota> {
+        Quota::of(self.user_attributes(name)?)
+    }
+
+    /// The topic's send quota.
+    pub fn topic_quota(&self, name: &str) -> Option<Quota> {
+        Quota::of(&self.topic(name)?.attributes)
     }
 
     /// Estimates how many bytes `effect` would add.

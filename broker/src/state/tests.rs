@@ -214,6 +214,8 @@ pub(crate) fn filled() -> Tables {
     let queue = PoppedQueue { group: "CG".into(), topic: "T".into(), queue_id: 1 };
     tables.returned_leases.insert(&queue, LeaseHandle { offset: 7, pop_ms: 16 });
     tables.set_user(&SetUser { name: "report".into(), user: Some(User::new("report", "secret")) });
+    let attributes = [("quota.send.bytes".into(), "20M".into())].into();
+    tables.set_user_attributes(&SetUserAttributes { name: "report".into(), attributes });
     tables.advance_log_start(AdvanceLogStart { offset: 4_096 });
     tables
 }

@@ -6,6 +6,8 @@ mod counter;
 mod create_times;
 mod days;
 mod history;
+mod log_growth;
+mod producers;
 mod put_times;
 pub mod rpc_times;
 mod topic_ingress;
@@ -23,6 +25,8 @@ use counter::{FINE_PER_COARSE, FINE_PER_MINUTE};
 pub use create_times::CreateTimes;
 pub use days::{DailyTotals, Totals};
 pub use history::{History, Reading};
+pub use log_growth::LogGrowth;
+pub use producers::{ProducerCounters, ProducerId, Producers};
 pub use put_times::PutTimes;
 pub use topic_ingress::{MessageType, TopicIngress};
 
@@ -67,6 +71,10 @@ pub struct Stats {
     pub read_misses: Counter,
     /// Duplicate sends that were not stored again.
     pub duplicates: Counter,
+    /// Recent sends by producer.
+    pub producers: Producers,
+    /// Recent growth of the log.
+    pub log_growth: LogGrowth,
     /// Send latency.
     pub put_times: PutTimes,
     /// The samples behind `GET /rates`.

@@ -1,7 +1,8 @@
-//! Parses and validates topic and group attributes. The error texts are those of RocketMQ's `AttributeUtil`.
+//! Parses and validates topic, group and user attributes. The error texts are those of RocketMQ's `AttributeUtil`.
 
 use std::collections::BTreeMap;
 
+use crate::state::quota::{BYTES_ATTRIBUTE, MESSAGES_ATTRIBUTE, parse_count, parse_size};
 use crate::state::{GroupConfig, TopicConfig, WINDOW_ATTRIBUTE};
 
 /// The definition of a topic or group attribute.
@@ -16,9 +17,24 @@ enum Values {
     OneOf(&'static [&'static str]),
     /// An inclusive range.
     Range(i64, i64),
+    /// What a parser accepts, and a description of that.
+    Parsed(fn(&str) -> Option<u64>, &'static str),
 }
 
 const DURATION_VALUES: Values = Values::Range(-1, i64::MAX);
+const MESSAGE_QUOTA: Attribute = Attribute {
+    name: MESSAGES_ATTRIBUTE,
+    is_changeable: true,
+    values: Values::Parsed(parse_count, "a positive number of messages per second, such as 1000"),
+};
+const BYTE_QUOTA: Attribute = Attribute {
+    name: BYTES_ATTRIBUTE,
+    is_changeable: true,
+    values: Values::Parsed(parse_size, "a positive size per second, such as 512K or 20M"),
+};
+
+/// The user attributes, a Trireme extension.
+pub const USER_ATTRIBUTES: &[Attribute] = &[MESSAGE_QUOTA, BYTE_QUOTA];
 
 /// The topic attributes, following RocketMQ's `TopicAttributes`. The two storage attributes accept only the
 /// values that this broker implements.
@@ -33,6 +49,8 @@ pub const TOPIC_ATTRIBUTES: &[Attribute] = &[
     Attribute { name: "reserve.time", is_changeable: true, values: DURATION_VALUES },
     // A Trireme extension: the deduplication window in seconds.
     Attribute { name: WINDOW_ATTRIBUTE, is_changeable: true, values: DURATION_VALUES },
+    MESSAGE_QUOTA,
+    BYTE_QUOTA,
 ];
 pub const MESSAGE_TYPE: &str = "message.type";
 const PRIORITY: &str = "PRIORITY";
@@ -74,6 +92,8 @@ pub enum AttributeError {
     NotInRange(i64, i64),
     #[error("value is not in set: [{}]", .0.join(", "))]
     NotInSet(&'static [&'static str]),
+    #[error("{name} must be {expected}; to remove it, use -{name}")]
+    Malformed { name: &'static str, expected: &'static str },
 }
 
 impl Attribute {
@@ -85,6 +105,9 @@ impl Attribute {
                 Ok(())
             }
             Values::Range(min, max) => Err(AttributeError::NotInRange(min, max)),
+            Values::Parsed(parse, expected) => {
+                parse(value).map(drop).ok_or(AttributeError::Malformed { name: self.name, expected })
+            }
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::lookup::store_time_at;
 use crate::node::Node;
 use crate::node::submit::SubmitError;
 use crate::request::Request;
+use crate::state::quota::{QUOTAS_SINCE, Quota};
 use crate::state::{Change, FilterType, TopicConfig, WINDOW_ATTRIBUTE};
 use crate::stats::name as stat;
 use crate::topics::attributes::{self, AttributeError, TOPIC_ATTRIBUTES};
@@ -53,6 +54,8 @@ pub enum TopicError {
     Attribute(#[from] AttributeError),
     #[error("the attribute {WINDOW_ATTRIBUTE} requires a higher feature level; {LEVEL_ADVICE}")]
     DedupUnsupported,
+    #[error("quotas require feature level {QUOTAS_SINCE}; {LEVEL_ADVICE}")]
+    QuotasUnsupported,
     #[error(transparent)]
     Submit(#[from] SubmitError),
 }
@@ -200,6 +203,9 @@ fn build_config(
     let attributes = attributes::apply_changes(&attributes, TOPIC_ATTRIBUTES, before)?;
     if attributes.contains_key(WINDOW_ATTRIBUTE) && !create::supports_dedup(node) {
         return Err(TopicError::DedupUnsupported);
+    }
+    if Quota::of(&attributes).is_some() && node.group.views.borrow().group_feature_level < QUOTAS_SINCE {
+        return Err(TopicError::QuotasUnsupported);
     }
     let topic = TopicConfig {
         name: requested.topic,

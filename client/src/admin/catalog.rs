@@ -10,6 +10,7 @@ use protocol::command::catalog::{
     ClientPage, DescribeGroup, DescribeTopic, GroupDetails, GroupPage, ListClients, ListGroups, ListTopics,
     PreviewReset, ResetPlan, ResetTargets, TopicDetails, TopicPage,
 };
+use protocol::command::usage::{GetUsage, Usage};
 use protocol::json::{self, FromJson};
 use protocol::{Command, Header, RequestCode};
 
@@ -65,6 +66,14 @@ impl Admin {
     /// Fails if the node is unreachable or the group has no leader.
     pub async fn list_clients_at(&self, addr: &str, query: &ListClients) -> Result<ClientPage, ClientError> {
         self.fetch_listing(addr, RequestCode::LIST_CLIENTS, query).await
+    }
+
+    /// Returns the largest topics, the busiest producers and the quotas.
+    ///
+    /// # Errors
+    /// Fails if the user may not `Get` the cluster, the node is unreachable or the group has no leader.
+    pub async fn usage_at(&self, addr: &str, query: &GetUsage) -> Result<Usage, ClientError> {
+        self.fetch_listing(addr, RequestCode::GET_USAGE, query).await
     }
 
     /// Returns the offsets that a reset would set, without changing anything. Pass them to

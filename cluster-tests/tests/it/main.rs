@@ -40,6 +40,7 @@ mod pause;
 mod proxy;
 mod proxy_failover;
 mod purge;
+mod quotas;
 mod raw_peer;
 mod restart;
 mod restore;

@@ -19,7 +19,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 /// The pages that follow `deploy.md`, in the order in which they run.
-const PAGES: [&str; 11] = [
+const PAGES: [&str; 12] = [
     "security",
     "troubleshooting",
     "upgrade",
@@ -30,6 +30,7 @@ const PAGES: [&str; 11] = [
     "messages",
     "failover",
     "filters",
+    "quotas",
     "performance",
 ];
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
 
 /// The feature level of this build.
-const NEWEST: u16 = 9;
+const NEWEST: u16 = 10;
 /// A level without ordered sends or users. An unheld leader serves no clients until it has left it behind.
 const OLDER: u16 = 5;
 
@@ -68,7 +68,7 @@ async fn a_hold_lasts_through_the_upgrade_and_finalize_needs_every_node() {
     }
     group.send_some().await;
     assert!(
-        succeed(cluster, "upgrade finalize --plan").await.contains("would rise from feature level 5 to 9")
+        succeed(cluster, "upgrade finalize --plan").await.contains("would rise from feature level 5 to 10")
     );
     assert_eq!(state(cluster).await, json!([OLDER, true, true]));
     assert!(succeed(cluster, "upgrade status").await.contains("disabled:  users"));

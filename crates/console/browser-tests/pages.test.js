@@ -31,6 +31,7 @@ const PAGES = [
   ["dlq", "billing"],
   ["dlq?group=billing", "EUR"],
   ["clients", "@checkout"],
+  ["usage", "orders"],
   ["access", "access"],
   ["topics?name=Missing", "Missing", 404],
   ["no/such/page", "Trireme", 404],

@@ -46,6 +46,7 @@ pub fn route_for(path: &str) -> Option<Route> {
         "topics" => Route::Data(handler!(pages::topics::page)),
         "groups" => Route::Data(handler!(pages::groups::page)),
         "clients" => Route::Data(handler!(pages::clients::page)),
+        "usage" => Route::Data(handler!(pages::usage::page)),
         "access" => Route::Data(handler!(pages::access::page)),
         "do/create-topic" => Route::Action(handler!(pages::topics::actions::create)),
         "do/change-topic" => Route::Action(handler!(pages::topics::actions::change)),
@@ -59,7 +60,7 @@ pub fn route_for(path: &str) -> Option<Route> {
 }
 
 /// The paths and names in the navigation bar.
-pub fn navigation(lang: Lang) -> [(&'static str, &'static str); 9] {
+pub fn navigation(lang: Lang) -> [(&'static str, &'static str); 10] {
     [
         ("", lang.pick("Overview", "概览")),
         ("timeline", lang.pick("Timeline", "时间线")),
@@ -69,6 +70,7 @@ pub fn navigation(lang: Lang) -> [(&'static str, &'static str); 9] {
         ("why", lang.pick("Why", "消费诊断")),
         ("dlq", lang.pick("Dead letters", "死信")),
         ("clients", lang.pick("Clients", "客户端")),
+        ("usage", lang.pick("Usage", "用量")),
         ("access", lang.pick("Access", "访问控制")),
     ]
 }

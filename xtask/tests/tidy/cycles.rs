@@ -38,6 +38,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
         "timer",
         "topics",
         "transaction",
+        "usage",
         "why",
     ],
     &["frontend"],

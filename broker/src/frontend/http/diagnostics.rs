@@ -14,6 +14,7 @@ use web::views::Rates;
 use crate::admin::digest;
 use crate::metrics;
 use crate::node::Node;
+use crate::usage;
 
 #[derive(Deserialize)]
 pub struct EventsQuery {
@@ -46,7 +47,8 @@ pub async fn rates(State(node): State<Arc<Node>>, Query(query): Query<RatesQuery
 /// Renders the metrics on a blocking thread, because message ages are read from the log.
 pub async fn metrics(State(node): State<Arc<Node>>, headers: HeaderMap) -> Response {
     let format = Format::negotiate(&headers);
-    match tokio::task::spawn_blocking(move || metrics::render(&node, format)).await {
+    let topics = usage::topics::measure_for_scrape(&node).await.unwrap_or_default();
+    match tokio::task::spawn_blocking(move || metrics::render(&node, format, topics)).await {
         Ok(text) => format.response(text),
         Err(error) => web::json(StatusCode::INTERNAL_SERVER_ERROR, &json!({"error": error.to_string()})),
     }

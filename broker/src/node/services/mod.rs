@@ -10,6 +10,7 @@ pub mod lag_cache;
 pub mod pop;
 pub mod profiles;
 pub mod pull;
+pub mod queue_sizes;
 pub mod recent_removals;
 pub mod route_cache;
 pub mod send;
@@ -30,8 +31,10 @@ use self::pop::waiters::PopWaiters;
 use self::profiles::Profiles;
 use self::pull::throttle::Throttle;
 use self::pull::types::HeldPulls;
+use self::queue_sizes::QueueSizes;
 use self::recent_removals::RecentRemovals;
 use self::route_cache::RouteCache;
+use self::send::buckets::Buckets;
 use self::send::in_flight::InFlightKeys;
 use self::send::sequencer::Sequencer;
 use self::term_claims::TermClaims;
@@ -113,6 +116,10 @@ pub struct Services {
     pub backups: Backups,
     /// Store times for the consumer lag metrics.
     pub lag_cache: LagCache,
+    /// The bytes in each queue, as far as they have been counted. Locked during a count.
+    pub queue_sizes: Mutex<QueueSizes>,
+    /// What is left of each send quota.
+    pub quota_buckets: Buckets,
     /// TLS for this node's ports.
     pub tls_server: Arc<tls::Server>,
     /// TLS for connections to name servers, if enabled.

@@ -178,6 +178,7 @@ fn translate(store: &mut NewStore<'_>, losses: &Losses, effect: Effect) -> Resul
         Effect::SetPopMode(effect) => store.append_effect(&effect),
         Effect::SetFilters(effect) => store.append_effect(&effect),
         Effect::SetUser(effect) => store.append_effect(&effect),
+        Effect::SetUserAttributes(effect) => store.append_effect(&effect),
         Effect::HalvesChecked(_)
         | Effect::Ack(_)
         | Effect::ChangeLease(_)

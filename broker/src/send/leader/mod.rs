@@ -8,6 +8,7 @@ mod batch;
 pub mod check;
 pub mod dedup;
 pub mod forwarded;
+mod meter;
 mod priority;
 pub mod propose;
 pub mod session;

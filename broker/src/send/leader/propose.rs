@@ -15,6 +15,7 @@ use crate::node::submit::SubmitError;
 use crate::request::Rejection;
 use crate::send::leader::check::{self, Destination};
 use crate::send::leader::dedup::{self, DedupCheck, Duplicate};
+use crate::send::leader::meter::Meter;
 use crate::send::leader::unit::{self, PreparedSend};
 use crate::send::outcome::{SendAck, SendError};
 use crate::send::{SendPayload, out_of_order};
@@ -47,6 +48,7 @@ pub struct StagedSend {
     prepared: PreparedSend,
     /// The claim on its unique key, which duplicates wait on.
     claim: Option<Claim>,
+    meter: Meter,
 }
 
 /// Accumulates the units and effects of a bundle of sends.
@@ -102,15 +104,18 @@ impl ProposalBuilder {
         };
         let (unit_bytes, effect_count) = (self.units.len(), self.effects.len());
         let creates_topics = !new_topics.is_empty();
-        let prepared = self
-            .add_create_effects(node, new_topics, new_groups.clone())
-            .and_then(|()| unit::prepare(node, send, &destination, &mut self.units))
-            .and_then(|prepared| self.check_size(node, prepared.bytes).map(|()| prepared));
+        let prepared = Meter::admit(node, send).and_then(|mut meter| {
+            self.add_create_effects(node, new_topics, new_groups.clone())?;
+            let prepared = unit::prepare(node, send, &destination, &mut self.units)?;
+            self.check_size(node, prepared.bytes)?;
+            meter.charge(prepared.count, prepared.bytes);
+            Ok((prepared, meter))
+        });
         match prepared {
-            Ok(prepared) => {
+            Ok((prepared, meter)) => {
                 self.unit_count += prepared.count;
                 self.creates_topics |= creates_topics;
-                Ok(SendPlan::Store(Box::new(StagedSend { prepared, claim })))
+                Ok(SendPlan::Store(Box::new(StagedSend { prepared, claim, meter })))
             }
             Err(rejection) => {
                 self.units.truncate(unit_bytes);
@@ -190,9 +195,9 @@ impl ProposalBuilder {
             outcome = Box::pin(std::future::ready(Ok(result?)));
         }
         for plan in &mut self.plans {
-            if let SendPlan::Store(staged) = plan
-                && let Some(claim) = &mut staged.claim
-            {
+            let SendPlan::Store(staged) = plan else { continue };
+            staged.meter.mark_proposed();
+            if let Some(claim) = &mut staged.claim {
                 claim.mark_proposed();
             }
         }

@@ -22,7 +22,11 @@ fn direct(name: &str) -> ClusterOptions {
 
 /// Starts a group that enforces access through its files, once it has recorded that.
 pub async fn start_enforcing(name: &str) -> Cluster {
-    let options = ClusterOptions { has_clock_shim: true, ..direct(name) }
+    start_enforcing_with(ClusterOptions { has_clock_shim: true, ..direct(name) }).await
+}
+
+async fn start_enforcing_with(options: ClusterOptions) -> Cluster {
+    let options = options
         .with("authenticationEnabled", true)
         .with("authorizationEnabled", true)
         .with("initAuthenticationUser", r#"{"username":"admin","password":"admin-password"}"#);
@@ -235,7 +239,9 @@ async fn a_node_serves_no_plaintext_while_its_group_requires_tls() {
 #[ignore = "needs the last release"]
 async fn a_weak_file_on_an_older_release_fails_the_health_check() {
     let _permit = permit().await;
-    let cluster = start_enforcing("weak-release").await;
+    // The group must stay at the release's feature level.
+    let old_nodes = (0..3).map(|node| (node, 9)).collect();
+    let cluster = start_enforcing_with(ClusterOptions { old_nodes, ..direct("weak-release") }).await;
     cluster.set_binary(0, harness::binary::released().unwrap());
     restart_with(&cluster, 0, WEAK).await;
     wait_for_alarm(&cluster, 1, "n0 runs an older release with accessMode=off").await;

@@ -15,7 +15,7 @@ const BASIC_ADMIN: &str = "Basic YWRtaW46YWRtaW4tcGFzc3dvcmQ=";
 
 /// Runs `trireme admin`, checks its exit status and that it prints each of `expected`, and returns its standard
 /// output.
-pub(super) async fn admin(cluster: &Cluster, line: &str, status: i32, expected: &[&str]) -> String {
+pub async fn admin(cluster: &Cluster, line: &str, status: i32, expected: &[&str]) -> String {
     let output = cluster.admin(&line.split(' ').collect::<Vec<_>>()).output().await.unwrap();
     let stdout = String::from_utf8(output.stdout).unwrap();
     let text = format!("{stdout}{}", String::from_utf8_lossy(&output.stderr));

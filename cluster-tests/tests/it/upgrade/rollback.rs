@@ -164,7 +164,10 @@ async fn assert_refuses_to_start(cluster: &Cluster, old: &Path) {
     let logs = (1..).map_while(|start| files::read(&cluster.dir().join(format!("n0.{start}.log"))).ok());
     let log = logs.last().unwrap();
     println!("{log}");
-    assert!(log.contains("it takes a newer build"), "{log}");
+    assert!(
+        ["it takes a newer build", "a newer build is required"].iter().any(|text| log.contains(text)),
+        "{log}"
+    );
     assert_eq!(checksums(&cluster.store_dir(0)).await, before);
     assert_eq!(admin(cluster, "upgrade status").await.0, 1, "n0 is unknown");
 }

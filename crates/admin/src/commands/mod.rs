@@ -16,6 +16,7 @@ mod consumer_progress;
 mod consumer_status;
 mod dead_letters;
 mod delete_topic;
+mod disk_usage;
 mod drain;
 mod export;
 pub(crate) mod group_client;
@@ -110,6 +111,7 @@ commands! {
         topic_route::TopicRoute,
         topic_status::TopicStatus,
         stats_all::StatsAll,
+        disk_usage::DiskUsage,
         update_topic::UpdateTopic,
         config_list::UpdateTopicList,
         update_topic::UpdateTopicPerm,

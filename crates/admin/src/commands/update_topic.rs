@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{bail, ensure};
 use client::Admin;
-use client::protocol::names;
-use client::protocol::perm;
 use client::protocol::route::TopicConfig;
+use client::protocol::{ResponseCode, names, perm};
 
 use crate::command::{AdminCommand, JavaBool};
 use crate::commands::changes;
@@ -29,18 +28,18 @@ pub(crate) struct UpdateTopic {
     /// Number of write queues; 8 by default, and at most -r
     #[arg(short = 'w', long = "writeQueueNums", value_name = "N", value_parser = clap::value_parser!(i32).range(1..=65_536))]
     write_queues: Option<i32>,
-    /// Permission: 2 for write, 4 for read, 6 for both
-    #[arg(short = 'p', long = "perm", value_name = "PERM", default_value_t = perm::READ_WRITE, value_parser = clap::value_parser!(i32).range(0..=i64::from(perm::ALL)))]
-    perm: i32,
+    /// Permission: 2 for write, 4 for read, 6 for both, which is the default
+    #[arg(short = 'p', long = "perm", value_name = "PERM", value_parser = clap::value_parser!(i32).range(0..=i64::from(perm::ALL)))]
+    perm: Option<i32>,
     /// Make it an ordered topic, whose queue layout is fixed on the name servers
-    #[arg(short = 'o', long = "order", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
-    order: JavaBool,
+    #[arg(short = 'o', long = "order", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    order: Option<JavaBool>,
     /// Set RocketMQ's unit flag
-    #[arg(short = 'u', long = "unit", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
-    unit: JavaBool,
+    #[arg(short = 'u', long = "unit", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    unit: Option<JavaBool>,
     /// Set RocketMQ's unit subscription flag
-    #[arg(short = 's', long = "hasUnitSub", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
-    has_unit_sub: JavaBool,
+    #[arg(short = 's', long = "hasUnitSub", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    has_unit_sub: Option<JavaBool>,
     /// Attribute changes, separated by commas: +key=value sets, -key removes
     #[arg(short = 'a', long = "attributes", value_name = "ATTRIBUTES", allow_hyphen_values = true)]
     attributes: Option<String>,
@@ -63,19 +62,29 @@ impl AdminCommand for UpdateTopic {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
+        let flags =
+            [&self.order, &self.unit, &self.has_unit_sub].map(|flag| flag.as_ref().map(|flag| flag.0));
+        let [order, unit, has_unit_sub] = flags.map(Option::unwrap_or_default);
         let read_queue_nums = self.read_queues.unwrap_or(QUEUES_DEFAULT.max(self.write_queues.unwrap_or(0)));
         let write_queue_nums = self.write_queues.unwrap_or(QUEUES_DEFAULT.min(read_queue_nums));
         let config = TopicConfig {
             topic_name: self.topic.clone(),
             read_queue_nums,
             write_queue_nums,
-            perm: self.perm,
-            order: self.order.0,
-            topic_sys_flag: i32::from(self.unit.0) | i32::from(self.has_unit_sub.0) << 1,
+            perm: self.perm.unwrap_or(perm::READ_WRITE),
+            order,
+            topic_sys_flag: i32::from(unit) | i32::from(has_unit_sub) << 1,
             attributes: attributes(self.attributes.as_deref().unwrap_or_default())?,
             ..TopicConfig::default()
         };
         let addrs = context.leaders(&self.target).await?;
+        let is_quota = |key: &String| key.trim_start_matches(['+', '-']).starts_with("quota.");
+        if (flags, [self.read_queues, self.write_queues, self.perm]) == ([None; 3], [None; 3])
+            && !config.attributes.is_empty()
+            && config.attributes.keys().all(is_quota)
+        {
+            return self.update_quota(admin, &addrs, &config.attributes).await;
+        }
         let mut lines = vec![format!("{} on {}", layout(&config), addrs.join(", "))];
         for addr in &addrs {
             let old = check_update(admin, addr, &config, self.force).await?;
@@ -96,7 +105,7 @@ impl AdminCommand for UpdateTopic {
             }
             classic.push(format!("create topic to {addr} success."));
         }
-        if self.order.0 {
+        if order {
             let broker_names =
                 admin.topic_route(&self.topic).await?.queue_datas.into_iter().map(|data| data.broker_name);
             let conf: Vec<String> = broker_names.map(|name| format!("{name}:{write_queue_nums}")).collect();
@@ -107,6 +116,49 @@ impl AdminCommand for UpdateTopic {
         }
         classic.push(java_string(&config));
         Ok(Report::done(format!("topic {} now has {change}", self.topic), classic.join("\n")))
+    }
+}
+
+impl UpdateTopic {
+    /// Changes only the quota. Resetting the queue count, as other updates do, would reorder the topic's messages.
+    async fn update_quota(
+        &self,
+        admin: &Admin,
+        addrs: &[String],
+        attributes: &BTreeMap<String, String>,
+    ) -> anyhow::Result<Report> {
+        let mut updates = Vec::new();
+        for addr in addrs {
+            let config = match admin.topic_config_at(addr, &self.topic).await {
+                Err(error) if error.code() == Some(ResponseCode::TOPIC_NOT_EXIST) => continue,
+                old => TopicConfig { attributes: attributes.clone(), ..old? },
+            };
+            if self.plan {
+                changes::validate(
+                    admin,
+                    std::slice::from_ref(addr),
+                    changes::update_topics(std::slice::from_ref(&config), false),
+                )
+                .await?;
+            }
+            updates.push((addr.as_str(), config));
+        }
+        ensure!(
+            !updates.is_empty(),
+            "topic {} does not exist; to create it with a quota, add -w 8",
+            self.topic
+        );
+        let addrs: Vec<_> = updates.iter().map(|(addr, _)| *addr).collect();
+        let subject = format!("the quota of topic {} on {}", self.topic, addrs.join(", "));
+        if self.plan {
+            return Ok(Report::planned(&format!("change {subject}")));
+        }
+        let mut classic = Vec::new();
+        for (addr, config) in &updates {
+            admin.create_topic_at(addr, config).await?;
+            classic.push(format!("create topic to {addr} success."));
+        }
+        Ok(Report::done(format!("changed {subject}"), classic.join("\n")))
     }
 }
 

@@ -11,6 +11,7 @@ pub mod node;
 pub mod overview;
 pub mod timeline;
 pub mod topics;
+pub mod usage;
 pub mod why;
 
 mod charts;

@@ -335,6 +335,10 @@ super::table::codes! {
     CHECK_ROUTE_ACCESS = 7143,
     /// To the broker. A Trireme extension.
     DEAD_LETTER_POPPED = 7144,
+    /// To the broker. A Trireme extension.
+    GET_USAGE = 7150,
+    /// To the broker. A Trireme extension.
+    UPDATE_USER_ATTRIBUTES = 7151,
     /// To the broker.
     POP_MESSAGE = 200_050,
     /// To the broker.

@@ -15,6 +15,7 @@ pub mod recall;
 pub mod route;
 pub mod send;
 pub mod session;
+pub mod usage;
 pub mod why;
 
 pub use envelope::{Command, Header, HeaderEncoding};

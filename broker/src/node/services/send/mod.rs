@@ -1,5 +1,6 @@
-//! State of the send path: pending sends, their order, and the keys in flight.
+//! State of the send path: pending sends, their order, the keys in flight, and quotas.
 
+pub mod buckets;
 pub mod in_flight;
 pub mod lanes;
 pub mod pending;

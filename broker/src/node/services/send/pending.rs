@@ -6,10 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::command::send::SendRequest;
 use protocol::message::{batch, properties};
+use protocol::signature::ACCESS_KEY;
 use protocol::{Command, ExtFields, ResponseCode as code};
 use serde::{Deserialize, Serialize};
+use store::codec::Record;
 
 use crate::node::rpc::{RawRequest, ResponseSink, error_response};
+use crate::state::SetUserAttributes;
 
 /// A message or a batch, as the client sent it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +24,9 @@ pub struct SendPayload {
     pub header: SendRequest,
     /// The message body, or all members of a batch.
     pub body: Bytes,
+    /// The user that the request names. It is verified wherever sends need a user, and is forwarded in its own record.
+    #[serde(skip)]
+    pub user: Option<String>,
 }
 
 impl SendPayload {
@@ -58,9 +64,15 @@ impl PendingSend {
         let RawRequest { mut command, origin, received_at, .. } = request;
         match SendRequest::read(&command) {
             Ok(header) => {
+                // A longer name cannot have a quota.
+                let user = command
+                    .ext
+                    .get(ACCESS_KEY)
+                    .filter(|user| (1..SetUserAttributes::BYTES_MAX).contains(&user.len()))
+                    .map(str::to_owned);
                 command.ext = ExtFields::new();
                 let body = std::mem::take(&mut command.body);
-                let payload = SendPayload { header, body, client: origin.client(), is_probe: false };
+                let payload = SendPayload { header, body, client: origin.client(), is_probe: false, user };
                 Some(Self { payload, request: command, sink, received_at, arrival: 0 })
             }
             Err(error) => {

@@ -5,6 +5,7 @@
 
 use anyhow::{bail, ensure};
 use client::protocol::command::access::UserInfo;
+use client::protocol::command::usage::UpdateUserAttributes;
 use client::protocol::{Command, RequestCode};
 use serde_json::json;
 
@@ -79,15 +80,34 @@ struct UserChanges {
     /// New status: enable or disable
     #[arg(short = 's', long = "userStatus", value_name = "STATUS")]
     status: Option<String>,
+    /// Set or remove quotas: +quota.send.bytes=20M,-quota.send.messages
+    #[arg(short = 'a', long, value_name = "CHANGES", allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["password", "user_type", "status"])]
+    attributes: Option<String>,
 }
 
 impl AdminCommand for UpdateUser {
     const NAME: &'static str = "updateUser";
-    const ABOUT: &'static str = "Change a user's password, type or status";
+    const ABOUT: &'static str = "Change a user's password, type, status or quota";
     const EXAMPLES: &'static [&'static str] =
         &["-c RaftCluster -u reports -p other", "-c RaftCluster -u reports -s disable"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        if let Some(attributes) = self.wanted.attributes {
+            let header = UpdateUserAttributes { username: self.name.clone(), attributes };
+            let (admin, leaders) = (context.admin().await?, context.leaders(&self.target).await?);
+            let request = Command::request(RequestCode::UPDATE_USER_ATTRIBUTES).with_header(&header);
+            context
+                .for_each_node(&leaders, async |addr| {
+                    ensure!(
+                        changes::try_send(admin, addr, request.clone()).await?,
+                        "{addr} does not support quotas"
+                    );
+                    Ok(())
+                })
+                .await?;
+            return Ok(confirmation("update user", &format!("updated user {}", self.name), &leaders));
+        }
         let user = UserInfo {
             username: Some(self.name.clone()),
             password: self.wanted.password,

@@ -1,0 +1,60 @@
+//! Send quotas, which are attributes of a topic or a user.
+
+use std::collections::BTreeMap;
+
+pub const MESSAGES_ATTRIBUTE: &str = "quota.send.messages";
+pub const BYTES_ATTRIBUTE: &str = "quota.send.bytes";
+/// The first feature level with quotas. An older leader would keep them, but not apply them.
+pub const QUOTAS_SINCE: u16 = 10;
+
+/// Limits per second. At least one is set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Quota {
+    pub messages: Option<u64>,
+    pub bytes: Option<u64>,
+}
+
+impl Quota {
+    /// The quota that `attributes` set, if any.
+    pub fn of(attributes: &BTreeMap<String, String>) -> Option<Self> {
+        let messages = attributes.get(MESSAGES_ATTRIBUTE).and_then(|text| parse_count(text));
+        let bytes = attributes.get(BYTES_ATTRIBUTE).and_then(|text| parse_size(text));
+        messages.or(bytes).map(|_| Self { messages, bytes })
+    }
+}
+
+/// Parses a positive number. Zero could mean "nothing" as well as "no limit".
+pub fn parse_count(text: &str) -> Option<u64> {
+    // JSON readers hold numbers in an `i64`.
+    text.parse::<i64>().ok().filter(|count| *count > 0).map(i64::unsigned_abs)
+}
+
+/// Parses a positive size such as `512`, `20M` or `20MiB`. Units are powers of 1,024.
+pub fn parse_size(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    let shift = match unit {
+        "" | "B" => 0,
+        "k" | "K" | "KB" | "KiB" => 10,
+        "m" | "M" | "MB" | "MiB" => 20,
+        "g" | "G" | "GB" | "GiB" => 30,
+        _ => return None,
+    };
+    parse_count(number)?.checked_mul(1 << shift).filter(|bytes| i64::try_from(*bytes).is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_positive_and_have_binary_units() {
+        for (text, bytes) in [("1", 1), ("2k", 2_048), ("20M", 20 << 20), ("3GiB", 3 << 30)] {
+            assert_eq!(parse_size(text), Some(bytes));
+        }
+        for text in
+            ["", "0", "0M", "-1", "M", "1.5M", "20Mb", "20 M", "２０", "9999999999G", "99999999999999999999"]
+        {
+            assert_eq!(parse_size(text), None, "{text}");
+        }
+    }
+}

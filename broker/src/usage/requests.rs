@@ -1,0 +1,78 @@
+//! Handlers for `GET_USAGE` (7150) and `UPDATE_USER_ATTRIBUTES` (7151).
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::ResponseCode as code;
+use protocol::command::usage::{GetUsage, UpdateUserAttributes, Usage};
+
+use super::{quotas, topics};
+use crate::access::users;
+use crate::housekeeping::disk::fullest_space;
+use crate::node::Node;
+use crate::node::services::send::buckets::Scope;
+use crate::request::{HandlerResult, Request, RequestError, success};
+use crate::topics::attributes::{USER_ATTRIBUTES, apply_changes};
+
+const ROWS_MAX: i32 = 1_000;
+/// The time for reading the topics' oldest messages.
+const AGES_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// Handles `GET_USAGE`. May block on the disk.
+pub fn usage(node: &Arc<Node>, request: &Request) -> HandlerResult {
+    let query = GetUsage::read(request)?;
+    if let Some(topic) = query.topic.as_ref().filter(|topic| node.group.tables().topic(topic).is_none()) {
+        return Err(RequestError::rejected(code::TOPIC_NOT_EXIST, format!("topic {topic} does not exist")));
+    }
+    let usage = collect(node, &query).map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
+    Ok(success(request).with_body(usage.to_bytes()).into())
+}
+
+fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
+    let limit = query.limit.clamp(0, ROWS_MAX) as usize;
+    let (mut topics, mut quotas) = (topics::measure(node)?, quotas::list(node));
+    let mut producers = node.stats.producers.busiest(node.monotonic());
+    if let Some(name) = &query.topic {
+        topics.retain(|topic| topic.name == *name);
+        producers.retain(|producer| producer.topic == *name);
+        quotas.retain(|quota| quota.kind != Scope::Topic.name() || quota.name == *name);
+    }
+    let is_truncated = topics.len().max(producers.len()).max(quotas.len()) > limit;
+    let mut rates = BTreeMap::<&str, f64>::new();
+    for producer in &producers {
+        *rates.entry(&producer.topic).or_default() += producer.bytes_per_second;
+    }
+    topics.truncate(limit);
+    let deadline = node.monotonic() + AGES_TIMEOUT;
+    for topic in &mut topics {
+        topic.oldest_store_ms = topics::oldest_store_ms(node, &topic.name, deadline);
+        topic.bytes_per_second = rates.get(&*topic.name).copied().unwrap_or_default();
+    }
+    producers.truncate(limit);
+    quotas.truncate(limit);
+    let (available_bytes, ends) = (fullest_space(node)?.available_bytes, node.group.log.ends());
+    let growth = node.stats.log_growth.bytes_per_second(node.monotonic(), ends.appended.0);
+    Ok(Usage {
+        available_bytes,
+        broker_name: node.group.name().to_owned(),
+        full_in_seconds: available_bytes.checked_div(growth),
+        log_bytes: ends.appended.0 - ends.min.0,
+        producers,
+        quotas,
+        topics,
+        is_truncated,
+    })
+}
+
+/// Handles `UPDATE_USER_ATTRIBUTES`.
+pub async fn update_user_attributes(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let header = UpdateUserAttributes::read(&request)?;
+    users::change_attributes(&node, &request, &header.username, |before| {
+        apply_changes(&header.attributes, USER_ATTRIBUTES, Some(before))
+            .map_err(|error| RequestError::rejected(code::INVALID_PARAMETER, error))
+    })
+    .await?;
+    Ok(success(&request).into())
+}

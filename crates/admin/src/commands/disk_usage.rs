@@ -1,0 +1,159 @@
+//! `usage`: the topics and producers that fill the disk, and their quotas.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+use client::protocol::command::usage::{GetUsage, Usage};
+use client::protocol::{ResponseCode, names};
+use serde_json::json;
+
+use crate::command::AdminCommand;
+use crate::context::Context;
+use crate::progress::{bytes, duration};
+use crate::report::{Report, Table};
+use crate::time;
+
+const DAY_S: u64 = 86_400;
+
+/// Options of `usage`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DiskUsage {
+    /// Only the group of this node or proxy, as host:port
+    #[arg(short = 'b', long = "brokerAddr", value_name = "ADDR")]
+    broker: Option<String>,
+    /// Only this cluster
+    #[arg(short = 'c', long = "clusterName", value_name = "CLUSTER", conflicts_with = "broker")]
+    cluster: Option<String>,
+    /// Only this topic and its producers
+    #[arg(short = 't', long = "topic", value_name = "TOPIC")]
+    topic: Option<String>,
+    /// Rows per table
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(i32).range(1..=1_000))]
+    limit: i32,
+}
+
+impl AdminCommand for DiskUsage {
+    const NAME: &'static str = "usage";
+    const ABOUT: &'static str = "Show bytes by topic, the busiest producers and quotas";
+    const EXAMPLES: &'static [&'static str] = &["", "-t TopicTest", "--limit 100"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let admin = context.admin().await?;
+        let leaders = if let Some(addr) = self.broker {
+            vec![(addr.clone(), Some(addr))]
+        } else {
+            let mut groups = admin.cluster_info().await?.broker_addr_table;
+            groups.retain(|name, group| {
+                names::first_name(name).is_none()
+                    && self.cluster.as_ref().is_none_or(|cluster| *cluster == group.cluster)
+            });
+            groups.into_iter().map(|(name, group)| (name, group.leader_addr().map(str::to_owned))).collect()
+        };
+        ensure!(!leaders.is_empty(), "no broker group matches; run clusterList to list them");
+        let query = GetUsage { topic: self.topic, limit: self.limit };
+        let (mut groups, mut failures) = (Vec::new(), Vec::new());
+        for (name, leader) in leaders {
+            let Some(addr) = leader else {
+                failures.push(format!("{name} has no leader"));
+                continue;
+            };
+            match admin.usage_at(&addr, &query).await {
+                Ok(usage) => groups.push(usage),
+                Err(error) => match error.code() {
+                    Some(ResponseCode::TOPIC_NOT_EXIST) => {}
+                    Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => {
+                        failures.push(format!("{name} runs RocketMQ or an older build"));
+                    }
+                    _ => failures.push(format!("{name}: {:#}", anyhow::Error::from(error))),
+                },
+            }
+        }
+        let sections = groups.iter().flat_map(sections).map(|section| ("", section)).collect();
+        context.print(&Report::WithJson(Box::new(Report::Sections(sections)), json!(groups)))?;
+        ensure!(failures.is_empty(), "the usage is unknown: {}", failures.join("; "));
+        ensure!(!groups.is_empty(), "topic {:?} does not exist", query.topic.unwrap_or_default());
+        Ok(Report::Empty)
+    }
+}
+
+fn sections(usage: &Usage) -> Vec<Report> {
+    let outlook = match usage.full_in_seconds {
+        None => "the log is not growing".to_owned(),
+        Some(seconds) if seconds >= 2 * DAY_S => format!("enough for {} days at this rate", seconds / DAY_S),
+        Some(seconds) => format!("enough for {} at this rate", duration(Duration::from_secs(seconds))),
+    };
+    let (name, log, free) = (&usage.broker_name, bytes(usage.log_bytes), bytes(usage.available_bytes));
+    let summary = format!("{name}: the log takes {log}, and the leader has {free} free; {outlook}");
+    let sections = [
+        (true, Report::Done(summary)),
+        (!usage.topics.is_empty(), topics(usage)),
+        (!usage.producers.is_empty(), producers(usage)),
+        (!usage.quotas.is_empty(), quotas(usage)),
+        (usage.is_truncated, Report::Done("There are more rows; use --limit or -t.".to_owned())),
+    ];
+    sections.into_iter().filter_map(|(is_shown, section)| is_shown.then_some(section)).collect()
+}
+
+fn topics(usage: &Usage) -> Report {
+    let mut table = Table::new(&[
+        ("name", "Topic"),
+        ("bytes", "Size"),
+        ("messages", "Messages"),
+        ("bytesPerSecond", "Sent/s"),
+        ("oldest", "Oldest message"),
+    ]);
+    for topic in &usage.topics {
+        table.push(vec![
+            json!(topic.name),
+            json!(format!("{}{}", if topic.is_estimate { "about " } else { "" }, bytes(topic.bytes))),
+            json!(topic.messages),
+            json!(bytes(topic.bytes_per_second as u64)),
+            json!(topic.oldest_store_ms.map_or_else(|| "unknown".to_owned(), time::format)),
+        ]);
+    }
+    Report::Table(table)
+}
+
+fn producers(usage: &Usage) -> Report {
+    let mut table = Table::new(&[
+        ("address", "Producer"),
+        ("group", "Group"),
+        ("user", "User"),
+        ("topic", "Topic"),
+        ("bytesPerSecond", "Bytes/s"),
+        ("messagesPerSecond", "Messages/s"),
+        ("refusedPerSecond", "Refused/s"),
+    ]);
+    let rate = |per_second: f64| json!((per_second * 10.0).round() / 10.0);
+    for producer in &usage.producers {
+        table.push(vec![
+            json!(producer.address),
+            json!(producer.group),
+            json!(producer.user),
+            json!(producer.topic),
+            json!(bytes(producer.bytes_per_second as u64)),
+            rate(producer.messages_per_second),
+            rate(producer.refused_per_second),
+        ]);
+    }
+    Report::Table(table)
+}
+
+fn quotas(usage: &Usage) -> Report {
+    let mut table = Table::new(&[
+        ("name", "Quota of"),
+        ("bytes", "Bytes/s"),
+        ("messages", "Messages/s"),
+        ("refused", "Refused sends"),
+    ]);
+    for quota in &usage.quotas {
+        let name = format!("{} {}", quota.kind, quota.name);
+        table.push(vec![
+            json!(name),
+            json!(quota.bytes.map(bytes)),
+            json!(quota.messages),
+            json!(quota.refused),
+        ]);
+    }
+    Report::Table(table)
+}

@@ -1,0 +1,94 @@
+//! Disk usage by topic, the busiest producers, and send quotas: requests 7150 and 7151. A Trireme extension.
+//!
+//! Sizes are those of the stored messages, including headers and properties. Rates cover the last 10 to 20 seconds.
+
+use super::header;
+use crate::json::body::json_body;
+
+header! {
+    /// Request 7150: gets a broker group's [`Usage`].
+    pub struct GetUsage {
+        /// If set, only this topic and its producers are listed.
+        pub topic: Option<String> => "topic",
+        /// The maximum number of rows in each list.
+        pub limit: i32 => "limit",
+    }
+
+    /// Request 7151: changes a user's attributes.
+    pub struct UpdateUserAttributes {
+        /// The user.
+        pub username: String => "username",
+        /// The changes, separated by commas: `+key=value` or `-key`.
+        pub attributes: String => "attributes",
+    }
+}
+
+json_body! {
+    /// The response to request 7150.
+    pub struct Usage {
+        /// Free space on the leader's fullest disk.
+        pub available_bytes: u64 => "availableBytes",
+        /// The broker group.
+        pub broker_name: String => "brokerName",
+        /// Seconds until the log would use up that space if nothing were deleted; `None` if it is not growing.
+        pub full_in_seconds: Option<u64> => "fullInSeconds",
+        /// The size of the log, which also holds deleted topics and changes to the tables.
+        pub log_bytes: u64 => "logBytes",
+        /// The producers, by descending bytes per second, including those that were refused.
+        pub producers: Vec<ProducerUsage> => "producers",
+        /// The quotas, those that have refused the most sends first.
+        pub quotas: Vec<QuotaUsage> => "quotas",
+        /// The topics that have messages, largest first.
+        pub topics: Vec<TopicUsage> => "topics",
+        /// Whether the limit has cut any list short.
+        pub is_truncated: bool => "truncated",
+    }
+
+    /// What a topic retains.
+    pub struct TopicUsage {
+        /// The size of its messages.
+        pub bytes: u64 => "bytes",
+        /// How fast producers add to it.
+        pub bytes_per_second: f64 => "bytesPerSecond",
+        /// Whether `bytes` is extrapolated, because the leader has not yet counted every message.
+        pub is_estimate: bool => "estimate",
+        /// The number of its messages.
+        pub messages: u64 => "messages",
+        /// The topic.
+        pub name: String => "name",
+        /// When its oldest message was stored, if that is known.
+        pub oldest_store_ms: Option<i64> => "oldestStoreMs",
+    }
+
+    /// The sends of one producer group and user, from one address to one topic.
+    pub struct ProducerUsage {
+        /// The IP address.
+        pub address: String => "address",
+        /// Bytes stored per second.
+        pub bytes_per_second: f64 => "bytesPerSecond",
+        /// The producer group.
+        pub group: String => "group",
+        /// Messages stored per second.
+        pub messages_per_second: f64 => "messagesPerSecond",
+        /// Sends that a quota refused, per second.
+        pub refused_per_second: f64 => "refusedPerSecond",
+        /// The topic.
+        pub topic: String => "topic",
+        /// The user, if the sends name one that exists.
+        pub user: Option<String> => "user",
+    }
+
+    /// The quota of a topic or a user.
+    pub struct QuotaUsage {
+        /// The limit on bytes per second.
+        pub bytes: Option<u64> => "bytes",
+        /// `topic` or `user`.
+        pub kind: String => "kind",
+        /// The limit on messages per second.
+        pub messages: Option<u64> => "messages",
+        /// The name of the topic or user.
+        pub name: String => "name",
+        /// The sends that this leader has refused.
+        pub refused: u64 => "refused",
+    }
+}
