@@ -9,6 +9,7 @@
 
 pub mod binary;
 pub mod body;
+pub mod certificate;
 mod cluster;
 mod doctor;
 pub mod files;

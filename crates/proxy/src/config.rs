@@ -129,12 +129,30 @@ impl Config {
         self.namesrv_port.into_iter().chain(self.http_port).chain(group_ports).chain(grpc_ports)
     }
 
+    fn has_client_certificate(&self) -> bool {
+        self.upstream_tls.as_ref().is_some_and(|tls| tls.identity.is_some())
+    }
+
+    /// Every client reaches the nodes with the proxy's certificate. The defaults admit anyone, so a proxy that
+    /// other machines can reach must be told whom to admit.
+    fn check_admission(&self, reader: &mut Reader) {
+        let remedy = if !reader.is_set("tls.server.need.client.auth") {
+            "set tls.server.need.client.auth=require and tls.server.mode=enforcing, or allow that with \
+             tls.server.need.client.auth=none"
+        } else if self.tls.client_auth == ClientAuth::Require && !reader.is_set("tls.server.mode") {
+            "set tls.server.mode=enforcing, or allow that for plaintext clients with tls.server.mode=permissive"
+        } else {
+            return;
+        };
+        let reason = format!("any client could reach the nodes with the proxy's certificate: {remedy}");
+        reader.reject(&["tls.client.certPath"], reason);
+    }
+
     fn check_grpc_tls(&self, reader: &mut Reader) {
-        let has_identity = self.upstream_tls.as_ref().is_some_and(|tls| tls.identity.is_some());
         let reason = match (self.tls.mode, self.tls.client_auth) {
             (Mode::Disabled, _) => "the proxy's TLS is off: check tls.server.mode and tls.server.certPath",
             (Mode::Enforcing, ClientAuth::Require) => return,
-            _ if has_identity => {
+            _ if self.has_client_certificate() => {
                 "any client could reach the nodes with the proxy's certificate: set \
                  tls.server.need.client.auth=require and tls.server.mode=enforcing"
             }
@@ -153,6 +171,8 @@ impl Config {
         }
         if self.terminates_grpc_tls {
             self.check_grpc_tls(reader);
+        } else if self.has_client_certificate() && !self.bind.is_loopback() {
+            self.check_admission(reader);
         }
         let is_served =
             |name: &String| self.group_port_range.is_some() || self.group_ports.contains_key(name);
@@ -245,6 +265,24 @@ pub(crate) mod tests {
         assert_eq!(config.namesrv_addrs, ["a:1", "b:2"]);
         assert_eq!(config.fixed_ports().collect::<Vec<_>>(), [9_878, 10_911, 10_909, 10_921, 10_919]);
         assert_eq!(config.group_port_range, None);
+    }
+
+    #[test]
+    fn other_machines_share_the_certificate_only_by_choice() {
+        let base = "namesrvAddr=a:1\ntls.enable=true\ntls.client.certPath=c\ntls.client.keyPath=k\n\
+                    tls.server.authClient=true\ntls.server.trustCertPath=t";
+        assert!(read(base).is_ok(), "a sidecar");
+        for (admission, starts) in [
+            ("", false),
+            ("tls.server.mode=enforcing", false),
+            ("tls.server.need.client.auth=require", false),
+            ("tls.server.need.client.auth=require\ntls.server.mode=enforcing", true),
+            ("tls.server.need.client.auth=require\ntls.server.mode=permissive", true),
+            ("tls.server.need.client.auth=none", true),
+        ] {
+            let config = read(&format!("{base}\nbindAddress=0.0.0.0\n{admission}"));
+            assert_eq!(config.is_ok(), starts, "{admission}");
+        }
     }
 
     #[test]

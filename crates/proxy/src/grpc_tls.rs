@@ -11,9 +11,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use platform::Platform;
 use tls::{Client, ClientAuth, ClientSettings, Mode, Server, ServerSettings, TlsError};
+use tokio::io::AsyncReadExt;
 
 use crate::config::Config;
 use crate::grpc_nodes::GrpcTarget;
+use crate::upstream::Upstream;
 
 /// The TLS that the proxy speaks on each side of one connection.
 #[derive(Clone, Default)]
@@ -48,9 +50,16 @@ impl GrpcTls {
     }
 
     /// Fails if nobody would check a client certificate that the proxy or the node requires.
-    pub fn sides(&self, client_uses_tls: bool, target: &GrpcTarget) -> io::Result<TlsSides> {
+    pub async fn sides(
+        &self,
+        client_uses_tls: bool,
+        target: &GrpcTarget,
+        upstream: &Upstream,
+    ) -> io::Result<TlsSides> {
         if let Some(sides) = &self.configured {
-            if client_uses_tls && !self.requires_certificate && target.tls.requires_certificate == Some(true)
+            if client_uses_tls
+                && !self.requires_certificate
+                && self.node_requires_certificate(target, upstream).await?
             {
                 return Err(io::Error::other(
                     "this node requires client certificates, but the proxy does not; set \
@@ -62,8 +71,7 @@ impl GrpcTls {
         if !client_uses_tls {
             return Ok(TlsSides::default());
         }
-        // Version 0.2.0 does not report this, and its clients must keep working during an upgrade.
-        if self.requires_certificate && target.tls.requires_certificate == Some(false) {
+        if self.requires_certificate && !self.node_requires_certificate(target, upstream).await? {
             return Err(io::Error::other(
                 "the proxy requires client certificates, but this node does not; set grpcTerminateTls=true, or \
                  require them at the nodes too",
@@ -72,6 +80,23 @@ impl GrpcTls {
         let Some(names) = &target.tls.generated_names else { return Ok(TlsSides::default()) };
         let server = self.server_for(names).map_err(io::Error::other)?;
         Ok(TlsSides { client: Some(server), node: Some(Arc::clone(&self.anonymous)) })
+    }
+
+    /// Version 0.2.0 does not report this, so such a node is probed with an anonymous handshake.
+    async fn node_requires_certificate(&self, target: &GrpcTarget, upstream: &Upstream) -> io::Result<bool> {
+        if let Some(reported) = target.tls.requires_certificate {
+            return Ok(reported);
+        }
+        // An HTTP/2 server that admits the client sends its settings at once.
+        let probe =
+            async { upstream.dial(&target.addr, None, Some(&self.anonymous)).await?.reader.read_u8().await };
+        match probe.await {
+            Ok(_) => Ok(false),
+            Err(error) if tls::is_certificate_required(&error) => Ok(true),
+            Err(error) => Err(io::Error::other(format!(
+                "cannot tell whether this node requires client certificates ({error}); upgrade it"
+            ))),
+        }
     }
 
     fn server_for(&self, names: &str) -> Result<Arc<Server>, TlsError> {
@@ -93,17 +118,18 @@ mod tests {
     use crate::config::tests::read;
     use crate::grpc_nodes::NodeTls;
 
-    #[test]
-    fn terminating_tls_does_not_bypass_a_node_that_requires_certificates() {
+    #[tokio::test]
+    async fn terminating_tls_does_not_bypass_a_node_that_requires_certificates() {
         let mut config = read("namesrvAddr=a:1\ngrpcTerminateTls=true").unwrap();
         let tls = NodeTls { generated_names: None, requires_certificate: Some(true) };
         let target = GrpcTarget { addr: "a:2".into(), trusts_proxy: false, tls };
+        let upstream = Upstream::new(&config, &Platform::os()).unwrap();
         for (client_auth, is_served) in
             [(ClientAuth::None, false), (ClientAuth::Optional, false), (ClientAuth::Require, true)]
         {
             config.tls.client_auth = client_auth;
             let tls = GrpcTls::new(&config, TlsSides::default(), &Platform::os()).unwrap();
-            assert_eq!(tls.sides(true, &target).is_ok(), is_served, "{client_auth:?}");
+            assert_eq!(tls.sides(true, &target, &upstream).await.is_ok(), is_served, "{client_auth:?}");
         }
     }
 }

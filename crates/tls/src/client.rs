@@ -14,7 +14,7 @@ use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{AlertDescription, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use tokio_rustls::TlsConnector;
 use tracing::{error, info};
 
@@ -35,6 +35,12 @@ pub fn wrap_client(
     platform: &Platform,
 ) -> Result<Arc<dyn Net>, TlsError> {
     Ok(Client::new(settings.clone(), platform)?.wrap(net))
+}
+
+/// Whether `error` is a server's demand for a client certificate. In TLS 1.3, it fails the first read.
+pub fn is_certificate_required(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    cause == Some(&Error::AlertReceived(AlertDescription::CertificateRequired))
 }
 
 /// A TLS client. Each new connection uses the current contents of the certificate files.

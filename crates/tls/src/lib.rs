@@ -28,7 +28,7 @@ use std::sync::{Arc, OnceLock};
 
 use rustls::crypto::CryptoProvider;
 
-pub use client::{Client, wrap_client};
+pub use client::{Client, is_certificate_required, wrap_client};
 pub use peers::{ChannelKey, PeerSettings, Peers};
 pub use proxy_protocol::TrustedProxies;
 pub use server::Server;

@@ -6,7 +6,6 @@ use rustix::process::Signal;
 
 use crate::check;
 use crate::server::Server;
-use crate::up::self_signed;
 
 fn assert_ready(output: &Output) {
     assert_eq!((output.status.code(), &output.stdout[..]), (Some(0), &b"ready\n"[..]), "{output:?}");
@@ -45,7 +44,7 @@ fn a_node_that_enforces_users_and_tls_can_be_probed() {
 #[test]
 fn the_property_file_supplies_the_port_and_the_client_certificate() {
     let dir = tempfile::tempdir().unwrap();
-    let identity = self_signed(dir.path(), "node");
+    let identity = harness::certificate::self_signed(dir.path(), "node").unwrap();
     let (certificate, key) = (identity.certificate.display(), identity.key.display());
     let properties = format!(
         "tls.server.mode=enforcing\ntls.server.certPath={certificate}\ntls.server.keyPath={key}\n\

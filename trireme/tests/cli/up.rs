@@ -3,11 +3,11 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{ClientConfig, Message, Producer, Tls, TlsIdentity};
+use client::{ClientConfig, Message, Producer, Tls};
+use harness::certificate::self_signed;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
@@ -192,7 +192,7 @@ async fn clients_use_the_advertised_address_and_local_tools_do_not_need_it() {
 #[tokio::test]
 async fn the_proxy_requires_tls_and_a_client_certificate_if_the_nodes_do() {
     let dir = tempfile::tempdir().unwrap();
-    let [ours, other] = ["ours", "other"].map(|name| self_signed(dir.path(), name));
+    let [ours, other] = ["ours", "other"].map(|name| self_signed(dir.path(), name).unwrap());
     let (certificate, key) = (ours.certificate.display(), ours.key.display());
     let set = [
         "tls.server.mode=enforcing".to_owned(),
@@ -220,18 +220,6 @@ async fn the_proxy_requires_tls_and_a_client_certificate_if_the_nodes_do() {
             assert_eq!(group.state()["proxy"]["remoting"], sent.node);
         }
     }
-}
-
-/// A certificate that is its own trust anchor.
-pub(crate) fn self_signed(dir: &Path, name: &str) -> TlsIdentity {
-    let (certificate, key) = (dir.join(format!("{name}.pem")), dir.join(format!("{name}.key")));
-    let request = format!(
-        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} \
-         -addext basicConstraints=critical,CA:FALSE -keyout {name}.key -out {name}.pem"
-    );
-    let output = Command::new("openssl").args(request.split(' ')).current_dir(dir).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    TlsIdentity { certificate, key }
 }
 
 #[tokio::test]

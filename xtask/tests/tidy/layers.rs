@@ -39,7 +39,7 @@ pub const LAYERS: &[(&str, &[&str])] = &[
     ("client/alias", &["protocol", "trireme_client"]),
     ("crates/admin", &["client", "platform", "protocol", "web"]),
     ("crates/console", &["admin", "client", "platform", "protocol", "web"]),
-    ("crates/harness", &["platform", "protocol", "remoting", "web"]),
+    ("crates/harness", &["platform", "protocol", "remoting", "tls", "web"]),
     ("crates/bench", &["admin", "harness", "platform", "protocol"]),
     ("jepsen", &["admin", "harness", "platform", "protocol"]),
     ("cluster-tests", &["client", "grpc", "harness", "jepsen", "platform", "protocol", "tls", "web"]),

@@ -2,13 +2,16 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
 use grpc::messages::{Code, Duration, ReceiveMessageRequest, Status};
+use harness::certificate::self_signed;
 use harness::raw_client::Queue;
-use harness::{ClientProxy, ClientProxyOptions, ClusterOptions, GROUP_NAME, WAIT_TIMEOUT, eventually, files};
+use harness::{
+    ClientProxy, ClientProxyOptions, ClusterOptions, GROUP_NAME, WAIT_TIMEOUT, binary, eventually,
+};
 use platform::{Connection, Listener, Net, Platform, PortBlock, TokioNet};
 use tls::{ClientSettings, Identity};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -134,15 +137,6 @@ fn tls_net(trusted: Option<&Identity>, identity: Option<&Identity>) -> Arc<dyn N
     tls::wrap_client(Arc::new(TokioNet), &settings, &Platform::os()).unwrap()
 }
 
-fn self_signed(dir: &Path, name: &str) -> Identity {
-    let generated = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
-    let identity =
-        Identity { certificate: dir.join(format!("{name}.pem")), key: dir.join(format!("{name}.key")) };
-    files::write(&identity.certificate, &generated.cert.pem()).unwrap();
-    files::write(&identity.key, &generated.signing_key.serialize_pem()).unwrap();
-    identity
-}
-
 fn nodes_with(name: &str, identity: &Identity) -> ClusterOptions {
     ClusterOptions::new(name)
         .with("tls.server.certPath", identity.certificate.display())
@@ -156,35 +150,56 @@ fn proxy_that_requires(app: &Identity) -> ClientProxyOptions {
         .with("tls.server.trustCertPath", app.certificate.display())
 }
 
-#[tokio::test]
-async fn configured_certificates_pass_through_in_both_directions() {
-    let dir = tempfile::tempdir().unwrap();
-    let [node, app] = ["node", "app"].map(|name| self_signed(dir.path(), name));
-    let nodes = nodes_with("grpc-proxy-tls", &node)
+fn nodes_that_require(name: &str, node: &Identity, app: &Identity) -> ClusterOptions {
+    nodes_with(name, node)
         .with("tls.server.need.client.auth", "require")
         .with("tls.server.authClient", true)
-        .with("tls.server.trustCertPath", app.certificate.display());
-    let test = Proxied::start(nodes, proxy_that_requires(&app)).await;
+        .with("tls.server.trustCertPath", app.certificate.display())
+}
+
+/// Checks that a client gets through only if its certificate is checked wherever one is required.
+async fn check_required_certificates(binary: Option<PathBuf>) {
+    let dir = tempfile::tempdir().unwrap();
+    let [node, app] = ["node", "app"].map(|name| self_signed(dir.path(), name).unwrap());
+    let built = tokio::task::spawn_blocking(binary::built).await.unwrap().unwrap();
+    let start = async |nodes, proxy| {
+        let nodes = ClusterOptions { binary: binary.clone(), ..nodes };
+        Proxied::start(nodes, ClientProxyOptions { binary: Some(built.clone()), ..proxy }).await
+    };
+
+    let test = start(nodes_that_require("grpc-proxy-tls", &node, &app), proxy_that_requires(&app)).await;
     test.connect_to_leader(&*tls_net(Some(&node), Some(&app))).await;
     test.group.cluster.finish().await.unwrap();
+
+    let terminating = ClientProxyOptions::default().with("grpcTerminateTls", true);
+    for (nodes, proxy, remedy) in [
+        (ClusterOptions::new("grpc-proxy-unchecked"), proxy_that_requires(&app), "set grpcTerminateTls=true"),
+        (nodes_that_require("grpc-proxy-bypass", &node, &app), terminating, "remove grpcTerminateTls"),
+    ] {
+        let test = start(nodes, proxy).await;
+        test.wait_for_metric("nodes", 3).await;
+        assert!(timeout(WAIT_TIMEOUT, tls_net(None, None).connect(&test.addr)).await.unwrap().is_err());
+        eventually(remedy, WAIT_TIMEOUT, async || test.proxy.log().ok()?.contains(remedy).then_some(()))
+            .await;
+        test.group.cluster.finish().await.unwrap();
+    }
 }
 
 #[tokio::test]
-async fn a_client_is_closed_if_nobody_would_check_its_required_certificate() {
-    let dir = tempfile::tempdir().unwrap();
-    let proxy = proxy_that_requires(&self_signed(dir.path(), "app"));
-    let test = Proxied::start(ClusterOptions::new("grpc-proxy-unchecked"), proxy).await;
-    test.wait_for_metric("nodes", 3).await;
-    assert!(timeout(WAIT_TIMEOUT, tls_net(None, None).connect(&test.addr)).await.unwrap().is_err());
-    let names_remedy = async || test.proxy.log().ok()?.contains("set grpcTerminateTls=true").then_some(());
-    eventually("the remedy in the log", WAIT_TIMEOUT, names_remedy).await;
-    test.group.cluster.finish().await.unwrap();
+async fn a_required_certificate_is_never_skipped() {
+    check_required_certificates(None).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the last release"]
+async fn a_required_certificate_is_never_skipped_for_nodes_of_the_last_release() {
+    check_required_certificates(Some(binary::released().unwrap())).await;
 }
 
 #[tokio::test]
 async fn a_proxy_that_terminates_tls_checks_certificates_and_refuses_open_calls() {
     let dir = tempfile::tempdir().unwrap();
-    let [node, proxy, app] = ["node", "proxy", "app"].map(|name| self_signed(dir.path(), name));
+    let [node, proxy, app] = ["node", "proxy", "app"].map(|name| self_signed(dir.path(), name).unwrap());
     let options = proxy_that_requires(&app)
         .with("grpcTerminateTls", true)
         .with("tls.enable", true)
