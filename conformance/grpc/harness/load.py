@@ -39,12 +39,6 @@ def fifo_pause(consumer: Consumer, start: float, end: float) -> float:
     return max(longest_gap(each, start, end) for each in times)
 
 
-def work(_delivery: object) -> bool:
-    """A listener that is slow enough for a fault to fall between a delivery and its acknowledgment."""
-    time.sleep(WORK_S)
-    return True
-
-
 class Sender:
     """Sends one message group in order. It repeats a message until it is acknowledged, as an application must."""
 
@@ -103,13 +97,19 @@ class Load:
             scenario.cleanup.callback(sender.stop)
         # They start about a second apart, so that a fault hits each at another point between two assignment queries.
         self._busy: list[Consumer] = []
+        self._finishing = threading.Event()
         for _ in range(busy_consumers if has_push else 0):
             self.wait_until_flowing()
-            self._busy.append(scenario.push(handler=work))
+            self._busy.append(scenario.push(handler=self._work))
         scenario.wait("the busy consumers to start", lambda: all(consumer.deliveries for consumer in self._busy))
         self.wait_until_flowing()
         # Pauses before this are the clients' startup.
         self._started_at = time.time()
+
+    def _work(self, _delivery: object) -> bool:
+        """A listener that is slow enough for a fault to fall between a delivery and its acknowledgment."""
+        self._finishing.wait(WORK_S)
+        return True
 
     def wait_until_flowing(self) -> None:
         """Waits until every consumer has received messages of every group that were sent after this call."""
@@ -123,11 +123,16 @@ class Load:
         now = time.time()
         scenario.wait("the busy consumers to resume", lambda: all(consumer.deliveries[-1].at > now for consumer in self._busy))
         period = (self._started_at, time.time())
+        self._finishing.set()
         scenario.wait("the last sends", lambda: [sender.stop() for sender in self._senders].count(False) == 0)
         sent = [message for sender in self._senders for message, _ in sender.acknowledged]
         for consumer in [self._unordered, *self._fifo]:
             scenario.wait_for_arrival(consumer, {message.label for message in sent})
             check_deliveries(sent, consumer.deliveries)
+        # They joined late, and may have started at the end of their queues.
+        later = {message.label for sender in self._senders for message, at in sender.acknowledged if at > self._started_at}
+        for consumer in self._busy:
+            scenario.wait_for_arrival(consumer, later)
         for consumer in self._fifo:
             check_order(sent, consumer.deliveries)
         scenario.figures = {
