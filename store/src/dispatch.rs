@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
-use protocol::message::{self, MessageView, properties, sys_flag};
+use protocol::message::{self, MessageView, sys_flag};
 
 use crate::commitlog::{ENTRY_HEADER_BYTES, ReadError, StoredEntry, is_queued};
-use crate::consume_queue::{QueueUnit, Queues};
-use crate::key_index::KeyIndex;
-use crate::{CommitlogOffset, QueueOffset};
+use crate::consume_queue::Queues;
+use crate::key_index::{KeyIndex, keys_of};
+use crate::{CommitlogOffset, QueueOffset, QueueUnit};
 
 /// An error dispatching an entry.
 #[derive(Debug, thiserror::Error)]
@@ -110,17 +110,14 @@ pub(crate) fn queue_unit(view: &MessageView<'_>, offset: CommitlogOffset) -> Que
     QueueUnit { offset, size: view.unit_bytes() as u32, tag_hash: message::queue_code(view) }
 }
 
-/// Indexes the message's unique key, and each of its space-separated keys.
+/// Indexes the message's keys.
 pub(crate) fn put_keys(
     view: &MessageView<'_>,
     offset: CommitlogOffset,
     store_timestamp_ms: u64,
     index: &KeyIndex,
 ) {
-    let unique = view.property(properties::UNIQ_KEY).filter(|key| !key.is_empty());
-    let keys = view.property(properties::KEYS).unwrap_or_default();
-    let keys = keys.split(' ').filter(|key| !key.is_empty());
-    for key in unique.into_iter().chain(keys) {
+    for key in keys_of(view) {
         index.put(view.topic, key, offset, store_timestamp_ms);
     }
 }

@@ -4,8 +4,10 @@
 //! The crate is synchronous, and does all file I/O through `platform::Disk`. It knows an entry's term, index
 //! and payload, and the layout of message units, but nothing about networking, votes or leaders.
 
+pub mod archive;
 mod backlog;
 pub mod backup;
+mod bisect;
 mod checkpoint;
 pub mod codec;
 mod commitlog;
@@ -15,7 +17,9 @@ mod key_index;
 mod lock;
 mod log_index;
 mod offset;
+mod queue_message;
 mod queue_repair;
+mod queue_unit;
 mod restore;
 mod search;
 mod segment;
@@ -37,12 +41,14 @@ pub use commitlog::{
     PendingEntry, PrefixLayout, ReadError, Recovery, RepairError, SealError, SegmentInfo, StoredEntry,
     WorkerMode,
 };
-pub use consume_queue::{ConsumeQueue, QueueEnds, QueueInfo, QueueOptions, QueueUnit, Queues, UNIT_BYTES};
+pub use consume_queue::{ConsumeQueue, QueueEnds, QueueInfo, QueueOptions, Queues, UNIT_BYTES};
 pub use dispatch::{DispatchError, dispatch_units, has_valid_positions, payload_offset};
 pub use key_index::{Candidates, KeyIndex, LastUpdate};
 pub use lock::{DirLock, LockError};
 pub use offset::{CommitlogOffset, LogPoint, QueueOffset};
+pub use queue_message::QueueMessage;
 pub use queue_repair::{check_queues, repair_around, unit_matches};
+pub use queue_unit::QueueUnit;
 pub use restore::restore;
 pub use search::{Boundary, SearchError, offset_by_time, store_timestamp};
 pub use slot::{SlotError, SlotFile};

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use protocol::message::{self, MessageView};
 
 use crate::commitlog::{EntryKind, LogReader, ReadError, is_queued};
-use crate::consume_queue::{ConsumeQueue, QueueUnit, Queues};
+use crate::consume_queue::{ConsumeQueue, Queues};
 use crate::dispatch::{DispatchError, payload_offset, queue_unit};
-use crate::{CommitlogOffset, QueueOffset};
+use crate::{CommitlogOffset, QueueOffset, QueueUnit};
 
 /// Bytes of log read at a time.
 const READ_BYTES: u64 = 4 << 20;
@@ -42,7 +42,7 @@ pub fn unit_matches(view: &MessageView<'_>, queue: &ConsumeQueue, at: QueueOffse
 /// # Errors
 /// If the queue or the log cannot be read, or that part of the log is itself damaged.
 pub fn repair_around(queue: &ConsumeQueue, log: &LogReader, at: QueueOffset) -> Result<u64, DispatchError> {
-    let (min, max) = (queue.min().0, queue.max().0);
+    let (min, max) = (queue.min_in_log().0, queue.max().0);
     let ends = log.ends();
     let mut from = ends.min;
     for before in (at.0.saturating_sub(NEIGHBORS_MAX).max(min)..at.0.min(max)).rev() {
@@ -120,7 +120,7 @@ impl PageCache {
         if self.0.len() >= PAGES_MAX {
             self.0.clear();
         }
-        let units = queue.read(at, count).unwrap_or_default();
+        let units = queue.read_in_log(at, count).unwrap_or_default();
         let page = Page { _queue: Arc::clone(queue), from: at, units };
         let matches = lookup(&page) == Some(unit);
         self.0.insert(Arc::as_ptr(queue), page);

@@ -12,10 +12,10 @@ use protocol::message::{self, MessageView, sys_flag};
 
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::{EntryError, EntryKind, LogReader, ReadError, StoredEntry, is_queued};
-use crate::consume_queue::{QueueUnit, Queues, Recovered};
+use crate::consume_queue::{Queues, Recovered};
 use crate::dispatch::{DispatchError, payload_offset, put_keys, queue_unit};
 use crate::key_index::KeyIndex;
-use crate::{CommitlogOffset, LastUpdate, QueueOffset};
+use crate::{CommitlogOffset, LastUpdate, QueueOffset, QueueUnit};
 
 /// Buffered bytes at which units and keys are written out.
 const WRITE_OUT_BYTES: u64 = 4 << 20;

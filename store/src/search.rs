@@ -5,8 +5,9 @@ use std::io;
 use protocol::message;
 
 use crate::QueueOffset;
+use crate::bisect::partition_point;
 use crate::commitlog::{LogReader, ReadError};
-use crate::consume_queue::{ConsumeQueue, partition_point};
+use crate::consume_queue::ConsumeQueue;
 
 /// Which message to choose when none, or several, have exactly the requested time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,8 +83,13 @@ pub fn store_timestamp(
     at: QueueOffset,
 ) -> Result<Option<u64>, SearchError> {
     let Some(unit) = queue.unit(at)? else { return Ok(None) };
+    let archived = || {
+        let archive = queue.archive_of(at).map(|(_, archive)| archive);
+        Ok(archive.map(|archive| archive.stored_ms((queue.topic(), queue.queue_id()), at.0)).transpose()?)
+    };
     let bytes = match log.slice(unit.offset, unit.size) {
-        Err(ReadError::Purged { .. }) => return Ok(None),
+        Err(ReadError::Purged { .. }) => return archived(),
+        _ if unit.is_gap() => return archived(),
         other => other?,
     };
     let view = message::parse(&bytes).map_err(|source| SearchError::Unit {

@@ -8,6 +8,7 @@ use platform::{Disk, DiskFile, OpenMode};
 
 use super::error::{BackupError, Fault, io_at};
 use super::manifest::{CHECKPOINT_DIR, LOG_DIR, Manifest};
+use crate::archive::PartDir;
 use crate::codec::{self, CodecError, Record};
 
 pub(super) const MANIFEST: &str = "manifest";
@@ -18,8 +19,17 @@ pub(super) const PARTIAL_RECORD: &str = "record.partial";
 pub(super) const PARTIAL_CHECKPOINT: &str = "checkpoint.partial";
 
 /// `lost+found` is there if the directory is the root of a volume.
-const NAMES: [&str; 8] =
-    [MANIFEST, GROUP, PARTIAL_RECORD, PARTIAL_CHECKPOINT, LOG_DIR, CHECKPOINT_DIR, "lock", "lost+found"];
+const NAMES: [&str; 9] = [
+    MANIFEST,
+    GROUP,
+    PARTIAL_RECORD,
+    PARTIAL_CHECKPOINT,
+    LOG_DIR,
+    CHECKPOINT_DIR,
+    PartDir::NAME,
+    "lock",
+    "lost+found",
+];
 
 /// The files of a backup directory, whether or not the manifest lists them.
 #[derive(Default)]

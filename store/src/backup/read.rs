@@ -10,6 +10,8 @@ use platform::{Disk, DiskFile};
 use super::error::{BackupError, Fault, io_at};
 use super::files::{self, Listing};
 use super::manifest::{CheckpointCopy, GroupInfo, Manifest, SegmentCopy};
+use super::parts;
+use crate::archive::{PartDir, PartId};
 use crate::{Checkpoint, EntryError, StoredEntry, checkpoint};
 
 /// Bytes read at a time.
@@ -86,6 +88,31 @@ impl Backup {
         let mut reader = EntryReader::new(file, path, segment.bytes, self.manifest.group.segment_bytes);
         reader.expected = Some(segment.clone());
         Ok(reader)
+    }
+
+    /// The copies of the group's archive parts.
+    pub fn parts(&self) -> PartDir {
+        PartDir::within(Arc::clone(&self.disk), &self.dir)
+    }
+
+    /// Passes the verified chunks of a part to `consume`.
+    ///
+    /// # Errors
+    /// If the file is missing, torn or altered, or `consume` fails.
+    pub fn read_part<E: From<BackupError>>(
+        &self,
+        id: PartId,
+        consume: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        parts::read_part(&*self.disk, &self.dir, id, consume)
+    }
+
+    /// Whether the backup has copied the part and not pruned it, whether or not its file is still there.
+    ///
+    /// # Errors
+    /// If the list of parts is damaged.
+    pub fn lists_part(&self, id: PartId) -> Result<bool, BackupError> {
+        Ok(parts::PartList::read(&*self.disk, &self.dir)?.0.contains_key(&id))
     }
 
     /// Loads and verifies a checkpoint. Its raw bytes are available from [`crate::Sections::read_file`].

@@ -10,6 +10,7 @@ use super::error::{BackupError, Fault};
 use super::files::{self, GROUP, Listing, MANIFEST};
 use super::fragments::{self, Fragment};
 use super::manifest::{GroupInfo, Manifest, SegmentCopy};
+use super::parts::{PartList, read_part};
 use super::read::{EntryReader, load_checkpoint, load_listed};
 use crate::DirLock;
 
@@ -31,6 +32,8 @@ pub struct Audit {
     pub intact: Option<Manifest>,
     /// The log files in that manifest that are still parts of damaged ones.
     fragments: Vec<Fragment>,
+    /// The intact parts of the archive.
+    parts: PartList,
 }
 
 impl Audit {
@@ -56,7 +59,8 @@ impl Audit {
             (None, Some(group)) => Some(auditor.rebuild(group)?),
             (None, None) => None,
         };
-        Ok(Self { findings: auditor.findings, intact, fragments: auditor.fragments })
+        let parts = auditor.check_parts()?;
+        Ok(Self { findings: auditor.findings, intact, parts, fragments: auditor.fragments })
     }
 
     /// Like [`Audit::of`], but then replaces the manifest with that of the intact part, and deletes the rest.
@@ -90,6 +94,7 @@ impl Audit {
             files::write_record(disk, dir, GROUP, &intact.group)?;
             files::write_record(disk, dir, MANIFEST, intact)?;
             files::remove_leftovers(disk, dir, intact)?;
+            audit.parts.commit(disk, dir)?;
         }
         Ok(audit)
     }
@@ -147,6 +152,24 @@ impl Auditor<'_> {
             self.advance(copy.bytes);
         }
         self.forget_pruned(manifest);
+        Ok(intact)
+    }
+
+    fn check_parts(&mut self) -> Result<PartList, BackupError> {
+        let (disk, dir) = (self.disk, self.dir);
+        let mut list = self.note(PartList::read(disk, dir))?.unwrap_or_default();
+        list.adopt(disk, dir)?;
+        self.total_bytes = list.0.keys().map(|id| id.bytes).fold(self.total_bytes, u64::saturating_add);
+        let mut intact = PartList::default();
+        for (id, gone_ms) in list.0 {
+            let read = read_part(disk, dir, id, |_| Ok(()));
+            let is_pruned = matches!(read, Err(BackupError::Damaged { fault: Fault::Missing, .. }))
+                && PartList::read(disk, dir).is_ok_and(|list| !list.0.contains_key(&id));
+            if !is_pruned && self.note(read)?.is_some() {
+                intact.0.insert(id, gone_ms);
+            }
+            self.advance(id.bytes);
+        }
         Ok(intact)
     }
 

@@ -6,6 +6,7 @@ use platform::{Disk, Space};
 use serde::{Deserialize, Serialize};
 
 use super::manifest::GroupInfo;
+use crate::archive::PartId;
 
 /// The most that a node sends in one response, unless a single entry is larger.
 pub const BATCH_BYTES: u64 = 4 << 20;
@@ -49,6 +50,9 @@ pub struct SourceStatus {
     /// The voters' disks, if the group deletes unexpired messages when they fill up.
     #[serde(default)]
     pub guarded_disks: Vec<DiskUsage>,
+    /// The parts of the archive, as of `last_index` or later.
+    #[serde(default)]
+    pub parts: Vec<PartId>,
 }
 
 /// A file system, described by what is the same in every container of its machine.

@@ -12,7 +12,9 @@ use super::adopt::adopt_unlisted;
 use super::error::{BackupError, io_at};
 use super::files::{self, GROUP, MANIFEST, PARTIAL_CHECKPOINT};
 use super::manifest::{CHECKPOINT_DIR, GroupInfo, LOG_DIR, LogStartSeen, Manifest, SegmentCopy};
+use super::parts;
 use super::read::{Backup, load_checkpoint};
+use crate::archive::{PartDir, PartId};
 use crate::{CommitlogOffset, DirLock, StoredEntry};
 
 /// The number of written files that stay open until the next commit.
@@ -241,6 +243,25 @@ impl BackupWriter {
         let is_new = self.manifest.log_starts.last().is_none_or(|seen| seen.offset < log_start);
         self.manifest.log_starts.extend(is_new.then_some(LogStartSeen { at_ms, offset: log_start }));
         is_new
+    }
+
+    /// The copies of the group's archive parts. A part counts as soon as it is received.
+    pub fn parts(&self) -> PartDir {
+        PartDir::within(Arc::clone(&self.disk), &self.dir)
+    }
+
+    /// Records that the group's archive consisted of `current` at `at_ms`, and deletes the parts that no restore to
+    /// `horizon_ms` or later needs. Returns the bytes freed.
+    ///
+    /// # Errors
+    /// If the disk fails, or the list of parts is damaged.
+    pub fn record_parts(
+        &mut self,
+        current: &[PartId],
+        at_ms: Option<u64>,
+        horizon_ms: Option<u64>,
+    ) -> Result<u64, BackupError> {
+        parts::record(&*self.disk, &self.dir, current, at_ms, horizon_ms)
     }
 
     /// Makes everything that was added durable, and then replaces the manifest.

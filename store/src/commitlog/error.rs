@@ -192,6 +192,7 @@ impl ReadError {
             | Self::Range { .. }
             | Self::Damaged { .. } => true,
             Self::Purged { .. }
+            | Self::Archive(_)
             | Self::PurgedIndex { .. }
             | Self::NotCommitted { .. }
             | Self::AcrossSegments { .. }
@@ -211,6 +212,9 @@ pub enum ReadError {
         /// The underlying error.
         source: io::Error,
     },
+    /// The message has left the log, and this node cannot read it from the archive.
+    #[error("{0}")]
+    Archive(io::Error),
     /// The offset is below the start of the log.
     #[error("commitlog offset {offset} is purged; the log starts at {min}")]
     Purged {

@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use super::unit::QueueUnit;
 use crate::CommitlogOffset;
+use crate::QueueUnit;
 
 pub(super) const OFFSET_AT: usize = 0; // commitlog offset of the message unit
 pub(super) const SIZE_AT: usize = OFFSET_AT + size_of::<u64>();

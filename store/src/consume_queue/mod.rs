@@ -14,11 +14,8 @@ mod queues;
 mod stall_tests;
 #[cfg(test)]
 mod tests;
-mod unit;
 
 pub use layout::UNIT_BYTES;
-pub(crate) use queue::partition_point;
 pub use queue::{ConsumeQueue, QueueInfo};
 pub(crate) use queues::Recovered;
 pub use queues::{QueueEnds, QueueOptions, Queues};
-pub use unit::QueueUnit;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,8 +13,9 @@ use platform::OpenMode;
 use super::files::FileCache;
 use super::layout::{UNIT_BYTES, file_base, file_path};
 use super::offset_hints::OffsetHints;
-use super::unit::QueueUnit;
-use crate::{CommitlogOffset, QueueOffset};
+use crate::archive::Archive;
+use crate::bisect::partition_point;
+use crate::{CommitlogOffset, QueueOffset, QueueUnit};
 
 /// The offset range of one queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +67,8 @@ struct State {
     is_dir_dirty: bool,
     /// Units were appended since the last `report_end`.
     is_end_dirty: bool,
+    /// See [`ConsumeQueue::set_archived`]. `min` and the files know nothing of it.
+    archived: Option<(Range<u64>, Arc<Archive>)>,
 }
 
 /// Tells [`Queues`](super::Queues) which of its work lists the queue must join after an append.
@@ -76,6 +80,15 @@ pub(super) struct AppendOutcome {
 }
 
 impl State {
+    /// The first offset that the queue retains, in the archive or in the log.
+    fn first(&self) -> u64 {
+        match &self.archived {
+            None => self.min,
+            Some((offsets, _)) if offsets.is_empty() => offsets.start.max(self.min).min(self.max),
+            Some((offsets, _)) => offsets.start.min(self.max),
+        }
+    }
+
     /// The queue offset at which the files end and the buffer starts.
     fn written(&self) -> u64 {
         self.max - self.buffer.len() as u64
@@ -139,7 +152,27 @@ impl ConsumeQueue {
 
     /// The first queue offset that can be read; equal to `max` if there is none.
     pub fn min(&self) -> QueueOffset {
-        QueueOffset(self.state.lock().min)
+        QueueOffset(self.state.lock().first())
+    }
+
+    /// Like [`Self::min`], but without the messages that only the archive has.
+    pub fn min_in_log(&self) -> QueueOffset {
+        let state = self.state.lock();
+        QueueOffset(state.first().max(state.min))
+    }
+
+    /// Records that the messages before `offsets` have expired, and that `archive` has those within it.
+    pub fn set_archived(&self, offsets: Range<u64>, archive: &Arc<Archive>) {
+        self.state.lock().archived = (offsets.end > 0).then(|| (offsets, Arc::clone(archive)));
+    }
+
+    /// The offsets that were last passed to [`Self::set_archived`].
+    pub fn archived(&self) -> Range<u64> {
+        self.state.lock().archived.as_ref().map_or(0..0, |(offsets, _)| offsets.clone())
+    }
+
+    pub(crate) fn archive_of(&self, at: QueueOffset) -> Option<(Range<u64>, Arc<Archive>)> {
+        self.state.lock().archived.clone().filter(|(offsets, _)| offsets.contains(&at.0))
     }
 
     /// The queue offset of the next message.
@@ -147,21 +180,51 @@ impl ConsumeQueue {
         QueueOffset(self.state.lock().max)
     }
 
-    pub(super) fn info(&self) -> QueueInfo {
+    /// Its name and its offsets.
+    pub fn info(&self) -> QueueInfo {
         let state = self.state.lock();
         QueueInfo {
             topic: self.topic.clone(),
             queue_id: self.queue_id,
-            min: QueueOffset(state.min),
+            min: QueueOffset(state.first()),
             max: QueueOffset(state.max),
         }
     }
 
-    /// Reads up to `count` units starting at `from`. Returns none if `from` is outside `[min, max)`.
+    /// Reads up to `count` units starting at `from`. Returns none if `from` is outside `[min, max)`. A read from the
+    /// archive ends with its part.
+    ///
+    /// # Errors
+    /// If a file cannot be read, or this node lacks it.
+    pub fn read(&self, from: QueueOffset, count: usize) -> io::Result<Vec<QueueUnit>> {
+        if from < self.min() || count == 0 {
+            return Ok(Vec::new());
+        }
+        let units = self.read_in_log(from, count)?;
+        if !units.is_empty() {
+            return Ok(units);
+        }
+        match self.archive_of(from) {
+            Some((offsets, archive)) => {
+                let end = offsets.end.min(from.0.saturating_add(count as u64));
+                archive.units((&self.topic, self.queue_id), from.0..end)
+            }
+            None if from < self.min_in_log() && from >= self.min() => {
+                Err(io::Error::other("this node lacks the messages between the archive and its log"))
+            }
+            None => Ok(units),
+        }
+    }
+
+    fn unit_in_log(&self, at: u64) -> io::Result<Option<QueueUnit>> {
+        Ok(self.read_in_log(QueueOffset(at), 1)?.pop())
+    }
+
+    /// Like [`Self::read`], but only from the queue's own files, where expired messages remain until the log is trimmed.
     ///
     /// # Errors
     /// If a file cannot be read.
-    pub fn read(&self, from: QueueOffset, count: usize) -> io::Result<Vec<QueueUnit>> {
+    pub fn read_in_log(&self, from: QueueOffset, count: usize) -> io::Result<Vec<QueueUnit>> {
         let (mut next, written, end, buffered) = {
             let state = self.state.lock();
             if !(state.min..state.max).contains(&from.0) {
@@ -181,7 +244,7 @@ impl ConsumeQueue {
             bytes.resize(at + (up_to - next) as usize * UNIT_BYTES, 0);
             let file = match self.files.open(&file_path(&self.dir, base), OpenMode::Read) {
                 Ok(file) => file,
-                Err(error) if error.kind() == io::ErrorKind::NotFound && self.min().0 > from.0 => {
+                Err(error) if error.kind() == io::ErrorKind::NotFound && self.state.lock().min > from.0 => {
                     return Ok(Vec::new()); // trimmed in the meantime
                 }
                 Err(error) => return Err(error),
@@ -215,6 +278,16 @@ impl ConsumeQueue {
             return Ok(end);
         }
         partition_point(min, end.0, is_before).map(QueueOffset)
+    }
+
+    /// The offsets of the retained messages that the log holds below `bound`.
+    ///
+    /// # Errors
+    /// If a file cannot be read.
+    pub fn in_log_below(&self, bound: CommitlogOffset) -> io::Result<Range<u64>> {
+        let is_below = |at| self.unit_in_log(at).map(|unit| unit.is_none_or(|unit| unit.offset < bound));
+        let min = self.min_in_log().0;
+        Ok(min..partition_point(min, self.max().0, is_below)?)
     }
 
     /// Returns a lower bound on the commitlog offset of the message at `at`, without file I/O. It is only
@@ -413,7 +486,7 @@ impl ConsumeQueue {
         let (min, max) = (state.min, state.max);
         drop(state);
         // If any unit is missing, it is the newest.
-        Ok(min == max || self.unit(QueueOffset(max - 1)).is_ok())
+        Ok(min == max || self.unit_in_log(max - 1).is_ok())
     }
 
     /// Empties the queue and restarts it at `next`, leaving a file that records that offset.
@@ -438,6 +511,7 @@ impl ConsumeQueue {
             unsynced: [base].into(),
             is_dir_dirty: true,
             is_end_dirty: false,
+            archived: None,
         };
         Ok(())
     }
@@ -477,7 +551,7 @@ impl ConsumeQueue {
             (state.min, state.max)
         };
         let is_below = |at: u64| -> io::Result<bool> {
-            Ok(self.unit(QueueOffset(at))?.is_some_and(|unit| unit.offset < log_min))
+            Ok(self.unit_in_log(at)?.is_some_and(|unit| unit.offset < log_min))
         };
         if min < max && is_below(min)? {
             let new_min = partition_point(min, max, is_below)?;
@@ -503,24 +577,4 @@ impl ConsumeQueue {
             state.is_dir_dirty = true;
         }
     }
-}
-
-/// Returns the first value in `lo..hi` for which `is_before` is false, or `hi` if there is none.
-pub(crate) fn partition_point<E>(
-    mut lo: u64,
-    mut hi: u64,
-    mut is_before: impl FnMut(u64) -> Result<bool, E>,
-) -> Result<u64, E> {
-    if lo < hi && !is_before(lo)? {
-        return Ok(lo); // the common case
-    }
-    while lo < hi {
-        let middle = lo + (hi - lo) / 2;
-        if is_before(middle)? {
-            lo = middle + 1;
-        } else {
-            hi = middle;
-        }
-    }
-    Ok(lo)
 }

@@ -14,7 +14,7 @@ use super::files::FileCache;
 use super::flush_mark::{self, FlushMark};
 use super::layout::{TopicName, read_topic_name, topic_dir};
 use super::queue::{ConsumeQueue, QueueInfo};
-use super::unit::QueueUnit;
+use crate::QueueUnit;
 use crate::checkpoint::SealState;
 use crate::{Backlog, CommitlogOffset, QueueOffset};
 

@@ -10,6 +10,7 @@ use parking_lot::{Condvar, Mutex};
 use platform::{Disk, DiskFile, DiskLock, OpenMode, Space};
 
 use super::*;
+use crate::QueueUnit;
 use crate::sim::SimDisk;
 use crate::{CommitlogOffset, KeyIndex, QueueOffset};
 

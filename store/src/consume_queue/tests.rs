@@ -14,6 +14,7 @@ use rand::{Rng, SeedableRng};
 use super::layout::file_path;
 use super::queues::Restored;
 use super::*;
+use crate::QueueUnit;
 use crate::checkpoint::{Checkpoint, SealState, Sections};
 use crate::commitlog::{FlushMode, LogReader, PendingEntry};
 use crate::dispatch::{dispatch_payload, dispatch_units, payload_offset};

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use platform::Disk;
 use protocol::message::hash::index_key_hash;
+use protocol::message::{MessageView, properties};
 
 use crate::{Backlog, CommitlogOffset};
 use run::{ENTRY_BYTES, Entry, PART, Run};
@@ -465,6 +466,12 @@ impl State {
     }
 }
 
-fn hash(topic: &str, key: &str) -> u32 {
+/// A message's unique key, and each of its space-separated keys.
+pub(crate) fn keys_of<'v>(view: &'v MessageView<'_>) -> impl Iterator<Item = &'v str> {
+    let keys = view.property(properties::KEYS).unwrap_or_default().split(' ');
+    view.property(properties::UNIQ_KEY).into_iter().chain(keys).filter(|key| !key.is_empty())
+}
+
+pub(crate) fn hash(topic: &str, key: &str) -> u32 {
     index_key_hash(&[topic, "#", key]).unsigned_abs()
 }

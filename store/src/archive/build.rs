@@ -1,0 +1,178 @@
+//! Building a part in memory.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::BufMut;
+use protocol::message;
+
+use super::id::{PART_BYTES_MAX, PartId};
+use super::layout::{Directory, Entry, Run};
+use super::pages::{self, damaged};
+use super::part::Part;
+use crate::QueueUnit;
+use crate::key_index::{hash, keys_of};
+use crate::{CommitlogOffset, codec};
+
+/// The most that a block holds before compression, unless it is a single message.
+const BLOCK_BYTES: usize = 32 << 10;
+
+/// Collects messages, which must come sorted by topic, queue and queue offset.
+#[derive(Default)]
+pub struct PartBuilder {
+    /// The finished blocks.
+    contents: Vec<u8>,
+    block: Vec<u8>,
+    entries: Vec<Entry>,
+    /// The entries from here on belong to `block`.
+    first_in_block: usize,
+    keys: Vec<(u64, u32)>,
+    directory: Directory,
+}
+
+/// A part that is not in a file yet.
+pub struct BuiltPart {
+    /// Its id.
+    pub id: PartId,
+    pub(super) contents: Vec<u8>,
+}
+
+impl PartBuilder {
+    /// Whether it has no message.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Adds the message at `queue_offset`, or a placeholder if `stored` is `None`.
+    ///
+    /// # Errors
+    /// If `stored` is not a message.
+    pub fn push(
+        &mut self,
+        (topic, queue_id): (&str, u32),
+        queue_offset: u64,
+        unit: QueueUnit,
+        stored: Option<&[u8]>,
+    ) -> io::Result<()> {
+        let view = stored.map(message::parse).transpose().map_err(|error| damaged(error.to_string()))?;
+        let unit = if view.is_some() { unit } else { QueueUnit::lost(unit.offset) };
+        if self.block.len() + unit.size as usize > BLOCK_BYTES {
+            self.finish_block();
+        }
+        let number = self.entries.len() as u32;
+        self.keys.extend(view.iter().flat_map(keys_of).map(|key| (hash(topic, key).into(), number)));
+
+        let runs = self.directory.runs.entry(topic.to_owned()).or_default();
+        let continued = runs.pop_if(|run| (run.queue_id, run.offsets().end) == (queue_id, queue_offset));
+        let stored_ms = view.map_or(0, |view| view.store_timestamp_ms as u64);
+        let run = continued.unwrap_or(Run {
+            queue_id,
+            first_offset: queue_offset,
+            first_entry: number,
+            count: 0,
+            bytes: 0,
+            first_stored_ms: stored_ms,
+            last_stored_ms: stored_ms,
+        });
+        let stored_ms = stored_ms.max(run.last_stored_ms);
+        runs.push(Run {
+            count: run.count + 1,
+            bytes: run.bytes + unit.size,
+            last_stored_ms: stored_ms,
+            ..run
+        });
+
+        let message_at = self.block.len() as u32;
+        self.entries.push(Entry {
+            unit,
+            stored_ms,
+            block_at: 0,
+            block_bytes: 0,
+            message_at,
+            bytes_before: run.bytes,
+        });
+        self.block.extend_from_slice(stored.unwrap_or_default());
+        Ok(())
+    }
+
+    /// Collects the messages of `parts` that lie `within` the commitlog range, and at the offsets that their queue
+    /// has `kept`.
+    ///
+    /// # Errors
+    /// If a part cannot be read.
+    pub fn merge(
+        parts: &[Arc<Part>],
+        within: &Range<CommitlogOffset>,
+        kept: impl Fn(&str, u32) -> Range<u64>,
+    ) -> io::Result<Self> {
+        let mut runs: Vec<_> =
+            parts.iter().flat_map(|part| part.runs().map(move |run| (run, part))).collect();
+        runs.sort_by_key(|((topic, run), _)| (*topic, run.queue_id, run.first_offset));
+        let mut builder = Self::default();
+        for ((topic, run), part) in runs {
+            let (kept, held) = (kept(topic, run.queue_id), run.offsets());
+            for queue_offset in kept.start.max(held.start)..kept.end.min(held.end) {
+                let entry = part.entry(run.entry_of(queue_offset))?;
+                if within.contains(&entry.unit.offset) {
+                    builder.push(
+                        (topic, run.queue_id),
+                        queue_offset,
+                        entry.unit,
+                        part.message(&entry)?.as_deref(),
+                    )?;
+                }
+            }
+        }
+        Ok(builder)
+    }
+
+    /// Completes the part for the commitlog `range`, to be added by `version` of the archive table.
+    ///
+    /// # Errors
+    /// If it is too large.
+    pub fn finish(mut self, range: Range<CommitlogOffset>, version: u64) -> io::Result<BuiltPart> {
+        self.finish_block();
+        let Self { mut contents, entries, mut keys, directory, .. } = self;
+        keys.sort_unstable();
+        keys.dedup();
+        let mut offsets: Vec<_> = entries.iter().map(|entry| entry.unit.offset.0).zip(0..).collect();
+        offsets.sort_unstable();
+        let [entries_at, entry_count, key_count] =
+            [contents.len(), entries.len(), keys.len()].map(|n| n as u32);
+        for entry in &entries {
+            entry.write(&mut contents);
+        }
+        for (key, number) in offsets.into_iter().chain(keys) {
+            contents.put_u64(key);
+            contents.put_u32(number);
+        }
+        let directory_at = contents.len() as u32;
+        codec::encode_into(&Directory { entries_at, entry_count, key_count, ..directory }, &mut contents)?;
+        contents.put_u32(directory_at);
+
+        let bytes = pages::file_bytes(contents.len() as u64);
+        if bytes > PART_BYTES_MAX {
+            return Err(io::Error::other(format!(
+                "a part of {bytes} bytes exceeds the limit of {PART_BYTES_MAX} bytes"
+            )));
+        }
+        let id =
+            PartId { from: range.start, to: range.end, version, bytes, crc32c: crc32c::crc32c(&contents) };
+        Ok(BuiltPart { id, contents })
+    }
+
+    fn finish_block(&mut self) {
+        if self.block.is_empty() {
+            return;
+        }
+        let at = self.contents.len();
+        self.contents.put_u32(self.block.len() as u32);
+        self.contents.extend_from_slice(&lz4_flex::block::compress(&self.block));
+        for entry in &mut self.entries[self.first_in_block..] {
+            (entry.block_at, entry.block_bytes) = (at as u32, (self.contents.len() - at) as u32);
+        }
+        self.first_in_block = self.entries.len();
+        self.block.clear();
+    }
+}

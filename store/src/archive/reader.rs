@@ -1,0 +1,249 @@
+//! [`Archive`]: a node's parts, and the reads that span them.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::io;
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+use tracing::warn;
+
+use super::catalog::{Catalog, Neighbors, unavailable};
+use super::dir::PartDir;
+use super::id::PartId;
+use super::part::Part;
+use crate::CommitlogOffset;
+use crate::QueueUnit;
+use crate::key_index::{Candidates, hash};
+
+/// A topic and a queue id.
+type Queue<'a> = (&'a str, u32);
+
+/// A node's copy of the archive. Thread-safe; its lock is never held across disk I/O.
+pub struct Archive {
+    dir: PartDir,
+    catalog: RwLock<Catalog>,
+}
+
+impl Archive {
+    /// Loads the parts in `dir`, except damaged ones. None is listed yet.
+    ///
+    /// # Errors
+    /// If the directory cannot be read.
+    pub fn open(dir: PartDir) -> io::Result<Self> {
+        let ids = dir.list()?;
+        dir.discard_incoming()?;
+        if !ids.is_empty() {
+            // The previous process may have been killed right after a rename.
+            dir.sync()?;
+        }
+        let archive = Self { dir, catalog: RwLock::default() };
+        for id in ids {
+            if let Err(error) = archive.load(id) {
+                warn!(part = %id, %error, "failed to open an archive file");
+            }
+        }
+        Ok(archive)
+    }
+
+    /// Its directory.
+    pub fn dir(&self) -> &PartDir {
+        &self.dir
+    }
+
+    /// Takes up a file that was just written or repaired.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn load(&self, id: PartId) -> io::Result<()> {
+        let part = Arc::new(self.dir.open(id)?);
+        let mut catalog = self.catalog.write();
+        catalog.loaded.insert(id, part);
+        if catalog.listed.contains(&id) {
+            catalog.list(id);
+        }
+        Ok(())
+    }
+
+    /// Sets the parts that count. Does no I/O.
+    pub fn set_listed(&self, ids: &BTreeSet<PartId>) {
+        let mut catalog = self.catalog.write();
+        let changed: Vec<_> = catalog.listed.symmetric_difference(ids).copied().collect();
+        changed.iter().filter(|id| !ids.contains(id)).for_each(|id| catalog.unlist(*id));
+        changed.iter().filter(|id| ids.contains(id)).for_each(|id| catalog.list(*id));
+    }
+
+    /// Deletes the files that `is_obsolete` selects.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn remove(&self, is_obsolete: impl Fn(&PartId) -> bool) -> io::Result<()> {
+        for id in self.dir.list()?.into_iter().filter(is_obsolete) {
+            let mut catalog = self.catalog.write();
+            if !catalog.listed.contains(&id) {
+                catalog.loaded.remove(&id);
+                drop(catalog);
+                self.dir.remove(id)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The listed parts that are missing or damaged here, oldest first.
+    pub fn lacking(&self) -> Vec<PartId> {
+        self.catalog.read().lacking.iter().copied().collect()
+    }
+
+    /// Whether nothing is [lacking](Self::lacking).
+    pub fn is_complete(&self) -> bool {
+        self.catalog.read().lacking.is_empty()
+    }
+
+    /// The part, unless it is missing or known to be damaged.
+    pub fn intact(&self, id: PartId) -> Option<Arc<Part>> {
+        let catalog = self.catalog.read();
+        catalog.loaded.get(&id).filter(|_| !catalog.lacking.contains(&id)).cloned()
+    }
+
+    /// See [`PartDir::read_chunk`].
+    ///
+    /// # Errors
+    /// If there is no intact page at `at`. Damage is also recorded.
+    pub fn read_chunk(&self, id: PartId, at: u64) -> io::Result<Vec<u8>> {
+        self.checked(id, self.dir.read_chunk(id, at))
+    }
+
+    /// Reads a whole part, and records any damage.
+    pub fn verify(&self, id: PartId) {
+        let mut at = 0;
+        while let Ok(chunk) = self.read_chunk(id, at) {
+            at += chunk.len() as u64;
+        }
+    }
+
+    /// The message that was stored at a commitlog offset, if a part has it. It may have expired since.
+    ///
+    /// # Errors
+    /// If the part is unavailable.
+    pub fn message_at(&self, offset: CommitlogOffset) -> io::Result<Option<Bytes>> {
+        let part = {
+            let catalog = self.catalog.read();
+            let id = catalog.listed.range(..PartId::lowest_from(offset.plus(1))).next_back();
+            let Some(id) = id.filter(|id| id.covers(offset)) else { return Ok(None) };
+            catalog.part(*id)?
+        };
+        let read = || part.find_offset(offset)?.map_or(Ok(None), |entry| part.message(&entry));
+        self.checked(part.id(), read())
+    }
+
+    /// Continues a search of the key index: adds to `found` until it has `max` candidates that were stored within
+    /// `times_ms`. See [`crate::KeyIndex::search`].
+    ///
+    /// # Errors
+    /// If a part is unavailable.
+    pub fn search(
+        &self,
+        terms: &[(&str, &str)],
+        times_ms: &RangeInclusive<u64>,
+        max: usize,
+        found: &mut Candidates,
+        mut may_continue: impl FnMut() -> bool,
+    ) -> io::Result<()> {
+        let ids: Vec<_> = self.catalog.read().listed.iter().rev().copied().collect();
+        for id in ids {
+            if found.offsets.len() >= max || !may_continue() {
+                found.cut_at = found.cut_at.max(Some(id.to));
+                break;
+            }
+            let part = self.catalog.read().part(id)?;
+            for (topic, key) in terms.iter().filter(|(topic, _)| part.may_have(topic, times_ms)) {
+                let entries = self.checked(id, part.find_key(hash(topic, key)))?.into_iter();
+                found.offsets.extend(
+                    entries
+                        .filter(|entry| times_ms.contains(&entry.stored_ms))
+                        .map(|entry| entry.unit.offset),
+                );
+            }
+            found.offsets.sort_unstable_by_key(|offset| Reverse(*offset));
+            found.offsets.dedup();
+        }
+        found.cut_at = found.cut_at.max(found.offsets.get(max).map(|omitted| omitted.plus(1)));
+        found.offsets.truncate(max);
+        Ok(())
+    }
+
+    /// The size of a queue's messages from `offset` on, in the parts that this node has. May block on the disk.
+    pub fn bytes_from(&self, queue: Queue<'_>, offset: u64) -> u64 {
+        let (first, bytes) = {
+            let catalog = self.catalog.read();
+            let bytes: u64 = catalog.runs_from(queue, offset).map(|(run, _)| u64::from(run.bytes)).sum();
+            (catalog.runs_from(queue, offset).next().cloned(), bytes)
+        };
+        let cut = first.filter(|(run, _)| run.first_offset < offset);
+        let entry =
+            cut.and_then(|(run, part)| self.checked(part.id(), part.entry(run.entry_of(offset))).ok());
+        bytes.saturating_sub(entry.map_or(0, |entry| entry.bytes_before.into()))
+    }
+
+    /// The first run of a queue that ends after `offset`: its part, offsets and first store time. Does no I/O.
+    pub fn run_from(&self, queue: Queue<'_>, offset: u64) -> Option<(PartId, Range<u64>, u64)> {
+        let catalog = self.catalog.read();
+        catalog
+            .runs_from(queue, offset)
+            .next()
+            .map(|(run, part)| (part.id(), run.offsets(), run.first_stored_ms))
+    }
+
+    /// The leading units of `offsets`, at least one. Those that no part has are gaps.
+    pub(crate) fn units(&self, queue: Queue<'_>, offsets: Range<u64>) -> io::Result<Vec<QueueUnit>> {
+        let Neighbors { before, from } = self.catalog.read().neighbors(queue, offsets.start)?;
+        match from {
+            Some((run, part)) if run.first_offset <= offsets.start => {
+                let held = offsets.start..offsets.end.min(run.offsets().end);
+                self.checked(part.id(), held.map(|at| Ok(part.entry(run.entry_of(at))?.unit)).collect())
+            }
+            next => {
+                let end = next.map_or(offsets.end, |(run, _)| run.first_offset.min(offsets.end));
+                let last = before.map(|(run, part)| {
+                    self.checked(part.id(), part.entry(run.entry_of(run.offsets().end - 1)))
+                });
+                let gap =
+                    QueueUnit::gap(last.transpose()?.map(|entry| entry.unit.offset).unwrap_or_default());
+                Ok(vec![gap; (end - offsets.start) as usize])
+            }
+        }
+    }
+
+    /// The store time at `offset`. A placeholder or a gap has that of the message before it.
+    pub(crate) fn stored_ms(&self, queue: Queue<'_>, offset: u64) -> io::Result<u64> {
+        let Neighbors { before, from } = self.catalog.read().neighbors(queue, offset)?;
+        let earlier_ms = before.map_or(0, |(run, _)| run.last_stored_ms);
+        let Some((run, part)) = from.filter(|(run, _)| run.first_offset <= offset) else {
+            return Ok(earlier_ms);
+        };
+        Ok(self.checked(part.id(), part.entry(run.entry_of(offset)))?.stored_ms.max(earlier_ms))
+    }
+
+    /// The message at `offset`, or `None` for a placeholder or a gap.
+    pub(crate) fn message(&self, queue: Queue<'_>, offset: u64) -> io::Result<Option<Bytes>> {
+        let from = self.catalog.read().neighbors(queue, offset)?.from;
+        let Some((run, part)) = from.filter(|(run, _)| run.first_offset <= offset) else { return Ok(None) };
+        self.checked(part.id(), part.entry(run.entry_of(offset)).and_then(|entry| part.message(&entry)))
+    }
+
+    /// Marks the part as lacking if a read of it has failed.
+    fn checked<T>(&self, id: PartId, result: io::Result<T>) -> io::Result<T> {
+        result.map_err(|error| {
+            if error.kind() == io::ErrorKind::InvalidInput {
+                return error;
+            }
+            let mut catalog = self.catalog.write();
+            if catalog.listed.contains(&id) && catalog.lacking.insert(id) {
+                warn!(part = %id, %error, "failed to read an archive file; repairing it");
+            }
+            unavailable(id)
+        })
+    }
+}
