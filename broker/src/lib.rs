@@ -10,6 +10,7 @@
 
 mod access;
 mod admin;
+mod archive;
 mod assignment;
 mod catalog;
 mod clients;

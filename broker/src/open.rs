@@ -14,6 +14,7 @@ use protocol::message::id::UniqueKeys;
 use raft::{Member, NodeConfig, Timing, node_name};
 use rand::Rng;
 use remoting::{Client, ClientConfig};
+use store::archive::{Archive, PartDir};
 use store::{FlushMode, KeyIndex, QueueOffset, QueueOptions, Queues};
 use tokio::sync::mpsc;
 
@@ -33,6 +34,7 @@ use crate::node::registrar::Registrar;
 use crate::node::reserve::Reserve;
 use crate::node::routes::Routes;
 use crate::node::second_name::SecondName;
+use crate::node::services::archiver::Archiver;
 use crate::node::services::backups::Backups;
 use crate::node::services::lag_cache::LagCache;
 use crate::node::services::pop::claims::QueueClaims;
@@ -42,6 +44,7 @@ use crate::node::services::pull::types::{HeldPull, HeldPulls};
 use crate::node::services::recent_removals::RecentRemovals;
 use crate::node::services::route_cache::RouteCache;
 use crate::node::services::send::buckets::Buckets;
+use crate::node::services::send::headroom::Headroom;
 use crate::node::services::send::sequencer::Sequencer;
 use crate::node::services::term_claims::TermClaims;
 use crate::node::services::timer::state::TimerState;
@@ -220,6 +223,7 @@ struct Store {
     lock: Box<dyn DiskLock>,
     queues: Arc<Queues>,
     index: Arc<KeyIndex>,
+    archive: Arc<Archive>,
     tables: Arc<RwLock<Tables>>,
     services: Services,
     woken: mpsc::UnboundedReceiver<HeldPull>,
@@ -257,6 +261,8 @@ fn open_store(
     let index =
         KeyIndex::open(Arc::clone(disk), &storage.key_index).map_err(store_error(&storage.key_index))?;
     let (queues, index) = (Arc::new(queues), Arc::new(index));
+    let parts = PartDir::within(Arc::clone(disk), &storage.commitlog);
+    let archive = Arc::new(Archive::open(parts.clone()).map_err(store_error(parts.path()))?);
     let tables = Arc::new(RwLock::new(Tables::default()));
     let held_pulls = Arc::new(HeldPulls::new(HELD_PULLS_MAX));
     let [pops, parked_receives] = <[Arc<PopWaiters>; 2]>::default();
@@ -275,6 +281,7 @@ fn open_store(
     let apply = BrokerApply::new(
         Arc::clone(&queues),
         Arc::clone(&index),
+        Arc::clone(&archive),
         Arc::clone(&tables),
         Box::new(waker),
         taken.clone(),
@@ -321,6 +328,8 @@ fn open_store(
         lag_cache: LagCache::default(),
         queue_sizes: Mutex::default(),
         quota_buckets: Buckets::default(),
+        headroom: Headroom::default(),
+        archiver: Archiver::default(),
         tls_server: tls::Server::for_hosts(config.tls.clone(), config.network.hosts(), platform)?,
         tls_client: tls_client.clone(),
         user_changes: tokio::sync::Mutex::default(),
@@ -344,6 +353,7 @@ fn open_store(
         lock,
         queues,
         index,
+        archive,
         tables,
         services,
         woken,
@@ -359,7 +369,17 @@ impl Store {
     /// Completes the node once Raft has started.
     fn into_node(self, raft: raft::Node, peers: &PeerService) -> OpenedNode {
         let Self {
-            config, platform, name_server_platform, lock, queues, index, tables, services, live, ..
+            config,
+            platform,
+            name_server_platform,
+            lock,
+            queues,
+            index,
+            archive,
+            tables,
+            services,
+            live,
+            ..
         } = self;
         let (woken, leased, topics, access) = (self.woken, self.leased, self.topics, self.access);
         let storage = &config.storage;
@@ -374,6 +394,7 @@ impl Store {
             raft,
             queues,
             index,
+            archive,
             tables,
             offsets: OffsetBuffer::default(),
             budget: Mutex::default(),

@@ -14,6 +14,7 @@ use tracing::{error, info, warn};
 use web::host::Mount;
 
 use crate::access::bootstrap_user;
+use crate::archive;
 use crate::clients;
 use crate::config::BrokerConfig;
 use crate::delay;
@@ -119,6 +120,7 @@ async fn run_until_shutdown(
     tasks.spawn(platform::in_current_group(bootstrap_user::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(queue_flush::write_out(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(log_start::follow(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(archive::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(periodic::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(pause_detector::watch(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(clients::sync::run(Arc::clone(&node), stopping.clone())));

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft::node_name;
+use store::archive::PartId;
 use store::backup::{BATCH_BYTES, SourceStatus};
 use store::{CheckpointInfo, CheckpointKind, CommitlogOffset};
 use tokio::time::{sleep, timeout};
 
+use crate::archive::transfer;
 use crate::housekeeping::profiles;
 use crate::node::Node;
 use crate::node::confirm::{confirm_local, confirm_remote};
@@ -31,6 +33,8 @@ pub enum ServeError {
     Unavailable(String),
     #[error("this node belongs to another group")]
     OtherGroup,
+    #[error("the group has an archive, which this backup would omit; upgrade the trireme that takes it")]
+    OldReader,
     /// It was purged, or is not applied yet.
     #[error("this node does not have {0}")]
     Gone(String),
@@ -89,7 +93,9 @@ pub async fn status(node: &Node) -> Result<SourceStatus, ServeError> {
     };
     let others =
         view.members.iter().filter(|(id, member)| **id != node.group.node_id() && !member.http.is_empty());
+    let parts = node.group.tables().archive().parts().iter().copied().collect();
     Ok(SourceStatus {
+        parts,
         node: node_name(node.group.node_id()),
         is_leader: view.is_leader(),
         group: node.config.quorum.group.clone(),
@@ -188,6 +194,18 @@ pub async fn checkpoint(node: &Node, log_index: u64, at: u64) -> Result<Chunk, S
         })
     };
     paced(node, read).await
+}
+
+/// Reads the part with this file name, from the file position `at`.
+///
+/// # Errors
+/// If the archive no longer has it, or this node has no intact page there.
+pub async fn part(node: &Node, name: &str, at: u64) -> Result<Chunk, ServeError> {
+    let id = PartId::parse(name).filter(|id| node.group.tables().archive().parts().contains(id));
+    let id = id.ok_or_else(|| ServeError::Gone("that archive file".to_owned()))?;
+    // The backup has the log up to some point after its start.
+    let position = node.group.log_start();
+    paced(node, async |_| Ok(Chunk { bytes: transfer::read_chunk(node, id, at).await?, position })).await
 }
 
 /// Runs `read` with a size limit, one at a time. While the group takes writes, reads are spaced out to

@@ -118,7 +118,8 @@ pub fn digest(node: &Node, from: Option<u64>, upto: Option<u64>) -> Result<Diges
         // The queue may have been deleted since it was listed.
         let Some(queue) = node.group.queues.get(&topic, queue_id) else { continue };
         let mut fingerprint = Fingerprint::new();
-        let mut offset = min;
+        // The tables name the parts with their checksums.
+        let mut offset = min.max(QueueOffset(queue.archived().end)).max(queue.min_in_log());
         while offset < max {
             let units = queue.read(offset, 4_096)?;
             if units.is_empty() {

@@ -43,7 +43,7 @@ pub const CHANGEABLE: [&str; 24] = [
     "transactionTimeOut",
 ];
 
-/// The replicated property with the time of the last restore that found open transactions, in milliseconds.
+/// The replicated property with the time of the last restore that found anything that may expire, in milliseconds.
 pub const RESTORED_AT: &str = "restoredAtMs";
 
 /// Whether a replicated property is the broker's own record, rather than an operator's setting.

@@ -119,8 +119,8 @@ impl Storage {
 
     /// The main files and directories in the store that a node writes to.
     pub fn written_paths(&self) -> Vec<PathBuf> {
-        let in_log =
-            ["raft", "checkpoints", "commitlog", "commitlog/run"].map(|name| self.commitlog.join(name));
+        let in_log = ["raft", "checkpoints", "archive", "commitlog", "commitlog/run"]
+            .map(|name| self.commitlog.join(name));
         let others = [
             self.root.join("lock"),
             self.consume_queues.clone(),

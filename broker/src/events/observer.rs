@@ -13,6 +13,7 @@ use tracing::{error, info, warn};
 use web::views::Change;
 
 use super::failover::{self, FailoverTimer};
+use crate::archive;
 use crate::housekeeping::{drain, own_file, profiles, shortage};
 use crate::node::Node;
 use crate::node::events::peers::{self, Outage};
@@ -364,6 +365,7 @@ pub fn alarms(node: &Node, view: &View) -> Vec<String> {
         alarms.push("the quorum depends on a follower whose disk is full; rejecting sends".to_owned());
     }
     alarms.extend(shortage::alarm(node, view));
+    alarms.extend(archive::alarms(node));
     alarms.extend(profiles::clock_alarm(node));
     alarms.extend(profiles::safety_alarms(node));
     let kept_for = node.group.retention_pins.lock().clone();

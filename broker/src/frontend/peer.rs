@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use crate::admin::members;
+use crate::archive::transfer;
 use crate::clients::{push, sync};
 use crate::frontend::dispatch::unsupported;
 use crate::housekeeping::pause_detector;
@@ -147,6 +148,8 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         Ok(PeerRequest::BackupLimit { wanted }) => PeerResponse::BackupLimit(
             backup_hold::local_limit(&node, CommitlogOffset(wanted)).map(|limit| limit.0),
         ),
+        Ok(PeerRequest::ReadPart { id, at }) => transfer::handle_read(&node, id, at).await,
+        Ok(PeerRequest::StorePart(id)) => transfer::handle_store(&node, from, id).await,
         Ok(PeerRequest::Profile) => {
             PeerResponse::Profile(serde_json::json!(profiles::own(&node)).to_string())
         }

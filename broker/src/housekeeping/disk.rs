@@ -61,14 +61,24 @@ async fn check_disk(node: &Arc<Node>) -> io::Result<()> {
     node.group.raft.set_capacity_end(capacity_end(appended, available, segment_bytes));
     let reserve = &node.group.reserve;
     let spare_bytes = available.saturating_sub(release_bytes.max(segment_bytes * SEGMENTS_AHEAD));
+    // A new part borrows from the reserve for a moment, which must not stop sends. The earlier limits still hold.
+    let is_replacing = node.services.archiver.is_replacing(node.monotonic());
+    let limit = |space, earlier: Option<u64>| {
+        let end = reserve_reached_at(appended, space, segment_bytes, release_bytes)?;
+        Some(earlier.filter(|_| is_replacing).map_or(end, |earlier| earlier.max(end)))
+    };
+    // The queues and the index grow too.
+    let cautious = Space { available_bytes: available.saturating_sub(segment_bytes / 4), ..space };
     reserve.set_check(DiskCheck {
+        headroom_end: limit(cautious, reserve.headroom_end()),
         is_short: used > node.live().storage.disk_used_percent_max.min(SHORT_PERCENT)
             || reserve.is_reached_by_follower.load(Ordering::Relaxed),
         spare_segments: spare_bytes / 2 / segment_bytes,
     });
-    let reached_at = reserve_reached_at(appended, space, segment_bytes, release_bytes);
-    reserve.reached_at.store(reached_at.unwrap_or(0), Ordering::Relaxed);
-    let is_full = is_full(space, segment_bytes, release_bytes);
+    let earlier = reserve.reached_at.load(Ordering::Relaxed);
+    reserve.reached_at.store(limit(space, Some(earlier)).unwrap_or(0), Ordering::Relaxed);
+    let is_excused = is_replacing && appended < earlier && !reserve.is_reached.load(Ordering::Relaxed);
+    let is_full = is_full(space, segment_bytes, release_bytes) && !is_excused;
     if reserve.is_reached.swap(is_full, Ordering::Relaxed) != is_full {
         let path = path.display();
         if is_full {
@@ -153,6 +163,14 @@ fn reserve_reached_at(appended: u64, space: Space, segment_bytes: u64, release_b
     let spare_bytes = space.available_bytes.saturating_sub(reserve_bytes);
     (spare_bytes < FAR_BYTES)
         .then(|| (appended / segment_bytes + spare_bytes / segment_bytes + 1) * segment_bytes)
+}
+
+/// Whether the log's disk can take `bytes` more without becoming full.
+pub fn has_room_for(node: &Node, bytes: u64) -> bool {
+    node.platform.disk.space(&node.config.storage.commitlog).is_ok_and(|space| {
+        let after = Space { available_bytes: space.available_bytes.saturating_sub(bytes), ..space };
+        !is_full(after, node.config.storage.segment_bytes, 0)
+    })
 }
 
 /// The space on the disk of the log, or on that of the queues if it is another one and fuller.

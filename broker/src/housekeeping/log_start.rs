@@ -16,7 +16,7 @@ use crate::node::deleted_unread;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::submit::{self, SubmitError, Ticket};
-use crate::state::AdvanceLogStart;
+use crate::state::{AdvanceLogStart, Outcome};
 
 /// How soon a failed or incomplete step is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -38,12 +38,24 @@ pub async fn follow(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
 /// # Errors
 /// If the proposal was not applied in time.
 pub async fn commit(node: &Node, term: u64, start: CommitlogOffset) -> Result<(), SubmitError> {
-    let effect = codec::encode(&AdvanceLogStart { offset: start.0 });
-    let effect = effect.map_err(|error| SubmitError::Refused(error.to_string()))?;
+    commit_effect(node, term, &AdvanceLogStart { offset: start.0 }).await.map(drop)
+}
+
+/// Like [`commit`], for any effect that frees space. Returns whether it changed anything.
+///
+/// # Errors
+/// If the proposal was not applied in time.
+pub async fn commit_effect(
+    node: &Node,
+    term: u64,
+    effect: &(impl codec::Record + Sync),
+) -> Result<bool, SubmitError> {
+    let effect = codec::encode(effect).map_err(|error| SubmitError::Refused(error.to_string()))?;
     let proposal = Proposal::default().with_effect(effect).with_priority(Priority::Control);
-    submit::submit_effect(&node.group.raft, Ticket::in_term(term), proposal, SUBMIT_TIMEOUT).await?;
+    let outcome =
+        submit::submit_effect(&node.group.raft, Ticket::in_term(term), proposal, SUBMIT_TIMEOUT).await?;
     trim(node).await;
-    Ok(())
+    Ok(outcome == Outcome::Done { changed: true })
 }
 
 /// Removes this node's segments below `bound`, provided that they are applied and checkpointed.
@@ -71,7 +83,7 @@ pub fn first_served(node: &Node) -> CommitlogOffset {
 
 /// Moves the min offset of every queue to the first served message, and reports the unread messages that this
 /// removes.
-async fn trim(node: &Node) {
+pub async fn trim(node: &Node) {
     let mut trimmed = node.services.trimmed_to.lock().await;
     let start = first_served(node);
     if *trimmed == start {

@@ -12,10 +12,12 @@ use protocol::message::{self, UnitError, UnitFields, properties};
 use protocol::names;
 use raft::{Priority, Proposal};
 use store::{CommitlogOffset, codec};
+use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use crate::housekeeping::retention_pins::{PinnedQueue, relocatable_below};
 use crate::node::Node;
+use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::ticks::Ticks;
 use crate::pull::relocated::locate;
 use crate::pull::verify::VerifiedEntry;
@@ -44,23 +46,41 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
 async fn relocate_below(node: &Arc<Node>, term: u64, bound: CommitlogOffset) -> io::Result<()> {
     let reader = Arc::clone(node);
     for pinned in node.platform.tasks.spawn_blocking(move || relocatable_below(&reader, bound)).await? {
-        let (pinned, mut done) = (Arc::new(pinned), 0);
         // The limit shrinks when the disk fills up. The next tick then starts over with the oldest segment.
-        while done < pinned.offsets.len() && node.group.release_limits().move_below >= bound {
-            let (reader, pinned) = (Arc::clone(node), Arc::clone(&pinned));
-            let (proposal, consumed) =
-                node.platform.tasks.spawn_blocking(move || build_batch(&reader, &pinned, done)).await?;
-            done += consumed;
-            // Copying a message twice is harmless, so an unknown outcome needs no special care.
-            if proposal.unit_count > 0
-                && let Err(error) = node.group.raft.propose_in_term(term, proposal).await
-            {
-                debug!(%error, "failed to commit relocated messages; retrying");
-                return Ok(());
-            }
+        if !copy(node, term, pinned, || node.group.release_limits().move_below >= bound).await? {
+            break;
         }
     }
     Ok(())
+}
+
+/// Copies the messages to the end of the log while `may_continue`. Returns whether every batch committed.
+///
+/// # Errors
+/// If the queue cannot be read.
+pub async fn copy(
+    node: &Arc<Node>,
+    term: u64,
+    pinned: PinnedQueue,
+    may_continue: impl Fn() -> bool,
+) -> io::Result<bool> {
+    let (pinned, mut done) = (Arc::new(pinned), 0);
+    while done < pinned.offsets.len() && may_continue() {
+        let pinned = Arc::clone(&pinned);
+        let (proposal, consumed) = node.run_blocking(move |node| build_batch(node, &pinned, done)).await?;
+        done += consumed;
+        // Copying a message twice is harmless, so an unknown outcome needs no special care.
+        if proposal.unit_count > 0
+            && !matches!(
+                timeout(SUBMIT_TIMEOUT, node.group.raft.propose_in_term(term, proposal)).await,
+                Ok(Ok(_))
+            )
+        {
+            debug!("failed to commit relocated messages; retrying");
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Copies the next messages after the first `skip`. Returns the proposal and the number of offsets consumed,

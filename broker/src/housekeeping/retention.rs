@@ -2,6 +2,7 @@
 //!
 //! The group has one log start, which only the leader advances, through the log. Any node may ask it to, but it
 //! deletes unexpired segments only while no majority has room. `log_start.rs` deletes everything below the start.
+//! If any message may have to outlive its segment, the leader leaves the deletion to `archive/leader.rs`.
 //!
 //! A node deletes above the start in two cases. It is full while a majority has room; see `shortage.rs`. Or it has no
 //! room to append, and the leader reports that it cannot commit: the new start could then be stuck behind entries that
@@ -26,12 +27,16 @@ use crate::node::Node;
 use crate::node::leader::{LEADER_TIMEOUT, LeaderLocation, locate_leader};
 use crate::node::local_time;
 use crate::node::peer_call::{DeletionCause, DeletionRequest, DeletionResponse, PeerRequest, PeerResponse};
+use crate::state::retention::Retention;
 use crate::timer;
 
 /// Segments that are always kept: the active one and the one before it.
 const SEGMENTS_MIN: usize = 2;
 /// How long a node waits for the leader's decision. Longer than the leader's own commit timeout.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// How long an operator waits for the archive.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Which segments to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +61,10 @@ pub enum ExpireError {
     NoLeader,
     #[error("failed to advance the log start: {0}")]
     Advance(String),
+    #[error(
+        "the expired segments are still being archived, and are deleted after that; `health` reports any failure"
+    )]
+    Archiving,
 }
 
 /// Runs one round of retention for this node's disk. `by_operator` ignores the hour of the day.
@@ -63,12 +72,7 @@ pub enum ExpireError {
 /// # Errors
 /// See [`ExpireError`].
 pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
-    let storage = node.live().storage.clone();
-    let space = fullest_space(node)?;
-    let is_hour = by_operator
-        || backup_hold::has_delayed_deletion(node)
-        || storage.delete_when_hours.contains(&local_time::hour(node.now_ms()));
-    let expiry = expiry(used_percent(space), is_hour, storage.disk_used_percent_max, storage.clean_forcibly);
+    let expiry = current_expiry(node, by_operator)?;
     let cause = match expiry {
         Expiry::Forced => DeletionCause::DiskPressure,
         _ if by_operator => DeletionCause::Operator,
@@ -101,7 +105,9 @@ pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
     log_start::purge(node, start).await?;
     match response.stalled {
         Some(reason)
-            if node.group.log.remaining_capacity().is_some() && unpinned > node.group.log.ends().min =>
+            if node.group.log.remaining_capacity().is_some()
+                && unpinned > node.group.log.ends().min
+                && may_drop_ahead(node, unpinned).await =>
         {
             warn!(
                 reason,
@@ -120,6 +126,41 @@ pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
         }
         None => Ok(()),
     }
+}
+
+fn current_expiry(node: &Node, by_operator: bool) -> io::Result<Expiry> {
+    let storage = &node.live().storage;
+    let is_hour = by_operator
+        || backup_hold::has_delayed_deletion(node)
+        || storage.delete_when_hours.contains(&local_time::hour(node.now_ms()));
+    Ok(expiry(
+        used_percent(fullest_space(node)?),
+        is_hour,
+        storage.disk_used_percent_max,
+        storage.clean_forcibly,
+    ))
+}
+
+/// Whether expired segments are deleted at this moment.
+///
+/// # Errors
+/// If the disk usage cannot be read.
+pub fn is_due(node: &Node) -> io::Result<bool> {
+    Ok(current_expiry(node, false)? != Expiry::Nothing)
+}
+
+/// Whether this node may drop its segments below `bound` while the group cannot commit. The leader keeps promised
+/// messages, and the others may drop them only while it does.
+async fn may_drop_ahead(node: &Node, bound: CommitlogOffset) -> bool {
+    let tables = node.group.tables().clone();
+    let promised = tables.topics().filter(|topic| Retention::of(&topic.attributes).is_promised());
+    let queues: Vec<_> = promised.flat_map(|topic| node.group.queues_of(&topic.name)).collect();
+    if queues.iter().all(|queue| queue.in_log_below(bound).is_ok_and(|offsets| offsets.is_empty())) {
+        return true;
+    }
+    let profiles = profiles::survey(node).await;
+    let leader = node.group.views.borrow().leader.filter(|id| *id != node.group.node_id());
+    leader.and_then(|id| profiles.get(&id)).is_some_and(|leader| leader.log_min <= tables.log_start().0)
 }
 
 /// Sends `request` to the leader, which may be this node.
@@ -169,13 +210,16 @@ async fn decide(
         DeletionCause::DiskPressure => short_majority(node, from, before).await,
         _ => None,
     };
+    if node.group.has_archive() {
+        let mut status = node.services.archiver.leader.lock();
+        status.is_expiry_requested |= request.cause == DeletionCause::Operator;
+        if short.is_some() {
+            return Ok(respond(status.stalled.clone()));
+        }
+    }
     let (cause, allowed) = match request.cause {
         // One segment at a time, since a partial copy asks for more than the group needs to delete.
-        _ if short.is_some() => {
-            let segments = node.group.log.segments();
-            let next = CommitlogOffset(node.group.log_start().0 + node.group.log.segment_bytes());
-            (request.cause, segments.iter().nth_back(SEGMENTS_MIN - 1).map(|segment| segment.base.min(next)))
-        }
+        _ if short.is_some() => (request.cause, next_forced_start(node)),
         DeletionCause::Operator => (request.cause, expired_bound(node, request.cause).await?),
         _ => {
             let expired = expired_bound(node, DeletionCause::Age).await?;
@@ -191,22 +235,59 @@ async fn decide(
     if start <= node.group.log_start() {
         return Ok(respond(None));
     }
+    let reason = match cause {
+        DeletionCause::Age => "they are older than fileReservedTime".to_owned(),
+        DeletionCause::Operator => format!("deleteExpiredCommitLog was run at {}", node_name(from)),
+        DeletionCause::DiskPressure => shortage::describe_short(short.unwrap_or_default()),
+    };
+    let (tables, log_ms) = (node.group.tables().clone(), node.log_retention_ms());
+    if node.group.has_archive()
+        && tables.topics().any(|topic| Retention::of(&topic.attributes).outlives(log_ms))
+    {
+        node.services.archiver.leader.lock().expired_below = Some((start, reason, log_ms));
+        if cause == DeletionCause::Operator {
+            let mut views = node.group.raft.views();
+            let deleted = async { while node.group.log_start() < start && views.changed().await.is_ok() {} };
+            tokio::time::timeout(ARCHIVE_TIMEOUT, deleted).await.map_err(|_| ExpireError::Archiving)?;
+        }
+        return Ok(respond(node.services.archiver.leader.lock().stalled.clone()));
+    }
     if let Err(error) = log_start::commit(node, term, start).await {
         return Ok(respond(Some(error.to_string())));
     }
-    let from = node_name(from);
-    let reason = match cause {
-        DeletionCause::Age => "they are older than fileReservedTime".to_owned(),
-        DeletionCause::Operator => format!("deleteExpiredCommitLog was run at {from}"),
-        DeletionCause::DiskPressure => {
-            let short: Vec<_> = short.into_iter().flatten().map(node_name).collect();
-            format!("the disk of {} is more than {SHORT_PERCENT} % full", short.join(" and of "))
-        }
-    };
-    info!(log_start = start.0, reason, "advanced the log start");
-    let text = format!("deleted the segments below commitlog offset {} on all nodes: {reason}", start.0);
-    node.events.record("retention", text, json!({"logStart": start.0, "requestedBy": from}));
+    record_deletion(node, from, start, &reason, 0);
     Ok(respond(None))
+}
+
+/// Reports that the log now starts at `start`, as `from` requested.
+pub fn record_deletion(node: &Node, from: NodeId, start: CommitlogOffset, reason: &str, archived_bytes: u64) {
+    info!(log_start = start.0, archived_bytes, reason, "advanced the log start");
+    let text = format!("deleted the segments below commitlog offset {} on all nodes: {reason}", start.0);
+    let fields =
+        json!({"logStart": start.0, "requestedBy": node_name(from), "archivedBytes": archived_bytes});
+    node.events.record("retention", text, fields);
+}
+
+/// The end of the group's oldest segment, unless that is one of the last [`SEGMENTS_MIN`].
+fn next_forced_start(node: &Node) -> Option<CommitlogOffset> {
+    let (segment_bytes, appended) = (node.group.log.segment_bytes(), node.group.log.ends().appended.0);
+    let next = (node.group.log_start().0 / segment_bytes + 1) * segment_bytes;
+    (next + (SEGMENTS_MIN as u64 - 1) * segment_bytes < appended).then_some(CommitlogOffset(next))
+}
+
+pub fn has_deletable_segment(node: &Node) -> bool {
+    next_forced_start(node).is_some()
+}
+
+/// The start that deletes the oldest segment, if there is one to delete. It is lower while pending messages pin that
+/// segment, and they are then relocated.
+///
+/// # Errors
+/// If a queue cannot be read.
+pub fn forced_bound(node: &Node) -> io::Result<Option<CommitlogOffset>> {
+    let Some(next) = next_forced_start(node) else { return Ok(None) };
+    node.group.reserve.need_start(next);
+    Ok(Some(unpinned_bound(node, next)?.0))
 }
 
 /// Records that `from` needs the segments below `before` dropped. Returns the voters that are short of space, if the
@@ -250,7 +331,7 @@ async fn expired_bound(node: &Node, cause: DeletionCause) -> io::Result<Option<C
         DeletionCause::Age | DeletionCause::Operator => Expiry::Old,
     };
     let (log, now_ms) = (node.group.log.clone(), node.now_ms());
-    let old_before_ms = now_ms.saturating_sub(node.live().storage.file_reserved_hours * 3_600_000);
+    let old_before_ms = now_ms.saturating_sub(node.log_retention_ms());
     // This may read a lot of data from disk.
     let bound =
         move || Ok(purge_bound(expiry, &log.segments(), |segment| age(&log, segment, old_before_ms, now_ms)));
@@ -258,7 +339,13 @@ async fn expired_bound(node: &Node, cause: DeletionCause) -> io::Result<Option<C
 }
 
 /// Lowers `wanted` to the last segment boundary below which nothing is pinned. Also returns the pins.
-fn unpinned_bound(node: &Node, wanted: CommitlogOffset) -> io::Result<(CommitlogOffset, Vec<RetentionPin>)> {
+///
+/// # Errors
+/// If a queue cannot be read.
+pub fn unpinned_bound(
+    node: &Node,
+    wanted: CommitlogOffset,
+) -> io::Result<(CommitlogOffset, Vec<RetentionPin>)> {
     // The pins of unapplied entries are not known yet.
     let wanted = wanted.min(node.group.applied_end());
     if wanted.0 == 0 {

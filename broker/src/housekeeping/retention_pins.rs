@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use protocol::names;
-use store::{CommitlogOffset, ConsumeQueue, QueueOffset};
+use store::{CommitlogOffset, QueueOffset};
 
 use crate::node::Node;
 use crate::pull::relocated::locate;
@@ -182,7 +182,7 @@ fn stored_below(
     bound: CommitlogOffset,
 ) -> io::Result<Vec<u64>> {
     let range = |topic, queue_id| match node.group.queues.get(topic, queue_id) {
-        Some(queue) => end_below(&queue, bound).map(|end| queue.min().0..end),
+        Some(queue) => queue.in_log_below(bound),
         None => Ok(0..0),
     };
     let (originals, copies) = (range(topic, queue_id)?, range(names::TIMER_TOPIC, COPY_QUEUE)?);
@@ -192,20 +192,6 @@ fn stored_below(
     let is_below =
         |offset: &u64| copy_of(*offset).map_or(originals.contains(offset), |at| copies.contains(&at));
     Ok(old.filter(is_below).collect())
-}
-
-/// The offset of the queue's first message at or after `bound`.
-fn end_below(queue: &ConsumeQueue, bound: CommitlogOffset) -> io::Result<u64> {
-    let (mut low, mut high) = (queue.min().0, queue.max().0);
-    while low < high {
-        let middle = low + (high - low) / 2;
-        if queue.unit(QueueOffset(middle))?.is_none_or(|unit| unit.offset < bound) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    Ok(low)
 }
 
 /// The lowest commitlog offset that these messages pin.

@@ -15,7 +15,7 @@ const STEPS_PER_SECOND: u64 = 16;
 /// The scrubber slows down by this factor while the node is busy with sends.
 const BUSY_FACTOR: u32 = 4;
 /// The pause between two passes, and the longest pause between two steps.
-const PAUSE: Duration = Duration::from_secs(10);
+pub const PAUSE: Duration = Duration::from_secs(10);
 
 /// Scrubs until shutdown.
 pub async fn scrub(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
@@ -48,7 +48,7 @@ pub async fn scrub(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
 
 /// Returns the pause that matches the bytes actually read. A step ends at an entry boundary, so it can exceed
 /// its budget.
-fn pause_after(bytes: u64, bytes_per_second: u64, is_busy: bool) -> Duration {
+pub fn pause_after(bytes: u64, bytes_per_second: u64, is_busy: bool) -> Duration {
     let pause = Duration::from_micros(bytes.saturating_mul(1_000_000) / bytes_per_second);
     pause.saturating_mul(if is_busy { BUSY_FACTOR } else { 1 }).min(PAUSE)
 }

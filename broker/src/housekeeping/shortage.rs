@@ -46,6 +46,12 @@ pub fn short_majority(node: &Node, profiles: &BTreeMap<NodeId, Profile>) -> Opti
     (2 * voters.len() >= count).then_some(voters)
 }
 
+/// Says that `voters` are short of space.
+pub fn describe_short(voters: Vec<NodeId>) -> String {
+    let names: Vec<_> = voters.into_iter().map(node_name).collect();
+    format!("the disk of {} is more than {SHORT_PERCENT} % full", names.join(" and of "))
+}
+
 /// Whether the group would start to delete unexpired messages if only `voters` were left.
 pub async fn would_force_deletion(node: &Node, voters: &[NodeId]) -> bool {
     let profiles = profiles::survey(node).await;
@@ -77,7 +83,10 @@ pub async fn partial_copies(node: &Node) -> BTreeSet<NodeId> {
         return BTreeSet::new();
     }
     let profiles = profiles::survey(node).await.into_iter();
-    profiles.filter(|(_, profile)| profile.log_min > node.group.log_start().0).map(|(id, _)| id).collect()
+    profiles
+        .filter(|(_, profile)| profile.log_min > node.group.log_start().0 || profile.lacking_bytes > 0)
+        .map(|(id, _)| id)
+        .collect()
 }
 
 /// Says that node `id` is a partial copy.
@@ -87,7 +96,7 @@ pub fn describe_partial(id: NodeId) -> String {
 
 /// Says that this node is a partial copy, if it is.
 pub fn partial_reason(node: &Node) -> Option<String> {
-    node.group.lacks_retained_messages().then(|| describe_partial(node.group.node_id()))
+    (!node.group.is_full_copy()).then(|| describe_partial(node.group.node_id()))
 }
 
 /// An alarm if this node is a partial copy, or is short of space while the group deletes nothing for it.
@@ -98,7 +107,7 @@ pub fn alarm(node: &Node, view: &View) -> Option<String> {
     }
     let (own_id, own) = (node.group.node_id(), profiles::own(node));
     let mut profiles = node.services.profiles.lock().latest.clone();
-    if let Some(reason) = partial_reason(node) {
+    if let Some(reason) = partial_reason(node).filter(|_| node.group.lacks_retained_messages()) {
         let may_have_more =
             |id: &&NodeId| **id != own_id && profiles.get(id).is_none_or(|other| other.log_min < own.log_min);
         let holders: Vec<_> = view.voters.iter().filter(may_have_more).map(|id| node_name(*id)).collect();
@@ -140,8 +149,16 @@ pub async fn refill(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
 /// Whether this node has room for the log that it lacks, and for the queue and index entries that come with it.
 fn fits_with_indexes(node: &Node) -> bool {
     let (own, start) = (profiles::own(node), node.group.log_start().0);
-    let messages: u64 =
-        node.group.queues.list().iter().map(|queue| queue.max.0.saturating_sub(queue.min.0)).sum();
+    let archive = node.group.tables().archive().clone();
+    let messages: u64 = node
+        .group
+        .queues
+        .list()
+        .iter()
+        .map(|queue| {
+            queue.max.0.saturating_sub(queue.min.0.max(archive.offsets(&queue.topic, queue.queue_id).end))
+        })
+        .sum();
     let message_bytes = own.log_end.saturating_sub(own.log_min).checked_div(messages).unwrap_or(u64::MAX);
     let index_bytes = own.log_min.saturating_sub(start) / message_bytes.max(1) * INDEX_BYTES_PER_MESSAGE;
     own.used_percent_with(own.log_end.saturating_sub(start) + index_bytes)

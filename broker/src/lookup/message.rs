@@ -2,11 +2,12 @@
 //! they may block on the disk.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::command::query::{ConsumeQueueData, QueryConsumeQueue, QueryConsumeQueueBody, QueryMessage};
 use protocol::message;
-use store::{CommitlogOffset, QueueOffset};
+use store::{Candidates, CommitlogOffset, QueueOffset};
 
 use crate::node::Node;
 
@@ -18,10 +19,62 @@ const UNIQUE_MESSAGES_MAX: usize = 32;
 const UNITS_MAX: usize = 4_096;
 /// The size and magic fields at the start of every unit.
 const PREFIX_BYTES: u32 = 8;
+/// How long a query by key may search the archive. Clients wait for 3 s.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the message that starts at a commitlog offset, or `None` if there is none or it is damaged.
 pub fn unit_at(node: &Node, offset: i64) -> Option<Bytes> {
     let offset = CommitlogOffset(u64::try_from(offset).ok()?);
+    logged_unit(node, offset).or_else(|| archived_unit(node, offset).ok()?)
+}
+
+/// Returns the retained message that the archive has for a commitlog offset.
+///
+/// # Errors
+/// If this node lacks the part that may have it.
+pub fn archived_unit(node: &Node, offset: CommitlogOffset) -> io::Result<Option<Bytes>> {
+    let is_retained =
+        |unit: &Bytes| archived_offsets(node, unit).is_some_and(|(offsets, at)| offsets.contains(&at));
+    Ok(node.group.archive.message_at(offset)?.filter(is_retained))
+}
+
+/// Whether its topic's retention has deleted a message, although the log may still hold its bytes.
+pub fn is_expired(node: &Node, unit: &[u8]) -> bool {
+    archived_offsets(node, unit).is_some_and(|(offsets, at)| at < offsets.start)
+}
+
+/// The archived offsets of a message's queue, and its own offset.
+fn archived_offsets(node: &Node, unit: &[u8]) -> Option<(std::ops::Range<u64>, u64)> {
+    let view = message::parse(unit).ok()?;
+    Some((node.group.queues.get(view.topic, view.queue_id as u32)?.archived(), view.queue_offset as u64))
+}
+
+/// Returns up to `max` candidates for a key from the key index and the archive, newest first.
+///
+/// # Errors
+/// If either cannot be read, or the archive takes too long.
+pub fn candidates(
+    node: &Node,
+    (topic, key): (&str, &str),
+    max: usize,
+    (start_ms, end_ms): (u64, u64),
+) -> io::Result<Vec<CommitlogOffset>> {
+    let mut found =
+        Candidates { offsets: node.group.index.query(topic, key, max, start_ms, end_ms)?, cut_at: None };
+    if node.group.queues_of(topic).iter().all(|queue| queue.archived().is_empty()) {
+        return Ok(found.offsets);
+    }
+    let deadline = node.monotonic() + ARCHIVE_TIMEOUT;
+    node.group
+        .archive
+        .search(&[(topic, key)], &(start_ms..=end_ms), max, &mut found, || node.monotonic() < deadline)?;
+    if found.cut_at.is_some() && found.offsets.len() < max {
+        return Err(io::Error::other("searching the archive takes too long; give a shorter time range"));
+    }
+    Ok(found.offsets)
+}
+
+fn logged_unit(node: &Node, offset: CommitlogOffset) -> Option<Bytes> {
     let prefix = node.group.log.slice(offset, PREFIX_BYTES).ok()?;
     let bytes = u32::try_from(message::unit_size(&prefix).ok()?).ok()?;
     let unit = node.group.log.slice(offset, bytes).ok()?;
@@ -53,9 +106,8 @@ pub fn named_unit(node: &Node, offset: i64) -> Option<Bytes> {
 /// Returns the store time in milliseconds of the message at a queue offset, if there is one.
 pub fn store_time_at(node: &Node, topic: &str, queue_id: i32, offset: i64) -> Option<i64> {
     let queue = node.group.queues.get(topic, queue_id as u32)?;
-    let unit = queue.unit(QueueOffset(u64::try_from(offset).ok()?)).ok()??;
-    let bytes = node.group.log.slice(unit.offset, unit.size).ok()?;
-    Some(protocol::message::parse(&bytes).ok()?.store_timestamp_ms)
+    Some(store::store_timestamp(&queue, &node.group.log, QueueOffset(u64::try_from(offset).ok()?)).ok()??
+        as i64)
 }
 
 /// Returns the messages with a key, in log order.
@@ -80,15 +132,16 @@ pub fn search_by_key(node: &Node, query: &QueryMessage) -> io::Result<(Vec<Bytes
     let end_ms = query.end_timestamp_ms.max(0) as u64;
     // Read this before the index. A relocated message is indexed before its old segment is purged.
     let log_start = node.group.log.ends().min;
-    let mut offsets = node.group.index.query(&query.topic, &query.key, limit, start_ms, end_ms)?;
+    let mut offsets = candidates(node, (&query.topic, &query.key), limit, (start_ms, end_ms))?;
     offsets.sort_unstable();
     let (mut units, mut any_unreadable) = (Vec::new(), false);
     for offset in offsets {
         match unit_at(node, offset.0 as i64) {
-            Some(unit) if has_key(&unit, query) => units.push(unit),
+            Some(unit) if has_key(&unit, query) && !is_expired(node, &unit) => units.push(unit),
             Some(_) => {}
-            // The index keeps entries for purged messages for a while.
-            None => any_unreadable |= offset >= log_start,
+            // The index keeps entries for purged messages for a while. Only an unreadable part is an error.
+            None if offset < log_start => drop(archived_unit(node, offset)?),
+            None => any_unreadable = true,
         }
     }
     Ok((units, any_unreadable))

@@ -3,4 +3,7 @@
 mod message;
 pub mod requests;
 
-pub use message::{by_key, consume_queue, named_unit, search_by_key, store_time_at, unit_at};
+pub use message::{
+    archived_unit, by_key, candidates, consume_queue, is_expired, named_unit, search_by_key, store_time_at,
+    unit_at,
+};

@@ -32,6 +32,10 @@ pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     let damaged: u64 = damaged.iter().map(|damage| damage.range.end.0 - damage.range.start.0).sum();
     let help = "Damaged log bytes on this node that are not yet repaired.";
     out.gauge("rocketmq_storage_damaged_bytes", help, damaged)?;
+    let archive_bytes = node.group.tables().archive().file_bytes();
+    out.gauge("rocketmq_archive_size_bytes", "Size of the archive's files.", archive_bytes)?;
+    let help = "Archive files that are missing or damaged on this node.";
+    out.gauge("rocketmq_archive_lacking_files", help, node.group.archive.lacking().len() as u64)?;
     let help = "Log ranges repaired from other nodes.";
     out.counter("rocketmq_storage_repaired", help, node.group.log.repair_count())?;
     let help = "Consume queue and key index bytes buffered in memory.";

@@ -5,6 +5,7 @@
 //! reset on restart.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -15,6 +16,7 @@ use tracing::warn;
 use crate::node::events::Events;
 use crate::node::group::Group;
 use crate::state::Tables;
+use crate::state::archive::ByQueue;
 
 /// Minimum duration of an alarm. A running consumer skips the gap within seconds, which would clear it before
 /// anyone noticed.
@@ -106,16 +108,23 @@ impl DeletedUnread {
 pub fn count(tables: &Tables, before: &[QueueInfo], after: &[QueueInfo]) -> BTreeMap<Subscription, u64> {
     let old_mins: BTreeMap<_, _> =
         before.iter().map(|queue| ((&queue.topic, queue.queue_id), queue.min)).collect();
-    let mut removed = BTreeMap::new();
+    let mut removed = ByQueue::new();
     for queue in after {
         let old_min = old_mins.get(&(&queue.topic, queue.queue_id)).filter(|min| **min < queue.min);
-        removed.extend(old_min.map(|min| ((&*queue.topic, queue.queue_id as i32), min.0..queue.min.0)));
+        if let Some(min) = old_min {
+            removed.entry(queue.topic.clone()).or_default().insert(queue.queue_id, min.0..queue.min.0);
+        }
     }
+    count_within(tables, &removed)
+}
+
+/// Counts the messages at the offsets `removed` that each group has not read.
+pub fn count_within(tables: &Tables, removed: &ByQueue<Range<u64>>) -> BTreeMap<Subscription, u64> {
     let mut lost = BTreeMap::new();
     for group in tables.groups().map(|group| &group.name) {
         for topic in tables.topics_consumed_by(group) {
             let unread = |(queue_id, offset): (i32, i64)| {
-                let removed = removed.get(&(topic, queue_id))?;
+                let removed = removed.get(topic)?.get(&(queue_id as u32))?;
                 Some(removed.end.saturating_sub(removed.start.max(u64::try_from(offset).ok()?)))
             };
             let count: u64 = tables.consumer_offsets(group, topic).filter_map(unread).sum();

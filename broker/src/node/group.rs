@@ -10,8 +10,9 @@ use platform::mutants::is_active;
 use platform::watch;
 use protocol::route::MessageQueue;
 use raft::{ChangeError, NodeId, PeerHealth, PeerView, View, node_name};
+use store::archive::Archive;
 use store::codec::NUMBERED_SINCE;
-use store::{Backlog, CommitlogOffset, KeyIndex, LogReader, Queues};
+use store::{Backlog, CommitlogOffset, ConsumeQueue, KeyIndex, LogReader, Queues};
 use tracing::info;
 
 use crate::config::LiveConfig;
@@ -20,6 +21,7 @@ use crate::node::offset_buffer::OffsetBuffer;
 use crate::node::reserve::{ReleaseLimits, Reserve};
 use crate::node::submit::{self, SubmitError, Ticket};
 use crate::node::verified_cache::VerifiedCache;
+use crate::state::archive::ARCHIVE_SINCE;
 use crate::state::size_limits::TableBudget;
 use crate::state::{
     BYTES_MAX, Change, LOG_START_SINCE, OffsetRow, Outcome, Pop, SetFilters, SetUser, Tables,
@@ -55,6 +57,8 @@ pub struct Group {
     pub queues: Arc<Queues>,
     /// Key index, as applied.
     pub index: Arc<KeyIndex>,
+    /// The messages that have outlived their segments.
+    pub archive: Arc<Archive>,
     pub(crate) tables: Arc<RwLock<Tables>>,
     /// Consumer offsets that have not been applied yet.
     pub offsets: OffsetBuffer,
@@ -96,6 +100,25 @@ impl Group {
     pub fn queue_ends(&self, topic: &str, queue_id: i32) -> (i64, i64) {
         let queue = self.queues.get(topic, queue_id as u32);
         queue.map_or((0, 0), |queue| (queue.min().0 as i64, queue.max().0 as i64))
+    }
+
+    /// The topic's queues that have ever had a message, by id.
+    pub fn queues_of(&self, topic: &str) -> Vec<Arc<ConsumeQueue>> {
+        self.queues
+            .ends_of(topic)
+            .into_iter()
+            .filter_map(|(queue_id, _)| self.queues.get(topic, queue_id))
+            .collect()
+    }
+
+    /// Whether the group's feature level has the archive.
+    pub fn has_archive(&self) -> bool {
+        self.views.borrow().group_feature_level >= ARCHIVE_SINCE
+    }
+
+    /// Whether this node has all that the group retains, in its log and in its archive.
+    pub fn is_full_copy(&self) -> bool {
+        !self.lacks_retained_messages() && self.archive.is_complete()
     }
 
     /// Whether the group's feature level has a replicated log start.

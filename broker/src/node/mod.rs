@@ -32,6 +32,7 @@ pub use clients::Clients;
 pub use services::Services;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
@@ -52,6 +53,7 @@ use crate::node::group::Group;
 use crate::node::peer_call::PeerInfo;
 use crate::node::reader_pool::ReaderPool;
 use crate::node::registrar::Registrar;
+use crate::state::retention::HOUR_MS;
 use crate::stats::Stats;
 use crate::stats::rpc_times::RpcTimes;
 
@@ -120,6 +122,27 @@ impl Node {
     /// The current configuration, including changes made at runtime.
     pub fn live(&self) -> arc_swap::Guard<Arc<BrokerConfig>> {
         self.live.current()
+    }
+
+    /// `fileReservedTime`, in milliseconds.
+    pub fn log_retention_ms(&self) -> u64 {
+        self.live().storage.file_reserved_hours * HOUR_MS
+    }
+
+    /// Whether a queue that starts at `min` has archived messages that the log would no longer have. A new group that
+    /// asks for the newest messages must not replay those.
+    pub(crate) fn has_long_history(&self, topic: &str, queue_id: i32, min: i64) -> bool {
+        let first = self.group.archive.run_from((topic, queue_id as u32), min as u64);
+        first.is_some_and(|(.., stored_ms)| stored_ms < self.now_ms().saturating_sub(self.log_retention_ms()))
+    }
+
+    /// Runs `work`, which may block on the disk, on a thread of its own.
+    pub(crate) async fn run_blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let node = Arc::clone(self);
+        self.platform.tasks.spawn_blocking(move || work(&node)).await
     }
 
     /// Wall-clock time in milliseconds.

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use store::LogRange;
+use store::archive::PartId;
 use store::codec::{self, Record};
 
 use crate::node::clients::wire::{PushError, PushRequest, SyncRequest, SyncResponse};
@@ -73,6 +74,11 @@ pub enum PeerRequest {
     BackupLimit { wanted: u64 },
     /// Requests a [`PeerResponse::Profile`]. Builds up to 0.2.0 respond with `Failed`.
     Profile,
+    /// Requests the intact pages of a part from the file position `at`. Requires feature level 10.
+    ReadPart { id: PartId, at: u64 },
+    /// Asks the called node to copy a new part from the caller. `Accepted` means that it is durable there. Requires
+    /// feature level 10.
+    StorePart(PartId),
 }
 
 /// A node's request to advance the log start.
@@ -151,6 +157,10 @@ pub enum PeerResponse {
     BackupLimit(Option<u64>),
     /// The called node's profile, as JSON.
     Profile(String),
+    /// The response to [`PeerRequest::ReadPart`].
+    PartChunk(Bytes),
+    /// The called node's disk has no room for the part.
+    NoRoom,
 }
 
 impl Record for PeerResponse {

@@ -17,6 +17,8 @@ pub struct DiskCheck {
     pub is_short: bool,
     /// How many segments after the oldest one may be relocated without touching the reserve.
     pub spare_segments: u64,
+    /// A log end that is safely short of the reserve; `None` if that is far away.
+    pub headroom_end: Option<u64>,
 }
 
 /// This node's view of the group's disk space.
@@ -41,6 +43,11 @@ pub struct Reserve {
 impl Reserve {
     fn check(&self) -> DiskCheck {
         *self.check.lock()
+    }
+
+    /// See [`DiskCheck::headroom_end`].
+    pub fn headroom_end(&self) -> Option<u64> {
+        self.check().headroom_end
     }
 
     pub fn set_check(&self, check: DiskCheck) {
@@ -106,9 +113,9 @@ mod tests {
         };
         assert_eq!(limits(true), [300, 0, 0], "retention wants nothing yet");
         reserve.want_start(CommitlogOffset(900));
-        reserve.set_check(DiskCheck { is_short: false, spare_segments: 50 });
+        reserve.set_check(DiskCheck { is_short: false, spare_segments: 50, headroom_end: None });
         assert_eq!(limits(false), [u64::MAX, 900, 0]);
-        reserve.set_check(DiskCheck { is_short: false, spare_segments: 2 });
+        reserve.set_check(DiskCheck { is_short: false, spare_segments: 2, headroom_end: None });
         reserve.need_start(CommitlogOffset(300));
         assert_eq!(limits(false), [u64::MAX, 500, 500]);
         assert_eq!(limits(true), [300, 300, 300]);

@@ -38,7 +38,7 @@ pub fn position(node: &Node, params: &PopParams, queue: &PoppedQueue) -> (Option
     let start = || {
         let starts_at_newest = !params.from_first
             && *topic == params.topic
-            && min > tables.queue_start(topic, *queue_id)
+            && (min > tables.queue_start(topic, *queue_id) || node.has_long_history(topic, *queue_id, min))
             && (is_new_group(&tables, group, topic) || is_active("start-per-queue"));
         if starts_at_newest { (max - 1).max(min) } else { min }
     };

@@ -13,7 +13,7 @@ pub enum PullError {
     CreateGroup(SubmitError),
     /// The consumer group was created, but this node has not applied that entry yet.
     GroupNotApplied,
-    /// The consumer's offset has to be corrected, which only the leader may do.
+    /// The consumer's offset has to be corrected, which only the leader may do, or this follower lacks the messages.
     NeedsLeader,
     /// The offset is past the end of the queue, and no quorum confirmed where the queue ends.
     ConfirmQueueEnd(ConfirmError),

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use protocol::message::{self, properties};
 use sql92::Expression;
-use store::{CommitlogOffset, QueueUnit};
+use store::{CommitlogOffset, ConsumeQueue, QueueMessage, QueueOffset, QueueUnit};
 
 use crate::node::group::Group;
 use crate::node::services::pull::types::Filter;
@@ -17,6 +17,7 @@ const WORK_MAX: u64 = 64 << 20;
 /// The filter state of one read.
 pub struct Matcher<'a> {
     group: &'a Group,
+    queue: &'a ConsumeQueue,
     filter: &'a Filter,
     work: u64,
     /// The range of the most recently verified entry.
@@ -24,8 +25,8 @@ pub struct Matcher<'a> {
 }
 
 impl<'a> Matcher<'a> {
-    pub fn new(group: &'a Group, filter: &'a Filter) -> Self {
-        Self { group, filter, work: 0, verified: CommitlogOffset(0)..CommitlogOffset(0) }
+    pub fn new(group: &'a Group, queue: &'a ConsumeQueue, filter: &'a Filter) -> Self {
+        Self { group, queue, filter, work: 0, verified: CommitlogOffset(0)..CommitlogOffset(0) }
     }
 
     /// Whether the evaluation budget is used up.
@@ -35,19 +36,22 @@ impl<'a> Matcher<'a> {
 
     /// Whether the pull should return this message. Unreadable messages are accepted, so that a consumer
     /// never skips a damaged or lost message silently.
-    pub fn accepts(&mut self, unit: &QueueUnit) -> bool {
+    pub fn accepts(&mut self, at: QueueOffset, unit: &QueueUnit) -> bool {
         match self.filter {
             _ if unit.is_lost() => true,
-            Filter::Sql(expression) => self.matches_sql(expression, unit),
+            // Only the leader's state is recent enough to move a consumer past messages.
+            _ if unit.is_gap() => !self.group.is_ready(),
+            Filter::Sql(expression) => self.matches_sql(expression, at, unit),
             filter => filter.matches_tag(unit.tag_hash),
         }
     }
 
-    fn matches_sql(&mut self, expression: &Expression, unit: &QueueUnit) -> bool {
-        let Ok(stored) = self.group.log.slice(unit.offset, unit.size) else { return true };
-        let Ok(message) = message::parse(&stored) else { return true };
+    fn matches_sql(&mut self, expression: &Expression, at: QueueOffset, unit: &QueueUnit) -> bool {
+        let Ok(stored) = QueueMessage::read(self.queue, &self.group.log, at, unit) else { return true };
+        let Ok(message) = message::parse(stored.bytes()) else { return true };
         self.work += expression.cost(message.properties.len());
-        expression.matches(properties::parse(&message.properties)) || !self.is_intact(unit)
+        expression.matches(properties::parse(&message.properties))
+            || (matches!(stored, QueueMessage::Logged(_)) && !self.is_intact(unit))
     }
 
     /// Verifies a message before it is skipped. Adjacent messages usually share an entry, which is verified

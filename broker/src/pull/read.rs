@@ -113,8 +113,8 @@ pub fn plan(group: &Group, topic: &str, queue_id: i32, from: i64) -> ReadPlan {
         return empty(ReadStatus::OffsetOverflowBadly, max, min, max);
     }
     let fresh_from = group.log.ends().appended.0.saturating_sub(FRESH_BYTES);
-    let is_fresh =
-        queue.offset_lower_bound(QueueOffset(from as u64)).is_some_and(|offset| offset.0 >= fresh_from);
+    let is_fresh = from >= queue.min_in_log().0 as i64
+        && queue.offset_lower_bound(QueueOffset(from as u64)).is_some_and(|offset| offset.0 >= fresh_from);
     ReadPlan::Read(QueueRead { queue, from, min, max, is_fresh })
 }
 
@@ -147,6 +147,11 @@ impl QueueRead {
         }
     }
 
+    /// Whether it starts before this node's log, where another node may have what this one lacks.
+    pub fn is_before_log(&self) -> bool {
+        self.from < self.queue.min_in_log().0 as i64
+    }
+
     /// Retries after a trim, which may have moved the start of the queue past `from`.
     fn replan_and_read(
         &self,
@@ -172,12 +177,12 @@ impl QueueRead {
         let mut batch = MessageBatch { is_cold: !self.is_fresh, ..MessageBatch::default() };
         let mut next = *from;
         let (mut selected, mut selected_bytes) = (Vec::with_capacity(units.len().min(32)), 0);
-        let mut matcher = Matcher::new(group, filter);
+        let mut matcher = Matcher::new(group, queue, filter);
         for unit in units {
             if matcher.is_exhausted() {
                 break;
             }
-            if matcher.accepts(&unit) {
+            if matcher.accepts(QueueOffset(next as u64), &unit) {
                 // Always return the first message, whatever its size.
                 if !selected.is_empty()
                     && limits.is_full(selected.len() as u64, selected_bytes, &unit, log_end)

@@ -142,6 +142,9 @@ fn read_messages(
             node.stats.record_read(result.messages.count > 0, node.monotonic().saturating_sub(started));
             decide(node, pull, result, term, attempt)
         }
+        Err(_) if term.is_none() && planned.is_before_log() => {
+            fail(node, pull.context, PullError::NeedsLeader)
+        }
         Err(error) => {
             let (queue, offset) = (header.queue_id, header.queue_offset);
             warn!(topic = header.topic, queue, offset, %error, "failed to read messages for a pull");

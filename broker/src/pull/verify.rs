@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::message::{self, UnitError};
-use store::{CommitlogOffset, ConsumeQueue, QueueOffset, QueueUnit, ReadError};
+use store::{CommitlogOffset, ConsumeQueue, QueueMessage, QueueOffset, QueueUnit, ReadError};
 
 use crate::node::batch_cache::SelectedUnit;
 use crate::node::group::Group;
@@ -99,7 +99,7 @@ fn append_run(
 ) -> Result<(), (i64, QueueReadError)> {
     match read_run(group, queue, run) {
         Ok(slice) => slices.push((slice, run.len())),
-        Err(error @ QueueReadError::Log(ReadError::Purged { .. })) => return Err((run[0].0, error)),
+
         Err(_) => {
             let mut last_verified = VerifiedEntry::default();
             for selected in run {
@@ -135,11 +135,21 @@ fn read_one(
     selected: SelectedUnit,
     last_verified: &mut VerifiedEntry,
 ) -> Result<Bytes, QueueReadError> {
-    let (_, unit) = selected;
-    let slice = group.log.slice(unit.offset, unit.size)?;
-    check_messages(queue, &[selected], &slice)?;
+    let (position, unit) = selected;
+    let read = || QueueMessage::read(queue, &group.log, QueueOffset(position as u64), &unit);
+    let message = read()?;
+    check_messages(queue, &[selected], message.bytes())?;
+    let slice = match message {
+        QueueMessage::Archived(stored) => return Ok(stored),
+        QueueMessage::Logged(slice) => slice,
+    };
     let is_verified = last_verified.0.is_some_and(|(start, end)| (start..end).contains(&unit.offset));
-    if !is_verified && let Some(entry) = group.log.entry_at_offset(unit.offset)? {
+    let entry = match (!is_verified).then(|| group.log.entry_at_offset(unit.offset)).transpose() {
+        // The segment has just been purged, so only the archive can still have the message.
+        Err(ReadError::Purged { .. }) => return Ok(read()?.bytes().clone()),
+        entry => entry?.flatten(),
+    };
+    if let Some(entry) = entry {
         let log_index = entry.header.log_index;
         entry.verify().map_err(|source| ReadError::Damaged { log_index, source })?;
         last_verified.0 = Some((entry.header.offset, entry.header.end()));
@@ -200,6 +210,9 @@ pub fn is_lost(group: &Group, unit: &QueueUnit) -> bool {
 /// repaired.
 pub fn repair_or_report(group: &Group, queue: &ConsumeQueue, position: i64, error: &QueueReadError) -> bool {
     let queue_offset = QueueOffset(position as u64);
+    if queue_offset < queue.min_in_log() {
+        return false; // the archive records its own damage
+    }
     match store::repair_around(queue, &group.log, queue_offset) {
         Ok(repaired) if repaired > 0 => {
             let (topic, queue_id) = (queue.topic(), queue.queue_id());

@@ -34,8 +34,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Executes a request and sends its response to `sink`.
 pub fn execute(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
     let (mut spec, request) = assign_sequence(node, spec, request);
-    if spec.needs_whole_log && node.group.lacks_retained_messages() {
-        if node.group.is_ready() {
+    if spec.needs_whole_log && !node.group.is_full_copy() {
+        // A leader that only lacks parts knows which, and fails just the reads that need them.
+        if node.group.is_ready() && node.group.lacks_retained_messages() {
             let remark = "the leader lacks old messages that the group retains";
             return sink.send(error_response(&request, code::SERVICE_NOT_AVAILABLE, remark));
         }

@@ -126,6 +126,9 @@ fn describe(effect: &Effect) -> Option<String> {
         Effect::SetUserAttributes(set) => format!("update the attributes of user {}", set.name),
         Effect::SetUser(set) => format!("delete user {}", set.name),
         Effect::SetPopMode(mode) => format!("set the consume mode of group {} on {}", mode.group, mode.topic),
+        Effect::ChangeArchive(change) if change.log_start > 0 => {
+            format!("delete the messages below commitlog offset {}, unless archived", change.log_start)
+        }
         Effect::AdvanceLogStart(start) => {
             format!("delete the messages below commitlog offset {}", start.offset)
         }

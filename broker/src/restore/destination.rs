@@ -140,7 +140,7 @@ impl<'a> Destination<'a> {
     /// Deletes everything that a restore writes, except the mark.
     pub(super) fn clear(&self) -> Result<(), RestoreError> {
         let Storage { root, commitlog, consume_queues, key_index, .. } = self.storage;
-        let log_dirs = ["commitlog", "checkpoints"].map(|name| commitlog.join(name));
+        let log_dirs = ["commitlog", "checkpoints", "archive"].map(|name| commitlog.join(name));
         let derived = [consume_queues.clone(), consume_queues.with_extension("removed"), key_index.clone()];
         log_dirs.iter().chain(&derived).try_for_each(|dir| self.remove_dir(dir))?;
         if self.disk.exists(&root.join(LOG_PATH_FILE)) {

@@ -3,6 +3,7 @@
 //! Every prefix of the log is a consistent state. [`Plan::new`] finds the prefix for a [`Target`] and reads only
 //! the files around its end. [`run`] replays it into an empty store, whose first start founds a new group.
 
+mod archive;
 mod changes;
 mod cut;
 mod destination;
@@ -13,6 +14,7 @@ mod replay;
 mod salvage;
 mod survey;
 
+pub use archive::ArchivePlan;
 pub use changes::{ChangeEntry, list_changes};
 pub use cut::Target;
 pub use destination::{Destination, Found};

@@ -7,6 +7,7 @@ use parking_lot::RwLock;
 use platform::{Platform, watch};
 use protocol::message::MessageView;
 use raft::RestoredLog;
+use store::archive::{Archive, PartDir};
 use store::backup::Backup;
 use store::codec::{self, Record};
 use store::{KeyIndex, QueueOffset, QueueOptions, Queues};
@@ -66,9 +67,11 @@ impl<'a> NewStore<'a> {
             live: Arc::new(LiveConfig::new(config.clone())),
             lock_clock: Arc::new(LockClock::new(Arc::clone(&platform.clock))),
         };
+        let archive = Archive::open(PartDir::within(Arc::clone(disk), &storage.commitlog));
         let apply = BrokerApply::new(
             Arc::clone(&queues),
             Arc::clone(&index),
+            Arc::new(archive.map_err(io_at(&storage.commitlog))?),
             Arc::clone(&tables),
             Box::new(NoListener),
             AppliedRequests::new(0),

@@ -9,6 +9,7 @@ use store::backup::{Backup, Chain, CheckpointCopy, Manifest, SegmentCopy};
 use store::codec::Record as _;
 use store::{Checkpoint, CommitlogOffset, LogPoint, UNIT_BYTES, codec};
 
+use super::archive::ArchivePlan;
 use super::changes::{ChangeEntry, Effects};
 use super::cut::{self, Target};
 use super::error::RestoreError;
@@ -53,6 +54,8 @@ pub struct Plan {
     pub log_bytes: u64,
     /// Bytes of log that the group retained at the cut, but that the backup lacks.
     pub missing_log_bytes: u64,
+    /// The archive at the cut.
+    pub archive: ArchivePlan,
     /// The files before a gap, whose messages are salvaged because the group retained them at the cut.
     pub before_gap: Vec<SegmentCopy>,
     /// The files after a gap that no checkpoint follows, whose messages and changes are salvaged.
@@ -71,7 +74,7 @@ pub struct Plan {
     pub properties: BTreeMap<String, String>,
     /// The old group's `groupAddress`, if the restore clears it.
     pub cleared_address: Option<String>,
-    /// The time from which open transactions age, instead of from their sends.
+    /// The time from which open transactions age, instead of from their sends. It also delays retention by topic.
     pub restored_at_ms: Option<u64>,
     /// The faults of the damaged files that the restore can do without.
     pub skipped: Vec<String>,
@@ -204,7 +207,10 @@ impl Plan {
             cleared_address: None,
             restored_at_ms: None,
             skipped,
-            log_space_bytes: checkpoint_bytes.fold(segment_bytes, u64::saturating_add),
+            log_space_bytes: checkpoint_bytes
+                .chain([survey.archive.file_bytes()])
+                .fold(segment_bytes, u64::saturating_add),
+            archive: ArchivePlan::new(backup, survey.archive)?,
             derived_space_bytes: messages.saturating_mul(DERIVED_BYTES_PER_MESSAGE),
             base: base.map(|(copy, checkpoint)| (copy.clone(), checkpoint)),
             segments,

@@ -2,12 +2,14 @@
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use platform::Platform;
 use protocol::message::Timing;
 use protocol::names;
 use raft::{RebuildError, RestoreMark};
 use serde::Serialize;
+use store::archive::PartDir;
 use store::backup::{Backup, SegmentCopy};
 use store::{Boundary, LogReader, QueueOffset, SearchError};
 
@@ -18,6 +20,7 @@ use super::plan::Plan;
 use super::salvage::{after_gap, before_gap};
 use crate::config::BrokerConfig;
 use crate::config::live::RESTORED_AT;
+use crate::state::retention::Retention;
 use crate::state::{AdvanceLogStart, Change, LOG_START_SINCE};
 
 /// Bytes of entries that are written at a time.
@@ -88,6 +91,10 @@ impl NewStore<'_> {
         for segment in &plan.segments {
             self.copy(segment)?;
         }
+        let parts = PartDir::within(Arc::clone(&self.platform.disk), &storage.commitlog);
+        for change in plan.archive.write(self.backup, &parts, |bytes| self.advance(bytes))? {
+            self.append_effect(&change)?;
+        }
         after_gap::append(&mut self)?;
         let outcome = Outcome {
             lost_transactions: before_gap::append_pending(&mut self)?,
@@ -112,7 +119,10 @@ impl NewStore<'_> {
         }
         let mut properties = self.plan.properties.clone();
         properties.retain(|name, value| self.tables.read().properties().get(name) != Some(value));
-        let time = self.plan.restored_at_ms.filter(|_| outcome.open_transactions > 0);
+        let has_retention =
+            self.tables.read().topics().any(|topic| Retention::of(&topic.attributes).is_promised());
+        let may_expire = outcome.open_transactions > 0 || has_retention || self.plan.archive.bytes() > 0;
+        let time = self.plan.restored_at_ms.filter(|_| may_expire);
         properties.extend(time.map(|ms| (RESTORED_AT.to_owned(), ms.to_string())));
         if properties.is_empty() {
             return Ok(());

@@ -9,6 +9,7 @@ use store::{Checkpoint, CommitlogOffset, LogPoint, StoredEntry};
 
 use super::changes::{ChangeEntry, Effects, entry_time_ms};
 use super::error::{RestoreError, io_at};
+use crate::state::archive::ArchiveTable;
 use crate::state::{Change, Effect, Tables};
 
 /// The number of changes that are kept on each side of the entry.
@@ -26,6 +27,8 @@ pub(super) struct Survey {
     /// The next offset of each queue, by topic and queue id.
     pub(super) queue_ends: BTreeMap<String, BTreeMap<u32, u64>>,
     pub(super) log_start: CommitlogOffset,
+    /// Its parts are exact, but it may keep the offsets of deleted topics.
+    pub(super) archive: ArchiveTable,
     /// The properties that were set at runtime.
     pub(super) properties: BTreeMap<String, String>,
     /// The last changes up to the entry, oldest first.
@@ -79,6 +82,7 @@ impl Survey {
             last: Some((checkpoint.last, checkpoint.next_offset)),
             time_ms: times.chain([checkpoint.seal.last_store_timestamp_ms]).max().filter(|ms| *ms > 0),
             log_start: tables.log_start(),
+            archive: tables.archive().clone(),
             properties: tables.properties().clone(),
             ..Self::default()
         };
@@ -104,6 +108,10 @@ impl Survey {
         self.changes_before.drain(..self.changes_before.len().saturating_sub(CHANGES_MAX));
         for effect in effects.decoded {
             match effect {
+                Effect::ChangeArchive(change) if self.archive.change(&change, |_, _| 0) => {
+                    self.log_start = self.log_start.max(CommitlogOffset(change.log_start));
+                }
+                Effect::ExpireMessages(effect) => self.archive.expire(&effect),
                 Effect::AdvanceLogStart(start) => {
                     self.log_start = self.log_start.max(CommitlogOffset(start.offset));
                 }

@@ -180,7 +180,7 @@ impl Resend<'_> {
         let (mark, stored_ms) = (letter.physical_offset.to_string(), letter.store_timestamp_ms.max(0) as u64);
         for topic in [names::retry_topic(group), names::pop_retry_topic(group, origin), origin.to_owned()] {
             let candidates =
-                self.node.group.index.query(&topic, &key, CANDIDATES_MAX, stored_ms, u64::MAX)?;
+                lookup::candidates(self.node, (&topic, &key), CANDIDATES_MAX, (stored_ms, u64::MAX))?;
             // The copy is nearly always the oldest message with this key that is newer than the letter.
             let offsets = candidates.iter().rev().map(|offset| offset.0 as i64);
             for offset in offsets.filter(|offset| *offset > letter.physical_offset) {

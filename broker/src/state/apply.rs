@@ -15,6 +15,7 @@ use platform::watch;
 use protocol::message::{self, MessageView, UnitError};
 use protocol::names;
 use raft::{Apply, ApplyError, Halt, ReadSeal, Reply, WriteSections};
+use store::archive::Archive;
 use store::codec;
 use store::{
     Checkpoint, CommitlogOffset, DispatchError, EntryKind, KeyIndex, LogReader, QueueOffset, Queues,
@@ -24,6 +25,7 @@ use tokio::sync::mpsc;
 use tracing::{error, warn};
 
 use crate::config::{FlushDiskType, LiveConfig};
+use crate::state::archive::{ArchiveTable, rows};
 use crate::state::half_messages::parse_half_source;
 use crate::state::legacy_delivery;
 use crate::state::lock_clock::LockClock;
@@ -81,6 +83,7 @@ impl AppliedRequests {
 pub struct BrokerApply {
     queues: Arc<Queues>,
     index: Arc<KeyIndex>,
+    archive: Arc<Archive>,
     tables: Arc<RwLock<Tables>>,
     /// Wakes held pulls and other readers that wait for messages.
     listener: Box<dyn Listener>,
@@ -93,12 +96,13 @@ impl BrokerApply {
     pub fn new(
         queues: Arc<Queues>,
         index: Arc<KeyIndex>,
+        archive: Arc<Archive>,
         tables: Arc<RwLock<Tables>>,
         listener: Box<dyn Listener>,
         applied: AppliedRequests,
         signals: Signals,
     ) -> Self {
-        Self { queues, index, tables, listener, applied, signals }
+        Self { queues, index, archive, tables, listener, applied, signals }
     }
 
     /// Applies one entry. Each proposal's effects come before its units, and all effects are validated before
@@ -271,8 +275,29 @@ impl BrokerApply {
                 let mut tables = self.tables.write();
                 encode_outcome(&Outcome::Done { changed: tables.advance_log_start(*effect) }, log_index)
             }
+            Effect::ChangeArchive(change) => {
+                // The lock keeps anyone from trimming to the new log start before the queues know of the parts.
+                let mut tables = self.tables.write();
+                let changed = tables.change_archive(change);
+                self.archive.set_listed(tables.archive.parts());
+                self.publish_archived(&tables.archive, rows(&change.archived));
+                encode_outcome(&Outcome::Done { changed }, log_index)
+            }
+            Effect::ExpireMessages(effect) => {
+                let mut tables = self.tables.write();
+                tables.archive.expire(effect);
+                self.publish_archived(&tables.archive, rows(&effect.starts));
+                encode_outcome(&Outcome::Done { changed: true }, log_index)
+            }
             Effect::Change(change) => encode_outcome(&self.apply_change(change), log_index),
             _ => self.apply_pop_effect(effect, offsets, log_index),
+        }
+    }
+
+    /// Tells `queues` their offsets in `table`.
+    fn publish_archived<'t, T>(&self, table: &ArchiveTable, queues: impl Iterator<Item = (&'t str, u32, T)>) {
+        for queue in queues.filter_map(|(topic, queue_id, _)| self.queues.get(topic, queue_id)) {
+            queue.set_archived(table.offsets(queue.topic(), queue.queue_id()), &self.archive);
         }
     }
 
@@ -333,6 +358,8 @@ impl BrokerApply {
             tables.cancel_timers(topic, timers_end);
         }
         self.queues.drop_topic(topic);
+        let queues = self.queues.ends_of(topic).into_iter().map(|(queue_id, _)| (topic, queue_id, ()));
+        self.publish_archived(&ArchiveTable::default(), queues);
     }
 
     fn cancel_delayed(&self, topic: &str) {
@@ -357,6 +384,11 @@ impl BrokerApply {
             let lease_ms = self.signals.live.current().messages.lock_lease_ms;
             self.signals.lock_clock.observe(expires_ms.saturating_sub(lease_ms));
         }
+        self.archive.set_listed(tables.archive.parts());
+        self.publish_archived(
+            &tables.archive,
+            self.tables.read().archive.queues().chain(tables.archive.queues()),
+        );
         *self.tables.write() = tables;
         self.refresh_properties();
     }

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, EFFECTS_SINCE, Record};
 
+use super::archive::{ChangeArchive, ExpireMessages};
 use super::{
     Ack, AdvanceLogStart, CancelDelayed, Change, ChangeLease, GiveBack, HalfEnded, HalvesChecked,
     NumberedChange, Pop, Relocate, Renew, Revive, SendRange, SetFilters, SetPopMode, SetUser,
@@ -51,6 +52,10 @@ pub enum Effect {
     SetUserAttributes(SetUserAttributes),
     /// Deletes the messages below a commitlog offset.
     AdvanceLogStart(AdvanceLogStart),
+    /// Adds and removes parts of the archive.
+    ChangeArchive(ChangeArchive),
+    /// Deletes the oldest messages of queues.
+    ExpireMessages(ExpireMessages),
     /// Records the sequence numbers of its units. It changes no table.
     SendRange(SendRange),
     /// Assigns a sequence number to the preceding effects. It changes no table.
@@ -83,6 +88,8 @@ impl Effect {
             Some(SetUser::KIND) => codec::decode(record).map(Self::SetUser),
             Some(SetUserAttributes::KIND) => codec::decode(record).map(Self::SetUserAttributes),
             Some(AdvanceLogStart::KIND) => codec::decode(record).map(Self::AdvanceLogStart),
+            Some(ChangeArchive::KIND) => codec::decode(record).map(Self::ChangeArchive),
+            Some(ExpireMessages::KIND) => codec::decode(record).map(Self::ExpireMessages),
             _ => codec::decode(record).map(Self::Change),
         }
     }

@@ -8,6 +8,7 @@
 mod applied_changes;
 mod applied_sends;
 pub mod apply;
+pub mod archive;
 mod change;
 mod configs;
 mod dedup_keys;
@@ -34,6 +35,7 @@ pub mod quota;
 mod recent_resets;
 mod relocations;
 mod request_modes;
+pub mod retention;
 mod returned_leases;
 mod section;
 mod session_journal;

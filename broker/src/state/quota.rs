@@ -37,6 +37,7 @@ pub fn parse_size(text: &str) -> Option<u64> {
         "k" | "K" | "KB" | "KiB" => 10,
         "m" | "M" | "MB" | "MiB" => 20,
         "g" | "G" | "GB" | "GiB" => 30,
+        "t" | "T" | "TB" | "TiB" => 40,
         _ => return None,
     };
     parse_count(number)?.checked_mul(1 << shift).filter(|bytes| i64::try_from(*bytes).is_ok())

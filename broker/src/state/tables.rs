@@ -12,6 +12,7 @@ use protocol::names;
 use store::codec::{MESSAGING_SINCE, Record};
 use store::{CommitlogOffset, Sections};
 
+use super::archive::{ArchiveTable, ChangeArchive};
 use super::dedup_keys::DedupKeys;
 use super::delay_progress::{DelayProgress, DuplicateDelivery};
 use super::delay_tombstones::DelayTombstones;
@@ -106,6 +107,7 @@ tables! {
     relocations: Relocations,
     log_start: LogStart,
     user_attributes: UserAttributes,
+    archive: ArchiveTable,
 }
 
 /// The limit on the tables' total size. They live in memory, so requests that would grow them further are
@@ -319,6 +321,21 @@ impl Tables {
     /// Returns whether the log start moved.
     pub fn advance_log_start(&mut self, effect: AdvanceLogStart) -> bool {
         self.log_start.advance(effect)
+    }
+
+    /// The archive table.
+    pub fn archive(&self) -> &ArchiveTable {
+        &self.archive
+    }
+
+    /// Returns whether the change applied.
+    pub fn change_archive(&mut self, change: &ChangeArchive) -> bool {
+        let has_applied =
+            self.archive.change(change, |topic, id| self.queue_starts.get(topic, id as i32) as u64);
+        if has_applied {
+            self.log_start.advance(AdvanceLogStart { offset: change.log_start });
+        }
+        has_applied
     }
 
     /// The topics that `group` has stored offsets on.

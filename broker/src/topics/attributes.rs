@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::state::quota::{BYTES_ATTRIBUTE, MESSAGES_ATTRIBUTE, parse_count, parse_size};
+use crate::state::retention::{RESERVE_ATTRIBUTE, SIZE_ATTRIBUTE, TIME_ATTRIBUTE, parse_time};
 use crate::state::{GroupConfig, TopicConfig, WINDOW_ATTRIBUTE};
 
 /// The definition of a topic or group attribute.
@@ -46,11 +47,21 @@ pub const TOPIC_ATTRIBUTES: &[Attribute] = &[
         is_changeable: true,
         values: Values::OneOf(&["UNSPECIFIED", "TRANSACTION", "FIFO", "DELAY", "NORMAL", PRIORITY]),
     },
-    Attribute { name: "reserve.time", is_changeable: true, values: DURATION_VALUES },
+    Attribute { name: RESERVE_ATTRIBUTE, is_changeable: true, values: DURATION_VALUES },
     // A Trireme extension: the deduplication window in seconds.
     Attribute { name: WINDOW_ATTRIBUTE, is_changeable: true, values: DURATION_VALUES },
     MESSAGE_QUOTA,
     BYTE_QUOTA,
+    Attribute {
+        name: TIME_ATTRIBUTE,
+        is_changeable: true,
+        values: Values::Parsed(parse_time, "a duration such as 90s, 15m, 6h or 30d, or forever"),
+    },
+    Attribute {
+        name: SIZE_ATTRIBUTE,
+        is_changeable: true,
+        values: Values::Parsed(parse_size, "a positive size such as 512M or 200G"),
+    },
 ];
 pub const MESSAGE_TYPE: &str = "message.type";
 const PRIORITY: &str = "PRIORITY";

@@ -45,9 +45,10 @@ impl From<TopicError> for RequestError {
     fn from(error: TopicError) -> Self {
         let code = match error {
             TopicError::Submit(error) => return error.into(),
-            TopicError::Attribute(_) | TopicError::DedupUnsupported | TopicError::QuotasUnsupported => {
-                code::SYSTEM_ERROR
-            }
+            TopicError::Attribute(_)
+            | TopicError::DedupUnsupported
+            | TopicError::QuotasUnsupported
+            | TopicError::RetentionUnsupported => code::SYSTEM_ERROR,
             TopicError::InvalidName(_)
             | TopicError::Blank
             | TopicError::System(_)

@@ -12,7 +12,9 @@ use crate::lookup::store_time_at;
 use crate::node::Node;
 use crate::node::submit::SubmitError;
 use crate::request::Request;
+use crate::state::archive::ARCHIVE_SINCE;
 use crate::state::quota::{QUOTAS_SINCE, Quota};
+use crate::state::retention::Retention;
 use crate::state::{Change, FilterType, TopicConfig, WINDOW_ATTRIBUTE};
 use crate::stats::name as stat;
 use crate::topics::attributes::{self, AttributeError, TOPIC_ATTRIBUTES};
@@ -56,6 +58,8 @@ pub enum TopicError {
     DedupUnsupported,
     #[error("quotas require feature level {QUOTAS_SINCE}; {LEVEL_ADVICE}")]
     QuotasUnsupported,
+    #[error("retention by topic requires feature level {ARCHIVE_SINCE}; {LEVEL_ADVICE}")]
+    RetentionUnsupported,
     #[error(transparent)]
     Submit(#[from] SubmitError),
 }
@@ -203,6 +207,9 @@ fn build_config(
     let attributes = attributes::apply_changes(&attributes, TOPIC_ATTRIBUTES, before)?;
     if attributes.contains_key(WINDOW_ATTRIBUTE) && !create::supports_dedup(node) {
         return Err(TopicError::DedupUnsupported);
+    }
+    if Retention::of(&attributes).has_limit() && !node.group.has_archive() {
+        return Err(TopicError::RetentionUnsupported);
     }
     if Quota::of(&attributes).is_some() && node.group.views.borrow().group_feature_level < QUOTAS_SINCE {
         return Err(TopicError::QuotasUnsupported);

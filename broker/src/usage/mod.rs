@@ -2,6 +2,7 @@
 //!
 //! `send/leader/meter.rs` applies the quotas and counts the sends. This module reports on them, and sets those of users.
 
+pub mod expiry;
 pub mod quotas;
 pub mod requests;
 pub mod topics;

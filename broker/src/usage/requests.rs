@@ -8,13 +8,14 @@ use std::time::Duration;
 use protocol::ResponseCode as code;
 use protocol::command::usage::{GetUsage, UpdateUserAttributes, Usage};
 
-use super::{quotas, topics};
+use super::{expiry, quotas, topics};
 use crate::access::users;
 use crate::housekeeping::disk::fullest_space;
 use crate::node::Node;
 use crate::node::services::send::buckets::Scope;
 use crate::request::{HandlerResult, Request, RequestError, success};
-use crate::topics::attributes::{USER_ATTRIBUTES, apply_changes};
+use crate::state::retention::{RESERVE_ATTRIBUTE, Retention, SIZE_ATTRIBUTE, TIME_ATTRIBUTE};
+use crate::topics::attributes::{TOPIC_ATTRIBUTES, USER_ATTRIBUTES, apply_changes};
 
 const ROWS_MAX: i32 = 1_000;
 /// The time for reading the topics' oldest messages.
@@ -32,12 +33,28 @@ pub fn usage(node: &Arc<Node>, request: &Request) -> HandlerResult {
 
 fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
     let limit = query.limit.clamp(0, ROWS_MAX) as usize;
-    let (mut topics, mut quotas) = (topics::measure(node)?, quotas::list(node));
+    let mut topics = match &query.topic {
+        Some(name) => Vec::from_iter(topics::measure_one(node, name)?),
+        None => topics::measure(node)?,
+    };
+    let mut quotas = quotas::list(node);
     let mut producers = node.stats.producers.busiest(node.monotonic());
     if let Some(name) = &query.topic {
-        topics.retain(|topic| topic.name == *name);
         producers.retain(|producer| producer.topic == *name);
         quotas.retain(|quota| quota.kind != Scope::Topic.name() || quota.name == *name);
+    }
+    let tables = node.group.tables().clone();
+    let attributes_of = |name: &str| tables.topic(name).map(|topic| &topic.attributes);
+    let mut preview = None;
+    if let Some((name, changes)) = query.topic.as_ref().zip(query.attributes.as_ref()) {
+        let attributes =
+            apply_changes(changes, TOPIC_ATTRIBUTES, attributes_of(name)).map_err(io::Error::other)?;
+        preview = Some(
+            topics
+                .first()
+                .map(|topic| expiry::preview(node, topic, Retention::of(&attributes)))
+                .unwrap_or_default(),
+        );
     }
     let is_truncated = topics.len().max(producers.len()).max(quotas.len()) > limit;
     let mut rates = BTreeMap::<&str, f64>::new();
@@ -47,6 +64,12 @@ fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
     topics.truncate(limit);
     let deadline = node.monotonic() + AGES_TIMEOUT;
     for topic in &mut topics {
+        let pair = |key| Some(format!("{key}={}", attributes_of(&topic.name)?.get(key)?));
+        topic.retention = [TIME_ATTRIBUTE, SIZE_ATTRIBUTE, RESERVE_ATTRIBUTE]
+            .into_iter()
+            .filter_map(pair)
+            .collect::<Vec<_>>()
+            .join(",");
         topic.oldest_store_ms = topics::oldest_store_ms(node, &topic.name, deadline);
         topic.bytes_per_second = rates.get(&*topic.name).copied().unwrap_or_default();
     }
@@ -55,6 +78,8 @@ fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
     let (available_bytes, ends) = (fullest_space(node)?.available_bytes, node.group.log.ends());
     let growth = node.stats.log_growth.bytes_per_second(node.monotonic(), ends.appended.0);
     Ok(Usage {
+        archive_bytes: tables.archive().file_bytes(),
+        expiry: preview,
         available_bytes,
         broker_name: node.group.name().to_owned(),
         full_in_seconds: available_bytes.checked_div(growth),

@@ -31,11 +31,22 @@ pub async fn measure_for_scrape(node: &Arc<Node>) -> Option<Vec<TopicUsage>> {
 /// # Errors
 /// If a consume queue cannot be read, or another count takes too long.
 pub fn measure(node: &Node) -> io::Result<Vec<TopicUsage>> {
+    measure_queues(node, node.group.queues.list())
+}
+
+/// Like [`measure`], for one topic.
+///
+/// # Errors
+/// See [`measure`].
+pub fn measure_one(node: &Node, topic: &str) -> io::Result<Option<TopicUsage>> {
+    Ok(measure_queues(node, node.group.queues_of(topic).iter().map(|queue| queue.info()).collect())?.pop())
+}
+
+fn measure_queues(node: &Node, mut queues: Vec<QueueInfo>) -> io::Result<Vec<TopicUsage>> {
     let sizes = node.services.queue_sizes.try_lock_for(LOCK_TIMEOUT);
     let mut sizes =
         sizes.ok_or_else(|| io::Error::other("the topics are still being measured; try again"))?;
     let (mut topics, mut budget) = (BTreeMap::<String, TopicUsage>::new(), BUDGET_MESSAGES);
-    let mut queues = node.group.queues.list();
     // The budget runs out in the largest queues, whose estimates rest on the most messages.
     queues.sort_by_key(|queue| queue.max.0 - queue.min.0);
     for QueueInfo { topic, queue_id, min, max } in queues {
@@ -44,16 +55,24 @@ pub fn measure(node: &Node) -> io::Result<Vec<TopicUsage>> {
             continue;
         };
         let sum = |range: Range<u64>| {
-            let units = queue.read(QueueOffset(range.start), (range.end - range.start) as usize)?;
+            let units = queue.read_in_log(QueueOffset(range.start), (range.end - range.start) as usize)?;
             Ok(units.iter().map(|unit| u64::from(unit.size)).sum())
         };
         let size = sizes.entry((topic.clone(), queue_id)).or_default();
-        let (bytes, is_estimate) = size.measure(min.0..max.0, &mut budget, sum)?;
+        let archived = queue.archived();
+        let logged_from = queue.min_in_log().0.max(archived.end).min(max.0);
+        let (bytes, is_estimate) = size.measure(logged_from..max.0, &mut budget, sum)?;
+        let archived_bytes = if archived.is_empty() {
+            0
+        } else {
+            node.group.archive.bytes_from((&topic, queue_id), archived.start)
+        };
         let usage = topics.entry(topic).or_default();
-        usage.bytes += bytes;
+        usage.bytes += bytes + archived_bytes;
+        usage.archived_bytes += archived_bytes;
         usage.messages += max.0 - min.0;
         // A range that was trimmed meanwhile reads as empty. The next call counts what is left of it.
-        usage.is_estimate |= is_estimate || queue.min() != min;
+        usage.is_estimate |= is_estimate || queue.min() != min || queue.archived() != archived;
     }
     let mut topics: Vec<_> = topics.into_iter().map(|(name, usage)| TopicUsage { name, ..usage }).collect();
     topics.sort_by_key(|topic| Reverse(topic.bytes));

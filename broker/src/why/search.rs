@@ -132,7 +132,7 @@ pub fn search(inquiry: &Inquiry) -> io::Result<Findings> {
     }
     if findings.histories.is_empty() {
         findings.gaps.extend(id.and_then(|id| gap_of_id(&inquiry.node, id)));
-        if inquiry.node.group.lacks_retained_messages() {
+        if !inquiry.node.group.is_full_copy() {
             findings.add_gap(Gap::ShortLog, inquiry.node.group.log.ends().min);
         }
     }
@@ -165,7 +165,7 @@ pub fn gap_of_id(node: &Node, text: &str) -> Option<Gap> {
         return Some(Gap::ForeignId);
     }
     let is_purged = u64::try_from(offset).is_ok_and(|offset| offset < node.group.log.ends().min.0);
-    (is_purged && !node.group.lacks_retained_messages()).then_some(Gap::Expired)
+    (is_purged && node.group.is_full_copy()).then_some(Gap::Expired)
 }
 
 fn is_member(node: &Node, host: SocketAddr) -> bool {
@@ -182,7 +182,11 @@ fn search_index(
 ) -> io::Result<()> {
     let (node, topics) = (&*inquiry.node, topics_to_search(inquiry, known_topic));
     let terms = topics.iter().flat_map(|topic| wanted.keys().iter().map(move |key| (&**topic, &**key)));
-    let candidates = node.group.index.search(terms, RECORDS_MAX, || inquiry.is_within(INDEX_TIMEOUT))?;
+    let (terms, has_time) = (terms.collect::<Vec<_>>(), || inquiry.is_within(INDEX_TIMEOUT));
+    let mut candidates = node.group.index.search(terms.iter().copied(), RECORDS_MAX, has_time)?;
+    if node.group.archive.search(&terms, &(0..=u64::MAX), RECORDS_MAX, &mut candidates, has_time).is_err() {
+        findings.add_gap(Gap::ShortLog, node.group.log.ends().min);
+    }
     let mut cut_at = candidates.cut_at;
     for offset in candidates.offsets {
         if findings.gaps.contains(&Gap::MoreMessages) && findings.has_originals() {
@@ -203,7 +207,9 @@ fn search_index(
             None => findings.add_gap(Gap::Damaged, offset.plus(1)),
         }
     }
-    if let Some(offset) = cut_at.filter(|offset| *offset > node.group.log.ends().min) {
+    let oldest =
+        node.group.tables().archive().parts().first().map_or(node.group.log.ends().min, |id| id.from);
+    if let Some(offset) = cut_at.filter(|offset| *offset > oldest) {
         findings.add_gap(Gap::SearchLimit, offset);
     }
     Ok(())

@@ -34,7 +34,13 @@ pub struct Case<'a> {
 impl Case<'_> {
     pub fn answer(&self) -> GroupAnswer {
         let membership = Membership::of(self.inquiry, self.group, self.record);
+        let latest = self.copy.unwrap_or(self.record);
+        let start = self.inquiry.tables.archive().offsets(&latest.stored_in, latest.queue_id as u32).start;
         let verdict = match self.copy {
+            // The group may have skipped it after it expired.
+            _ if (latest.queue_offset as u64) < start && self.has_passed(latest) => {
+                self.pop_verdict(latest).unwrap_or_else(|| unknown(Uncertainty::Expired))
+            }
             Some(copy) => self.of_copy(copy, &membership),
             None if self.inquiry.tables.group(self.group).is_none() => Verdict::NoSuchGroup,
             None if self.record.is_in_topic() => self.of_original(&membership),
@@ -49,7 +55,7 @@ impl Case<'_> {
             notes: self.notes(&verdict, &membership),
             verdict,
             retry: self.copy.filter(|copy| !is_dead_letter(copy)).map(|copy| self.retry(copy)),
-            consumer_offset: self.offset_in(self.copy.unwrap_or(self.record)),
+            consumer_offset: self.offset_in(latest),
             members: self.inquiry.knows_all_clients.then_some(membership.client_ids.len()),
         }
     }

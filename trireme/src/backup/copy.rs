@@ -7,6 +7,7 @@ use std::time::Duration;
 use admin::progress::Progress;
 use bytes::Bytes;
 use platform::{Platform, Space};
+use store::archive::PartId;
 use store::backup::{BackupError, BackupWriter, DiskUsage, Manifest, SourceStatus};
 use store::{CommitlogOffset, StoredEntry};
 use tokio::runtime::Runtime;
@@ -123,16 +124,18 @@ impl Copier {
     }
 
     /// Copies everything that `status` offers and the backup lacks, in log order, and commits it. `trusted_ms` is the
-    /// time of the status, unless the clocks disagree.
+    /// time of the status, unless the clocks disagree. `parts` are those of the archive that the backup lacks.
     pub(super) fn catch_up(
         &mut self,
         source: &Source,
         status: &SourceStatus,
+        parts: &[PartId],
         trusted_ms: Option<u64>,
         mut progress: Option<&mut Progress>,
     ) -> Result<(), CopyError> {
         self.writer.raise_level(status.feature_level)?;
-        let (total, before) = (missing_bytes(self.writer.manifest(), status), self.copied_bytes);
+        let (total, before) =
+            (missing_bytes(self.writer.manifest(), status) + part_bytes(parts), self.copied_bytes);
         let mut checkpoints = missing_checkpoints(self.writer.manifest(), status).into_iter().peekable();
         let mut prefetched = None;
         loop {
@@ -159,6 +162,16 @@ impl Copier {
                 self.commit()?;
             }
         }
+        // The log goes first, because retention deletes it sooner.
+        for id in parts {
+            self.copy_part(source, *id)?;
+            if let Some(progress) = &mut progress {
+                progress.set(self.copied_bytes - before, total);
+            }
+        }
+        if !parts.is_empty() {
+            self.writer.record_parts(&status.parts, trusted_ms, None)?;
+        }
         if let Some(at_ms) = trusted_ms {
             self.writer.mark_caught_up(at_ms, CommitlogOffset(status.log_start));
         }
@@ -178,6 +191,23 @@ impl Copier {
         let bytes = partial.bytes();
         self.writer.add_checkpoint(partial)?;
         self.copied_bytes += bytes;
+        Ok(())
+    }
+
+    fn copy_part(&mut self, source: &Source, id: PartId) -> Result<(), CopyError> {
+        let dir = self.writer.parts();
+        let failed = |cause: std::io::Error| match cause.kind() {
+            std::io::ErrorKind::InvalidData => {
+                SourceError::NotReady(format!("received a corrupt archive file: {cause}")).into()
+            }
+            _ => CopyError::Backup(BackupError::Io { path: dir.path_of(id), cause }),
+        };
+        let mut incoming = dir.receive(id).map_err(failed)?;
+        while let Some(at) = incoming.next_position() {
+            incoming.append(&self.waiter.wait(source.part(id, at))??).map_err(failed)?;
+        }
+        incoming.finish().map_err(failed)?;
+        self.copied_bytes += id.bytes;
         Ok(())
     }
 
@@ -234,6 +264,10 @@ pub(super) fn check_shared_disk(
     let shared = disk.filter(|disk| status.guarded_disks.iter().any(|guarded| guarded.is_same_disk(disk)));
     let percent = shared.map_or(0, |disk| disk.used_percent(bytes, 0));
     if bytes > 0 && percent > SHARED_PERCENT_MAX { Err(CopyError::SharedDisk { percent }) } else { Ok(()) }
+}
+
+pub(super) fn part_bytes(parts: &[PartId]) -> u64 {
+    parts.iter().map(|id| id.bytes).fold(0, u64::saturating_add)
 }
 
 /// About how much of the node's log the backup lacks.

@@ -10,6 +10,7 @@ use platform::Platform;
 use serde_json::json;
 use store::backup::{Audit, Backup, BackupError, Fault, Finding};
 
+use super::copy::part_bytes;
 use super::source::CLOCK_SKEW_MS_MAX;
 use super::text;
 use crate::help::with_examples;
@@ -68,6 +69,7 @@ pub(super) fn list(args: &ListArgs) -> anyhow::Result<ExitCode> {
     let platform = Platform::os();
     let backup = Backup::open(platform.disk, &args.dir).map_err(|error| with_advice(error, &args.dir))?;
     let manifest = backup.manifest();
+    let archive_bytes = part_bytes(&backup.parts().list()?);
     let now_ms = platform.clock.wall_ms();
     let age_ms = manifest.chains().last().and_then(|chain| {
         let times =
@@ -78,10 +80,15 @@ pub(super) fn list(args: &ListArgs) -> anyhow::Result<ExitCode> {
         Some(now_ms.saturating_sub(end_ms))
     });
     let age = age_ms.map(|ms| format!(", complete up to {} ago", duration(Duration::from_millis(ms))));
-    let mut lines =
-        vec![format!("{}: {}{}", manifest.group, bytes(manifest.bytes()), age.unwrap_or_default())];
+    let mut lines = vec![format!(
+        "{}: {}{}",
+        manifest.group,
+        bytes(manifest.bytes() + archive_bytes),
+        age.unwrap_or_default()
+    )];
     lines.extend(text::chain_lines(manifest));
     let mut json = text::manifest_json(manifest);
+    json["archiveBytes"] = json!(archive_bytes);
     json["ageMs"] = json!(age_ms);
     text::print(args.json, &json, &lines);
     Ok(ExitCode::SUCCESS)

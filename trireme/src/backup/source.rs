@@ -7,6 +7,7 @@ use std::time::Duration;
 use admin::{GroupArgs, GroupClient};
 use bytes::Bytes;
 use platform::{Clock, OsClock};
+use store::archive::PartId;
 use store::backup::{GroupInfo, Manifest, RESPONSE_BYTES_MAX, SourceStatus};
 use tokio::task::JoinSet;
 use web::views::ErrorBody;
@@ -52,7 +53,7 @@ pub(super) struct Source {
 impl Source {
     /// From here on, the node holds retention back for the run `reader`, and refuses if it changes its group.
     pub(super) fn reading_as(self, reader: u64, group: &GroupInfo) -> Self {
-        Self { identity: format!("reader={reader}&group={:032x}", group.id), ..self }
+        Self { identity: format!("reader={reader}&group={:032x}&parts=true", group.id), ..self }
     }
 
     pub(super) async fn status(&self) -> Result<(SourceStatus, GroupInfo), SourceError> {
@@ -71,6 +72,11 @@ impl Source {
     pub(super) async fn checkpoint(&self, log_index: u64, at: u64) -> Result<Bytes, SourceError> {
         self.get(&format!("/backup/checkpoint?{}&index={log_index}&at={at}", self.identity), CHUNK_TIMEOUT)
             .await
+    }
+
+    /// The pages of an archive part from the file position `at`.
+    pub(super) async fn part(&self, id: PartId, at: u64) -> Result<Bytes, SourceError> {
+        self.get(&format!("/backup/part?{}&name={id}&at={at}", self.identity), CHUNK_TIMEOUT).await
     }
 
     async fn get(&self, path: &str, timeout: Duration) -> Result<Bytes, SourceError> {

@@ -11,9 +11,9 @@ use anyhow::bail;
 use platform::Platform;
 use rand::Rng as _;
 use serde_json::json;
-use store::backup::{Backup, BackupError, BackupWriter, Manifest, SourceStatus};
+use store::backup::{Backup, BackupError, BackupWriter, Manifest, SourceStatus, missing_parts};
 
-use super::copy::{Copier, CopyError, Waiter, check_shared_disk, missing_bytes, space_at};
+use super::copy::{Copier, CopyError, Waiter, check_shared_disk, missing_bytes, part_bytes, space_at};
 use super::inspect::with_advice;
 use super::source::{Finder, NoSource, Offer, Source, SourceError, trusted_ms};
 use super::text;
@@ -137,7 +137,9 @@ fn print_plan(
     offer: &Offer,
     platform: &Platform,
 ) -> Result<(), CopyError> {
-    let (status, copy_bytes) = (&offer.status, missing_bytes(manifest, &offer.status));
+    let status = &offer.status;
+    let copy_bytes = missing_bytes(manifest, status)
+        + part_bytes(&missing_parts(&platform.disk, &args.dir, &status.parts));
     let pruned = args.horizon_ms(status).and_then(|horizon_ms| manifest.pruned(horizon_ms));
     let prune_bytes = pruned.map_or(0, |pruned| manifest.bytes() - pruned.bytes());
     let free = space_at(platform, &args.dir).map(|space| space.available_bytes);
@@ -302,10 +304,13 @@ impl Session<'_> {
         if let Some(horizon_ms) = self.args.horizon_ms(status) {
             self.pruned_bytes += self.copier.writer.prune(horizon_ms)?;
         }
-        let missing = missing_bytes(self.copier.writer.manifest(), status);
+        self.pruned_bytes +=
+            self.copier.writer.record_parts(&status.parts, trusted_ms, self.args.horizon_ms(status))?;
+        let parts = missing_parts(&self.platform.disk, &self.args.dir, &status.parts);
+        let missing = missing_bytes(self.copier.writer.manifest(), status) + part_bytes(&parts);
         check_shared_disk(&self.platform, &self.args.dir, status, missing)?;
         let is_shown = !self.has_caught_up || missing > BACKLOG_BYTES;
-        self.copier.catch_up(source, status, trusted_ms, is_shown.then_some(&mut self.progress))?;
+        self.copier.catch_up(source, status, &parts, trusted_ms, is_shown.then_some(&mut self.progress))?;
         self.served_at = self.platform.clock.monotonic();
         self.finder.failures.clear();
         if is_shown {
@@ -345,11 +350,13 @@ impl Session<'_> {
         let (manifest, copied) = (self.copier.writer.manifest(), self.copier.copied_bytes);
         let pruned =
             self.args.keep.map(|_| format!(", deleted {}", bytes(self.pruned_bytes))).unwrap_or_default();
-        let (dir, size) = (self.args.dir.display(), bytes(manifest.bytes()));
+        let archive_bytes = part_bytes(&self.copier.writer.parts().list().unwrap_or_default());
+        let (dir, size) = (self.args.dir.display(), bytes(manifest.bytes() + archive_bytes));
         let mut lines =
             vec![format!("copied {}{pruned}; {dir} holds {size} of {}", bytes(copied), manifest.group)];
         lines.extend(text::chain_lines(manifest));
         let mut json = text::manifest_json(manifest);
+        json["archiveBytes"] = json!(archive_bytes);
         json["copiedBytes"] = json!(copied);
         json["prunedBytes"] = json!(self.pruned_bytes);
         json["source"] = json!(self.source.as_ref().map(|(node, _)| node));

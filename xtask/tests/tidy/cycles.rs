@@ -17,6 +17,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
     &["request", "access"],
     &[
         "admin",
+        "archive",
         "assignment",
         "catalog",
         "clients",

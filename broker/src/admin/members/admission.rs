@@ -125,6 +125,10 @@ pub async fn check_candidate(node: &Node, candidate: &Candidate) -> Option<Strin
     };
     let mut problems = weaker_settings(node, &profile.settings);
     problems.extend(disk_problem(node, &profile, &members));
+    // A part that no member has must not prevent a replacement.
+    if members.values().any(|member| member.lacking_bytes < profile.lacking_bytes) {
+        problems.push("it is still copying the archive".to_owned());
+    }
     problems.extend(name_server_problem(&name_servers, &own_name_servers));
     let others = candidate.voters.iter().filter(|id| **id != candidate.id);
     for owner in others.filter(|id| node.remoting_addr_of(**id).as_ref() == Some(&client_addr)) {
@@ -162,7 +166,9 @@ fn disk_problem(node: &Node, candidate: &Profile, members: &BTreeMap<NodeId, Pro
     let log_bytes = ends.appended.0.saturating_sub(ends.min.0);
     let emptiest = members.values().filter_map(|member| member.used_percent_with(log_bytes)).min();
     let limit = SHORT_PERCENT.max(emptiest.unwrap_or(0).saturating_add(DISK_TOLERANCE_PERCENT));
-    match candidate.used_percent_with(log_bytes) {
+    let copied_bytes = candidate.archive_bytes.saturating_sub(candidate.lacking_bytes);
+    let archive_bytes = node.group.tables().archive().file_bytes().saturating_sub(copied_bytes);
+    match candidate.used_percent_with(log_bytes + archive_bytes) {
         None => Some("it cannot read its disk's usage".to_owned()),
         Some(used) => {
             (used > limit).then(|| format!("with the log, its disk is {used} % full; the limit is {limit} %"))

@@ -74,7 +74,7 @@ impl IntoResponse for ServeError {
     fn into_response(self) -> Response {
         let status = match self {
             Self::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::OtherGroup => StatusCode::CONFLICT,
+            Self::OtherGroup | Self::OldReader => StatusCode::CONFLICT,
             Self::Gone(_) => StatusCode::GONE,
             Self::Io(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
@@ -89,6 +89,9 @@ pub struct Reader {
     reader: Option<u64>,
     /// The id of the group that the backup expects.
     group: Option<String>,
+    /// Whether the backup copies the archive.
+    #[serde(default)]
+    parts: bool,
 }
 
 impl Reader {
@@ -117,6 +120,9 @@ pub async fn status(
     backup::check(&node, reader.group.as_deref())?;
     let status = backup::status(&node).await?;
     if reader.reader.is_some() {
+        if !reader.parts && !status.parts.is_empty() {
+            return Err(ServeError::OldReader);
+        }
         reader.record(&node, &from, None);
     }
     Ok(web::json(StatusCode::OK, &status))
@@ -136,6 +142,23 @@ pub async fn log(
 ) -> Result<Response, ServeError> {
     backup::check(&node, reader.group.as_deref())?;
     Ok(reader.send(&node, &from, backup::entries(&node, query.from..=query.upto).await?))
+}
+
+#[derive(Deserialize)]
+pub struct PartQuery {
+    name: String,
+    #[serde(default)]
+    at: u64,
+}
+
+pub async fn part(
+    State(node): State<Arc<Node>>,
+    Extension(from): Extension<Admitted>,
+    Query(reader): Query<Reader>,
+    Query(query): Query<PartQuery>,
+) -> Result<Response, ServeError> {
+    backup::check(&node, reader.group.as_deref())?;
+    Ok(reader.send(&node, &from, backup::part(&node, &query.name, query.at).await?))
 }
 
 #[derive(Deserialize)]

@@ -56,6 +56,7 @@ pub async fn serve(
         .route("/backup", get(backup::status))
         .route("/backup/log", get(backup::log))
         .route("/backup/checkpoint", get(backup::checkpoint))
+        .route("/backup/part", get(backup::part))
         .route_layer(middleware::from_fn_with_state(Arc::clone(&node), backup::require_super_user))
         .route_layer(origin_guard.clone());
     let router = Router::new()

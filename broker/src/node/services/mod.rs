@@ -5,6 +5,7 @@
 //! Keeping the state below the node is what lets it be a plain field without an import cycle.
 
 pub mod access;
+pub mod archiver;
 pub mod backups;
 pub mod lag_cache;
 pub mod pop;
@@ -24,6 +25,7 @@ use parking_lot::Mutex;
 use store::CommitlogOffset;
 
 use self::access::denial_log::DenialLog;
+use self::archiver::Archiver;
 use self::backups::Backups;
 use self::lag_cache::LagCache;
 use self::pop::claims::QueueClaims;
@@ -35,6 +37,7 @@ use self::queue_sizes::QueueSizes;
 use self::recent_removals::RecentRemovals;
 use self::route_cache::RouteCache;
 use self::send::buckets::Buckets;
+use self::send::headroom::Headroom;
 use self::send::in_flight::InFlightKeys;
 use self::send::sequencer::Sequencer;
 use self::term_claims::TermClaims;
@@ -120,6 +123,10 @@ pub struct Services {
     pub queue_sizes: Mutex<QueueSizes>,
     /// What is left of each send quota.
     pub quota_buckets: Buckets,
+    /// Each topic's share of the last free space.
+    pub headroom: Headroom,
+    /// The state of the archive's tasks.
+    pub archiver: Archiver,
     /// TLS for this node's ports.
     pub tls_server: Arc<tls::Server>,
     /// TLS for connections to name servers, if enabled.

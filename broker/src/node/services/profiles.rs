@@ -25,6 +25,15 @@ pub struct Profile {
     /// The commitlog offset at which its copy of the log starts.
     pub log_min: u64,
     pub log_end: u64,
+    /// The size of the archive, as far as the node has applied the log.
+    #[serde(default)]
+    pub archive_bytes: u64,
+    /// How much of that is missing or damaged there.
+    #[serde(default)]
+    pub lacking_bytes: u64,
+    /// The log end at which its disk is nearly full, unless that is far away.
+    #[serde(default)]
+    pub headroom_end: Option<u64>,
     /// The name servers that have accepted it.
     pub registered_at: Vec<String>,
     pub last_lock: Option<LastLock>,
@@ -52,9 +61,9 @@ impl Profile {
         self.queue_disk.as_ref().map(|disk| disk.used_percent(0, 0)).max(Some(log))
     }
 
-    /// How full the disk would be if the node held everything from `log_start` on.
+    /// How full the disk would be if the node held the archive, and the log from `log_start` on.
     pub fn used_percent_from(&self, log_start: u64) -> Option<u64> {
-        self.used_percent_with(self.log_end.saturating_sub(log_start))
+        self.used_percent_with(self.log_end.saturating_sub(log_start).saturating_add(self.lacking_bytes))
     }
 }
 

@@ -187,6 +187,8 @@ fn translate(store: &mut NewStore<'_>, losses: &Losses, effect: Effect) -> Resul
         | Effect::Revive(_)
         | Effect::Relocate(_)
         | Effect::AdvanceLogStart(_)
+        | Effect::ChangeArchive(_)
+        | Effect::ExpireMessages(_)
         | Effect::SendRange(_)
         | Effect::NumberedChange(_) => Ok(()),
     }

@@ -51,7 +51,11 @@ pub fn prepend(store: &mut NewStore<'_>, base: &Checkpoint) -> Result<bool, Rest
     let mark_starts = || {
         let ordinary =
             early.seal.queue_ends.iter().filter(|(topic, ..)| !PENDING_TOPICS.contains(&topic.as_str()));
-        for (topic, queue_id, start) in ordinary {
+        // The archive has an earlier start.
+        let archive = &store.plan.archive.table;
+        for (topic, queue_id, start) in
+            ordinary.filter(|(topic, id, _)| archive.offsets(topic, *id).is_empty())
+        {
             store.tables.write().record_queue_starts(topic, [(*queue_id as i32, *start as i64)]);
         }
     };

@@ -8,6 +8,7 @@ use crate::node::Node;
 use crate::node::services::send::buckets::{Bucket, Scope};
 use crate::request::Rejection;
 use crate::send::SendPayload;
+use crate::state::retention::Retention;
 use crate::stats::{ProducerCounters, ProducerId};
 
 /// The accounts of one admitted send. Dropping it refunds the charge, because a proposal may be built many times.
@@ -20,7 +21,8 @@ pub struct Meter {
 
 impl Meter {
     /// # Errors
-    /// Returns `SYSTEM_BUSY`, RocketMQ's code for flow control, if a quota is used up.
+    /// Returns `SYSTEM_BUSY`, RocketMQ's code for flow control, if a quota is used up. Also fails if the
+    /// topic is filling the last of the disks.
     pub fn admit(node: &Node, send: &SendPayload) -> Result<Self, Rejection> {
         let topic = send.header.topic.as_str();
         let tables = node.group.tables();
@@ -51,6 +53,7 @@ impl Meter {
             }
             buckets.push(bucket);
         }
+        check_headroom(node, send).inspect_err(|_| producer.record_refused(send.estimated_bytes() as u64))?;
         Ok(Self { buckets, producer, charged: [0; 2] })
     }
 
@@ -65,6 +68,25 @@ impl Meter {
         self.buckets.clear();
         self.producer.record_stored(self.charged[0], self.charged[1]);
     }
+}
+
+fn check_headroom(node: &Node, send: &SendPayload) -> Result<(), Rejection> {
+    let (headroom, topic) = (&node.services.headroom, &send.header.topic);
+    if !headroom.is_near() {
+        return Ok(());
+    }
+    let is_promised =
+        node.group.tables().topic(topic).is_some_and(|topic| Retention::of(&topic.attributes).is_promised());
+    let (bytes, appended) = (send.estimated_bytes() as u64, node.group.log.ends().appended.0);
+    if headroom.admit(topic, is_promised, bytes, appended, node.monotonic()) {
+        return Ok(());
+    }
+    let cause = if is_promised {
+        "its retention.time keeps more than fits"
+    } else {
+        "it grows faster than space is freed"
+    };
+    Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, format!("the disk is full for topic {topic}: {cause}")))
 }
 
 impl Drop for Meter {

@@ -48,6 +48,10 @@ impl Fixture {
         let apply = BrokerApply::new(
             Arc::new(queues),
             Arc::new(index),
+            Arc::new(
+                store::archive::Archive::open(store::archive::PartDir::within(Arc::clone(disk), dir.path()))
+                    .unwrap(),
+            ),
             Arc::default(),
             Box::new(NoopListener),
             AppliedRequests::new(7),

@@ -50,7 +50,7 @@ impl AdminCommand for DiskUsage {
             groups.into_iter().map(|(name, group)| (name, group.leader_addr().map(str::to_owned))).collect()
         };
         ensure!(!leaders.is_empty(), "no broker group matches; run clusterList to list them");
-        let query = GetUsage { topic: self.topic, limit: self.limit };
+        let query = GetUsage { topic: self.topic, limit: self.limit, attributes: None };
         let (mut groups, mut failures) = (Vec::new(), Vec::new());
         for (name, leader) in leaders {
             let Some(addr) = leader else {
@@ -76,6 +76,32 @@ impl AdminCommand for DiskUsage {
     }
 }
 
+/// A topic's retained bytes and the bytes sent to it per second, summed over `leaders`. Both are null unless every
+/// leader reports them.
+pub(super) async fn topic_size(
+    admin: &client::Admin,
+    leaders: &[String],
+    topic: &str,
+) -> [serde_json::Value; 2] {
+    let (query, mut sums) =
+        (GetUsage { topic: Some(topic.to_owned()), limit: 1, attributes: None }, [0_u64; 2]);
+    for addr in leaders {
+        match admin.usage_at(addr, &query).await {
+            Ok(usage) => {
+                for topic in usage.topics {
+                    sums = [
+                        sums[0].saturating_add(topic.bytes),
+                        sums[1].saturating_add(topic.bytes_per_second as u64),
+                    ];
+                }
+            }
+            Err(error) if error.code() == Some(ResponseCode::TOPIC_NOT_EXIST) => {}
+            Err(_) => return Default::default(),
+        }
+    }
+    sums.map(Into::into)
+}
+
 fn sections(usage: &Usage) -> Vec<Report> {
     let outlook = match usage.full_in_seconds {
         None => "the log is not growing".to_owned(),
@@ -83,7 +109,10 @@ fn sections(usage: &Usage) -> Vec<Report> {
         Some(seconds) => format!("enough for {} at this rate", duration(Duration::from_secs(seconds))),
     };
     let (name, log, free) = (&usage.broker_name, bytes(usage.log_bytes), bytes(usage.available_bytes));
-    let summary = format!("{name}: the log takes {log}, and the leader has {free} free; {outlook}");
+    let archive = bytes(usage.archive_bytes);
+    let summary = format!(
+        "{name}: the log takes {log} and the archive {archive}, and the leader has {free} free; {outlook}"
+    );
     let sections = [
         (true, Report::Done(summary)),
         (!usage.topics.is_empty(), topics(usage)),
@@ -98,17 +127,21 @@ fn topics(usage: &Usage) -> Report {
     let mut table = Table::new(&[
         ("name", "Topic"),
         ("bytes", "Size"),
+        ("archivedBytes", "Archived"),
         ("messages", "Messages"),
         ("bytesPerSecond", "Sent/s"),
         ("oldest", "Oldest message"),
+        ("retention", "Retention"),
     ]);
     for topic in &usage.topics {
         table.push(vec![
             json!(topic.name),
             json!(format!("{}{}", if topic.is_estimate { "about " } else { "" }, bytes(topic.bytes))),
+            json!(bytes(topic.archived_bytes)),
             json!(topic.messages),
             json!(bytes(topic.bytes_per_second as u64)),
             json!(topic.oldest_store_ms.map_or_else(|| "unknown".to_owned(), time::format)),
+            json!(topic.retention),
         ]);
     }
     Report::Table(table)

@@ -5,6 +5,7 @@ use client::protocol::names;
 use client::{Admin, ClientError};
 use serde_json::{Value, json};
 
+use super::disk_usage::topic_size;
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::{Report, Table};
@@ -35,6 +36,8 @@ impl AdminCommand for StatsAll {
             ("outTps", "Out/s"),
             ("inMsg24Hour", "In, 24 h"),
             ("outMsg24Hour", "Out, 24 h"),
+            ("bytes", "Bytes"),
+            ("bytesPerSecond", "Bytes/s"),
         ]);
         let mut topics = admin.topics().await?;
         topics.sort();
@@ -44,6 +47,12 @@ impl AdminCommand for StatsAll {
         });
         for topic in topics {
             let incoming = sum(admin, &topic, "TOPIC_PUT_NUMS", &topic).await?;
+            let leaders = if context.is_classic() {
+                Vec::new()
+            } else {
+                admin.leaders_of_topic(&topic).await?.into_iter().map(|(_, addr)| addr).collect()
+            };
+            let [bytes, rate] = topic_size(admin, &leaders, &topic).await;
             let groups = admin.groups_of_topic(&topic).await.unwrap_or_default();
             if groups.is_empty() && (!self.active || incoming.day > 0) {
                 table.push(vec![
@@ -54,6 +63,8 @@ impl AdminCommand for StatsAll {
                     json!(0.0),
                     json!(incoming.day),
                     json!(0),
+                    bytes.clone(),
+                    rate.clone(),
                 ]);
             }
             for group in groups {
@@ -75,6 +86,8 @@ impl AdminCommand for StatsAll {
                     json!(outgoing.tps()),
                     json!(incoming.day),
                     json!(outgoing.day),
+                    bytes.clone(),
+                    rate.clone(),
                 ]);
             }
         }

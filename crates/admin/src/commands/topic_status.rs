@@ -3,6 +3,7 @@
 use client::protocol::ResponseCode;
 use serde_json::json;
 
+use super::disk_usage::topic_size;
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::{Report, Table};
@@ -62,7 +63,14 @@ impl AdminCommand for TopicStatus {
         }
         let messages: i64 =
             stats.offset_table.values().map(|offsets| offsets.max_offset - offsets.min_offset).sum();
-        let total = json!({"messages": messages, "topicPutTps": stats.topic_put_tps});
+        let mut total = json!({"messages": messages, "topicPutTps": stats.topic_put_tps});
+        if !context.is_classic() {
+            let leaders = admin.leaders_of_topic(&self.topic).await?.into_iter();
+            let shown =
+                leaders.filter(|(name, _)| stats.offset_table.keys().any(|queue| queue.broker_name == *name));
+            let leaders: Vec<_> = shown.map(|(_, addr)| addr).collect();
+            [total["bytes"], total["bytesPerSecond"]] = topic_size(admin, &leaders, &self.topic).await;
+        }
         Ok(Report::Sections(vec![("queues", Report::Table(table)), ("total", Report::fields(total))]))
     }
 }

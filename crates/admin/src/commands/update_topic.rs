@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{bail, ensure};
 use client::Admin;
+use client::protocol::command::usage::GetUsage;
 use client::protocol::route::TopicConfig;
 use client::protocol::{ResponseCode, names, perm};
 
@@ -78,12 +79,13 @@ impl AdminCommand for UpdateTopic {
             ..TopicConfig::default()
         };
         let addrs = context.leaders(&self.target).await?;
-        let is_quota = |key: &String| key.trim_start_matches(['+', '-']).starts_with("quota.");
+        let is_limit = |key: &String| has_prefix(key, &["quota.", "retention."]);
         if (flags, [self.read_queues, self.write_queues, self.perm]) == ([None; 3], [None; 3])
             && !config.attributes.is_empty()
-            && config.attributes.keys().all(is_quota)
+            && config.attributes.keys().all(is_limit)
+            && let Some(report) = self.update_limits(admin, &addrs, &config.attributes).await?
         {
-            return self.update_quota(admin, &addrs, &config.attributes).await;
+            return Ok(report);
         }
         let mut lines = vec![format!("{} on {}", layout(&config), addrs.join(", "))];
         for addr in &addrs {
@@ -94,7 +96,8 @@ impl AdminCommand for UpdateTopic {
         if self.plan {
             let request = changes::update_topics(std::slice::from_ref(&config), self.force);
             changes::validate(admin, &addrs, request).await?;
-            return Ok(Report::planned(&format!("give topic {} {change}", self.topic)));
+            let expiry = self.preview_expiry(admin, &addrs, &config.attributes).await?;
+            return Ok(Report::planned(&format!("give topic {} {change}{expiry}", self.topic)));
         }
         let mut classic = Vec::new();
         for addr in &addrs {
@@ -120,13 +123,55 @@ impl AdminCommand for UpdateTopic {
 }
 
 impl UpdateTopic {
-    /// Changes only the quota. Resetting the queue count, as other updates do, would reorder the topic's messages.
-    async fn update_quota(
+    /// Describes what the new retention would delete, as lines to append to a plan.
+    async fn preview_expiry(
         &self,
         admin: &Admin,
         addrs: &[String],
         attributes: &BTreeMap<String, String>,
-    ) -> anyhow::Result<Report> {
+    ) -> anyhow::Result<String> {
+        let changes = attributes.iter().filter(|(key, _)| has_prefix(key, &["retention.", "reserve."]));
+        let changes: Vec<_> = changes.map(|(key, value)| format!("{key}={value}")).collect();
+        let query =
+            GetUsage { topic: Some(self.topic.clone()), limit: 1, attributes: Some(changes.join(",")) };
+        let mut lines = Vec::new();
+        for addr in addrs.iter().filter(|_| !changes.is_empty()) {
+            let usage = match admin.usage_at(addr, &query).await {
+                Err(error)
+                    if matches!(
+                        error.code(),
+                        Some(ResponseCode::TOPIC_NOT_EXIST | ResponseCode::REQUEST_CODE_NOT_SUPPORTED)
+                    ) =>
+                {
+                    continue;
+                }
+                usage => usage?,
+            };
+            let (expiry, total) =
+                (usage.expiry.unwrap_or_default(), usage.topics.first().map_or(0, |topic| topic.messages));
+            let bound = if expiry.is_lower_bound { "at least " } else { "" };
+            lines.push(format!(
+                "\n{} would delete {bound}{} of its {total} messages",
+                usage.broker_name, expiry.messages
+            ));
+            lines.extend(
+                expiry
+                    .unread
+                    .iter()
+                    .map(|(group, count)| format!("\ngroup {group} has not read {bound}{count} of them")),
+            );
+        }
+        Ok(lines.concat())
+    }
+
+    /// Changes only quotas and retention. Resetting the queue count, as other updates do, would reorder the topic's
+    /// messages. Returns `None` if the topic is to be created.
+    async fn update_limits(
+        &self,
+        admin: &Admin,
+        addrs: &[String],
+        attributes: &BTreeMap<String, String>,
+    ) -> anyhow::Result<Option<Report>> {
         let mut updates = Vec::new();
         for addr in addrs {
             let config = match admin.topic_config_at(addr, &self.topic).await {
@@ -143,23 +188,37 @@ impl UpdateTopic {
             }
             updates.push((addr.as_str(), config));
         }
+        let is_quota = attributes.keys().all(|key| has_prefix(key, &["quota."]));
+        if updates.is_empty() && !is_quota {
+            return Ok(None);
+        }
         ensure!(
             !updates.is_empty(),
             "topic {} does not exist; to create it with a quota, add -w 8",
             self.topic
         );
-        let addrs: Vec<_> = updates.iter().map(|(addr, _)| *addr).collect();
-        let subject = format!("the quota of topic {} on {}", self.topic, addrs.join(", "));
+        let addrs: Vec<_> = updates.iter().map(|(addr, _)| (*addr).to_owned()).collect();
+        let subject = format!(
+            "the {} of topic {} on {}",
+            if is_quota { "quota" } else { "retention" },
+            self.topic,
+            addrs.join(", ")
+        );
         if self.plan {
-            return Ok(Report::planned(&format!("change {subject}")));
+            let expiry = self.preview_expiry(admin, &addrs, attributes).await?;
+            return Ok(Some(Report::planned(&format!("change {subject}{expiry}"))));
         }
         let mut classic = Vec::new();
         for (addr, config) in &updates {
             admin.create_topic_at(addr, config).await?;
             classic.push(format!("create topic to {addr} success."));
         }
-        Ok(Report::done(format!("changed {subject}"), classic.join("\n")))
+        Ok(Some(Report::done(format!("changed {subject}"), classic.join("\n"))))
     }
+}
+
+fn has_prefix(key: &str, prefixes: &[&str]) -> bool {
+    prefixes.iter().any(|prefix| key.trim_start_matches(['+', '-']).starts_with(prefix))
 }
 
 /// Returns the topic that `new` would replace at `addr`, if it exists.

@@ -11,7 +11,7 @@ use crate::ui::{Lang, format};
 
 /// Serves `usage`.
 pub async fn page(cx: &Context) -> Result<Page, PageError> {
-    let usage = cx.admin().usage_at(NODE, &GetUsage { topic: None, limit: LIMIT }).await?;
+    let usage = cx.admin().usage_at(NODE, &GetUsage { topic: None, limit: LIMIT, attributes: None }).await?;
     let (lang, title) = (cx.lang, cx.lang.pick("Usage", "用量"));
     let full_in = usage
         .full_in_seconds
@@ -20,6 +20,7 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
         div.heading { h1 { (title) } }
         (widgets::stats(&[
             (lang.pick("Log size", "日志大小"), html! { (format::bytes(usage.log_bytes)) }),
+            (lang.pick("Archive size", "归档大小"), html! { (format::bytes(usage.archive_bytes)) }),
             (lang.pick("Free on the leader", "主节点可用空间"), html! { (format::bytes(usage.available_bytes)) }),
             (lang.pick("Time until full", "预计写满时间"), full_in.unwrap_or_else(dash)),
         ]))
@@ -47,8 +48,8 @@ fn topics(cx: &Context, usage: &Usage) -> Markup {
         );
     };
     let columns = lang.pick(
-        ["Topic", ">Size", "Relative size", ">Messages", ">Sent/s", ">Oldest message"],
-        ["主题", ">大小", "相对大小", ">消息数", ">每秒发送", ">最早的消息"],
+        ["Topic", ">Size", "Relative size", ">Archived", ">Messages", ">Sent/s", ">Oldest message"],
+        ["主题", ">大小", "相对大小", ">已归档", ">消息数", ">每秒发送", ">最早的消息"],
     );
     let rows = html! {
         @for topic in &usage.topics {
@@ -56,6 +57,7 @@ fn topics(cx: &Context, usage: &Usage) -> Markup {
                 th.name scope="row" { (topic_link(&topic.name)) }
                 td.num { @if topic.is_estimate { "≈ " } (format::bytes(topic.bytes)) }
                 td.gauge { (widgets::bar(Tone::Good, topic.bytes as f64, largest.bytes as f64)) }
+                td.num { (format::bytes(topic.archived_bytes)) }
                 td.num { (format::count(topic.messages)) }
                 td.num { (format::bytes(topic.bytes_per_second as u64)) }
                 td.num { (or_unknown(lang, topic.oldest_store_ms.map(|at_ms| cx.time(at_ms)))) }

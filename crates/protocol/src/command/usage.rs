@@ -12,6 +12,8 @@ header! {
         pub topic: Option<String> => "topic",
         /// The maximum number of rows in each list.
         pub limit: i32 => "limit",
+        /// Changes to the attributes of `topic`, whose effect [`Usage::expiry`] is to preview.
+        pub attributes: Option<String> => "attributes",
     }
 
     /// Request 7151: changes a user's attributes.
@@ -26,10 +28,14 @@ header! {
 json_body! {
     /// The response to request 7150.
     pub struct Usage {
+        /// The size of the archive's files.
+        pub archive_bytes: u64 => "archiveBytes",
         /// Free space on the leader's fullest disk.
         pub available_bytes: u64 => "availableBytes",
         /// The broker group.
         pub broker_name: String => "brokerName",
+        /// What [`GetUsage::attributes`] would delete.
+        pub expiry: Option<ExpiryPreview> => "expiry",
         /// Seconds until the log would use up that space if nothing were deleted; `None` if it is not growing.
         pub full_in_seconds: Option<u64> => "fullInSeconds",
         /// The size of the log, which also holds deleted topics and changes to the tables.
@@ -46,6 +52,8 @@ json_body! {
 
     /// What a topic retains.
     pub struct TopicUsage {
+        /// How much of `bytes` is in the archive, before compression.
+        pub archived_bytes: u64 => "archivedBytes",
         /// The size of its messages.
         pub bytes: u64 => "bytes",
         /// How fast producers add to it.
@@ -58,6 +66,18 @@ json_body! {
         pub name: String => "name",
         /// When its oldest message was stored, if that is known.
         pub oldest_store_ms: Option<i64> => "oldestStoreMs",
+        /// Its retention attributes as `key=value`, separated by commas.
+        pub retention: String => "retention",
+    }
+
+    /// The messages that a topic's retention would delete now.
+    pub struct ExpiryPreview {
+        /// Whether there may be more than were counted.
+        pub is_lower_bound: bool => "lowerBound",
+        /// Their number.
+        pub messages: u64 => "messages",
+        /// How many of them each consumer group has not read.
+        pub unread: std::collections::BTreeMap<String, u64> => "unread",
     }
 
     /// The sends of one producer group and user, from one address to one topic.
@@ -92,3 +112,5 @@ json_body! {
         pub refused: u64 => "refused",
     }
 }
+
+impl crate::json::member::Present for ExpiryPreview {}

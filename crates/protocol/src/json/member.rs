@@ -171,7 +171,7 @@ impl FromJson for bool {
 
 /// A type for which any non-null value reads as `Some`. Enums are excluded, because an unknown name reads as
 /// `None`.
-trait Present: FromJson {}
+pub(crate) trait Present: FromJson {}
 impl Present for String {}
 impl Present for i32 {}
 impl Present for i64 {}

@@ -5,7 +5,7 @@
 //! JSON, except for maps keyed by message queues, which clients require; see [`write_queue_map`].
 
 pub(crate) mod body;
-mod member;
+pub(crate) mod member;
 mod reference;
 pub(crate) mod scan;
 mod tree;

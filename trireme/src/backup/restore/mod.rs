@@ -163,7 +163,7 @@ fn copy(
     let _signals = watch_signals(Arc::clone(&is_stopped));
     let mut progress = Progress::new("restoring");
     restore::run(platform, config, backup, plan, &mut |done| {
-        progress.set(done, plan.log_bytes);
+        progress.set(done, plan.log_bytes + plan.archive.bytes());
         if is_stopped.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })
 }

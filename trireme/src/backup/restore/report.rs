@@ -55,6 +55,7 @@ impl Report<'_> {
             "lastTimeMs": plan.time_ms,
             "lastIndexInBackup": plan.last_in_backup.log_index,
             "logBytes": plan.log_bytes,
+            "archiveBytes": plan.archive.bytes(),
             "spaceBytes": plan.space_bytes(),
             "segmentBytes": self.group.segment_bytes,
             "messagesBehindCut": plan.messages_behind_cut,
@@ -184,6 +185,17 @@ impl Report<'_> {
                 "entry {0} has no time, and may be later than --at; --before-entry {0} leaves it out",
                 first.entry
             ));
+        }
+        if plan.archive.missing_bytes() > 0 {
+            let missing = bytes(plan.archive.missing_bytes());
+            warnings
+                .push(format!("the backup lacks {missing} of the archive; the messages in it are missing"));
+        }
+        if plan.archive.uses_successors() {
+            warnings.push(
+                "some of the archive comes from a later backup run, without what had expired by then"
+                    .to_owned(),
+            );
         }
         if plan.missing_log_bytes > 0 {
             warnings.push(format!(

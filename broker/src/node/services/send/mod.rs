@@ -1,6 +1,7 @@
 //! State of the send path: pending sends, their order, the keys in flight, and quotas.
 
 pub mod buckets;
+pub mod headroom;
 pub mod in_flight;
 pub mod lanes;
 pub mod pending;

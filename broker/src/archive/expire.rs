@@ -1,0 +1,159 @@
+//! Deleting the oldest messages of topics. Their space returns when their segment is deleted or their part rewritten.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::arrivals::Arrivals;
+use super::change::{ArchiveError, Writer};
+use crate::config::live::RESTORED_AT;
+use crate::housekeeping::retention_pins::PinnedQueue;
+use crate::housekeeping::{profiles, relocate, retention};
+use crate::node::{Node, deleted_unread};
+use crate::state::Tables;
+use crate::state::archive::{ByQueue, ExpireMessages, rows};
+use crate::state::retention::Retention;
+use crate::usage::expiry::{self, Limits};
+use crate::usage::topics;
+
+/// This many fit into the smallest segment, whatever their topics' names.
+const QUEUES_PER_ENTRY: usize = 128;
+
+/// Applies every topic's retention. Archived topics without a time of their own follow the log's schedule, unless
+/// `is_requested`.
+pub(super) async fn by_retention(
+    writer: &Writer,
+    arrivals: &Arrivals,
+    is_requested: bool,
+) -> Result<(), ArchiveError> {
+    let node = &writer.node;
+    let tables = node.group.tables().clone();
+    let all = tables.topics().map(|topic| (&topic.name, Retention::of(&topic.attributes)));
+    let limited = all.filter(|(name, retention)| retention.has_limit() || tables.archive().has_topic(name));
+    let limited: Vec<_> = limited.map(|(name, retention)| (name.clone(), retention)).collect();
+    if limited.is_empty() {
+        return Ok(());
+    }
+    let now_ms = node.now_ms();
+    let clock = (is_requested || is_clock_trusted(node).await).then(|| (now_ms, arrivals.clone()));
+    let is_log_due = is_requested || retention::is_due(node)?;
+    let mut starts =
+        node.run_blocking(move |node| find_starts(node, limited, clock.as_ref(), is_log_due)).await?;
+    starts.retain(|topic, _| node.group.tables().topic(topic) == tables.topic(topic));
+    cut(writer, starts, false).await
+}
+
+/// Whether the wall clock has not jumped, and a majority agrees with it.
+async fn is_clock_trusted(node: &Node) -> bool {
+    let agreeing = profiles::survey(node).await.values().filter(|profile| !profile.has_clock_skew()).count();
+    node.clock_jumped_ms.load(Ordering::Relaxed) == 0 && 2 * agreeing > node.group.views.borrow().voters.len()
+}
+
+fn find_starts(
+    node: &Node,
+    limited: Vec<(String, Retention)>,
+    clock: Option<&(u64, Arrivals)>,
+    is_log_due: bool,
+) -> io::Result<ByQueue<u64>> {
+    let (mut starts, log_start) = (ByQueue::new(), node.group.log_start());
+    let restored_ms =
+        node.group.tables().properties().get(RESTORED_AT).and_then(|ms| ms.parse().ok()).unwrap_or(0);
+    // Otherwise the messages of an old backup would expire before anyone could read them.
+    let is_past_grace =
+        |age_ms: &u64| node.now_ms().saturating_sub(restored_ms) >= node.log_retention_ms().min(*age_ms);
+    for (topic, retention) in limited {
+        let age_ms =
+            retention.time_ms.or(is_log_due.then(|| retention.reserve_ms.max(node.log_retention_ms())));
+        let before = age_ms.filter(is_past_grace).zip(clock).map(|(age_ms, (now_ms, arrivals))| {
+            let below = arrivals.end_at(node.monotonic().saturating_sub(Duration::from_millis(age_ms)));
+            (
+                now_ms.saturating_sub(age_ms),
+                if retention.is_promised() { below } else { below.min(log_start) },
+            )
+        });
+        let size = retention.bytes.map(|_| topics::measure_one(node, &topic)).transpose()?.flatten();
+        let excess_bytes = size
+            .filter(|size| !size.is_estimate)
+            .zip(retention.bytes)
+            .map_or(0, |(size, max)| size.bytes.saturating_sub(max));
+        let queues = expiry::starts(node, &topic, Limits { before, excess_bytes });
+        starts.insert(topic, queues);
+    }
+    // The sizes are out of date if a segment was deleted meanwhile.
+    Ok(if node.group.log_start() == log_start { starts } else { ByQueue::new() })
+}
+
+/// Moves queues to their `starts`. A leased message is relocated first. One that was popped in order cannot be, and
+/// holds its queue back unless `is_forced`.
+pub(super) async fn cut(
+    writer: &Writer,
+    mut starts: ByQueue<u64>,
+    is_forced: bool,
+) -> Result<(), ArchiveError> {
+    let node = &writer.node;
+    let tables = node.group.tables().clone();
+    for ((topic, queue_id), offsets) in leases_below(&tables, &starts, false) {
+        let pinned = PinnedQueue { topic, queue_id, offsets: offsets.into_iter().collect() };
+        relocate::copy(node, writer.term, pinned, || true).await?;
+    }
+    let tables = node.group.tables().clone();
+    for ((topic, queue_id), offsets) in leases_below(&tables, &starts, !is_forced) {
+        let min = node.group.queue_ends(&topic, queue_id as i32).0 as u64;
+        starts.entry(topic).or_default().extend(offsets.range(min..).next().map(|first| (queue_id, *first)));
+    }
+    let moves = |(topic, queue_id, start): &(&str, u32, &u64)| {
+        **start as i64 > node.group.queue_ends(topic, *queue_id as i32).0
+    };
+    let moved: Vec<_> = rows(&starts).filter(moves).collect();
+    for chunk in moved.chunks(QUEUES_PER_ENTRY) {
+        let mut effect = ExpireMessages::default();
+        for &(topic, queue_id, start) in chunk {
+            effect.starts.entry(topic.to_owned()).or_default().insert(queue_id, *start);
+        }
+        let lost = deleted_unread::count_within(&tables, &expiry::expiring(node, &effect.starts));
+        writer.commit(&effect).await?;
+        node.services.deleted_unread.record(&node.events, &lost, node.monotonic());
+    }
+    Ok(())
+}
+
+/// The leased messages below `starts` that have no relocated copy.
+fn leases_below(
+    tables: &Tables,
+    starts: &ByQueue<u64>,
+    with_ordered: bool,
+) -> BTreeMap<(String, u32), BTreeSet<u64>> {
+    let mut leases = BTreeMap::<_, BTreeSet<_>>::new();
+    for (queue, state) in tables.popped_queues().filter(|(_, state)| state.lease_count() > 0) {
+        let (topic, queue_id) = (&queue.topic, queue.queue_id as u32);
+        let Some(start) = starts.get(topic).and_then(|queues| queues.get(&queue_id)) else { continue };
+        let copy_of = tables.relocations().copies_of(topic, queue_id);
+        let below = state.leased_offsets().take_while(|offset| *offset < *start as i64);
+        let held = below.filter(|offset| {
+            if state.is_ordered(*offset) { with_ordered } else { copy_of(*offset as u64).is_none() }
+        });
+        leases.entry((topic.clone(), queue_id)).or_default().extend(held.map(|offset| offset as u64));
+    }
+    leases
+}
+
+/// Lets consumers skip the messages between a queue's archive and the log, if a segment was deleted without them.
+pub(super) async fn close_gaps(writer: &mut Writer) -> Result<(), ArchiveError> {
+    let (node, mut change) = (Arc::clone(&writer.node), writer.begin().await?);
+    let tables = node.group.tables().clone();
+    for (topic, queue_id, offsets) in tables.archive().queues().filter(|(.., offsets)| !offsets.is_empty()) {
+        let gap = offsets.end..node.group.queues.get(topic, queue_id).map_or(0, |queue| queue.min_in_log().0);
+        if !gap.is_empty() {
+            change.archived.entry(topic.to_owned()).or_default().insert(queue_id, gap);
+        }
+    }
+    if change.archived.is_empty() || node.group.lacks_retained_messages() {
+        return Ok(());
+    }
+    writer.commit(&change).await?;
+    let lost = deleted_unread::count_within(&tables, &change.archived);
+    node.services.deleted_unread.record(&node.events, &lost, node.monotonic());
+    Ok(())
+}

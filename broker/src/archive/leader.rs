@@ -1,0 +1,147 @@
+//! The leader's loop, which makes every change to the archive table.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::arrivals::Arrivals;
+use super::change::{ArchiveError, PART_BYTES, Writer};
+use super::pressure::{self, Relief};
+use super::{expire, merge, step};
+use crate::housekeeping::retention::unpinned_bound;
+use crate::housekeeping::scrub::pause_after;
+use crate::node::Node;
+use crate::node::services::archiver::LeaderStatus;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often topics are checked against their retention.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Failures that are less than this apart are one episode, which raises an alarm once it has lasted as long.
+const FAILURE_TIME: Duration = Duration::from_secs(15);
+/// How fast parts are rewritten while there is no shortage.
+const MERGE_BYTES_PER_SECOND: u64 = 32 << 20;
+
+/// The state of one term.
+struct Leader {
+    writer: Writer,
+    relief: Relief,
+    review_at: Duration,
+    merge_at: Duration,
+    /// The first and the last failure of the current episode.
+    failed_at: Option<(Duration, Duration)>,
+}
+
+pub(super) async fn run(node: &Arc<Node>) {
+    let (mut arrivals, mut leader) = (Arrivals::default(), None::<Leader>);
+    let mut sample_at = Duration::ZERO;
+    loop {
+        node.timer.tick(POLL_INTERVAL).await;
+        if node.monotonic() >= sample_at && node.group.is_caught_up() {
+            arrivals.record(node.monotonic(), node.group.log.ends().committed);
+            sample_at = node.monotonic() + RETRY_INTERVAL;
+        }
+        let term = node.group.serving_term().filter(|_| node.group.has_archive());
+        if leader.take_if(|leader| Some(leader.writer.term) != term).is_some() {
+            *node.services.archiver.leader.lock() = LeaderStatus::default();
+        }
+        if let Some(term) = term {
+            let leader = leader.get_or_insert_with(|| Leader::new(node, term));
+            // One job that keeps failing must not stop the others.
+            let results = [
+                leader.relief.run(&mut leader.writer).await,
+                leader.review(&arrivals).await,
+                leader.delete_expired_segment().await,
+                leader.merge().await,
+            ];
+            leader.report(results.into_iter().find_map(Result::err)).await;
+        }
+    }
+}
+
+impl Leader {
+    fn new(node: &Arc<Node>, term: u64) -> Self {
+        let (writer, now) = (Writer::new(node, term), node.monotonic());
+        Self {
+            writer,
+            relief: Relief::default(),
+            review_at: now + RETRY_INTERVAL,
+            merge_at: now + REVIEW_INTERVAL,
+            failed_at: None,
+        }
+    }
+
+    async fn review(&mut self, arrivals: &Arrivals) -> Result<(), ArchiveError> {
+        let node = Arc::clone(&self.writer.node);
+        let is_requested = std::mem::take(&mut node.services.archiver.leader.lock().is_expiry_requested);
+        if node.monotonic() < self.review_at && !is_requested {
+            return Ok(());
+        }
+        let expired = expire::by_retention(&self.writer, arrivals, is_requested).await;
+        let closed = expire::close_gaps(&mut self.writer).await;
+        self.review_at = node.monotonic() + REVIEW_INTERVAL;
+        pressure::review(&node).await?;
+        expired.and(closed)
+    }
+
+    async fn delete_expired_segment(&mut self) -> Result<(), ArchiveError> {
+        let node = Arc::clone(&self.writer.node);
+        let Some((bound, reason, log_ms)) = node.services.archiver.leader.lock().expired_below.clone() else {
+            return Ok(());
+        };
+
+        // Messages may have been leased since the request.
+        let next = node.group.log_start().plus(node.group.log.segment_bytes()).min(bound);
+        let (to, _) = node.run_blocking(move |node| unpinned_bound(node, next)).await?;
+        if to <= node.group.log_start() || node.log_retention_ms() > log_ms {
+            node.services.archiver.leader.lock().expired_below.take_if(|(current, ..)| *current == bound);
+            return Ok(());
+        }
+        let result =
+            step::advance(&mut self.writer, to, &reason, |_, retention| retention.outlives(log_ms)).await;
+        if result.is_err() {
+            // The next round of retention asks again, if they still count as expired.
+            node.services.archiver.leader.lock().expired_below = None;
+        }
+        result.map(drop)
+    }
+
+    async fn merge(&mut self) -> Result<(), ArchiveError> {
+        let node = Arc::clone(&self.writer.node);
+        if node.monotonic() < self.merge_at || node.services.archiver.leader.lock().stalled.is_some() {
+            return Ok(());
+        }
+        self.merge_at = node.monotonic() + 2 * REVIEW_INTERVAL;
+        match merge::compact(&mut self.writer, false).await {
+            Ok(Some(_)) => {
+                self.merge_at = node.monotonic()
+                    + pause_after(PART_BYTES, MERGE_BYTES_PER_SECOND, node.busy_rate().is_some());
+                Ok(())
+            }
+            // It can wait until there is room.
+            Ok(None) | Err(ArchiveError::NoRoom) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn report(&mut self, error: Option<ArchiveError>) {
+        let (status, now) = (&self.writer.node.services.archiver.leader, self.writer.node.monotonic());
+        let Some(error) = error else {
+            if self.failed_at.take_if(|(_, last)| now >= *last + FAILURE_TIME).is_some() {
+                let mut status = status.lock();
+                (status.failure, status.stalled) = (None, None);
+            }
+            return;
+        };
+        if self.failed_at.is_none() {
+            warn!(%error, "failed to archive or delete old messages; retrying");
+        }
+        let since = self.failed_at.map_or(now, |(first, _)| first);
+        self.failed_at = Some((since, now));
+        status.lock().failure = (now >= since + FAILURE_TIME)
+            .then(|| format!("failed to archive or delete old messages: {error}"));
+        sleep(RETRY_INTERVAL).await;
+    }
+}

@@ -1,0 +1,127 @@
+//! Removing, rewriting and merging parts, so that the archive's size and file count follow what it retains.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use store::archive::{PartBuilder, PartId};
+
+use super::change::{ArchiveError, PART_BYTES, Writer};
+use crate::node::Node;
+use crate::state::archive::ArchiveTable;
+
+/// How many small parts are merged at a time.
+const FAN_IN: usize = 8;
+/// The most parts that one entry removes.
+const REMOVED_MAX: usize = 256;
+
+/// The bytes of a part's messages.
+#[derive(Clone, Copy, Debug)]
+struct Fill {
+    retained: u64,
+    total: u64,
+}
+
+/// Makes the most useful change, and returns the bytes that it freed, or `None` if there is none. While space
+/// `is_short`, smaller gains are worth a rewrite.
+pub(super) async fn compact(writer: &mut Writer, is_short: bool) -> Result<Option<u64>, ArchiveError> {
+    let (node, mut change) = (Arc::clone(&writer.node), writer.begin().await?);
+    let (table, version) = (node.group.tables().archive().clone(), change.version);
+    if table.parts().is_empty() {
+        return Ok(None);
+    }
+    let build = move |node: &Node| {
+        let ids: Vec<_> = table.parts().iter().copied().collect();
+        let fills: Vec<_> = ids.iter().map(|id| fill_of(node, &table, *id)).collect();
+        let Some(chosen) = choose(&fills, is_short) else { return Ok(None) };
+        let needed = chosen.clone().filter(|at| fills[*at].is_some_and(|fill| fill.retained > 0));
+        let Some(sources) = needed.map(|at| node.group.archive.intact(ids[at])).collect::<Option<Vec<_>>>()
+        else {
+            return Ok(None);
+        };
+        let range = ids[chosen.start].from..ids[chosen.end - 1].to;
+        let builder = PartBuilder::merge(&sources, &range, |topic, queue_id| table.offsets(topic, queue_id))
+            .inspect_err(|_| sources.iter().for_each(|part| node.group.archive.verify(part.id())))?;
+        let part = (!builder.is_empty()).then(|| builder.finish(range, version)).transpose()?;
+        Ok(Some((ids[chosen].to_vec(), part)))
+    };
+    let Some((removed, part)) = node.run_blocking(build).await? else { return Ok(None) };
+    change.removed = removed;
+    if let Some(part) = part {
+        writer.add(&mut change, part).await?;
+    }
+    writer.commit(&change).await?;
+    let [removed, added] =
+        [change.removed, change.added].map(|ids| ids.iter().map(|id| id.bytes).sum::<u64>());
+    Ok(Some(removed.saturating_sub(added)))
+}
+
+/// Returns `None` if this node lacks the part, unless every queue is known to start after it.
+fn fill_of(node: &Node, table: &ArchiveTable, id: PartId) -> Option<Fill> {
+    let (archive, mut fill) = (&node.group.archive, Fill { retained: 0, total: 0 });
+    let Some(part) = archive.intact(id) else {
+        let starts_later = |(topic, queue_id, offsets): (&str, u32, Range<u64>)| {
+            let first = archive.run_from((topic, queue_id), offsets.start);
+            offsets.is_empty()
+                || first.is_some_and(|(part, held, _)| part > id && held.contains(&offsets.start))
+        };
+        return table.queues().all(starts_later).then_some(fill);
+    };
+    for (topic, run) in part.runs() {
+        let (kept, held) = (table.offsets(topic, run.queue_id), run.offsets());
+        let count = kept.end.min(held.end).saturating_sub(kept.start.max(held.start));
+        fill.retained += (u64::from(run.bytes) * count).div_ceil(held.end - held.start);
+        fill.total += u64::from(run.bytes);
+    }
+    Some(fill)
+}
+
+/// Chooses adjacent parts to replace with one, or with none.
+fn choose(fills: &[Option<Fill>], is_short: bool) -> Option<Range<usize>> {
+    let is_expired = |fill: &Option<Fill>| fill.is_some_and(|fill| fill.retained == 0);
+    if let Some(first) = fills.iter().position(is_expired) {
+        return Some(
+            first
+                ..first + fills[first..].iter().take(REMOVED_MAX).take_while(|fill| is_expired(fill)).count(),
+        );
+    }
+    let gain = |at: &usize| {
+        let Fill { retained, total } = fills[*at]?;
+        Some(total - retained).filter(|gain| gain * if is_short { 8 } else { 2 } > total)
+    };
+    if let Some(at) = (0..fills.len()).max_by_key(gain).filter(|at| gain(at).is_some()) {
+        return Some(at..at + 1);
+    }
+    // A merge at least doubles the part that a message is in, so each is rewritten only a few times.
+    let is_mergeable = |window: &[Option<Fill>]| {
+        let sizes = || window.iter().map(|fill| fill.map_or(PART_BYTES, |fill| fill.retained));
+        (2 * sizes().max().unwrap_or(0)..=PART_BYTES).contains(&sizes().sum())
+    };
+    fills.windows(FAN_IN).position(is_mergeable).filter(|_| !is_short).map(|first| first..first + FAN_IN)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_small_parts_become_few_at_a_bounded_cost() {
+        let (mut fills, mut written) = (Vec::new(), 0);
+        for _ in 0..5_000 {
+            fills.push(Some(Fill { retained: 1, total: 1 }));
+            while let Some(chosen) = choose(&fills, false) {
+                let total = fills[chosen.clone()].iter().flatten().map(|fill| fill.total).sum();
+                fills.splice(chosen, [Some(Fill { retained: total, total })]);
+                written += total;
+            }
+        }
+        assert!(fills.len() < 30 && written < 5_000 * 12, "{} parts, {written} written", fills.len());
+    }
+
+    #[test]
+    fn a_part_that_is_lacking_is_left_alone() {
+        let fill = |retained| Some(Fill { retained, total: 10 });
+        assert_eq!(choose(&[fill(9), fill(0), fill(0), None, fill(0)], false), Some(1..3));
+        assert_eq!([false, true].map(|is_short| choose(&[None, fill(7)], is_short)), [None, Some(1..2)]);
+        assert_eq!(choose(&[[fill(10); 7].as_slice(), &[None]].concat(), false), None);
+    }
+}

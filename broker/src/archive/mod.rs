@@ -1,0 +1,66 @@
+//! Retention by topic: the tasks that fill, copy and shrink the archive. `store::archive` has the files.
+//!
+//! | file | job |
+//! |---|---|
+//! | `leader.rs` | runs the leader's work, one change at a time |
+//! | `step.rs` | archives what must outlive a segment, and deletes the segment |
+//! | `expire.rs`, `arrivals.rs` | delete a topic's oldest messages |
+//! | `merge.rs` | rewrites parts that are small or mostly expired |
+//! | `pressure.rs`, `victims.rs` | free space at the expense of the largest topics, and warn of that |
+//! | `headroom.rs` | finds the log end at which the disks are full |
+//! | `change.rs` | stores new parts on a majority, and commits a change |
+//! | `transfer.rs`, `upkeep.rs` | keep each node's files in line with the table |
+
+mod arrivals;
+mod change;
+mod expire;
+mod headroom;
+mod leader;
+mod merge;
+mod pressure;
+mod step;
+pub mod transfer;
+mod upkeep;
+mod victims;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::watch;
+
+use crate::node::Node;
+
+/// How long a refused send keeps its alarm up, unless space is freed.
+const REFUSAL_ALARM_TIME: Duration = Duration::from_secs(60);
+const REFUSAL_ALARMS_MAX: usize = 10;
+
+/// Runs the tasks until shutdown.
+pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
+    let tasks = async {
+        tokio::join!(leader::run(&node), headroom::watch(&node), upkeep::run(&node), upkeep::scrub(&node))
+    };
+    tokio::select! {
+        biased;
+        _ = shutdown.wait_for(|stop| *stop) => {}
+        _ = Box::pin(tasks) => {}
+    }
+}
+
+/// The alarms of retention by topic.
+pub fn alarms(node: &Node) -> Vec<String> {
+    let (archive, status) = (&node.group.archive, node.services.archiver.leader.lock());
+    let lacking = archive.lacking();
+    let lacking = lacking.first().map(|first| {
+        format!(
+            "{} archive files are missing or damaged on this node, starting with {}; it copies them if it has room and \
+             another node has them",
+            lacking.len(),
+            archive.dir().path_of(*first).display()
+        )
+    });
+    let refused = node.services.headroom.refused_since(node.monotonic().saturating_sub(REFUSAL_ALARM_TIME));
+    let refused = refused.iter().take(REFUSAL_ALARMS_MAX);
+    let refused =
+        refused.map(|topic| format!("topic {topic} is filling the last of the disks; rejecting its sends"));
+    lacking.into_iter().chain(status.failure.clone()).chain(status.warnings.clone()).chain(refused).collect()
+}

@@ -1,0 +1,224 @@
+//! Frees space while a majority of the disks is short of it, and warns of the unread messages that this will delete.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft::NodeId;
+use serde_json::json;
+use store::CommitlogOffset;
+use tracing::warn;
+
+use super::change::{ArchiveError, Writer};
+use super::victims::{self, Candidate, LogSize};
+use super::{expire, merge, step};
+use crate::housekeeping::shortage::{self, SHORT_PERCENT};
+use crate::housekeeping::{log_start, profiles, retention};
+use crate::node::services::profiles::Profile;
+use crate::node::{Node, deleted_unread};
+use crate::state::archive::ByQueue;
+use crate::state::retention::Retention;
+use crate::usage::{expiry, topics};
+
+/// Disk usage from which the leader warns.
+const WARNING_PERCENT: u64 = 80;
+/// The most topics that get a warning, and groups that one names.
+const NAMES_MAX: usize = 10;
+/// How long the disks take to show that a segment's worth of space was freed.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// How long a refused send counts as a shortage.
+const REFUSAL_TIME: Duration = Duration::from_secs(3);
+/// How long the archive may be without room, while sends are refused, before only promised topics are kept.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Paces the relief, so that it keeps up with writes but frees no more than is needed.
+#[derive(Default)]
+pub(super) struct Relief {
+    /// The next round waits for this time or this log end.
+    next: (Duration, CommitlogOffset),
+    blocked_since: Option<Duration>,
+}
+
+impl Relief {
+    /// Frees some space if that is due.
+    pub async fn run(&mut self, writer: &mut Writer) -> Result<(), ArchiveError> {
+        let node = Arc::clone(&writer.node);
+        let (end, segment_bytes) = (node.group.log.ends().appended, node.group.log.segment_bytes());
+        if node.monotonic() < self.next.0 && end < self.next.1 {
+            return Ok(());
+        }
+        self.next = (node.monotonic() + SETTLE_TIME / 2, end.plus(segment_bytes / 8));
+        let Some(reason) = shortage_reason(&node).await else {
+            self.blocked_since = None;
+            return Ok(());
+        };
+        let is_refusing = node.group.is_disk_full() || !refused_topics(&node).is_empty();
+        let is_last_resort = is_refusing
+            && self.blocked_since.take_if(|since| node.monotonic() >= *since + PATIENCE).is_some();
+        let result = free_space(writer, &reason, is_last_resort).await;
+        match result {
+            Ok(Some(freed)) => {
+                let pause = SETTLE_TIME.mul_f64((freed as f64 / segment_bytes as f64).min(1.0));
+                *self = Self { next: (node.monotonic() + pause, end.plus(freed / 2)), blocked_since: None };
+            }
+            Err(ArchiveError::NoRoom | ArchiveError::PartialCopy) => {
+                self.blocked_since.get_or_insert(node.monotonic());
+            }
+            _ => {}
+        }
+        result.map(drop)
+    }
+}
+
+fn refused_topics(node: &Node) -> Vec<String> {
+    node.services.headroom.refused_since(node.monotonic().saturating_sub(REFUSAL_TIME))
+}
+
+/// Whether half of the disks are more than `percent` full, going by the last survey and the log's growth since.
+fn seems_above(node: &Node, percent: u64) -> bool {
+    let (own, mut all): (_, BTreeMap<NodeId, Profile>) =
+        (profiles::own(node), node.services.profiles.lock().latest.clone());
+    let log_bytes = own.log_end.saturating_sub(node.group.log_start().0);
+    all.insert(node.group.node_id(), own);
+    let above = all
+        .values()
+        .filter(|profile| profile.used_percent_with(log_bytes + profile.lacking_bytes) > Some(percent));
+    2 * above.count() >= node.group.views.borrow().voters.len()
+}
+
+async fn shortage_reason(node: &Node) -> Option<String> {
+    if !node.live().storage.clean_forcibly {
+        return None;
+    }
+    // A segment that waits for its purge will make room by itself.
+    if !refused_topics(node).is_empty() && node.group.log.ends().min >= node.group.log_start() {
+        return Some("the disks have no room for more segments".to_owned());
+    }
+    if !seems_above(node, WARNING_PERCENT) {
+        return None;
+    }
+    shortage::short_majority(node, &profiles::survey(node).await).map(shortage::describe_short)
+}
+
+/// Returns the bytes freed, or `None` if nothing can be done.
+async fn free_space(
+    writer: &mut Writer,
+    reason: &str,
+    is_last_resort: bool,
+) -> Result<Option<u64>, ArchiveError> {
+    let node = Arc::clone(&writer.node);
+    if !is_last_resort && let Some(freed) = merge::compact(writer, true).await? {
+        return Ok(Some(freed));
+    }
+    let (victims, bound) =
+        node.run_blocking(|node| Ok((find_victims(node)?, retention::forced_bound(node)?))).await?;
+    if bound.is_some_and(|bound| bound <= node.group.log_start()) {
+        return Ok(None); // pending messages are being relocated
+    }
+    let starts = oldest_archived(&node, &victims);
+    if !starts.is_empty() {
+        let before = node.group.tables().archive().clone();
+        expire::cut(writer, starts, true).await?;
+        return Ok((*node.group.tables().archive() != before).then_some(0));
+    }
+    let Some(bound) = bound else { return Ok(None) };
+    let keeps = |topic: &str, retention: Retention| {
+        retention.is_promised() || !(is_last_resort || victims.contains(topic))
+    };
+    let reason =
+        if is_last_resort { format!("{reason}, and archiving has failed") } else { reason.to_owned() };
+    step::advance(writer, bound, &reason, keeps).await.map(Some)
+}
+
+/// The starts that cut the victims' oldest archived messages: whole parts, up to about a segment's worth.
+fn oldest_archived(node: &Node, victims: &BTreeSet<String>) -> ByQueue<u64> {
+    let (table, mut starts, mut bytes) = (node.group.tables().archive().clone(), ByQueue::new(), 0);
+    if !victims.iter().any(|topic| table.has_topic(topic)) {
+        return starts;
+    }
+    for part in table.parts().iter().filter_map(|id| node.group.archive.intact(*id)) {
+        for (topic, run) in part.runs().filter(|(topic, _)| victims.contains(*topic)) {
+            if table.offsets(topic, run.queue_id).contains(&(run.offsets().end - 1)) {
+                starts.entry(topic.to_owned()).or_default().insert(run.queue_id, run.offsets().end);
+                bytes += u64::from(run.bytes);
+            }
+        }
+        if 2 * bytes >= node.group.log.segment_bytes() {
+            break;
+        }
+    }
+    starts
+}
+
+/// Raises or clears the warnings.
+pub(super) async fn review(node: &Arc<Node>) -> io::Result<()> {
+    if node.live().storage.clean_forcibly && seems_above(node, WARNING_PERCENT) {
+        return node.run_blocking(find_victims).await.map(drop);
+    }
+    node.services.archiver.leader.lock().warnings.clear();
+    Ok(())
+}
+
+/// Chooses the victims and warns of them, so that no cut comes before its warning. Blocks on the disk.
+fn find_victims(node: &Node) -> io::Result<BTreeSet<String>> {
+    let (tables, refused) = (node.group.tables().clone(), refused_topics(node));
+    let log = LogSize {
+        bytes: node.group.applied_end().0.saturating_sub(log_start::first_served(node).0),
+        segment_bytes: node.group.log.segment_bytes(),
+        can_shrink: retention::has_deletable_segment(node),
+    };
+    let candidates = topics::measure(node)?.into_iter().filter_map(|usage| {
+        let topic = tables.topic(&usage.name).filter(|topic| step::is_archivable(topic))?;
+        Some(Candidate {
+            logged_bytes: usage.bytes - usage.archived_bytes,
+            archived_bytes: usage.archived_bytes,
+            is_promised: Retention::of(&topic.attributes).is_promised(),
+            is_refused: refused.binary_search(&usage.name).is_ok(),
+            name: usage.name,
+        })
+    });
+    let victims = victims::choose(&candidates.collect::<Vec<_>>(), log);
+    let soon = if log.can_shrink { log.segment_bytes.max(log.bytes / 4) } else { 0 };
+    warn_of(node, &victims, node.group.log_start().plus(soon))?;
+    Ok(victims)
+}
+
+/// Names the groups that have not read the victims' messages below `bound`.
+fn warn_of(node: &Node, victims: &BTreeSet<String>, bound: CommitlogOffset) -> io::Result<()> {
+    let mut starts = ByQueue::new();
+    for queue in victims.iter().flat_map(|topic| node.group.queues_of(topic)) {
+        starts
+            .entry(queue.topic().to_owned())
+            .or_default()
+            .insert(queue.queue_id(), queue.in_log_below(bound)?.end);
+    }
+    let (tables, mut behind) = (node.group.tables().clone(), BTreeMap::<_, Vec<_>>::new());
+    for subscription in deleted_unread::count_within(&tables, &expiry::expiring(node, &starts)).into_keys() {
+        behind.entry(subscription.topic).or_default().push(subscription.group);
+    }
+    let more = |count: usize| (count > NAMES_MAX).then(|| count - NAMES_MAX);
+    let (before, mut warnings) = (node.services.archiver.leader.lock().warnings.clone(), Vec::new());
+    for (topic, groups) in behind.iter().take(NAMES_MAX) {
+        let names = groups
+            .iter()
+            .take(NAMES_MAX)
+            .cloned()
+            .chain(more(groups.len()).map(|count| format!("and {count} more")));
+        let text = format!(
+            "the disks are nearly full; at {SHORT_PERCENT} %, topic {topic} loses its oldest messages, which these \
+             consumer groups have yet to read: {}",
+            names.collect::<Vec<_>>().join(", ")
+        );
+        if !before.contains(&text) {
+            warn!("{text}");
+            node.events.record("retention", text.clone(), json!({"topic": topic}));
+        }
+        warnings.push(text);
+    }
+    warnings.extend(
+        more(behind.len()).map(|count| format!("{count} more topics are about to lose unread messages")),
+    );
+    node.services.archiver.leader.lock().warnings = warnings;
+    Ok(())
+}

@@ -1,0 +1,164 @@
+//! One step of the log start: archives the messages that must outlive the oldest segment, and deletes it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use store::archive::{BuiltPart, PartBuilder};
+use store::{CommitlogOffset, ConsumeQueue, QueueOffset, QueueUnit};
+
+use super::change::{ArchiveError, PART_BYTES, Writer};
+use crate::access::HOLDING_TOPICS;
+use crate::housekeeping::{log_start, retention};
+use crate::node::Node;
+use crate::pull::verify::{self, VerifiedEntry};
+use crate::state::TopicConfig;
+use crate::state::retention::Retention;
+
+/// Whether the topic holds its own messages, rather than those that wait for delivery to another.
+pub(super) fn is_archivable(topic: &TopicConfig) -> bool {
+    !HOLDING_TOPICS.contains(&&*topic.name) || topic.name == protocol::names::TRANS_CHECK_MAX_TIME_TOPIC
+}
+
+/// Advances the log start to `to`, and archives the topics that `keeps` selects. Returns the bytes freed.
+pub(super) async fn advance(
+    writer: &mut Writer,
+    to: CommitlogOffset,
+    reason: &str,
+    keeps: impl Fn(&str, Retention) -> bool,
+) -> Result<u64, ArchiveError> {
+    let (node, mut change) = (Arc::clone(&writer.node), writer.begin().await?);
+    let decide = || -> BTreeMap<_, _> {
+        let tables = node.group.tables().clone();
+        let topics = tables.topics().filter(|topic| is_archivable(topic));
+        topics
+            .map(|topic| (topic.name.clone(), keeps(&topic.name, Retention::of(&topic.attributes))))
+            .collect()
+    };
+    let (decided, from) = (decide(), node.group.log_start());
+    let queues: Vec<_> = decided
+        .iter()
+        .filter(|(_, is_kept)| **is_kept)
+        .flat_map(|(topic, _)| node.group.queues_of(topic))
+        .collect();
+    let needs_log = !queues.is_empty();
+    log_start::trim(&node).await;
+    let mut source = node.run_blocking(move |node| Source::new(node, queues, from..to)).await?;
+    if needs_log && node.group.lacks_retained_messages() {
+        return Err(ArchiveError::PartialCopy);
+    }
+    for (queue, offsets) in &source.queues {
+        change
+            .archived
+            .entry(queue.topic().to_owned())
+            .or_default()
+            .insert(queue.queue_id(), offsets.clone());
+    }
+    while !source.queues.is_empty() {
+        let part;
+        let version = change.version;
+        (part, source) =
+            node.run_blocking(move |node| Ok((source.next_part(node, version)?, source))).await?;
+        writer.add(&mut change, part).await?;
+    }
+    if decide().iter().any(|(topic, is_kept)| *is_kept && decided.get(topic) == Some(&false)) {
+        return Err(ArchiveError::Outdated);
+    }
+    change.log_start = to.0;
+    writer.commit(&change).await?;
+    let archived_bytes = change.added.iter().map(|id| id.bytes).sum();
+    retention::record_deletion(&node, node.group.node_id(), to, reason, archived_bytes);
+    Ok(to.0.saturating_sub(from.0).saturating_sub(archived_bytes))
+}
+
+/// The messages that have yet to be archived.
+struct Source {
+    /// Sorted by topic and queue id. No range is empty.
+    queues: Vec<(Arc<ConsumeQueue>, Range<u64>)>,
+    range: Range<CommitlogOffset>,
+}
+
+/// A message, by its queue's index in [`Source::queues`] and its queue offset.
+type Selected = ((usize, u64), QueueUnit);
+
+impl Source {
+    fn new(node: &Node, all: Vec<Arc<ConsumeQueue>>, range: Range<CommitlogOffset>) -> io::Result<Self> {
+        let mut queues = Vec::new();
+        for queue in all {
+            let offsets = queue.in_log_below(range.end)?;
+            // Queue files have no checksums. The next message proves that the search has not stopped early.
+            if let Some(unit) = queue.unit(QueueOffset(offsets.end))? {
+                read(node, &queue, offsets.end, &unit, &mut VerifiedEntry::default())?;
+            }
+            queues.extend((!offsets.is_empty()).then_some((queue, offsets)));
+        }
+        Ok(Self { queues, range })
+    }
+
+    fn next_part(&mut self, node: &Node, version: u64) -> io::Result<BuiltPart> {
+        let from = self.range.start;
+        let mut selected = self.select()?;
+        // In log order, each entry is read and verified once.
+        selected.sort_unstable_by_key(|(_, unit)| unit.offset);
+        let (range, mut verified, mut messages) =
+            (from..self.range.start, VerifiedEntry::default(), Vec::new());
+        for ((index, at), unit) in selected {
+            messages.push(((index, at), unit, read(node, &self.queues[index].0, at, &unit, &mut verified)?));
+            if !range.contains(&unit.offset) {
+                return Err(changed());
+            }
+        }
+        messages.sort_unstable_by_key(|(position, ..)| *position);
+        let mut builder = PartBuilder::default();
+        for ((index, at), unit, stored) in messages {
+            let queue = &self.queues[index].0;
+            builder.push((queue.topic(), queue.queue_id()), at, unit, stored.as_deref())?;
+        }
+        self.queues.retain(|(_, offsets)| !offsets.is_empty());
+        builder.finish(range, version)
+    }
+
+    /// Takes slices of the range until they have enough messages for a part.
+    fn select(&mut self) -> io::Result<Vec<Selected>> {
+        let (mut selected, mut bytes) = (Vec::new(), 0);
+        while bytes < PART_BYTES && !self.range.is_empty() {
+            self.range.start = self.range.start.plus(PART_BYTES).min(self.range.end);
+            for (index, (queue, offsets)) in
+                self.queues.iter_mut().enumerate().filter(|(_, (_, left))| !left.is_empty())
+            {
+                let end = queue.in_log_below(self.range.start)?.end.clamp(offsets.start, offsets.end);
+                let units = queue.read_in_log(QueueOffset(offsets.start), (end - offsets.start) as usize)?;
+                let first = offsets.start;
+                offsets.start += units.len() as u64;
+                bytes += units.iter().map(|unit| u64::from(unit.size)).sum::<u64>();
+                selected.extend((first..).map(|at| (index, at)).zip(units));
+            }
+        }
+        if selected.is_empty() { Err(changed()) } else { Ok(selected) }
+    }
+}
+
+fn changed() -> io::Error {
+    io::Error::other("a queue changed while it was being archived")
+}
+
+/// Returns `None` if the message is damaged on every node.
+fn read(
+    node: &Node,
+    queue: &ConsumeQueue,
+    at: u64,
+    unit: &QueueUnit,
+    verified: &mut VerifiedEntry,
+) -> io::Result<Option<Bytes>> {
+    match verify::read_message(&node.group, queue, QueueOffset(at), unit, verified) {
+        Ok(stored) => Ok(Some(stored)),
+        Err(error)
+            if !matches!(error, verify::QueueReadError::Repaired) && verify::is_lost(&node.group, unit) =>
+        {
+            Ok(None)
+        }
+        Err(error) => Err(io::Error::other(error)),
+    }
+}

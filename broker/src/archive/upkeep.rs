@@ -1,0 +1,111 @@
+//! Every node's care of its own files: it deletes obsolete parts, fetches lacking ones, scrubs, and keeps the spare file.
+
+use std::io;
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use remoting::LogLimit;
+use store::archive::{PartId, Spare};
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::transfer;
+use crate::housekeeping::scrub::{PAUSE, pause_after};
+use crate::housekeeping::shortage::SHORT_PERCENT;
+use crate::node::Node;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How often the work is done although nothing seems to have changed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The spare file takes at most this share of the disk.
+const SPARE_PERCENT_MAX: u64 = 5;
+
+pub(super) async fn run(node: &Arc<Node>) {
+    let (mut seen, mut due, log_limit) = (None, Duration::ZERO, LogLimit::default());
+    loop {
+        node.timer.tick(POLL_INTERVAL).await;
+        let version = node.group.tables().archive().next_change().version;
+        let current = (version, node.group.archive.is_complete(), needs_spare(node));
+        if (seen.replace(current) == Some(current) && node.monotonic() < due) || !node.group.has_archive() {
+            continue;
+        }
+        if let Err(error) = tidy(node).await.and(repair_all(node).await)
+            && let Some(suppressed) = log_limit.admit()
+        {
+            warn!(%error, suppressed, "failed to update this node's archive files; retrying");
+        }
+        due = node.monotonic() + RETRY_INTERVAL;
+    }
+}
+
+/// A group that has never had a segment to delete is spared the space.
+fn needs_spare(node: &Node) -> bool {
+    node.group.log.ends().appended.0 >= 2 * node.group.log.segment_bytes()
+        && node.live().storage.clean_forcibly
+}
+
+async fn tidy(node: &Arc<Node>) -> io::Result<()> {
+    let _turn = transfer::take_turn(node).await?;
+    node.run_blocking(|node| {
+        transfer::remove_obsolete(node)?;
+        if !needs_spare(node) {
+            return Ok(());
+        }
+        let (space, segment_bytes) =
+            (node.platform.disk.space(&node.config.storage.commitlog)?, node.group.log.segment_bytes());
+        let percent = space.total_bytes / 100;
+        // The file must not be what makes the node short of space.
+        let room_bytes = space.available_bytes.saturating_sub((101 - SHORT_PERCENT) * percent);
+        Spare(node.group.archive.dir())
+            .grow((segment_bytes + segment_bytes / 4).min(SPARE_PERCENT_MAX * percent), room_bytes)
+    })
+    .await
+}
+
+/// A part that no node has does not hold up the others.
+async fn repair_all(node: &Arc<Node>) -> io::Result<()> {
+    let (mut result, mut parts) = (Ok(()), 0);
+    for id in node.group.archive.lacking() {
+        // A node that is behind lists parts that were merged long ago.
+        if node.group.tables().archive().parts().contains(&id) {
+            match transfer::repair(node, id).await {
+                Ok(()) => parts += 1,
+                Err(error) => result = Err(io::Error::other(format!("{id}: {error}"))),
+            }
+        }
+    }
+    if parts > 0 {
+        info!(parts, "copied missing or damaged archive files");
+    }
+    result
+}
+
+/// Reads all parts over and over, at the pace of the log's scrubber.
+pub(super) async fn scrub(node: &Node) {
+    let (rate, mut last) = (node.config.storage.scrub_bytes_per_second, PartId::default());
+    if rate == 0 {
+        return;
+    }
+    loop {
+        let next = node
+            .group
+            .tables()
+            .archive()
+            .parts()
+            .range((Bound::Excluded(last), Bound::Unbounded))
+            .next()
+            .copied();
+        last = next.unwrap_or_default();
+        let mut at = 0;
+        while at < last.bytes
+            && let Ok(chunk) = transfer::read_chunk(node, last, at).await
+        {
+            at += chunk.len() as u64;
+            sleep(pause_after(chunk.len() as u64, rate, node.busy_rate().is_some())).await;
+        }
+        if next.is_none() {
+            node.timer.tick(PAUSE).await;
+        }
+    }
+}

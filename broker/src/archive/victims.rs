@@ -1,0 +1,77 @@
+//! Chooses the topics that lose their oldest messages when the disks are short of space.
+
+use std::collections::BTreeSet;
+
+/// A topic that has messages.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Candidate {
+    pub name: String,
+    pub logged_bytes: u64,
+    pub archived_bytes: u64,
+    pub is_promised: bool,
+    /// Whether it has used up its share of the headroom.
+    pub is_refused: bool,
+}
+
+/// The retained log.
+#[derive(Clone, Copy)]
+pub(super) struct LogSize {
+    pub bytes: u64,
+    pub segment_bytes: u64,
+    /// Whether it has a segment that may be deleted.
+    pub can_shrink: bool,
+}
+
+/// Returns the largest topic without a promise, and those of nearly its size: archiving equals in turn would free nothing.
+///
+/// Promised topics and deleted messages cannot be cut. While they make up much of the log, they rank as one topic, so
+/// that smaller ones do not pay for them.
+pub(super) fn choose(topics: &[Candidate], log: LogSize) -> BTreeSet<String> {
+    let size = |topic: &Candidate| topic.logged_bytes + topic.archived_bytes;
+    let (promised, mut others): (Vec<_>, Vec<_>) = topics.iter().partition(|topic| topic.is_promised);
+    let logged = |topics: &[&Candidate]| topics.iter().map(|topic| topic.logged_bytes).sum::<u64>();
+    let exempt = if log.can_shrink { log.bytes.saturating_sub(logged(&others)) } else { logged(&promised) };
+    let rival = (4 * exempt > log.bytes)
+        .then(|| exempt + promised.iter().map(|topic| topic.archived_bytes).sum::<u64>());
+
+    others.retain(|topic| log.can_shrink || topic.archived_bytes > 0);
+    let freeable = |topic: &&Candidate| if log.can_shrink { size(topic) } else { topic.archived_bytes };
+    // Less than this would relieve no disk. Something else has filled it.
+    let worthwhile = log.segment_bytes / 2;
+    if others.iter().map(freeable).sum::<u64>() < worthwhile {
+        return BTreeSet::new();
+    }
+    let largest = others.iter().map(|topic| size(topic)).chain(rival).max().unwrap_or(0);
+    others.retain(|topic| 4 * size(topic) >= 3 * largest || (topic.is_refused && size(topic) >= worthwhile));
+    others.into_iter().map(|topic| topic.name.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each topic is its name, its bytes in the log, and those in the archive. Capitals are promised.
+    fn victims(log_bytes: u64, topics: &[(char, u64, u64)]) -> String {
+        let candidate = |&(name, logged_bytes, archived_bytes): &(char, _, _)| Candidate {
+            name: name.into(),
+            logged_bytes,
+            archived_bytes,
+            is_promised: name.is_uppercase(),
+            is_refused: false,
+        };
+        let log = LogSize { bytes: log_bytes, segment_bytes: 10, can_shrink: log_bytes > 20 };
+        choose(&topics.iter().map(candidate).collect::<Vec<_>>(), log).into_iter().collect()
+    }
+
+    #[test]
+    fn only_what_fills_the_disk_is_cut() {
+        assert_eq!(victims(100, &[('f', 60, 0), ('q', 35, 0)]), "f");
+        assert_eq!(victims(100, &[('a', 48, 0), ('b', 45, 0), ('q', 1, 9)]), "ab");
+        assert_eq!(victims(100, &[('q', 20, 0)]), "", "the flooded topic was deleted");
+        assert_eq!(victims(100, &[('P', 70, 0), ('q', 25, 0)]), "");
+        assert_eq!(victims(20, &[('P', 19, 60), ('q', 0, 20)]), "");
+        assert_eq!(victims(30, &[('P', 1, 70), ('f', 28, 0), ('q', 0, 6)]), "f");
+        assert_eq!(victims(20, &[('f', 19, 0), ('q', 0, 2)]), "", "another program has filled the disk");
+        assert_eq!(victims(20, &[('f', 19, 0), ('a', 0, 70), ('q', 0, 9)]), "a");
+    }
+}

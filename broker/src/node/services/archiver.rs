@@ -1,0 +1,45 @@
+//! The state that the tasks in `archive/` share with the rest of the node.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use store::CommitlogOffset;
+
+/// A new part takes extra space until what it replaces is deleted, which takes at most about this long.
+const REPLACEMENT_TIME: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub struct Archiver {
+    /// Held while the archive's directory is changed.
+    pub files: tokio::sync::Mutex<()>,
+    /// The monotonic time until which a new part may take extra space.
+    replacing_until_ms: AtomicU64,
+    /// It lasts for one term.
+    pub leader: Mutex<LeaderStatus>,
+}
+
+#[derive(Default)]
+pub struct LeaderStatus {
+    /// The segments below this offset have expired, for this reason and by this log retention, and wait to be archived.
+    pub expired_below: Option<(CommitlogOffset, String, u64)>,
+    /// An operator wants expired messages deleted now.
+    pub is_expiry_requested: bool,
+    /// Why the last change did not commit.
+    pub stalled: Option<String>,
+    /// Why retention has been failing for a while.
+    pub failure: Option<String>,
+    /// The unread messages that a shortage of space would delete next.
+    pub warnings: Vec<String>,
+}
+
+impl Archiver {
+    pub fn record_write(&self, now: Duration) {
+        self.replacing_until_ms.store((now + REPLACEMENT_TIME).as_millis() as u64, Ordering::Relaxed);
+    }
+
+    /// Whether the disk may hold both a new part and what it replaces.
+    pub fn is_replacing(&self, now: Duration) -> bool {
+        (now.as_millis() as u64) < self.replacing_until_ms.load(Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,103 @@
+//! Headroom: the last stretch of log before the disks are full, which the topics share.
+//!
+//! A topic may take only as much of it as it leaves. A flood thus stops halfway, and quiet topics keep sending.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+/// The headroom's place in the log.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Extent {
+    /// The log end at which the disks are full.
+    pub end: u64,
+    pub bytes: u64,
+    /// Whether a segment can be deleted. Otherwise the log must grow first, so only promised topics are refused.
+    pub can_delete: bool,
+}
+
+#[derive(Default)]
+pub struct Headroom {
+    /// Spares sends the lock while the disks have plenty of room.
+    is_near: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    extent: Extent,
+    /// Where the log will end once the admitted sends are appended.
+    admitted_end: u64,
+    taken: BTreeMap<String, u64>,
+    /// When each topic was last refused, since the headroom last moved.
+    refused_at: BTreeMap<String, Duration>,
+}
+
+impl Headroom {
+    pub fn is_near(&self) -> bool {
+        self.is_near.load(Ordering::Relaxed)
+    }
+
+    /// Moves the headroom. Every topic gets back as much as was freed.
+    pub fn set(&self, extent: Option<Extent>) {
+        self.is_near.store(extent.is_some(), Ordering::Relaxed);
+        let (mut state, extent) =
+            (self.state.lock(), extent.unwrap_or(Extent { end: u64::MAX, ..Extent::default() }));
+        let freed = extent.end.saturating_sub(state.extent.end);
+        if freed > 0 {
+            state.refused_at.clear();
+            state.taken.retain(|_, bytes| {
+                *bytes = bytes.saturating_sub(freed);
+                *bytes > 0
+            });
+        }
+        (state.extent, state.admitted_end) = (extent, 0);
+    }
+
+    /// Whether `topic` may add `bytes` to a log that ends at `appended`.
+    pub fn admit(&self, topic: &str, is_promised: bool, bytes: u64, appended: u64, now: Duration) -> bool {
+        let mut state = self.state.lock();
+        let end = state.admitted_end.max(appended) + bytes;
+        let left = state.extent.end.saturating_sub(end);
+        if left < state.extent.bytes && (state.extent.can_delete || is_promised) {
+            let taken = state.taken.get(topic).unwrap_or(&0) + bytes;
+            if taken > left {
+                state.refused_at.insert(topic.to_owned(), now);
+                return false;
+            }
+            state.taken.insert(topic.to_owned(), taken);
+        }
+        state.admitted_end = end;
+        true
+    }
+
+    /// The topics that were refused at or after `time`, sorted.
+    pub fn refused_since(&self, time: Duration) -> Vec<String> {
+        self.state
+            .lock()
+            .refused_at
+            .iter()
+            .filter(|(_, at)| **at >= time)
+            .map(|(topic, _)| topic.clone())
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn floods_leave_room_for_a_quiet_topic_and_resume_once_space_is_freed() {
+        let (headroom, extent) = (Headroom::default(), Extent { end: 2_000, bytes: 1_000, can_delete: true });
+        let admit = |topic, bytes| headroom.admit(topic, false, bytes, 1_000, Duration::ZERO);
+        headroom.set(Some(extent));
+        assert_eq!(["a", "b"].map(|topic| (0..100).filter(|_| admit(topic, 50)).count()), [10, 5]);
+        assert!(admit("quiet", 100));
+        assert_eq!(headroom.refused_since(Duration::ZERO), ["a", "b"]);
+        headroom.set(Some(Extent { end: 2_500, ..extent }));
+        assert!(admit("a", 600));
+    }
+}

@@ -1,0 +1,85 @@
+//! Restores the archive. A part that the group merged between two runs of the backup is cut out of its successor.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use store::archive::{PartBuilder, PartDir, PartId};
+use store::backup::Backup;
+
+use super::error::{RestoreError, io_at};
+use crate::state::archive::{ArchiveTable, ChangeArchive};
+
+/// Where the parts of a restored archive come from.
+#[derive(Debug, Default)]
+pub struct ArchivePlan {
+    /// The table at the cut.
+    pub(super) table: ArchiveTable,
+    /// The parts that the backup has.
+    copied: Vec<PartId>,
+    /// The others, each with the first later part that covers its range.
+    absent: Vec<(PartId, Option<PartId>)>,
+}
+
+impl ArchivePlan {
+    pub(super) fn new(backup: &Backup, table: ArchiveTable) -> Result<Self, RestoreError> {
+        let files = BTreeSet::from_iter(backup.parts().list().map_err(io_at(backup.dir()))?);
+        let (copied, others): (_, Vec<_>) = table.parts().iter().copied().partition(|id| files.contains(id));
+        let mut absent = Vec::new();
+        for id in others {
+            if backup.lists_part(id)? {
+                // This names the file that has gone missing.
+                backup.read_part(id, |_| Ok::<_, RestoreError>(()))?;
+            }
+            let successors = files.iter().filter(|file| file.version > id.version && file.covers(id.from));
+            absent.push((id, successors.min_by_key(|file| file.version).copied()));
+        }
+        Ok(Self { table, copied, absent })
+    }
+
+    /// The size of the archive at the cut.
+    pub fn bytes(&self) -> u64 {
+        self.table.file_bytes()
+    }
+
+    /// How much of it the backup lacks.
+    pub fn missing_bytes(&self) -> u64 {
+        self.absent.iter().filter(|(_, successor)| successor.is_none()).map(|(id, _)| id.bytes).sum()
+    }
+
+    /// Whether some of it comes from later parts, which lack the messages that had expired by then.
+    pub fn uses_successors(&self) -> bool {
+        self.absent.iter().any(|(_, successor)| successor.is_some())
+    }
+
+    /// Writes the parts into `dir`, and returns the changes that make the table match them.
+    pub(super) fn write(
+        &self,
+        backup: &Backup,
+        dir: &PartDir,
+        mut advance: impl FnMut(u64) -> Result<(), RestoreError>,
+    ) -> Result<Vec<ChangeArchive>, RestoreError> {
+        let failed = io_at(dir.path());
+        for &id in &self.copied {
+            let mut incoming = dir.receive(id).map_err(&failed)?;
+            backup.read_part(id, |chunk| incoming.append(chunk).map_err(&failed))?;
+            incoming.finish().map_err(&failed)?;
+            advance(id.bytes)?;
+        }
+        let mut changes = Vec::new();
+        for (&(id, successor), version) in self.absent.iter().zip(self.table.next_change().version..) {
+            let mut change = ChangeArchive { version, removed: vec![id], ..ChangeArchive::default() };
+            if let Some(successor) = successor {
+                let (parts, range) = (backup.parts(), id.from..id.to);
+                let extract =
+                    || PartBuilder::merge(&[Arc::new(parts.open(successor)?)], &range, |_, _| 0..u64::MAX);
+                let builder = extract().map_err(io_at(&parts.path_of(successor)))?;
+                let part = builder.finish(range, version).map_err(&failed)?;
+                dir.write(&part).map_err(&failed)?;
+                change.added.push(part.id);
+            }
+            changes.push(change);
+            advance(id.bytes)?;
+        }
+        Ok(changes)
+    }
+}

@@ -1,0 +1,129 @@
+//! Finds the messages that a topic's retention no longer covers. Everything here may block on the disk.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::sync::Arc;
+
+use protocol::command::usage::{ExpiryPreview, TopicUsage};
+use store::{CommitlogOffset, ConsumeQueue, QueueOffset, QueueUnit};
+
+use crate::node::{Node, deleted_unread};
+use crate::pull::verify::{VerifiedEntry, read_message};
+use crate::state::archive::{ByQueue, rows};
+use crate::state::retention::Retention;
+
+/// The most messages that one call expires because of a topic's size.
+const BUDGET_MESSAGES: u64 = 2_000_000;
+const READ_UNITS: usize = 256;
+
+/// The limits of one topic at one moment.
+#[derive(Clone, Copy, Default)]
+pub struct Limits {
+    /// Messages expire if they were stored before both this time and this offset.
+    pub before: Option<(u64, CommitlogOffset)>,
+    /// The oldest messages expire until this many bytes have.
+    pub excess_bytes: u64,
+}
+
+/// Returns the new start of each of the topic's queues that has expired messages.
+pub fn starts(node: &Node, topic: &str, limits: Limits) -> BTreeMap<u32, u64> {
+    let queues = node.group.queues_of(topic);
+    let by_size = starts_by_size(&queues, limits.excess_bytes);
+    let starts = queues.iter().zip(by_size).filter_map(|(queue, start)| {
+        let start = limits.before.map_or(start, |before| start_by_age(node, queue, start, before));
+        (start > queue.min().0).then_some((queue.queue_id(), start))
+    });
+    starts.collect()
+}
+
+/// A message that cannot be read counts as young, so the result always follows one that is known to be old.
+fn start_by_age(
+    node: &Node,
+    queue: &ConsumeQueue,
+    from: u64,
+    (before_ms, below): (u64, CommitlogOffset),
+) -> u64 {
+    let is_old = |at| {
+        let unit = queue.unit(QueueOffset(at)).ok()??;
+        Some(
+            unit.offset < below
+                && store::store_timestamp(queue, &node.group.log, QueueOffset(at)).ok()?? < before_ms,
+        )
+    };
+    let (mut low, mut high) = (from, queue.max().0);
+    if is_old(low) == Some(false) {
+        return low;
+    }
+    // This reaches past a part that no node has, which may fill most of the queue.
+    for end in [high, queue.min_in_log().0] {
+        if end > low && is_old(end - 1) == Some(true) {
+            low = end;
+        }
+    }
+    while low < high {
+        let middle = low.midpoint(high);
+        (low, high) = if is_old(middle) == Some(true) { (middle + 1, high) } else { (low, middle) };
+    }
+    // The search verifies no checksum in the log, and a flipped bit must not delete messages.
+    let is_intact = |at: QueueOffset| {
+        let unit = queue.unit(at).ok().flatten();
+        at < queue.min_in_log()
+            || unit.is_some_and(|unit| {
+                read_message(&node.group, queue, at, &unit, &mut VerifiedEntry::default()).is_ok()
+            })
+    };
+    if low > from && is_intact(QueueOffset(low - 1)) { low } else { from }
+}
+
+/// Takes the oldest messages of all queues in log order. It stops at one that cannot be read.
+fn starts_by_size(queues: &[Arc<ConsumeQueue>], mut excess_bytes: u64) -> Vec<u64> {
+    let mut starts: Vec<_> = queues.iter().map(|queue| queue.min().0).collect();
+    let mut ahead = vec![VecDeque::<QueueUnit>::new(); queues.len()];
+    // A queue's first turn only reads its first unit.
+    let mut heads: BinaryHeap<_> = (0..queues.len()).map(|index| Reverse((None, index))).collect();
+    let mut budget = BUDGET_MESSAGES;
+    while let Some(Reverse((_, index))) = heads.pop().filter(|_| excess_bytes > 0 && budget > 0) {
+        if let Some(unit) = ahead[index].pop_front() {
+            // The topic keeps at least its size, so a message that is larger than that stays until the next one.
+            let Some(rest) = excess_bytes.checked_sub(unit.size.into()) else { break };
+            (excess_bytes, budget, starts[index]) = (rest, budget - 1, starts[index] + 1);
+        }
+        if ahead[index].is_empty() {
+            let Ok(units) = queues[index].read(QueueOffset(starts[index]), READ_UNITS) else { break };
+            ahead[index] = units.into();
+        }
+        heads.extend(ahead[index].front().map(|unit| Reverse((Some(unit.offset), index))));
+    }
+    starts
+}
+
+/// Tells what `retention` would delete of the topic, which has the size `usage`.
+pub fn preview(node: &Node, usage: &TopicUsage, retention: Retention) -> ExpiryPreview {
+    let (age_ms, below) = match retention.time_ms {
+        Some(time_ms) => (time_ms, CommitlogOffset(u64::MAX)),
+        None => (retention.reserve_ms.max(node.log_retention_ms()), node.group.log_start()),
+    };
+    let excess_bytes = retention.bytes.map_or(0, |bytes| usage.bytes.saturating_sub(bytes));
+    let limits = Limits { before: Some((node.now_ms().saturating_sub(age_ms), below)), excess_bytes };
+    let expiring = expiring(node, &[(usage.name.clone(), starts(node, &usage.name, limits))].into());
+    let messages = rows(&expiring).map(|(.., offsets)| offsets.end.saturating_sub(offsets.start)).sum();
+    let tables = node.group.tables().clone();
+    let unread = deleted_unread::count_within(&tables, &expiring).into_iter();
+    ExpiryPreview {
+        is_lower_bound: (excess_bytes > 0 && messages >= BUDGET_MESSAGES)
+            || !node.group.archive.is_complete()
+            || node.group.lacks_retained_messages(),
+        messages,
+        unread: unread.map(|(subscription, count)| (subscription.group, count)).collect(),
+    }
+}
+
+/// The offsets that each queue loses if it moves to its start in `starts`.
+pub fn expiring(node: &Node, starts: &ByQueue<u64>) -> ByQueue<std::ops::Range<u64>> {
+    let mut expiring = ByQueue::new();
+    for (topic, queue_id, start) in rows(starts) {
+        let min = node.group.queue_ends(topic, queue_id as i32).0 as u64;
+        expiring.entry(topic.to_owned()).or_default().insert(queue_id, min..*start);
+    }
+    expiring
+}
