@@ -1,7 +1,8 @@
 //! `trireme backup to`, `list` and `verify` against a running group.
 
+mod archive;
 mod guards;
-mod salvage;
+pub mod salvage;
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;

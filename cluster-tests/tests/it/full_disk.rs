@@ -6,6 +6,7 @@ use harness::outcome::Outcome;
 use harness::{ClusterOptions, ClusterView, StoreDisk, body, eventually};
 use protocol::{Command, RequestCode};
 
+use crate::backup::salvage::read;
 use crate::fixture::{REQUEST_TIMEOUT, TestGroup, wait_for_alarm};
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -111,5 +112,45 @@ async fn one_full_disk_costs_no_message_and_its_node_refills_without_a_superviso
     };
     cluster.try_wait_for("the refill", RECOVERY_TIMEOUT, is_whole).await.unwrap();
     assert_eq!(cluster.pid(full), pid);
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "mounts a tmpfs, which needs root"]
+async fn a_flood_neither_deletes_nor_blocks_a_quiet_topic() {
+    let options = ClusterOptions { disk: StoreDisk::Tmpfs(160), ..ClusterOptions::new("flood") };
+    let group = TestGroup::start_with(
+        options.with("mappedFileSizeCommitLog", 8 << 20).with("cleanFileForciblyEnable", true),
+    )
+    .await;
+    let (cluster, client) = (&group.cluster, &group.client);
+    let leader = cluster.wait_for("the feature level to rise", ClusterView::at_newest_level).await;
+    let (addr, flooded) = (cluster.broker_addr(leader), TestGroup::queues().remove(0));
+    let quiet = harness::raw_client::Queue { topic: "orders".into(), queue_id: 0 };
+    client.create_topic(&addr, &quiet.topic, 1, REQUEST_TIMEOUT).await.unwrap();
+    let mut sent = Vec::new();
+    let mut send = async |bytes| {
+        let value = sent.len().to_string();
+        let request = client.send_request(&quiet, body::encode(&value, &value, bytes), "");
+        client.call_ok(&addr, request, RECOVERY_TIMEOUT).await.unwrap();
+        sent.push(value);
+    };
+    for _ in 0..300 {
+        send(60_000).await;
+    }
+    let flood = client.send_request(&flooded, vec![0; 500_000], "");
+    let three_disks = async {
+        while client.max_offset(&addr, &flooded, REQUEST_TIMEOUT).await.unwrap() < 1_000 {
+            let burst = (0..16).map(|_| client.call(&addr, flood.clone(), REQUEST_TIMEOUT));
+            tokio::join!(futures_util::future::join_all(burst), send(100));
+        }
+    };
+    tokio::time::timeout(RECOVERY_TIMEOUT, three_disks).await.expect("the flood keeps flowing");
+    cluster.kill(leader).await.unwrap();
+    group.wait_for_new_leader(leader).await;
+    assert_eq!(
+        eventually("the messages", RECOVERY_TIMEOUT, async || read(&group, &quiet, 0).await).await,
+        sent
+    );
     group.cluster.finish().await.unwrap();
 }

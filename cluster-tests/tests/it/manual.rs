@@ -19,7 +19,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 /// The pages that follow `deploy.md`, in the order in which they run.
-const PAGES: [&str; 12] = [
+const PAGES: [&str; 13] = [
     "security",
     "troubleshooting",
     "upgrade",
@@ -31,6 +31,7 @@ const PAGES: [&str; 12] = [
     "failover",
     "filters",
     "quotas",
+    "retention",
     "performance",
 ];
 

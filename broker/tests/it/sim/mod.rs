@@ -3,6 +3,7 @@
 //! `cargo xtask sim --seeds 1000..2000` runs more seeds. A seed that finds a bug is added to
 //! `cluster-tests/regressions/seeds.txt`.
 
+mod archive;
 mod clients;
 mod final_state;
 mod full_disks;

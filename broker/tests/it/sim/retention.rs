@@ -172,7 +172,7 @@ fn ends(node: &Node) -> (i64, i64) {
     node.group.queue_ends(TOPIC, 0)
 }
 
-async fn wait(what: &str, holds: impl Fn() -> bool) {
+pub(super) async fn wait(what: &str, holds: impl Fn() -> bool) {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "timed out waiting until {what}");

@@ -35,7 +35,7 @@ fn damage(cluster: &Cluster, text: &str) {
 }
 
 /// The values in a queue from the offset `next` on.
-async fn read(group: &TestGroup, queue: &Queue, mut next: u64) -> Option<Vec<String>> {
+pub async fn read(group: &TestGroup, queue: &Queue, mut next: u64) -> Option<Vec<String>> {
     let (addr, mut values) = (group.leader_addr().await, Vec::new());
     loop {
         let page = group.client.pull(&addr, queue, next, 32, REQUEST_TIMEOUT).await.ok()?;

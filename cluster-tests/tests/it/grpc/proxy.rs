@@ -187,13 +187,13 @@ async fn check_required_certificates(binary: Option<PathBuf>) {
 
 #[tokio::test]
 async fn a_required_certificate_is_never_skipped() {
-    check_required_certificates(None).await;
+    Box::pin(check_required_certificates(None)).await;
 }
 
 #[tokio::test]
 #[ignore = "needs the last release"]
 async fn a_required_certificate_is_never_skipped_for_nodes_of_the_last_release() {
-    check_required_certificates(Some(binary::released().unwrap())).await;
+    Box::pin(check_required_certificates(Some(binary::released().unwrap()))).await;
 }
 
 #[tokio::test]

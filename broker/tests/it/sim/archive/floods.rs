@@ -1,0 +1,110 @@
+//! A flood costs only the topic that caused it.
+
+use std::time::Duration;
+
+use broker::testing::Change;
+use simulator::SEGMENT_BYTES;
+use tokio::time::sleep;
+
+use super::{FLOOD, Fixture, LARGE_BYTES, QUIET, wait};
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_topic_loses_nothing_and_keeps_sending_even_if_it_fills_the_oldest_segments() {
+    let mut fixture = Fixture::start(1).await;
+    fixture.send_all(QUIET, 60).await;
+    fixture.flood_until(50).await;
+    fixture.settle().await;
+    fixture.assert_quiet_is_whole().await;
+    assert!(!fixture.has_alarm("topic quiet"), "{:?}", fixture.alarms());
+    let leader = fixture.leader().await;
+    assert!(leader.group.tables().archive().parts().len() < 16, "small parts are merged");
+    let (min, max) = leader.group.queue_ends(FLOOD, 0);
+    assert!(min > 0 && max - min > 150, "the flood keeps what fits: {min}..{max}");
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_alarm_names_the_topic_and_its_groups_before_anything_is_deleted() {
+    let mut fixture = Fixture::start(1).await;
+    let warning =
+        "topic flood loses its oldest messages, which these consumer groups have yet to read: readers";
+    fixture.send_all(FLOOD, 250).await;
+    while !fixture.has_alarm(warning) {
+        fixture.flood().await.unwrap();
+        sleep(Duration::from_secs(6)).await;
+        assert_eq!(fixture.leader().await.group.log_start().0, 0);
+    }
+    fixture.cluster.end_faults().await;
+    wait("the alarm clears", || fixture.alarms().is_empty()).await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_promised_topic_is_refused_rather_than_cut_until_its_retention_is_shortened() {
+    let mut fixture = Fixture::start(1).await;
+    fixture.configure(FLOOD, &[("retention.time", "forever")]).await;
+    fixture.send_all(QUIET, 30).await;
+    for _ in 0..45 {
+        fixture.flood().await.unwrap();
+        sleep(Duration::from_millis(500)).await;
+    }
+    let refusal = fixture.send(FLOOD, LARGE_BYTES).await.unwrap_err().unwrap();
+    assert!(
+        refusal.remark.as_ref().unwrap().contains("its retention.time keeps more than fits"),
+        "{refusal:?}"
+    );
+    assert!(fixture.has_alarm("topic flood is filling"));
+    assert_eq!(fixture.leader().await.group.queue_ends(FLOOD, 0).0, 0);
+
+    fixture.configure(FLOOD, &[("retention.time", "1s")]).await;
+    fixture.settle().await;
+    fixture.send_all(FLOOD, 100).await;
+    fixture.assert_quiet_is_whole().await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_archived_topic_that_starts_to_flood_loses_its_oldest_messages_first() {
+    let mut fixture = Fixture::with_archive(1).await;
+    let archived = |fixture: &Fixture| fixture.node(1).group.tables().archive().has_topic(QUIET);
+    for count in 0.. {
+        drop(fixture.send(QUIET, LARGE_BYTES).await);
+        if !archived(&fixture) {
+            break;
+        }
+        assert!(count < 5_000, "{:?}", fixture.alarms());
+    }
+    fixture.settle().await;
+    let min = fixture.leader().await.group.queue_ends(QUIET, 0).0;
+    assert_eq!(super::queue_offsets(&fixture.pull_at(1, min).await)[0], min);
+    assert!(fixture.has_alarm(&format!("deleted {min} messages of topic quiet")), "{:?}", fixture.alarms());
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_group_frees_itself_in_whichever_order_another_program_takes_the_last_byte() {
+    for first in 0..3 {
+        let mut fixture = Fixture::start(1).await;
+        fixture.send_all(QUIET, 40).await;
+        fixture.send_all(FLOOD, 200).await;
+        if first == 0 {
+            fixture.submit(Change::DeleteTopic { topic: FLOOD.into(), now_ms: 1 }).await;
+        }
+        for id in (first..first + 3).map(|number| number % 3 + 1) {
+            let disk = &fixture.cluster.machines[&id].disk;
+            disk.set_capacity(Some(disk.used_bytes()));
+            sleep(Duration::from_secs(first * 2)).await;
+        }
+        let has_room = || {
+            fixture
+                .nodes()
+                .all(|node| node.group.log_start().0 > 3 * SEGMENT_BYTES && !node.group.is_disk_full())
+        };
+        wait("all disks have room", has_room).await;
+        fixture.settle().await;
+        fixture.send(QUIET, 50).await.unwrap();
+        fixture.settle().await;
+        fixture.assert_quiet_is_whole().await;
+        fixture.stop().await;
+    }
+}

@@ -1,0 +1,127 @@
+//! `retention.time` and `retention.bytes`, and the requests that read archived messages.
+
+use std::time::Duration;
+
+use broker::testing::Change;
+use protocol::command::pop::PopRequest;
+use protocol::message::{parse, walk};
+use protocol::pop::Origin;
+use protocol::{Command, RequestCode, ResponseCode, names};
+use tokio::time::sleep;
+
+use super::{FLOOD, Fixture, GROUP, QUIET, pull_quiet, queue_offsets, wait};
+
+fn by_key(key: &str) -> Command {
+    let query = Command::request(RequestCode::QUERY_MESSAGE).with("topic", QUIET).with("key", key);
+    query.with("maxNum", 9).with("beginTimestamp", 0).with("endTimestamp", i64::MAX)
+}
+
+fn by_id(offset: i64) -> Command {
+    Command::request(RequestCode::VIEW_MESSAGE_BY_ID).with("offset", offset)
+}
+
+fn pop_first(invisible_ms: i64) -> Command {
+    let (consumer_group, topic) = (GROUP.into(), QUIET.into());
+    let pop = PopRequest { consumer_group, topic, max_msg_nums: 1, invisible_ms, ..PopRequest::default() };
+    Command::request(RequestCode::POP_MESSAGE).with_header(&pop)
+}
+
+impl Fixture {
+    /// The commitlog offset and the store time of a message of the quiet topic.
+    async fn locate(&self, offset: i64) -> (i64, i64) {
+        let pulled = self.call(pull_quiet(offset)).await;
+        let view = parse(walk(&pulled.body).next().unwrap().unwrap()).unwrap();
+        (view.physical_offset, view.store_timestamp_ms)
+    }
+
+    async fn wait_for_ends(&self, topic: &str, ends: (i64, i64)) {
+        wait(&format!("{topic} holds {ends:?}"), || {
+            self.nodes().all(|node| node.group.queue_ends(topic, 0) == ends)
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn archived_messages_are_filtered_looked_up_popped_and_retried() {
+    let fixture = Fixture::with_archive(1).await;
+    let (offset, stored_ms) = fixture.locate(7).await;
+    let filtered = pull_quiet(0).with("expressionType", "SQL92").with("subscription", "n = 7");
+    for request in [filtered, by_key("key7"), by_id(offset)] {
+        assert_eq!(queue_offsets(&fixture.call(request).await), [7]);
+    }
+    let search =
+        Command::request(RequestCode::SEARCH_OFFSET_BY_TIMESTAMP).with("topic", QUIET).with("queueId", 0);
+    assert_eq!(fixture.call(search.with("timestamp", stored_ms)).await.ext.get("offset"), Some("7"));
+
+    let send_back =
+        Command::request(RequestCode::CONSUMER_SEND_MSG_BACK).with("offset", offset).with("group", GROUP);
+    assert_eq!(
+        fixture.call(send_back.with("delayLevel", 1).with("unitMode", false)).await.code,
+        ResponseCode::SUCCESS
+    );
+    assert_eq!(queue_offsets(&fixture.call(pop_first(5_000)).await), [0]);
+    for topic in [names::retry_topic(GROUP), Origin::Retry.real_topic(GROUP, QUIET)] {
+        fixture.wait_for_ends(&topic, (0, 1)).await;
+    }
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_replays_the_archive_only_as_far_as_the_log_would_reach() {
+    let fixture = Fixture::with_archive(1).await;
+    fixture.configure(QUIET, &[("retention.time", "365d")]).await;
+    let query = Command::request(RequestCode::QUERY_CONSUMER_OFFSET).with("consumerGroup", "new");
+    let query = query.with("topic", QUIET).with("queueId", 0);
+    assert_eq!(fixture.call(query.clone()).await.ext.get("offset"), Some("0"));
+    let properties = [("fileReservedTime".to_owned(), "0".to_owned())].into();
+    fixture.submit(Change::SetProperties { properties, now_ms: 1 }).await;
+    assert_eq!(fixture.call(query).await.code, ResponseCode::QUERY_NOT_FOUND);
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recreated_topic_has_none_of_the_archived_messages() {
+    let mut fixture = Fixture::with_archive(1).await;
+    let ((offset, _), end) = (fixture.locate(7).await, fixture.quiet.len() as i64);
+    fixture.submit(Change::DeleteTopic { topic: QUIET.into(), now_ms: 1 }).await;
+    fixture.configure(QUIET, &[]).await;
+    fixture.send_all(QUIET, 1).await;
+    fixture.wait_for_ends(QUIET, (end, end + 1)).await;
+    for request in [by_key("key7"), by_id(offset), pull_quiet(7)] {
+        assert!(fixture.call(request).await.body.is_empty());
+    }
+    wait("the files are deleted", || {
+        fixture.nodes().all(|node| node.group.archive.dir().list().unwrap().is_empty())
+    })
+    .await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_expire_within_the_log_and_stay_expired_but_a_leased_one_returns() {
+    let mut fixture = Fixture::start(1).await;
+    fixture.configure(QUIET, &[("retention.time", "30s")]).await;
+    fixture.configure(FLOOD, &[("retention.bytes", "20K")]).await;
+    fixture.send_all(QUIET, 3).await;
+    fixture.send_all(FLOOD, 12).await;
+    let (offset, _) = fixture.locate(1).await;
+    assert_eq!(queue_offsets(&fixture.call(pop_first(60_000)).await), [0]);
+    sleep(Duration::from_secs(28)).await;
+    fixture.assert_quiet_is_whole().await;
+    fixture.send_all(QUIET, 2).await;
+    fixture.wait_for_ends(QUIET, (3, 5)).await;
+    assert!(fixture.has_alarm("deleted 2 messages of topic quiet"), "{:?}", fixture.alarms());
+
+    fixture.configure(QUIET, &[]).await;
+    fixture.node(1).group.raft.checkpoint_now().await.unwrap();
+    fixture.cluster.cut_all_power().await;
+    fixture.cluster.end_faults().await;
+    fixture.wait_for_ends(&Origin::Retry.real_topic(GROUP, QUIET), (0, 1)).await;
+    fixture.wait_for_ends(QUIET, (3, 5)).await;
+    fixture.wait_for_ends(FLOOD, (7, 12)).await;
+    for request in [by_key("key1"), by_id(offset), pull_quiet(1)] {
+        assert!(fixture.call(request).await.body.is_empty());
+    }
+    fixture.stop().await;
+}

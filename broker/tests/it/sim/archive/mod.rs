@@ -1,0 +1,209 @@
+//! Retention by topic: a group with small disks, a flooded topic, and a quiet one that must lose nothing.
+
+mod faults;
+mod floods;
+mod limits;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::testing::{Change, GroupConfig, Node, OffsetRow, TopicConfig, alarms};
+use protocol::message::{parse, walk};
+use protocol::{Command, ResponseCode};
+use rand::RngCore;
+use remoting::{Client, ClientConfig};
+use simulator::{Ledger, SEGMENT_BYTES, WALL_MS};
+use tokio::time::{Instant, sleep};
+
+use super::clients::message;
+use super::liveness::pull;
+use super::process::{Brokers, Cluster, RECOVERY_TIMEOUT, addr, client_platform};
+use super::retention::wait;
+
+const FLOOD: &str = "flood";
+const QUIET: &str = "quiet";
+const GROUP: &str = "readers";
+const DISK_SEGMENTS: u64 = 32;
+/// Fifteen of them fill a segment.
+const LARGE_BYTES: usize = 4_000;
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+struct Fixture {
+    cluster: Cluster,
+    client: Client,
+    /// The acknowledged bodies of the quiet topic, by queue offset.
+    quiet: BTreeMap<i64, Vec<u8>>,
+}
+
+impl Fixture {
+    async fn start(seed: u64) -> Self {
+        simulator::init_logging();
+        println!("seed {seed}");
+        let brokers = Brokers { properties: "cleanFileForciblyEnable=true\nenablePropertyFilter=true\n" };
+        let mut cluster = Cluster::new(seed, brokers, Ledger::default());
+        let client = Client::new(client_platform(&cluster, 0), ClientConfig::default(), None);
+        cluster.start_all().await;
+        let fixture = Self { cluster, client, quiet: BTreeMap::new() };
+        fixture.limit_disks();
+        wait("the feature level rises", || fixture.nodes().all(|node| node.group.has_archive())).await;
+        fixture
+            .submit(Change::PutGroups { groups: vec![GroupConfig::new(GROUP)], only_new: false, now_ms: 1 })
+            .await;
+        for topic in [FLOOD, QUIET] {
+            fixture.configure(topic, &[]).await;
+            let rows =
+                vec![OffsetRow { group: GROUP.into(), topic: topic.into(), queue_id: 0, queue_offset: 0 }];
+            fixture.submit(Change::StoreOffsets { rows, now_ms: 1 }).await;
+        }
+        fixture
+    }
+
+    /// A group whose archive has a few parts of the quiet topic.
+    async fn with_archive(seed: u64) -> Self {
+        let mut fixture = Self::start(seed).await;
+        fixture.send_all(QUIET, 20).await;
+        fixture.flood_until(3).await;
+        fixture.settle().await;
+        fixture
+    }
+
+    async fn stop(mut self) {
+        assert_eq!(self.cluster.finish().await.violations, [""; 0]);
+    }
+
+    fn limit_disks(&self) {
+        self.cluster
+            .machines
+            .values()
+            .for_each(|machine| machine.disk.set_capacity(Some(DISK_SEGMENTS * SEGMENT_BYTES)));
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.cluster.processes().map(|(_, process)| &process.node)
+    }
+
+    fn node(&self, id: u64) -> &Node {
+        &self.cluster.process(id).node
+    }
+
+    fn current_leader(&self) -> Option<&Arc<Node>> {
+        self.nodes().find(|node| node.group.is_ready())
+    }
+
+    async fn leader(&self) -> &Node {
+        wait("a leader is ready", || self.current_leader().is_some()).await;
+        self.current_leader().unwrap()
+    }
+
+    async fn submit(&self, change: Change) {
+        self.leader().await.group.submit(change).await.unwrap();
+    }
+
+    async fn configure(&self, topic: &str, attributes: &[(&str, &str)]) {
+        let attributes = attributes.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+        let topics = vec![TopicConfig { attributes, ..TopicConfig::new(topic, 1, 6) }];
+        self.submit(Change::PutTopics { topics, only_new: false, now_ms: 1 }).await;
+    }
+
+    async fn call(&self, request: Command) -> Command {
+        self.client.call(&addr(self.leader().await.group.node_id()), request, CALL_TIMEOUT).await.unwrap()
+    }
+
+    /// Sends an incompressible message. The error is the refusal, if there was a response.
+    async fn send(&mut self, topic: &str, bytes: usize) -> Result<(), Option<Command>> {
+        sleep(Duration::from_millis(10)).await;
+        let (mut body, number) = (vec![0; bytes], self.quiet.len());
+        self.cluster.rng.fill_bytes(&mut body);
+        let send = message(&format!("key{number}"), &format!("n\u{1}{number}\u{2}"), 0, 0, WALL_MS);
+        let (leader, send) = (
+            self.current_leader().ok_or(None)?.group.node_id(),
+            send.with("b", topic).with_body(body.clone()),
+        );
+        let response = self.client.call(&addr(leader), send, CALL_TIMEOUT).await.map_err(|_| None)?;
+        if response.code != ResponseCode::SUCCESS {
+            return Err(Some(response));
+        }
+        self.quiet
+            .extend((topic == QUIET).then(|| (response.ext.required_i64("queueOffset").unwrap(), body)));
+        Ok(())
+    }
+
+    async fn send_all(&mut self, topic: &str, count: usize) {
+        for _ in 0..count {
+            self.send(topic, LARGE_BYTES).await.unwrap();
+        }
+    }
+
+    /// Floods a segment's worth, and returns the result of one send to the quiet topic.
+    async fn flood(&mut self) -> Result<(), Option<Command>> {
+        for _ in 0..15 {
+            if self.send(FLOOD, LARGE_BYTES).await == Err(None) {
+                break;
+            }
+        }
+        self.send(QUIET, 50).await
+    }
+
+    /// Floods until the log starts at segment `number`. No send to the quiet topic may fail.
+    async fn flood_until(&mut self, number: u64) {
+        let deadline = Instant::now() + RECOVERY_TIMEOUT;
+        while self.leader().await.group.log_start().0 < number * SEGMENT_BYTES {
+            self.flood().await.unwrap();
+            assert!(Instant::now() < deadline, "no space is freed: {:?}", self.alarms());
+        }
+    }
+
+    /// Waits until retention has nothing left to do, and every node has exactly the listed parts.
+    async fn settle(&self) {
+        sleep(Duration::from_secs(15)).await;
+        let is_settled = |node: &Arc<Node>| {
+            let files = node.group.archive.dir().list().unwrap();
+            node.group.is_caught_up()
+                && node.group.archive.is_complete()
+                && files.iter().eq(node.group.tables().archive().parts())
+        };
+        wait("all nodes have the archive", || self.nodes().all(is_settled)).await;
+    }
+
+    fn alarms(&self) -> Vec<String> {
+        self.nodes().flat_map(|node| alarms(node, &node.group.raft.view())).collect()
+    }
+
+    fn has_alarm(&self, text: &str) -> bool {
+        self.alarms().iter().any(|alarm| alarm.contains(text))
+    }
+
+    async fn pull_at(&self, id: u64, offset: i64) -> Command {
+        self.client.call(&addr(id), pull_quiet(offset), CALL_TIMEOUT).await.unwrap()
+    }
+
+    /// Consumes the quiet topic from its first message, at every node.
+    async fn assert_quiet_is_whole(&self) {
+        for id in self.nodes().map(|node| node.group.node_id()) {
+            let (mut unread, mut offset) = (self.quiet.clone(), 0);
+            while !unread.is_empty() {
+                let response = self.pull_at(id, offset).await;
+                let is_served =
+                    [ResponseCode::SUCCESS, ResponseCode::PULL_RETRY_IMMEDIATELY].contains(&response.code);
+                assert!(is_served, "node {id} at {offset}, with {:?} unread: {response:?}", unread.keys());
+                for view in walk(&response.body).map(|unit| parse(unit.unwrap()).unwrap()) {
+                    assert!(unread.remove(&view.queue_offset).is_none_or(|body| body == view.body));
+                }
+                offset = response.ext.required_i64("nextBeginOffset").unwrap();
+            }
+        }
+    }
+}
+
+fn pull_quiet(offset: i64) -> Command {
+    pull(0, 0)
+        .with("consumerGroup", GROUP)
+        .with("topic", QUIET)
+        .with("queueOffset", offset)
+        .with("sysFlag", 4)
+}
+
+fn queue_offsets(response: &Command) -> Vec<i64> {
+    walk(&response.body).map(|unit| parse(unit.unwrap()).unwrap().queue_offset).collect()
+}

@@ -1,0 +1,105 @@
+//! A topic that outlives the log: its commands, its backup, and its restore.
+
+use harness::outcome::Outcome;
+use harness::raw_client::Queue;
+use harness::{ClusterView, WAIT_TIMEOUT, body, eventually};
+use platform::{Disk, OsDisk};
+use protocol::{Command, RequestCode};
+
+use super::salvage::read;
+use super::{assert_fails, get, json, options};
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
+use crate::members::commands::admin;
+
+const MESSAGES: usize = 10;
+
+async fn update(group: &TestGroup, options: &str, status: i32, expected: &[&str]) {
+    admin(
+        &group.cluster,
+        &format!("updateTopic -b {} {options}", group.leader_addr().await),
+        status,
+        expected,
+    )
+    .await;
+}
+
+/// Runs retention until `usage` says `expected` of the topic.
+async fn wait_for_usage(group: &TestGroup, topic: &str, expected: impl Fn(&serde_json::Value) -> bool) {
+    eventually("retention", WAIT_TIMEOUT, async || {
+        let (addr, request) =
+            (group.leader_addr().await, Command::request(RequestCode::DELETE_EXPIRED_COMMITLOG));
+        group.client.call_ok(&addr, request, REQUEST_TIMEOUT).await.ok()?;
+        let output = admin(&group.cluster, &format!("usage --json -t {topic} -b {addr}"), 0, &[]).await;
+        expected(&serde_json::from_str::<serde_json::Value>(&output).unwrap()[0]).then_some(())
+    })
+    .await;
+}
+
+/// Replaces the group with a restored one, and returns the warnings.
+async fn restore(group: &TestGroup, options: &str) -> String {
+    let cluster = &group.cluster;
+    cluster.kill_together(&[0, 1, 2]).await.unwrap();
+    for id in 0..3 {
+        cluster.wipe(id).await.unwrap();
+    }
+    let report = json(cluster, &format!("restore {options} --into {}", cluster.store_dir(0).display())).await;
+    cluster.heal().await.unwrap();
+    cluster.wait_until_idle().await;
+    report["warnings"].to_string()
+}
+
+#[tokio::test]
+async fn a_topic_outlives_the_log_and_the_group() {
+    let group = TestGroup::start_with(options("archive")).await;
+    let cluster = &group.cluster;
+    cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    update(&group, "-t audit -a +retention.time=72", 1, &["such as 90s"]).await;
+    update(&group, "-t audit -a +retention.bytes=lots", 1, &["such as 512M"]).await;
+    update(&group, "-t audit -a +retention.time=365d", 0, &[]).await;
+    update(&group, "-t reserved -a +reserve.time=1", 0, &[]).await;
+    let [audit, reserved] = ["audit", "reserved"].map(|topic| Queue { topic: topic.into(), queue_id: 0 });
+    for (queue, count) in [(&audit, MESSAGES), (&reserved, 20), (&TestGroup::queues()[0], 100)] {
+        let addr = group.leader_addr().await;
+        for value in (0..count).map(|number| number.to_string()) {
+            let sent =
+                group.client.send(&addr, queue, body::encode(&value, &value, 3_000), REQUEST_TIMEOUT).await;
+            assert_eq!(sent.0, Outcome::Acked);
+        }
+    }
+    wait_for_usage(&group, "reserved", |usage| usage["topics"][0]["archivedBytes"].as_u64() > Some(60_000))
+        .await;
+    let assert_whole = async || {
+        let values = eventually("the messages", WAIT_TIMEOUT, async || read(&group, &audit, 0).await).await;
+        assert_eq!(values, (0..MESSAGES).map(|number| number.to_string()).collect::<Vec<_>>());
+    };
+    update(&group, "-t audit -a +retention.bytes=8K --plan", 0, &["would delete 7 of its 10 messages"]).await;
+    admin(cluster, "topicStatus -t audit --json", 0, &["\"bytes\":3"]).await;
+    assert_whole().await;
+
+    assert_eq!(get(cluster, 0, "/backup?reader=1").await.status, 409, "an older tool would omit the archive");
+    let first = json(cluster, "to b").await;
+    OsDisk.remove_file(&OsDisk.list(&cluster.dir().join("b/archive")).unwrap()[0]).unwrap();
+    for line in ["verify b", "restore b --into trial"] {
+        assert_fails(cluster, line, ".part is missing").await;
+    }
+    json(cluster, "verify b --repair").await;
+    assert!(json(cluster, "restore b --into trial").await["warnings"].to_string().contains("of the archive"));
+    assert_eq!(json(cluster, "to b").await["archiveBytes"], first["archiveBytes"]);
+
+    // A backup that starts after a rewrite has only the part's successor.
+    update(&group, "-t reserved -a -reserve.time", 0, &[]).await;
+    wait_for_usage(&group, "audit", |usage| usage["archiveBytes"] != first["archiveBytes"]).await;
+    json(cluster, "to late").await;
+    let before = first["chains"][0]["lastIndex"].as_u64().unwrap() + 1;
+    assert!(restore(&group, &format!("late --before-entry {before}")).await.contains("a later backup run"));
+    assert_whole().await;
+
+    assert!(!restore(&group, "b").await.contains("of the archive"));
+    admin(cluster, &format!("usage -b {}", group.leader_addr().await), 0, &["retention.time=365d"]).await;
+    assert_whole().await;
+    assert_eq!(
+        eventually("the other topic", WAIT_TIMEOUT, async || read(&group, &reserved, 0).await).await.len(),
+        20
+    );
+    group.cluster.finish().await.unwrap();
+}
