@@ -37,12 +37,13 @@ pub(super) fn choose(topics: &[Candidate], log: LogSize) -> BTreeSet<String> {
     others.retain(|topic| log.can_shrink || topic.archived_bytes > 0);
     let freeable = |topic: &&Candidate| if log.can_shrink { size(topic) } else { topic.archived_bytes };
     // Less than this would relieve no disk. Something else has filled it.
-    let worthwhile = log.segment_bytes / 2;
-    if others.iter().map(freeable).sum::<u64>() < worthwhile {
+    if others.iter().map(freeable).sum::<u64>() < log.segment_bytes / 2 {
         return BTreeSet::new();
     }
+    // A quiet topic can be refused too, once a flood has left nothing.
+    let is_flooding = |topic: &Candidate| topic.is_refused && 2 * topic.logged_bytes > log.bytes;
     let largest = others.iter().map(|topic| size(topic)).chain(rival).max().unwrap_or(0);
-    others.retain(|topic| 4 * size(topic) >= 3 * largest || (topic.is_refused && size(topic) >= worthwhile));
+    others.retain(|topic| 4 * size(topic) >= 3 * largest || is_flooding(topic));
     others.into_iter().map(|topic| topic.name.clone()).collect()
 }
 
@@ -50,14 +51,14 @@ pub(super) fn choose(topics: &[Candidate], log: LogSize) -> BTreeSet<String> {
 mod tests {
     use super::*;
 
-    /// Each topic is its name, its bytes in the log, and those in the archive. Capitals are promised.
+    /// Each topic is its name, its bytes in the log, and those in the archive. Capitals are promised. All are refused.
     fn victims(log_bytes: u64, topics: &[(char, u64, u64)]) -> String {
         let candidate = |&(name, logged_bytes, archived_bytes): &(char, _, _)| Candidate {
             name: name.into(),
             logged_bytes,
             archived_bytes,
             is_promised: name.is_uppercase(),
-            is_refused: false,
+            is_refused: true,
         };
         let log = LogSize { bytes: log_bytes, segment_bytes: 10, can_shrink: log_bytes > 20 };
         choose(&topics.iter().map(candidate).collect::<Vec<_>>(), log).into_iter().collect()
@@ -73,5 +74,6 @@ mod tests {
         assert_eq!(victims(30, &[('P', 1, 70), ('f', 28, 0), ('q', 0, 6)]), "f");
         assert_eq!(victims(20, &[('f', 19, 0), ('q', 0, 2)]), "", "another program has filled the disk");
         assert_eq!(victims(20, &[('f', 19, 0), ('a', 0, 70), ('q', 0, 9)]), "a");
+        assert_eq!(victims(30, &[('P', 10, 70), ('f', 19, 0), ('q', 0, 6)]), "f");
     }
 }
