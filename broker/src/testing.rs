@@ -2,6 +2,7 @@
 
 pub use crate::admin::digest::{Digest, digest};
 pub use crate::admin::members::change as change_members;
+pub use crate::archive::is_copying as is_copying_archive;
 pub use crate::consumer::progress;
 pub use crate::events::observer::alarms;
 pub use crate::housekeeping::disk::used_percent;

@@ -42,7 +42,7 @@ pub(super) async fn by_retention(
     let mut starts =
         node.run_blocking(move |node| find_starts(node, limited, clock.as_ref(), is_log_due)).await?;
     starts.retain(|topic, _| node.group.tables().topic(topic) == tables.topic(topic));
-    cut(writer, starts, false).await
+    cut(writer, starts, node.group.reserve.is_short(node.group.log_start())).await
 }
 
 /// Whether the wall clock has not jumped, and a majority agrees with it.

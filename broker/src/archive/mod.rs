@@ -24,6 +24,7 @@ mod upkeep;
 mod victims;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use platform::watch;
@@ -44,6 +45,11 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         _ = shutdown.wait_for(|stop| *stop) => {}
         _ = Box::pin(tasks) => {}
     }
+}
+
+/// Whether a node that has just started is still copying the archive. Whoever replaces disks in turn must wait for that.
+pub fn is_copying(node: &Node) -> bool {
+    !node.group.archive.is_complete() && !node.services.archiver.has_fetched.load(Ordering::Relaxed)
 }
 
 /// The alarms of retention by topic.

@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use remoting::LogLimit;
@@ -26,7 +27,8 @@ pub(super) async fn run(node: &Arc<Node>) {
     loop {
         node.timer.tick(POLL_INTERVAL).await;
         let version = node.group.tables().archive().next_change().version;
-        let current = (version, node.group.archive.is_complete(), needs_spare(node));
+        let is_caught_up = node.group.is_caught_up();
+        let current = (version, is_caught_up, node.group.archive.is_complete(), needs_spare(node));
         if (seen.replace(current) == Some(current) && node.monotonic() < due) || !node.group.has_archive() {
             continue;
         }
@@ -35,6 +37,7 @@ pub(super) async fn run(node: &Arc<Node>) {
         {
             warn!(%error, suppressed, "failed to update this node's archive files; retrying");
         }
+        node.services.archiver.has_fetched.fetch_or(is_caught_up, Ordering::Relaxed);
         due = node.monotonic() + RETRY_INTERVAL;
     }
 }

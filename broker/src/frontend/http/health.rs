@@ -9,6 +9,7 @@ use axum::response::Response;
 use raft::{View, node_name};
 use serde_json::json;
 
+use crate::archive;
 use crate::events::observer;
 use crate::housekeeping::drain;
 use crate::node::Node;
@@ -68,7 +69,8 @@ pub async fn readyz(State(node): State<Arc<Node>>, RawQuery(query): RawQuery) ->
         let disk_full = || node.group.is_disk_full().then(|| "the disk is full; rejecting sends".to_owned());
         let draining =
             || drain::time_redirecting(&node).map(|_| "draining; moving clients to drainAddress".to_owned());
-        let reason = node.group.behind_reason().or_else(disk_full).or_else(draining);
+        let copying = || archive::is_copying(&node).then(|| "copying the archive".to_owned());
+        let reason = node.group.behind_reason().or_else(copying).or_else(disk_full).or_else(draining);
         (reason.is_none(), reason)
     };
     let code = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };

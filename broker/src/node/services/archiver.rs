@@ -1,6 +1,6 @@
 //! The state that the tasks in `archive/` share with the rest of the node.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -15,6 +15,8 @@ pub struct Archiver {
     pub files: tokio::sync::Mutex<()>,
     /// The monotonic time until which a new part may take extra space.
     replacing_until_ms: AtomicU64,
+    /// Whether this process has caught up, and has since tried to fetch every part that it lacked.
+    pub has_fetched: AtomicBool,
     /// It lasts for one term.
     pub leader: Mutex<LeaderStatus>,
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::testing::{log_start, quorum_risk};
+use broker::testing::{is_copying_archive, log_start, quorum_risk};
 use protocol::ResponseCode;
 use raft::MemberChange;
 use rand::Rng;
@@ -130,6 +130,7 @@ async fn nodes_that_lack_a_part_move_no_consumer_past_it() {
         assert_eq!(fixture.pull_at(id, 0).await.code, ResponseCode::SYSTEM_ERROR);
     }
     assert!(fixture.has_alarm(&part.to_string()));
+    assert!(!is_copying_archive(fixture.node(1)), "the other topics must stay available");
     assert!(quorum_risk(fixture.leader().await).await.is_some());
     fixture.send(QUIET, 50).await.unwrap();
     fixture.recover_and_check().await;
@@ -152,6 +153,11 @@ async fn a_wiped_node_and_a_new_member_copy_the_archive() {
     fixture.cluster.stop(2, Stop::Kill).await;
     fixture.cluster.replace_disk(2);
     fixture.cluster.start(2).await;
+    wait("the node is ready", || {
+        fixture.node(2).group.is_caught_up() && !is_copying_archive(fixture.node(2))
+    })
+    .await;
+    assert!(fixture.node(2).group.archive.intact(fixture.first_part()).is_some());
     fixture.settle().await;
 
     let new = fixture.cluster.add_machine();

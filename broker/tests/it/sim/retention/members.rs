@@ -30,7 +30,9 @@ async fn a_node_with_a_small_disk_or_a_broken_link_is_neither_added_nor_promoted
     disk.set_capacity(None);
     cut(false);
     raft.begin_change(&add, true).await.unwrap();
-    disk.set_capacity(Some(fixture.cluster.machines[&leader].disk.used_bytes() * 100 / 88));
+    // A node that is short of space does without the archive's spare file.
+    let needed = fixture.cluster.machines[&leader].disk.used_bytes() - SEGMENT_BYTES * 5 / 4;
+    disk.set_capacity(Some(needed * 100 / 88));
     wait("the promotion waits", || {
         raft.view().change_waits_for.is_some_and(|reason| reason.contains("% full"))
     })
