@@ -4,8 +4,8 @@ import contextlib
 
 import pytest
 from runner.installs import install_client
+from servers.starter import starter
 from suite.clients import choose
-from suite.program import Program
 from suite.waiting import wait_for
 
 TIMEOUT_S = 120
@@ -27,13 +27,7 @@ def test_a_refused_send_fails_and_passes_once_the_quota_is_gone(cluster, client)
     # The first message uses this up for minutes.
     cluster.admin("updateTopic", "-c", "RaftCluster", "-t", name, "-w", "8", "-a", "+quota.send.bytes=1")
     with contextlib.ExitStack() as programs:
-        def start(role, options):
-            home = cluster.directory / f"{name}-{role}"
-            command = client.command(role, {"namesrv": cluster.namesrv, "topic": name, "group": name, **options}, home)
-            program = Program(role, name, command, client.environment(home), home, home.with_suffix(".log"))
-            programs.callback(program.kill)
-            return program
-
+        start = starter(programs, cluster, client, name)
         sender = start("send", {"sync": MESSAGES, "give-up-s": TIMEOUT_S})
         wait_for("a refusal", lambda: sender.of("FAIL"), TIMEOUT_S)
         print(*sender.of("FAIL")[0].words)

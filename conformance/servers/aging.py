@@ -47,6 +47,11 @@ def age(group: Group) -> None:
     group.trimmed_topics = list(TOPICS)
 
 
+def send_fields(topic: str, queue: int) -> dict[str, str]:
+    """The header of a plain send."""
+    return {"a": "aging", "b": topic, "c": "TBW102", "d": "4", "e": str(queue), "f": "0", "g": "0", "h": "0", "i": ""}
+
+
 def is_free(port: int) -> bool:
     """Whether a server can listen on this port."""
     try:
@@ -97,7 +102,7 @@ class Past(Processes):
 
     def send(self, topic: str, queue: int, body: bytes) -> None:
         """Sends until a message is acknowledged."""
-        fields = {"a": "aging", "b": topic, "c": "TBW102", "d": "4", "e": str(queue), "f": "0", "g": "0", "h": "0", "i": ""}
+        fields = send_fields(topic, queue)
         wait_for(f"a send to {topic}", lambda: remoting.exchange(self.address("n0"), SEND_MESSAGE, fields, body), TIMEOUT_S)
 
     def create_topics(self) -> None:
