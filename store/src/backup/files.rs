@@ -1,4 +1,4 @@
-//! The layout of a backup directory, and its two record files.
+//! The layout of a backup directory, and its record files.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -13,15 +13,18 @@ use crate::codec::{self, CodecError, Record};
 
 pub(super) const MANIFEST: &str = "manifest";
 pub(super) const GROUP: &str = "group";
-/// A record on its way to one of the two names above.
+/// It is outside the archive's directory, so that it reveals the loss of that.
+pub(super) const PARTS: &str = "parts";
+/// A record on its way to one of the names above.
 pub(super) const PARTIAL_RECORD: &str = "record.partial";
 /// A checkpoint that is being received.
 pub(super) const PARTIAL_CHECKPOINT: &str = "checkpoint.partial";
 
 /// `lost+found` is there if the directory is the root of a volume.
-const NAMES: [&str; 9] = [
+const NAMES: [&str; 10] = [
     MANIFEST,
     GROUP,
+    PARTS,
     PARTIAL_RECORD,
     PARTIAL_CHECKPOINT,
     LOG_DIR,

@@ -9,11 +9,9 @@ use platform::Disk;
 use serde::{Deserialize, Serialize};
 
 use super::error::{BackupError, Fault, io_at};
-use super::files;
+use super::files::{self, PARTS};
 use crate::archive::{PartDir, PartId, list_parts, read_chunk};
 use crate::codec::Record;
-
-const LIST: &str = "list";
 
 /// The parts that were copied, each with the time at which the group was first seen without it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +26,7 @@ impl Record for PartList {
 impl PartList {
     /// Reads the list of the backup in `dir`. There is none before the first parts are copied.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, BackupError> {
-        match files::read_record(disk, &dir.join(PartDir::NAME).join(LIST)) {
+        match files::read_record(disk, &dir.join(PARTS)) {
             Err(BackupError::Damaged { fault: Fault::Missing, .. }) => Ok(Self::default()),
             read => read,
         }
@@ -45,15 +43,13 @@ impl PartList {
 
     /// Writes the list, and then deletes the files that are not on it.
     pub fn commit(&self, disk: &dyn Disk, dir: &Path) -> Result<(), BackupError> {
-        let dir = dir.join(PartDir::NAME);
-        if !disk.exists(&dir) {
-            return Ok(());
+        if !self.0.is_empty() || disk.exists(&dir.join(PARTS)) {
+            files::write_record(disk, dir, PARTS, self)?;
         }
-        files::write_record(disk, &dir, LIST, self)?;
+        let dir = dir.join(PartDir::NAME);
         let mut unlisted =
             list_parts(disk, &dir).map_err(io_at(&dir))?.into_iter().filter(|id| !self.0.contains_key(id));
-        unlisted.try_for_each(|id| disk.remove_file(&dir.join(id.to_string())).map_err(io_at(&dir)))?;
-        files::reserve_record(disk, &dir, self)
+        unlisted.try_for_each(|id| disk.remove_file(&dir.join(id.to_string())).map_err(io_at(&dir)))
     }
 }
 

@@ -261,7 +261,12 @@ impl BackupWriter {
         at_ms: Option<u64>,
         horizon_ms: Option<u64>,
     ) -> Result<u64, BackupError> {
-        parts::record(&*self.disk, &self.dir, current, at_ms, horizon_ms)
+        let freed = parts::record(&*self.disk, &self.dir, current, at_ms, horizon_ms)?;
+        if self.has_reserve && !self.disk.exists(&self.dir.join(files::PARTIAL_RECORD)) {
+            self.has_reserve = false;
+            self.reserve()?;
+        }
+        Ok(freed)
     }
 
     /// Makes everything that was added durable, and then replaces the manifest.

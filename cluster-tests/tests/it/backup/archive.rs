@@ -78,7 +78,7 @@ async fn a_topic_outlives_the_log_and_the_group() {
 
     assert_eq!(get(cluster, 0, "/backup?reader=1").await.status, 409, "an older tool would omit the archive");
     let first = json(cluster, "to b").await;
-    OsDisk.remove_file(&OsDisk.list(&cluster.dir().join("b/archive")).unwrap()[0]).unwrap();
+    OsDisk.remove_dir_all(&cluster.dir().join("b/archive")).unwrap();
     for line in ["verify b", "restore b --into trial"] {
         assert_fails(cluster, line, ".part is missing").await;
     }
