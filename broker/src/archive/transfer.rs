@@ -139,7 +139,14 @@ fn make_room(node: &Node, id: PartId) -> io::Result<()> {
     if !disk::has_room_for(node, id.bytes) {
         remove_obsolete(node)?;
     }
-    Spare(node.group.archive.dir()).make_room(id.bytes)
+    let granted = node.group.log.granted_bytes();
+    Spare(node.group.archive.dir()).make_room(id.bytes + granted)?;
+    if granted > 0
+        && node.platform.disk.space(&node.config.storage.commitlog)?.available_bytes < id.bytes + granted
+    {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    Ok(())
 }
 
 fn load(node: &Node, id: PartId) -> io::Result<()> {

@@ -59,7 +59,9 @@ async fn tidy(node: &Arc<Node>) -> io::Result<()> {
             (node.platform.disk.space(&node.config.storage.commitlog)?, node.group.log.segment_bytes());
         let percent = space.total_bytes / 100;
         // The file must not be what makes the node short of space.
-        let room_bytes = space.available_bytes.saturating_sub((101 - SHORT_PERCENT) * percent);
+        let room_bytes = space
+            .available_bytes
+            .saturating_sub((101 - SHORT_PERCENT) * percent + node.group.log.granted_bytes());
         Spare(node.group.archive.dir())
             .grow((segment_bytes + segment_bytes / 4).min(SPARE_PERCENT_MAX * percent), room_bytes)
     })

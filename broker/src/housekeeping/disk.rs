@@ -168,7 +168,10 @@ fn reserve_reached_at(appended: u64, space: Space, segment_bytes: u64, release_b
 /// Whether the log's disk can take `bytes` more without becoming full.
 pub fn has_room_for(node: &Node, bytes: u64) -> bool {
     node.platform.disk.space(&node.config.storage.commitlog).is_ok_and(|space| {
-        let after = Space { available_bytes: space.available_bytes.saturating_sub(bytes), ..space };
+        let after = Space {
+            available_bytes: space.available_bytes.saturating_sub(bytes + node.group.log.granted_bytes()),
+            ..space
+        };
         !is_full(after, node.config.storage.segment_bytes, 0)
     })
 }

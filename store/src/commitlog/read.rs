@@ -165,16 +165,29 @@ impl LogReader {
     /// allocated, it counts those that fit on the disk.
     pub fn capacity_toward(&self, end: CommitlogOffset) -> Option<u64> {
         self.remaining_capacity().or_else(|| {
-            let Shared { disk, dir, segment_bytes, prepared_base, state, .. } = &*self.shared;
-            let (limit, appended) = {
-                let state = state.read();
-                (state.tail().segment.limit(), state.appended)
-            };
-            let allocated =
-                if prepared_base.load(Ordering::Acquire) == limit { limit + segment_bytes } else { limit };
+            let Shared { disk, dir, segment_bytes, granted_end, .. } = &*self.shared;
+            let (appended, allocated) = self.allocation();
             let available = (end.0 > allocated).then(|| disk.space(dir))?.ok()?.available_bytes;
-            Some((allocated - appended).saturating_add(available - available % segment_bytes))
+            // Queues and checkpoints grow with the log.
+            let segments = (available - available / 8) / segment_bytes;
+            let capacity_end = allocated.saturating_add(segments * segment_bytes);
+            granted_end.store(end.0.min(capacity_end), Ordering::Release);
+            Some(capacity_end - appended)
         })
+    }
+
+    /// The free disk space that [`Self::capacity_toward`] has counted on. Taking it would fail an accepted append.
+    pub fn granted_bytes(&self) -> u64 {
+        let end = self.shared.granted_end.load(Ordering::Acquire);
+        end.saturating_sub(self.allocation().1).next_multiple_of(self.shared.segment_bytes)
+    }
+
+    /// The end of the log, and that of its allocated segments.
+    fn allocation(&self) -> (u64, u64) {
+        let state = self.shared.state.read();
+        let limit = state.tail().segment.limit();
+        let is_prepared = self.shared.prepared_base.load(Ordering::Acquire) == limit;
+        (state.appended, if is_prepared { limit + self.shared.segment_bytes } else { limit })
     }
 
     /// All segments that hold entries, oldest first.

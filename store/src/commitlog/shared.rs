@@ -45,6 +45,8 @@ pub(super) struct Shared {
     pub(super) is_out_of_space: AtomicBool,
     /// The base of the segment that was preallocated last.
     pub(super) prepared_base: AtomicU64,
+    /// The log end that the last check of the capacity has counted on.
+    pub(super) granted_end: AtomicU64,
     /// Serializes the creation and deletion of segment files.
     pub(super) files: Mutex<()>,
     /// Caches the store time of each sealed segment's last message, by base. `None` means it has no messages.
@@ -107,6 +109,7 @@ impl Shared {
             failure: OnceLock::new(),
             has_failed: AtomicBool::new(false),
             prepared_base: AtomicU64::new(0),
+            granted_end: AtomicU64::new(0),
             is_out_of_space: AtomicBool::new(false),
             files: Mutex::new(()),
             last_stored_ms: Mutex::default(),

@@ -189,3 +189,15 @@ async fn consumers_skip_a_segment_that_was_given_up_and_keep_the_archive_before_
     fixture.flood_until(start.0 / SEGMENT_BYTES + 10).await;
     fixture.recover_and_check().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_repair_leaves_the_space_that_accepted_entries_need() {
+    let fixture = Fixture::with_archive(1).await;
+    let (follower, part) =
+        (fixture.node(fixture.leader().await.group.node_id() % 3 + 1), fixture.first_part());
+    follower.group.log.capacity_toward(store::CommitlogOffset(u64::MAX));
+    follower.group.archive.dir().remove(part).unwrap();
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(follower.group.archive.lacking(), [part]);
+    fixture.recover_and_check().await;
+}
