@@ -46,6 +46,7 @@ pub(super) async fn run(node: &Arc<Node>) {
         let term = node.group.serving_term().filter(|_| node.group.has_archive());
         if leader.take_if(|leader| Some(leader.writer.term) != term).is_some() {
             *node.services.archiver.leader.lock() = LeaderStatus::default();
+            node.services.headroom.set_blocks([].into());
         }
         if let Some(term) = term {
             let leader = leader.get_or_insert_with(|| Leader::new(node, term));

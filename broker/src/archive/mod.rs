@@ -7,6 +7,7 @@
 //! | `expire.rs`, `arrivals.rs` | delete a topic's oldest messages |
 //! | `merge.rs` | rewrites parts that are small or mostly expired |
 //! | `pressure.rs`, `victims.rs` | free space at the expense of the largest topics, and warn of that |
+//! | `overfill.rs` | stops the sends whose messages cannot be deleted |
 //! | `headroom.rs` | finds the log end at which the disks are full |
 //! | `change.rs` | stores new parts on a majority, and commits a change |
 //! | `transfer.rs`, `upkeep.rs` | keep each node's files in line with the table |
@@ -17,6 +18,7 @@ mod expire;
 mod headroom;
 mod leader;
 mod merge;
+mod overfill;
 mod pressure;
 mod step;
 pub mod transfer;
@@ -30,6 +32,7 @@ use std::time::Duration;
 use platform::watch;
 
 use crate::node::Node;
+use crate::node::services::send::headroom::Block;
 
 /// How long a refused send keeps its alarm up, unless space is freed.
 const REFUSAL_ALARM_TIME: Duration = Duration::from_secs(60);
@@ -65,8 +68,11 @@ pub fn alarms(node: &Node) -> Vec<String> {
         )
     });
     let refused = node.services.headroom.refused_since(node.monotonic().saturating_sub(REFUSAL_ALARM_TIME));
-    let refused = refused.iter().take(REFUSAL_ALARMS_MAX);
-    let refused =
-        refused.map(|topic| format!("topic {topic} is filling the last of the disks; rejecting its sends"));
+    let mut blocks = node.services.headroom.blocks();
+    blocks.extend(refused.into_iter().map(|topic| (topic, Block::All)));
+    let refused = blocks.into_iter().take(REFUSAL_ALARMS_MAX).map(|(topic, block)| match block {
+        Block::All => format!("topic {topic} is filling the last of the disks; rejecting its sends"),
+        Block::Delayed => format!("delayed messages fill the disks; rejecting those of topic {topic}"),
+    });
     lacking.into_iter().chain(status.failure.clone()).chain(status.warnings.clone()).chain(refused).collect()
 }

@@ -12,7 +12,7 @@ use tracing::warn;
 
 use super::change::{ArchiveError, Writer};
 use super::victims::{self, Candidate, LogSize};
-use super::{expire, merge, step};
+use super::{expire, merge, overfill, step};
 use crate::housekeeping::shortage::{self, SHORT_PERCENT};
 use crate::housekeeping::{log_start, profiles, retention};
 use crate::node::services::profiles::Profile;
@@ -31,6 +31,15 @@ const SETTLE_TIME: Duration = Duration::from_secs(2);
 const REFUSAL_TIME: Duration = Duration::from_secs(3);
 /// How long the archive may be without room, while sends are refused, before only promised topics are kept.
 const PATIENCE: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Urgency {
+    Short,
+    /// Sends are refused, apart from those that `overfill.rs` blocks.
+    Refusing,
+    /// See [`PATIENCE`].
+    LastResort,
+}
 
 /// Paces the relief, so that it keeps up with writes but frees no more than is needed.
 #[derive(Default)]
@@ -51,12 +60,18 @@ impl Relief {
         self.next = (node.monotonic() + SETTLE_TIME / 2, end.plus(segment_bytes / 8));
         let Some(reason) = shortage_reason(&node).await else {
             self.blocked_since = None;
+            node.services.headroom.set_blocks([].into());
             return Ok(());
         };
         let is_refusing = node.group.is_disk_full() || !refused_topics(&node).is_empty();
         let is_last_resort = is_refusing
             && self.blocked_since.take_if(|since| node.monotonic() >= *since + PATIENCE).is_some();
-        let result = free_space(writer, &reason, is_last_resort).await;
+        let urgency = match (is_refusing, is_last_resort) {
+            (false, _) => Urgency::Short,
+            (true, false) => Urgency::Refusing,
+            (true, true) => Urgency::LastResort,
+        };
+        let result = free_space(writer, &reason, urgency).await;
         match result {
             Ok(Some(freed)) => {
                 let pause = SETTLE_TIME.mul_f64((freed as f64 / segment_bytes as f64).min(1.0));
@@ -67,6 +82,8 @@ impl Relief {
             }
             _ => {}
         }
+        let is_futile = result.as_ref().is_ok_and(|freed| *freed < Some(segment_bytes / 8));
+        node.run_blocking(move |node| overfill::review(node, is_futile)).await?;
         result.map(drop)
     }
 }
@@ -105,16 +122,25 @@ async fn shortage_reason(node: &Node) -> Option<String> {
 async fn free_space(
     writer: &mut Writer,
     reason: &str,
-    is_last_resort: bool,
+    urgency: Urgency,
 ) -> Result<Option<u64>, ArchiveError> {
     let node = Arc::clone(&writer.node);
+    let is_last_resort = urgency == Urgency::LastResort;
     if !is_last_resort && let Some(freed) = merge::compact(writer, true).await? {
         return Ok(Some(freed));
     }
-    let (victims, bound) =
+    // Relocating nearly the whole log, over and over, would gain nothing.
+    if urgency == Urgency::Short && node.run_blocking(overfill::pending_percent).await? >= 85 {
+        return Ok(None);
+    }
+    let (mut victims, bound) =
         node.run_blocking(|node| Ok((find_victims(node)?, retention::forced_bound(node)?))).await?;
     if bound.is_some_and(|bound| bound <= node.group.log_start()) {
         return Ok(None); // pending messages are being relocated
+    }
+    // The blocked topics would only take over the space.
+    if urgency == Urgency::Short && !node.services.headroom.blocks().is_empty() {
+        victims.clear();
     }
     let starts = oldest_archived(&node, &victims);
     if !starts.is_empty() {

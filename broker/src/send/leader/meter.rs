@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
+use protocol::message::properties;
 use protocol::{ResponseCode as code, names};
 
+use crate::delay;
 use crate::node::Node;
 use crate::node::services::send::buckets::{Bucket, Scope};
+use crate::node::services::send::headroom::Block;
 use crate::request::Rejection;
 use crate::send::SendPayload;
 use crate::state::retention::Retention;
@@ -71,20 +74,26 @@ impl Meter {
 }
 
 fn check_headroom(node: &Node, send: &SendPayload) -> Result<(), Rejection> {
-    let (headroom, topic) = (&node.services.headroom, &send.header.topic);
-    if !headroom.is_near() {
-        return Ok(());
-    }
-    let is_promised =
-        node.group.tables().topic(topic).is_some_and(|topic| Retention::of(&topic.attributes).is_promised());
-    let (bytes, appended) = (send.estimated_bytes() as u64, node.group.log.ends().appended.0);
-    if headroom.admit(topic, is_promised, bytes, appended, node.monotonic()) {
-        return Ok(());
-    }
-    let cause = if is_promised {
-        "its retention.time keeps more than fits"
-    } else {
-        "it grows faster than space is freed"
+    const PROMISED: &str = "its retention.time keeps more than fits";
+    let (headroom, topic, text) = (&node.services.headroom, &send.header.topic, &send.header.properties);
+    let cause = match headroom.block_of(topic) {
+        Some(Block::All) => PROMISED,
+        Some(Block::Delayed) if delay::level(text) > 0 || properties::ask_for_time(text) => {
+            "no more delayed messages fit"
+        }
+        _ if !headroom.is_near() => return Ok(()),
+        _ => {
+            let is_promised = node
+                .group
+                .tables()
+                .topic(topic)
+                .is_some_and(|topic| Retention::of(&topic.attributes).is_promised());
+            let (bytes, appended) = (send.estimated_bytes() as u64, node.group.log.ends().appended.0);
+            if headroom.admit(topic, is_promised, bytes, appended, node.monotonic()) {
+                return Ok(());
+            }
+            if is_promised { PROMISED } else { "it grows faster than space is freed" }
+        }
     };
     Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, format!("the disk is full for topic {topic}: {cause}")))
 }

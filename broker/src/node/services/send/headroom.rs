@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 /// The headroom's place in the log.
@@ -18,11 +19,19 @@ pub struct Extent {
     pub can_delete: bool,
 }
 
+/// The sends of a topic that are refused for as long as the disks are short of space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Block {
+    All,
+    Delayed,
+}
+
 #[derive(Default)]
 pub struct Headroom {
     /// Spares sends the lock while the disks have plenty of room.
     is_near: AtomicBool,
     state: Mutex<State>,
+    blocks: ArcSwap<BTreeMap<String, Block>>,
 }
 
 #[derive(Default)]
@@ -38,6 +47,18 @@ struct State {
 impl Headroom {
     pub fn is_near(&self) -> bool {
         self.is_near.load(Ordering::Relaxed)
+    }
+
+    pub fn block_of(&self, topic: &str) -> Option<Block> {
+        self.blocks.load().get(topic).copied()
+    }
+
+    pub fn blocks(&self) -> BTreeMap<String, Block> {
+        BTreeMap::clone(&self.blocks.load())
+    }
+
+    pub fn set_blocks(&self, blocks: BTreeMap<String, Block>) {
+        self.blocks.store(blocks.into());
     }
 
     /// Moves the headroom. Every topic gets back as much as was freed.

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use broker::testing::Change;
-use simulator::SEGMENT_BYTES;
+use simulator::{SEGMENT_BYTES, WALL_MS};
 use tokio::time::sleep;
 
 use super::{FLOOD, Fixture, LARGE_BYTES, QUIET, wait};
+use crate::sim::clients::message;
 
 #[tokio::test(start_paused = true)]
 async fn a_quiet_topic_loses_nothing_and_keeps_sending_even_if_it_fills_the_oldest_segments() {
@@ -54,6 +55,7 @@ async fn a_promised_topic_is_refused_rather_than_cut_until_its_retention_is_shor
         "{refusal:?}"
     );
     assert!(fixture.has_alarm("topic flood is filling"));
+    fixture.send_all(QUIET, 12).await;
     assert_eq!(fixture.leader().await.group.queue_ends(FLOOD, 0).0, 0);
 
     fixture.configure(FLOOD, &[("retention.time", "1s")]).await;
@@ -107,4 +109,20 @@ async fn the_group_frees_itself_in_whichever_order_another_program_takes_the_las
         fixture.assert_quiet_is_whole().await;
         fixture.stop().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_of_timer_messages_is_refused_before_the_disks_are_full() {
+    let mut fixture = Fixture::start(1).await;
+    let timer = message("t", "TIMER_DELAY_SEC\u{1}3600\u{2}", 0, LARGE_BYTES, WALL_MS).with("b", FLOOD);
+    for _ in 0..40 {
+        for _ in 0..15 {
+            fixture.call(timer.clone()).await;
+            sleep(Duration::from_millis(50)).await;
+        }
+        fixture.send(QUIET, 50).await.unwrap();
+    }
+    assert!(fixture.call(timer).await.remark.unwrap().contains("no more delayed messages fit"));
+    fixture.assert_quiet_is_whole().await;
+    fixture.stop().await;
 }
