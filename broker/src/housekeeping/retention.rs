@@ -9,10 +9,12 @@
 //! a majority has no room for. A node that is cut off deletes nothing.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use platform::watch;
 use raft::{ChangeError, NodeId, PeerView, View, node_name};
 use serde_json::json;
 use store::{CommitlogOffset, LogReader, SegmentInfo, codec};
@@ -27,6 +29,7 @@ use crate::node::Node;
 use crate::node::leader::{LEADER_TIMEOUT, LeaderLocation, locate_leader};
 use crate::node::local_time;
 use crate::node::peer_call::{DeletionCause, DeletionRequest, DeletionResponse, PeerRequest, PeerResponse};
+use crate::node::ticks::Ticks;
 use crate::state::retention::Retention;
 use crate::timer;
 
@@ -35,6 +38,7 @@ const SEGMENTS_MIN: usize = 2;
 /// How long a node waits for the leader's decision. Longer than the leader's own commit timeout.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(6);
 
+const PACE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long an operator waits for the archive.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -118,13 +122,34 @@ pub async fn expire(node: &Node, by_operator: bool) -> Result<(), ExpireError> {
         Some(reason) => Err(ExpireError::Advance(reason)),
         None if expiry == Expiry::Forced
             && unpinned > node.group.log.ends().min.max(start)
-            && node.group.is_own_disk_full()
+            && (node.group.is_own_disk_full() || is_partial_copy(node))
             && shortage::may_drop_alone(node).await =>
         {
             warn!("this disk is full, but others have room; dropping this node's copy of its oldest segment");
             Ok(log_start::purge(node, unpinned).await?)
         }
         None => Ok(()),
+    }
+}
+
+/// A node that has just installed a snapshot only seems to be one.
+fn is_partial_copy(node: &Node) -> bool {
+    node.group.lacks_retained_messages() && node.group.is_caught_up()
+}
+
+/// Has a partial copy drop its segments as fast as the log grows, until shutdown. The quorum may depend on its disk.
+pub async fn keep_pace(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
+    let (mut ticks, mut due_at) = (Ticks::new(node.timer, PACE_INTERVAL, shutdown), CommitlogOffset(0));
+    while ticks.next().await {
+        let end = node.group.log.ends().appended;
+        if end >= due_at
+            && is_partial_copy(&node)
+            && matches!(current_expiry(&node, false), Ok(Expiry::Forced))
+        {
+            due_at = end.plus(node.group.log.segment_bytes() / 4);
+            // The periodic round reports failures.
+            let _ = expire(&node, false).await;
+        }
     }
 }
 

@@ -126,3 +126,20 @@ async fn a_flood_of_timer_messages_is_refused_before_the_disks_are_full() {
     fixture.assert_quiet_is_whole().await;
     fixture.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_partial_copy_that_the_quorum_needs_keeps_pace() {
+    let mut fixture = Fixture::start(1).await;
+    let small = fixture.leader().await.group.node_id() % 3 + 1;
+    fixture.cluster.end_faults().await;
+    fixture.cluster.machines[&small].disk.set_capacity(Some(24 * SEGMENT_BYTES));
+    fixture.send_all(FLOOD, 330).await;
+    sleep(Duration::from_secs(90)).await;
+    assert!(fixture.node(small).group.lacks_retained_messages());
+    fixture.cluster.stop(small % 3 + 1, simulator::Stop::Kill).await;
+    for _ in 0..15 {
+        fixture.flood().await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+    }
+    fixture.stop().await;
+}
