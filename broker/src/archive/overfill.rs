@@ -10,6 +10,9 @@ use crate::node::services::send::headroom::Block;
 use crate::state::retention::Retention;
 use crate::usage::topics;
 
+/// From this share of the log on, delayed messages count as the cause of a shortage.
+pub(super) const PENDING_PERCENT: u64 = 50;
+
 /// The share of the log, in percent, that waits for delivery. Blocks on the disk.
 pub(super) fn pending_percent(node: &Node) -> io::Result<u64> {
     let bytes = backlogs(node).iter().map(|backlog| backlog.estimate_bytes(node)).sum::<io::Result<u64>>()?;
@@ -24,7 +27,7 @@ pub(super) fn review(node: &Node, is_futile: bool) -> io::Result<()> {
     if suspects.is_empty() {
         return Ok(());
     }
-    let (sizes, is_mostly_pending) = (topics::measure(node)?, pending_percent(node)? >= 50);
+    let (sizes, is_mostly_pending) = (topics::measure(node)?, pending_percent(node)? >= PENDING_PERCENT);
     let large_bytes =
         sizes.first().map_or(0, |largest| largest.bytes / 4 * 3).max(node.group.log.segment_bytes());
     let blocks = suspects.into_iter().filter_map(|name| {

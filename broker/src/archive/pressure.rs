@@ -34,11 +34,25 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Urgency {
+    /// `cleanFileForciblyEnable` is off, so only the space of expired messages is reclaimed.
+    Lossless,
+
     Short,
     /// Sends are refused, apart from those that `overfill.rs` blocks.
     Refusing,
     /// See [`PATIENCE`].
     LastResort,
+}
+
+/// The result of one round.
+enum Progress {
+    /// The archive was cut or rewritten, which freed this many bytes.
+    Trimmed(u64),
+    /// A segment was deleted, which freed this many bytes.
+    Stepped(u64),
+    Waiting,
+    /// Nothing may be deleted.
+    Stuck,
 }
 
 /// Paces the relief, so that it keeps up with writes but frees no more than is needed.
@@ -67,13 +81,14 @@ impl Relief {
         let is_last_resort = is_refusing
             && self.blocked_since.take_if(|since| node.monotonic() >= *since + PATIENCE).is_some();
         let urgency = match (is_refusing, is_last_resort) {
+            _ if !node.live().storage.clean_forcibly => Urgency::Lossless,
             (false, _) => Urgency::Short,
             (true, false) => Urgency::Refusing,
             (true, true) => Urgency::LastResort,
         };
         let result = free_space(writer, &reason, urgency).await;
         match result {
-            Ok(Some(freed)) => {
+            Ok(Progress::Trimmed(freed) | Progress::Stepped(freed)) => {
                 let pause = SETTLE_TIME.mul_f64((freed as f64 / segment_bytes as f64).min(1.0));
                 *self = Self { next: (node.monotonic() + pause, end.plus(freed / 2)), blocked_since: None };
             }
@@ -82,8 +97,13 @@ impl Relief {
             }
             _ => {}
         }
-        let is_futile = result.as_ref().is_ok_and(|freed| *freed < Some(segment_bytes / 8));
-        node.run_blocking(move |node| overfill::review(node, is_futile)).await?;
+        let is_futile = match result {
+            Ok(Progress::Stepped(freed)) => freed < segment_bytes / 8,
+            Ok(Progress::Stuck) => true,
+            _ => false,
+        };
+        node.run_blocking(move |node| overfill::review(node, is_futile && urgency != Urgency::Lossless))
+            .await?;
         result.map(drop)
     }
 }
@@ -105,7 +125,7 @@ fn seems_above(node: &Node, percent: u64) -> bool {
 }
 
 async fn shortage_reason(node: &Node) -> Option<String> {
-    if !node.live().storage.clean_forcibly {
+    if !node.live().storage.clean_forcibly && node.group.tables().archive().queues().next().is_none() {
         return None;
     }
     // A segment that waits for its purge will make room by itself.
@@ -118,25 +138,29 @@ async fn shortage_reason(node: &Node) -> Option<String> {
     shortage::short_majority(node, &profiles::survey(node).await).map(shortage::describe_short)
 }
 
-/// Returns the bytes freed, or `None` if nothing can be done.
-async fn free_space(
-    writer: &mut Writer,
-    reason: &str,
-    urgency: Urgency,
-) -> Result<Option<u64>, ArchiveError> {
-    let node = Arc::clone(&writer.node);
-    let is_last_resort = urgency == Urgency::LastResort;
+async fn free_space(writer: &mut Writer, reason: &str, urgency: Urgency) -> Result<Progress, ArchiveError> {
+    let (node, is_last_resort) = (Arc::clone(&writer.node), urgency == Urgency::LastResort);
     if !is_last_resort && let Some(freed) = merge::compact(writer, true).await? {
-        return Ok(Some(freed));
+        return Ok(Progress::Trimmed(freed));
     }
     // Relocating nearly the whole log, over and over, would gain nothing.
-    if urgency == Urgency::Short && node.run_blocking(overfill::pending_percent).await? >= 85 {
-        return Ok(None);
+    let pending_percent = node.run_blocking(overfill::pending_percent).await?;
+    if urgency == Urgency::Short && pending_percent >= 85 {
+        return Ok(Progress::Stuck);
     }
-    let (mut victims, bound) =
-        node.run_blocking(|node| Ok((find_victims(node)?, retention::forced_bound(node)?))).await?;
+    let mut victims = match urgency {
+        Urgency::Lossless if node.run_blocking(is_log_sparse).await? => BTreeSet::new(),
+        Urgency::Lossless => return Ok(Progress::Waiting),
+        _ => node.run_blocking(find_victims).await?,
+    };
+    let bound = node.run_blocking(retention::forced_bound).await?;
     if bound.is_some_and(|bound| bound <= node.group.log_start()) {
-        return Ok(None); // pending messages are being relocated
+        // Pending messages are being relocated.
+        return Ok(if pending_percent >= overfill::PENDING_PERCENT {
+            Progress::Stuck
+        } else {
+            Progress::Waiting
+        });
     }
     // The blocked topics would only take over the space.
     if urgency == Urgency::Short && !node.services.headroom.blocks().is_empty() {
@@ -146,15 +170,25 @@ async fn free_space(
     if !starts.is_empty() {
         let before = node.group.tables().archive().clone();
         expire::cut(writer, starts, true).await?;
-        return Ok((*node.group.tables().archive() != before).then_some(0));
+        return Ok(if *node.group.tables().archive() == before {
+            Progress::Waiting
+        } else {
+            Progress::Trimmed(0)
+        });
     }
-    let Some(bound) = bound else { return Ok(None) };
+    let Some(bound) = bound else { return Ok(Progress::Stuck) };
     let keeps = |topic: &str, retention: Retention| {
         retention.is_promised() || !(is_last_resort || victims.contains(topic))
     };
     let reason =
         if is_last_resort { format!("{reason}, and archiving has failed") } else { reason.to_owned() };
-    step::advance(writer, bound, &reason, keeps).await.map(Some)
+    step::advance(writer, bound, &reason, keeps).await.map(Progress::Stepped)
+}
+
+/// Whether so much of the log has expired that archiving the rest frees space. Blocks on the disk.
+fn is_log_sparse(node: &Node) -> io::Result<bool> {
+    let retained: u64 = topics::measure(node)?.iter().map(|usage| usage.bytes - usage.archived_bytes).sum();
+    Ok(4 * retained < 3 * node.group.applied_end().0.saturating_sub(node.group.log_start().0))
 }
 
 /// The starts that cut the victims' oldest archived messages: whole parts, up to about a segment's worth.

@@ -143,3 +143,18 @@ async fn a_partial_copy_that_the_quorum_needs_keeps_pace() {
     }
     fixture.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn expiry_frees_the_disks_without_forced_deletion() {
+    let mut fixture = Fixture::start(1).await;
+    let properties = [("cleanFileForciblyEnable".to_owned(), "false".to_owned())].into();
+    fixture.submit(Change::SetProperties { properties, now_ms: 1 }).await;
+    fixture.send_all(QUIET, 20).await;
+    while fixture.flood().await.is_ok() {}
+    fixture.settle().await;
+    assert_eq!(fixture.leader().await.group.log_start().0, 0);
+    fixture.configure(FLOOD, &[("retention.time", "1s")]).await;
+    wait("all disks have room", || fixture.nodes().all(|node| !node.group.is_disk_full())).await;
+    fixture.assert_quiet_is_whole().await;
+    fixture.stop().await;
+}
