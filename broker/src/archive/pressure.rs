@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft::NodeId;
 use serde_json::json;
-use store::CommitlogOffset;
+use store::{CommitlogOffset, ConsumeQueue, QueueOffset};
 use tracing::warn;
 
 use super::change::{ArchiveError, Writer};
@@ -25,6 +25,8 @@ use crate::usage::{expiry, topics};
 const WARNING_PERCENT: u64 = 80;
 /// The most topics that get a warning, and groups that one names.
 const NAMES_MAX: usize = 10;
+/// Messages per queue from which its recent bytes are estimated.
+const SAMPLE_MESSAGES: usize = 256;
 /// How long the disks take to show that a segment's worth of space was freed.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// How long a refused send counts as a shortage.
@@ -228,9 +230,23 @@ fn find_victims(node: &Node) -> io::Result<BTreeSet<String>> {
         segment_bytes: node.group.log.segment_bytes(),
         can_shrink: retention::has_deletable_segment(node),
     };
+    let recent_from =
+        CommitlogOffset(node.group.applied_end().0.saturating_sub((log.bytes / 4).max(log.segment_bytes)));
     let candidates = topics::measure(node)?.into_iter().filter_map(|usage| {
         let topic = tables.topic(&usage.name).filter(|topic| step::is_archivable(topic))?;
+        let recent = |queue: Arc<ConsumeQueue>| {
+            let from = queue.in_log_below(recent_from).ok()?.end;
+            let sample = queue.read_in_log(QueueOffset(from), SAMPLE_MESSAGES).ok()?;
+            let mean = sample
+                .iter()
+                .map(|unit| u64::from(unit.size))
+                .sum::<u64>()
+                .checked_div(sample.len() as u64)?;
+            Some(mean * queue.max().0.saturating_sub(from))
+        };
+        let recent_bytes = node.group.queues_of(&usage.name).into_iter().filter_map(recent).sum();
         Some(Candidate {
+            recent_bytes,
             logged_bytes: usage.bytes - usage.archived_bytes,
             archived_bytes: usage.archived_bytes,
             is_promised: Retention::of(&topic.attributes).is_promised(),

@@ -8,6 +8,8 @@ pub(super) struct Candidate {
     pub name: String,
     pub logged_bytes: u64,
     pub archived_bytes: u64,
+    /// Its bytes in the newest stretch of the log.
+    pub recent_bytes: u64,
     pub is_promised: bool,
     /// Whether it has used up its share of the headroom.
     pub is_refused: bool,
@@ -27,7 +29,6 @@ pub(super) struct LogSize {
 /// Promised topics and deleted messages cannot be cut. While they make up much of the log, they rank as one topic, so
 /// that smaller ones do not pay for them.
 pub(super) fn choose(topics: &[Candidate], log: LogSize) -> BTreeSet<String> {
-    let size = |topic: &Candidate| topic.logged_bytes + topic.archived_bytes;
     let (promised, mut others): (Vec<_>, Vec<_>) = topics.iter().partition(|topic| topic.is_promised);
     let logged = |topics: &[&Candidate]| topics.iter().map(|topic| topic.logged_bytes).sum::<u64>();
     let exempt = if log.can_shrink { log.bytes.saturating_sub(logged(&others)) } else { logged(&promised) };
@@ -35,6 +36,7 @@ pub(super) fn choose(topics: &[Candidate], log: LogSize) -> BTreeSet<String> {
         .then(|| exempt + promised.iter().map(|topic| topic.archived_bytes).sum::<u64>());
 
     others.retain(|topic| log.can_shrink || topic.archived_bytes > 0);
+    spare_quiet(&mut others);
     let freeable = |topic: &&Candidate| if log.can_shrink { size(topic) } else { topic.archived_bytes };
     // Less than this would relieve no disk. Something else has filled it.
     if others.iter().map(freeable).sum::<u64>() < log.segment_bytes / 2 {
@@ -45,6 +47,26 @@ pub(super) fn choose(topics: &[Candidate], log: LogSize) -> BTreeSet<String> {
     let largest = others.iter().map(|topic| size(topic)).chain(rival).max().unwrap_or(0);
     others.retain(|topic| 4 * size(topic) >= 3 * largest || is_flooding(topic));
     others.into_iter().map(|topic| topic.name.clone()).collect()
+}
+
+fn size(topic: &Candidate) -> u64 {
+    topic.logged_bytes + topic.archived_bytes
+}
+
+/// Removes the topics that get little of the recent traffic for their size, smallest first, up to a quarter of all
+/// bytes. A flood that is spread over many topics would otherwise make one of them the largest.
+fn spare_quiet(topics: &mut Vec<&Candidate>) {
+    let total: u64 = topics.iter().map(|topic| size(topic)).sum();
+    let (recent, mut budget) =
+        (topics.iter().map(|topic| u128::from(topic.recent_bytes)).sum::<u128>(), total / 4);
+    topics.sort_by_key(|topic| size(topic));
+    topics.retain(|topic| {
+        let is_quiet =
+            2 * u128::from(topic.recent_bytes) * u128::from(total) < recent * u128::from(size(topic));
+        let left = budget.checked_sub(size(topic)).filter(|_| is_quiet);
+        budget = left.unwrap_or(budget);
+        left.is_none()
+    });
 }
 
 #[cfg(test)]
@@ -59,6 +81,7 @@ mod tests {
             archived_bytes,
             is_promised: name.is_uppercase(),
             is_refused: true,
+            recent_bytes: logged_bytes / 4,
         };
         let log = LogSize { bytes: log_bytes, segment_bytes: 10, can_shrink: log_bytes > 20 };
         choose(&topics.iter().map(candidate).collect::<Vec<_>>(), log).into_iter().collect()
@@ -68,6 +91,8 @@ mod tests {
     fn only_what_fills_the_disk_is_cut() {
         assert_eq!(victims(100, &[('f', 60, 0), ('q', 35, 0)]), "f");
         assert_eq!(victims(100, &[('a', 48, 0), ('b', 45, 0), ('q', 1, 9)]), "ab");
+        let wide: Vec<_> = ('a'..='h').map(|name| (name, 10, 0)).chain([('q', 0, 20)]).collect();
+        assert_eq!(victims(80, &wide), "abcdefgh");
         assert_eq!(victims(100, &[('q', 20, 0)]), "", "the flooded topic was deleted");
         assert_eq!(victims(100, &[('P', 70, 0), ('q', 25, 0)]), "");
         assert_eq!(victims(20, &[('P', 19, 60), ('q', 0, 20)]), "");
