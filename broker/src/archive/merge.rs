@@ -6,6 +6,7 @@ use std::sync::Arc;
 use store::archive::{PartBuilder, PartId};
 
 use super::change::{ArchiveError, PART_BYTES, Writer};
+use crate::housekeeping::disk;
 use crate::node::Node;
 use crate::state::archive::ArchiveTable;
 
@@ -30,14 +31,19 @@ pub(super) async fn compact(writer: &mut Writer, is_short: bool) -> Result<Optio
         return Ok(None);
     }
     let build = move |node: &Node| {
+        // A part must be small enough for the spare file, and for the room that a disk at its limit has.
+        let bytes_max = PART_BYTES.min(node.group.log.segment_bytes());
         let ids: Vec<_> = table.parts().iter().copied().collect();
         let fills: Vec<_> = ids.iter().map(|id| fill_of(node, &table, *id)).collect();
-        let Some(chosen) = choose(&fills, is_short) else { return Ok(None) };
+        let Some(chosen) = choose(&fills, is_short, bytes_max) else { return Ok(None) };
         let needed = chosen.clone().filter(|at| fills[*at].is_some_and(|fill| fill.retained > 0));
         let Some(sources) = needed.map(|at| node.group.archive.intact(ids[at])).collect::<Option<Vec<_>>>()
         else {
             return Ok(None);
         };
+        if !is_short && !sources.is_empty() && !disk::has_room_for(node, bytes_max) {
+            return Ok(None);
+        }
         let range = ids[chosen.start].from..ids[chosen.end - 1].to;
         let builder = PartBuilder::merge(&sources, &range, |topic, queue_id| table.offsets(topic, queue_id))
             .inspect_err(|_| sources.iter().for_each(|part| node.group.archive.verify(part.id())))?;
@@ -76,7 +82,7 @@ fn fill_of(node: &Node, table: &ArchiveTable, id: PartId) -> Option<Fill> {
 }
 
 /// Chooses adjacent parts to replace with one, or with none.
-fn choose(fills: &[Option<Fill>], is_short: bool) -> Option<Range<usize>> {
+fn choose(fills: &[Option<Fill>], is_short: bool, bytes_max: u64) -> Option<Range<usize>> {
     let is_expired = |fill: &Option<Fill>| fill.is_some_and(|fill| fill.retained == 0);
     if let Some(first) = fills.iter().position(is_expired) {
         return Some(
@@ -93,8 +99,8 @@ fn choose(fills: &[Option<Fill>], is_short: bool) -> Option<Range<usize>> {
     }
     // A merge at least doubles the part that a message is in, so each is rewritten only a few times.
     let is_mergeable = |window: &[Option<Fill>]| {
-        let sizes = || window.iter().map(|fill| fill.map_or(PART_BYTES, |fill| fill.retained));
-        (2 * sizes().max().unwrap_or(0)..=PART_BYTES).contains(&sizes().sum())
+        let sizes = || window.iter().map(|fill| fill.map_or(bytes_max, |fill| fill.retained));
+        (2 * sizes().max().unwrap_or(0)..=bytes_max).contains(&sizes().sum())
     };
     fills.windows(FAN_IN).position(is_mergeable).filter(|_| !is_short).map(|first| first..first + FAN_IN)
 }
@@ -108,7 +114,7 @@ mod tests {
         let (mut fills, mut written) = (Vec::new(), 0);
         for _ in 0..5_000 {
             fills.push(Some(Fill { retained: 1, total: 1 }));
-            while let Some(chosen) = choose(&fills, false) {
+            while let Some(chosen) = choose(&fills, false, PART_BYTES) {
                 let total = fills[chosen.clone()].iter().flatten().map(|fill| fill.total).sum();
                 fills.splice(chosen, [Some(Fill { retained: total, total })]);
                 written += total;
@@ -118,10 +124,19 @@ mod tests {
     }
 
     #[test]
+    fn a_merge_stays_within_its_limit() {
+        let fills = [Some(Fill { retained: 10, total: 10 }); FAN_IN];
+        assert_eq!([79, 80].map(|bytes_max| choose(&fills, false, bytes_max)), [None, Some(0..FAN_IN)]);
+    }
+
+    #[test]
     fn a_part_that_is_lacking_is_left_alone() {
         let fill = |retained| Some(Fill { retained, total: 10 });
-        assert_eq!(choose(&[fill(9), fill(0), fill(0), None, fill(0)], false), Some(1..3));
-        assert_eq!([false, true].map(|is_short| choose(&[None, fill(7)], is_short)), [None, Some(1..2)]);
-        assert_eq!(choose(&[[fill(10); 7].as_slice(), &[None]].concat(), false), None);
+        assert_eq!(choose(&[fill(9), fill(0), fill(0), None, fill(0)], false, PART_BYTES), Some(1..3));
+        assert_eq!(
+            [false, true].map(|is_short| choose(&[None, fill(7)], is_short, PART_BYTES)),
+            [None, Some(1..2)]
+        );
+        assert_eq!(choose(&[[fill(10); 7].as_slice(), &[None]].concat(), false, PART_BYTES), None);
     }
 }
