@@ -35,8 +35,8 @@ pub(super) fn choose(topics: &[Candidate], log: LogSize) -> BTreeSet<String> {
     let rival = (4 * exempt > log.bytes)
         .then(|| exempt + promised.iter().map(|topic| topic.archived_bytes).sum::<u64>());
 
+    spare_quiet(&mut others, topics.iter().map(size).sum::<u64>() / 4);
     others.retain(|topic| log.can_shrink || topic.archived_bytes > 0);
-    spare_quiet(&mut others);
     let freeable = |topic: &&Candidate| if log.can_shrink { size(topic) } else { topic.archived_bytes };
     // Less than this would relieve no disk. Something else has filled it.
     if others.iter().map(freeable).sum::<u64>() < log.segment_bytes / 2 {
@@ -53,12 +53,11 @@ fn size(topic: &Candidate) -> u64 {
     topic.logged_bytes + topic.archived_bytes
 }
 
-/// Removes the topics that get little of the recent traffic for their size, smallest first, up to a quarter of all
+/// Removes the topics that get little of the recent traffic for their size, smallest first, up to `budget`
 /// bytes. A flood that is spread over many topics would otherwise make one of them the largest.
-fn spare_quiet(topics: &mut Vec<&Candidate>) {
+fn spare_quiet(topics: &mut Vec<&Candidate>, mut budget: u64) {
     let total: u64 = topics.iter().map(|topic| size(topic)).sum();
-    let (recent, mut budget) =
-        (topics.iter().map(|topic| u128::from(topic.recent_bytes)).sum::<u128>(), total / 4);
+    let recent: u128 = topics.iter().map(|topic| u128::from(topic.recent_bytes)).sum();
     topics.sort_by_key(|topic| size(topic));
     topics.retain(|topic| {
         let is_quiet =
@@ -91,6 +90,11 @@ mod tests {
     fn only_what_fills_the_disk_is_cut() {
         assert_eq!(victims(100, &[('f', 60, 0), ('q', 35, 0)]), "f");
         assert_eq!(victims(100, &[('a', 48, 0), ('b', 45, 0), ('q', 1, 9)]), "ab");
+        assert_eq!(
+            victims(20, &[('P', 0, 200), ('f', 19, 0), ('q', 0, 12)]),
+            "",
+            "the flood is in the newest segments"
+        );
         let wide: Vec<_> = ('a'..='h').map(|name| (name, 10, 0)).chain([('q', 0, 20)]).collect();
         assert_eq!(victims(80, &wide), "abcdefgh");
         assert_eq!(victims(100, &[('q', 20, 0)]), "", "the flooded topic was deleted");

@@ -15,7 +15,8 @@ pub struct Extent {
     /// The log end at which the disks are full.
     pub end: u64,
     pub bytes: u64,
-    /// Whether a segment can be deleted. Otherwise the log must grow first, so only promised topics are refused.
+    /// Whether a segment can be deleted. Otherwise the log must grow first, so only promised topics are refused,
+    /// unless a block shows that they have filled the disks.
     pub can_delete: bool,
 }
 
@@ -82,7 +83,9 @@ impl Headroom {
         let mut state = self.state.lock();
         let end = state.admitted_end.max(appended) + bytes;
         let left = state.extent.end.saturating_sub(end);
-        if left < state.extent.bytes && (state.extent.can_delete || is_promised) {
+        if left < state.extent.bytes
+            && (state.extent.can_delete || is_promised || !self.blocks.load().is_empty())
+        {
             let taken = state.taken.get(topic).unwrap_or(&0) + bytes;
             if taken > left {
                 state.refused_at.insert(topic.to_owned(), now);
