@@ -17,7 +17,7 @@ use h2::frame::{Frame, GoAway, HEADER_LEN, Head, Kind, Reset, StreamId};
 use h2::{Codec, Reason};
 use tokio::io::{AsyncRead, Join, ReadBuf, Sink};
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(crate) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const END_HEADERS: u8 = 0x4;
 const SERVICE: &str = "/apache.rocketmq.v2.MessagingService/";
 /// The last three end the lease that their receipt handle names, which can happen only once.

@@ -11,9 +11,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use platform::Platform;
 use tls::{Client, ClientAuth, ClientSettings, Mode, Server, ServerSettings, TlsError};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::config::Config;
+use crate::grpc_calls::PREFACE;
 use crate::grpc_nodes::GrpcTarget;
 use crate::upstream::Upstream;
 
@@ -87,9 +88,12 @@ impl GrpcTls {
         if let Some(reported) = target.tls.requires_certificate {
             return Ok(reported);
         }
-        // An HTTP/2 server that admits the client sends its settings at once.
-        let probe =
-            async { upstream.dial(&target.addr, None, Some(&self.anonymous)).await?.reader.read_u8().await };
+        let probe = async {
+            let mut node = upstream.dial(&target.addr, None, Some(&self.anonymous)).await?;
+            // A node that admits the client answers with its settings. If the write fails, the read tells why.
+            let _ = node.writer.write_all(PREFACE).await.and(node.writer.flush().await);
+            node.reader.read_u8().await
+        };
         match probe.await {
             Ok(_) => Ok(false),
             Err(error) if tls::is_certificate_required(&error) => Ok(true),
