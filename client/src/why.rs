@@ -162,7 +162,7 @@ pub fn describe_gap(gap: Gap) -> String {
         Gap::ForeignId => {
             "the offset id names a node outside this broker group; the group that stored the message may be down"
         }
-        Gap::ShortLog => "the leader lacks old messages that another node still has",
+        Gap::ShortLog => "the leader lacks old messages that the group retains",
         Gap::Unrecognized => UNRECOGNIZED,
     }
     .to_owned()

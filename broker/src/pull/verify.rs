@@ -23,10 +23,10 @@ const COPY_BYTES_MAX: usize = 64 << 10;
 #[derive(Debug, thiserror::Error)]
 pub enum QueueReadError {
     /// The consume queue could not be read.
-    #[error("cannot read the consume queue")]
+    #[error("cannot read the consume queue: {0}")]
     Queue(#[from] io::Error),
     /// The commitlog could not be read.
-    #[error("cannot read the commitlog")]
+    #[error("cannot read the commitlog: {0}")]
     Log(#[from] ReadError),
     /// The stored message is corrupt.
     #[error("message at commitlog offset {offset} is damaged on this node")]

@@ -16,7 +16,7 @@ use platform::watch;
 use protocol::names;
 use raft::{Priority, ProposeError};
 use store::{CommitlogOffset, ConsumeQueue, QueueOffset};
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
 use crate::node::Node;
 use crate::node::reserve::ReleaseLimits;
@@ -51,7 +51,7 @@ pub fn purge_bound(node: &Node, target: CommitlogOffset) -> io::Result<Commitlog
     let first = node.group.tables().timers().first_pending(end).max(queue.min().0);
     let Some(unit) = queue.unit(QueueOffset(first))? else { return Ok(target) };
     if unit.offset < target {
-        info!(
+        debug!(
             target = target.0,
             first_waiting = unit.offset.0,
             "retaining old segments for pending timer messages"
