@@ -86,7 +86,8 @@ impl IntoResponse for ServeError {
 #[derive(Deserialize)]
 pub struct Reader {
     /// A random id of the backup. Without it, a request does not delay retention.
-    reader: Option<u64>,
+    #[serde(rename = "reader")]
+    id: Option<u64>,
     /// The id of the group that the backup expects.
     group: Option<String>,
     /// Whether the backup copies the archive.
@@ -98,8 +99,8 @@ impl Reader {
     fn record(&self, node: &Node, from: &Admitted, chunk: Option<&Chunk>) {
         let (position, bytes) =
             (chunk.map(|chunk| chunk.position), chunk.map_or(0, |chunk| chunk.bytes.len()));
-        let position = position.filter(|_| self.reader.is_some());
-        if node.services.backups.record(self.reader.unwrap_or(0), position, bytes as u64, node.monotonic()) {
+        let position = position.filter(|_| self.id.is_some());
+        if node.services.backups.record(self.id.unwrap_or(0), position, bytes as u64, node.monotonic()) {
             info!(target: "audit", user = from.user, client = %from.addr, "a backup is reading the log");
         }
     }
@@ -119,7 +120,7 @@ pub async fn status(
 ) -> Result<Response, ServeError> {
     backup::check(&node, reader.group.as_deref())?;
     let status = backup::status(&node).await?;
-    if reader.reader.is_some() {
+    if reader.id.is_some() {
         if !reader.parts && !status.parts.is_empty() {
             return Err(ServeError::OldReader);
         }
