@@ -137,16 +137,18 @@ fn is_partial_copy(node: &Node) -> bool {
     node.group.lacks_retained_messages() && node.group.is_caught_up()
 }
 
-/// Has a partial copy drop its segments as fast as the log grows, until shutdown. The quorum may depend on its disk.
+/// Runs retention on a full follower or a partial copy whenever its log grows, until shutdown. The quorum may depend
+/// on its disk.
 pub async fn keep_pace(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
-    let (mut ticks, mut due_at) = (Ticks::new(node.timer, PACE_INTERVAL, shutdown), CommitlogOffset(0));
+    let (mut ticks, mut tried_at) = (Ticks::new(node.timer, PACE_INTERVAL, shutdown), CommitlogOffset(0));
     while ticks.next().await {
         let end = node.group.log.ends().appended;
-        if end >= due_at
-            && is_partial_copy(&node)
+        let is_full_follower = node.group.is_own_disk_full() && !node.group.views.borrow().is_leader();
+        if end != tried_at
+            && (is_full_follower || is_partial_copy(&node))
             && matches!(current_expiry(&node, false), Ok(Expiry::Forced))
         {
-            due_at = end.plus(node.group.log.segment_bytes() / 4);
+            tried_at = end;
             // The periodic round reports failures.
             let _ = expire(&node, false).await;
         }

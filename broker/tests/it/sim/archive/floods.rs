@@ -133,8 +133,9 @@ async fn a_partial_copy_that_the_quorum_needs_keeps_pace() {
     let small = fixture.leader().await.group.node_id() % 3 + 1;
     fixture.cluster.end_faults().await;
     fixture.cluster.machines[&small].disk.set_capacity(Some(24 * SEGMENT_BYTES));
-    fixture.send_all(FLOOD, 330).await;
-    sleep(Duration::from_secs(90)).await;
+    fixture.send_all(FLOOD, 450).await;
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(fixture.node(small).group.queue_ends(FLOOD, 0).1, 450);
     assert!(fixture.node(small).group.lacks_retained_messages());
     fixture.cluster.stop(small % 3 + 1, simulator::Stop::Kill).await;
     for _ in 0..15 {
