@@ -11,7 +11,7 @@ use store::codec;
 use tokio::sync::MutexGuard;
 use tokio::time::{sleep, timeout};
 
-use crate::housekeeping::disk;
+use crate::housekeeping::{disk, log_start};
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 
@@ -82,7 +82,7 @@ pub(super) async fn repair(node: &Arc<Node>, id: PartId) -> io::Result<()> {
 
 /// Stores a part that this node has built.
 pub(super) async fn store(node: &Arc<Node>, part: BuiltPart) -> io::Result<()> {
-    let _turn = take_turn(node).await?;
+    let _turn = take_turn_for(node, part.id).await?;
     node.run_blocking(move |node| {
         make_room(node, part.id)?;
         node.group.archive.dir().write(&part)?;
@@ -92,7 +92,7 @@ pub(super) async fn store(node: &Arc<Node>, part: BuiltPart) -> io::Result<()> {
 }
 
 async fn fetch(node: &Arc<Node>, id: PartId, mut sources: Vec<NodeId>, pause: Duration) -> io::Result<()> {
-    let _turn = take_turn(node).await?;
+    let _turn = take_turn_for(node, id).await?;
     if node.group.archive.intact(id).is_some() {
         return Ok(());
     }
@@ -129,16 +129,24 @@ pub(super) async fn take_turn(node: &Node) -> io::Result<MutexGuard<'_, ()>> {
     Ok(timeout(TURN_TIMEOUT, node.services.archiver.files.lock()).await?)
 }
 
-pub(super) fn remove_obsolete(node: &Node) -> io::Result<()> {
+/// The caller must have its turn.
+pub(super) async fn remove_obsolete(node: &Arc<Node>) -> io::Result<()> {
     let table = node.group.tables().archive().clone();
-    node.group.archive.remove(|id| table.is_obsolete(id))
+    log_start::await_durable_archive(node).await.map_err(io::Error::other)?;
+    node.run_blocking(move |node| node.group.archive.remove(|id| table.is_obsolete(id))).await
+}
+
+async fn take_turn_for(node: &Arc<Node>, id: PartId) -> io::Result<MutexGuard<'_, ()>> {
+    let turn = take_turn(node).await?;
+    if !disk::has_room_for(node, id.bytes) {
+        remove_obsolete(node).await?;
+    }
+    Ok(turn)
 }
 
 fn make_room(node: &Node, id: PartId) -> io::Result<()> {
     node.services.archiver.record_write(node.monotonic());
-    if !disk::has_room_for(node, id.bytes) {
-        remove_obsolete(node)?;
-    }
+
     let granted = node.group.log.granted_bytes();
     Spare(node.group.archive.dir()).make_room(id.bytes + granted)?;
     if granted > 0

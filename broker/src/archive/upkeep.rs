@@ -50,8 +50,8 @@ fn needs_spare(node: &Node) -> bool {
 
 async fn tidy(node: &Arc<Node>) -> io::Result<()> {
     let _turn = transfer::take_turn(node).await?;
+    transfer::remove_obsolete(node).await?;
     node.run_blocking(|node| {
-        transfer::remove_obsolete(node)?;
         if !needs_spare(node) {
             return Ok(());
         }

@@ -20,6 +20,7 @@ use crate::state::{AdvanceLogStart, Outcome};
 
 /// How soon a failed or incomplete step is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Follows the log start until shutdown.
@@ -68,12 +69,31 @@ pub async fn purge(node: &Node, bound: CommitlogOffset) -> Result<(), ChangeErro
     if before >= bound {
         return Ok(());
     }
+    await_durable_archive(node).await?;
     let min = node.group.raft.purge_before(bound).await?;
     if min > before {
         info!(freed_bytes = min.0 - before.0, commitlog_min = min.0, "old segments dropped");
     }
     trim(node).await;
     Ok(())
+}
+
+/// Waits until this node has flushed what it has applied. Under `ASYNC_FLUSH`, a power loss could otherwise undo a change
+/// of the archive after the files that it replaced were deleted.
+///
+/// # Errors
+/// If the flush is overdue.
+pub async fn await_durable_archive(node: &Node) -> Result<(), ChangeError> {
+    let (log, limit) =
+        (&node.group.log, Duration::from_millis(node.config.storage.flush_interval_ms) + SUBMIT_TIMEOUT);
+    let is_used = node.group.tables().archive().next_change().version > 1;
+    let end = log.ends().committed;
+    let flushed = async {
+        while is_used && log.ends().flushed < end {
+            tokio::time::sleep(FLUSH_POLL_INTERVAL).await;
+        }
+    };
+    timeout(limit, flushed).await.map_err(|_| ChangeError::TimedOut(limit))
 }
 
 /// The first offset that this node serves.
@@ -86,7 +106,7 @@ pub fn first_served(node: &Node) -> CommitlogOffset {
 pub async fn trim(node: &Node) {
     let mut trimmed = node.services.trimmed_to.lock().await;
     let start = first_served(node);
-    if *trimmed == start {
+    if *trimmed == start || await_durable_archive(node).await.is_err() {
         return;
     }
     let (queues, index) = (Arc::clone(&node.group.queues), Arc::clone(&node.group.index));

@@ -201,3 +201,19 @@ async fn a_repair_leaves_the_space_that_accepted_entries_need() {
     assert_eq!(follower.group.archive.lacking(), [part]);
     fixture.recover_and_check().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_power_loss_under_async_flush_does_not_orphan_a_part() {
+    let properties = "cleanFileForciblyEnable=true\nflushDiskType=ASYNC_FLUSH\nflushIntervalCommitLog=9000\n";
+    let mut fixture = Fixture::start_with(1, properties).await;
+    fixture.send_all(QUIET, 5).await;
+    fixture.send_all(FLOOD, 45).await;
+    sleep(Duration::from_secs(10)).await;
+    for machine in fixture.cluster.machines.values() {
+        machine.disk.set_capacity(Some(machine.disk.used_bytes() * 100 / 87));
+    }
+    wait("the purge", || fixture.nodes().all(|node| node.group.log.durably_purged().is_some())).await;
+    assert!(fixture.nodes().map(|node| node.group.log.ends()).all(|ends| ends.flushed >= ends.committed));
+    fixture.cluster.cut_all_power().await;
+    fixture.recover_and_check().await;
+}

@@ -38,10 +38,13 @@ struct Fixture {
 
 impl Fixture {
     async fn start(seed: u64) -> Self {
+        Self::start_with(seed, "cleanFileForciblyEnable=true\nenablePropertyFilter=true\n").await
+    }
+
+    async fn start_with(seed: u64, properties: &'static str) -> Self {
         simulator::init_logging();
         println!("seed {seed}");
-        let brokers = Brokers { properties: "cleanFileForciblyEnable=true\nenablePropertyFilter=true\n" };
-        let mut cluster = Cluster::new(seed, brokers, Ledger::default());
+        let mut cluster = Cluster::new(seed, Brokers { properties }, Ledger::default());
         let client = Client::new(client_platform(&cluster, 0), ClientConfig::default(), None);
         cluster.start_all().await;
         let fixture = Self { cluster, client, quiet: BTreeMap::new() };
