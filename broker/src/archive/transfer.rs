@@ -52,6 +52,9 @@ pub async fn handle_read(node: &Node, id: PartId, at: u64) -> PeerResponse {
 
 /// Serves [`PeerRequest::StorePart`].
 pub async fn handle_store(node: &Arc<Node>, from: NodeId, id: PartId) -> PeerResponse {
+    if PartId::parse(&id.to_string()).is_none() {
+        return PeerResponse::Failed(format!("{id} is not a valid part"));
+    }
     let is_exhausted =
         node.group.lacks_retained_messages() && node.group.log.segments().len() <= SEGMENTS_MIN;
     if is_exhausted && !disk::has_room_for(node, id.bytes) {

@@ -56,7 +56,9 @@ fn measure_queues(node: &Node, mut queues: Vec<QueueInfo>) -> io::Result<Vec<Top
         };
         let sum = |range: Range<u64>| {
             let units = queue.read_in_log(QueueOffset(range.start), (range.end - range.start) as usize)?;
-            Ok(units.iter().map(|unit| u64::from(unit.size)).sum())
+            // Queue files have no checksums, and a flipped bit must not make a topic look huge.
+            let bytes_max = node.group.raft.entry_bytes_max() as u64;
+            Ok(units.iter().map(|unit| u64::from(unit.size)).filter(|bytes| *bytes <= bytes_max).sum())
         };
         let size = sizes.entry((topic.clone(), queue_id)).or_default();
         let archived = queue.archived();

@@ -163,8 +163,13 @@ impl Copier {
             }
         }
         // The log goes first, because retention deletes it sooner.
+        let mut result = Ok(());
         for id in parts {
-            self.copy_part(source, *id)?;
+            match self.copy_part(source, *id) {
+                // A part that no node has must not keep the others out of the backup.
+                Err(CopyError::Source(error @ SourceError::NotReady(_))) => result = Err(error),
+                copied => copied?,
+            }
             if let Some(progress) = &mut progress {
                 progress.set(self.copied_bytes - before, total);
             }
@@ -172,6 +177,7 @@ impl Copier {
         if !parts.is_empty() {
             self.writer.record_parts(&status.parts, trusted_ms, None)?;
         }
+        result?;
         if let Some(at_ms) = trusted_ms {
             self.writer.mark_caught_up(at_ms, CommitlogOffset(status.log_start));
         }
