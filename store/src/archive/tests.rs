@@ -185,3 +185,18 @@ fn mutated_parts_cause_no_panic() {
     }
     assert!(readable > 10_000, "most mutations must get past the directory");
 }
+
+#[test]
+fn a_directory_matches_its_golden_bytes() {
+    let run = layout::Run {
+        queue_id: 1,
+        first_offset: 2,
+        first_entry: 3,
+        count: 4,
+        bytes: 5,
+        first_stored_ms: 6,
+        last_stored_ms: 7,
+    };
+    let runs = [("T".to_owned(), vec![run])].into();
+    crate::testing::golden(&[layout::Directory { entries_at: 8, entry_count: 9, key_count: 10, runs }], &[]);
+}
