@@ -50,7 +50,7 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// Whether a node that has just started is still copying the archive. Whoever replaces disks in turn must wait for that.
+/// Whether a node that has just started is still copying the archive. A rolling disk replacement must wait for it.
 pub fn is_copying(node: &Node) -> bool {
     !node.group.archive.is_complete() && !node.services.archiver.has_fetched.load(Ordering::Relaxed)
 }
