@@ -1,5 +1,6 @@
 //! The checks that come from the scenario: its coverage requirements (C21) and its limits (C19).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Stats;
@@ -64,6 +65,27 @@ fn expired(history: &History) -> u64 {
     history.start.queues.iter().filter_map(first_offset).sum()
 }
 
+/// The most delivered messages of one `delay` queue that a node's last read from offset 0 on has not returned.
+fn delay_deleted(history: &History) -> u64 {
+    let (mut delivered, mut served) = (BTreeMap::<_, BTreeSet<_>>::new(), BTreeMap::<_, BTreeSet<_>>::new());
+    for read in &history.delayed.reads {
+        let offsets = read.records.iter().map(|record| record.queue_offset);
+        delivered.entry(&read.queue).or_default().extend(offsets.clone());
+        if read.node.as_ref().is_none_or(|node| history.members.contains(node)) {
+            let served = served.entry((&read.queue, &read.node)).or_default();
+            if read.from == 0 {
+                served.clear();
+            }
+            served.extend(offsets);
+        }
+    }
+    served
+        .iter()
+        .map(|((queue, _), served)| (delivered[queue].len() - served.len()) as u64)
+        .max()
+        .unwrap_or(0)
+}
+
 fn require(verdict: &mut Verdict, what: &str, required: u64, seen: u64) {
     if seen < required {
         verdict.mark_unknown(format!("{what}: {seen} of the {required} required"));
@@ -71,14 +93,16 @@ fn require(verdict: &mut Verdict, what: &str, required: u64, seen: u64) {
 }
 
 /// C19, limits: a run that exceeds a limit is *invalid*.
-pub fn limits(scenario: &Scenario, verdicts: &[Verdict], stats: &Stats) -> Verdict {
+pub fn limits(scenario: &Scenario, history: &History, verdicts: &[Verdict], stats: &Stats) -> Verdict {
     let mut verdict = Verdict::new("C19", "limits");
     let anomalies =
         |id| verdicts.iter().find(|verdict| verdict.id == id).map_or(0, |verdict| verdict.anomalies);
     let limits = &scenario.limits;
-    for (what, actual, limit) in
-        [("lost", anomalies("C1"), limits.lost), ("duplicated", anomalies("C4"), limits.duplicated)]
-    {
+    for (what, actual, limit) in [
+        ("lost", anomalies("C1"), limits.lost),
+        ("duplicated", anomalies("C4"), limits.duplicated),
+        ("of `delay` deleted", delay_deleted(history), limits.delay_deleted.unwrap_or(u64::MAX)),
+    ] {
         if actual > limit {
             verdict.reject(format!("{actual} messages {what}, the limit is {limit}"), []);
         }
@@ -128,7 +152,7 @@ mod tests {
         script.acked(1, "a", 0).drain_all(&["a"]);
         let history = script.history();
         let stats = stats(&history);
-        (coverage(&scenario, &history, &stats), limits(&scenario, &[], &stats))
+        (coverage(&scenario, &history, &stats), limits(&scenario, &history, &[], &stats))
     }
 
     #[test]
@@ -150,13 +174,23 @@ mod tests {
     fn unacknowledged_sends_count_only_against_a_limit() {
         let mut script = Script::new();
         script.acked(1, "a", 0).failed(2, "b").unknown(3, "c").drain_all(&["a"]);
-        let stats = stats(&script.history());
+        let history = script.history();
+        let stats = stats(&history);
         for (limit, validity) in
             [("", Validity::Valid), ("unacked = 2", Validity::Valid), ("unacked = 1", Validity::Invalid)]
         {
             let scenario = Scenario::parse(&format!("{SCENARIO}\nlimits = {{ {limit} }}"), "x.toml").unwrap();
-            assert_eq!(limits(&scenario, &[], &stats).validity, validity, "{limit}");
+            assert_eq!(limits(&scenario, &history, &[], &stats).validity, validity, "{limit}");
         }
+    }
+
+    #[test]
+    fn a_delivered_message_that_is_gone_at_the_end_counts_as_deleted() {
+        let mut script = Script::new();
+        script.delay_poll(1, &[("x", 0), ("y", 1)], true);
+        assert_eq!(delay_deleted(&script.history()), 0);
+        script.delay_poll(2, &[("y", 1)], true);
+        assert_eq!(delay_deleted(&script.history()), 1);
     }
 
     #[test]
@@ -166,9 +200,9 @@ mod tests {
                 .unwrap();
         let history = Script::new().history();
         let mut stats = stats(&history);
-        assert_eq!(limits(&scenario, &[], &stats).validity, Validity::Valid);
+        assert_eq!(limits(&scenario, &history, &[], &stats).validity, Validity::Valid);
         stats.unavailable_longest_ms = 1_001.0;
-        let verdict = limits(&scenario, &[], &stats);
+        let verdict = limits(&scenario, &history, &[], &stats);
         assert_eq!(verdict.validity, Validity::Invalid);
         assert_eq!(
             verdict.witnesses[0].what,
@@ -176,6 +210,6 @@ mod tests {
         );
         let mut lost = Verdict::new("C1", "lost");
         lost.reject("x".to_owned(), []);
-        assert_eq!(limits(&scenario, &[lost], &stats).anomalies, 2);
+        assert_eq!(limits(&scenario, &history, &[lost], &stats).anomalies, 2);
     }
 }

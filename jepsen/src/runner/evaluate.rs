@@ -116,7 +116,7 @@ impl Evaluation<'_> {
         let stats = stats(&history);
         let mut verdicts = check_all(&history);
         verdicts.push(agreement(self.replicas));
-        verdicts.push(limits(self.scenario, &verdicts, &stats));
+        verdicts.push(limits(self.scenario, &history, &verdicts, &stats));
         verdicts.push(coverage(self.scenario, &history, &stats));
         let mut validity = overall(&verdicts);
         if self.harness_failure.is_some() {

@@ -349,6 +349,8 @@ pub struct Limits {
     pub duplicated: u64,
     /// Sends of `log` that failed or whose outcome is unknown. Default: any number.
     pub unacked: Option<u64>,
+    /// Delivered messages of `delay` that a node no longer serves at the end. Default: any number.
+    pub delay_deleted: Option<u64>,
     /// The longest time without an acknowledgement while sends were running.
     pub unavailable_max: Option<Span>,
     /// The longest time from a fault to the next acknowledgement.
