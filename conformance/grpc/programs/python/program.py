@@ -3,6 +3,7 @@
 import base64
 import itertools
 import json
+import logging
 import math
 import os
 import sys
@@ -39,6 +40,19 @@ transactions: dict[str, Transaction] = {}
 # Messages that a simple consumer received, and the verdicts that listeners wait for, by delivery number.
 received: dict[int, Message] = {}
 verdicts: dict[int, Future[bool]] = {}
+
+
+class RouteErrors(logging.Handler):
+    """Keeps the cause of the last failed route query, which the SDK logs but omits from its exception."""
+
+    last = "no cause was logged"
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.getMessage().startswith("query topic raise exception"):
+            self.last = record.getMessage()
+
+
+route_errors = RouteErrors(logging.ERROR)
 
 
 def emit(line: Json) -> None:
@@ -198,10 +212,13 @@ def execute(command: Json) -> None:
     except Exception as error:  # noqa: BLE001 (the SDK raises plain exceptions)
         # The SDK can fail again while it cleans up, which hides the first error.
         reply = {"error": ": ".join(f"{type(each).__name__}: {each}" for each in (error, error.__context__) if each)}
+        if "failed to fetch topic" in reply["error"]:
+            reply["error"] += f" ({route_errors.last})"
     emit({"id": command["id"], **reply})
 
 
 def main() -> None:
+    logging.getLogger("rocketmq-python-client").addHandler(route_errors)
     for line in sys.stdin:
         threading.Thread(target=execute, args=(json.loads(line),), daemon=True).start()
     # A normal exit would wait for the SDK's thread pools.
