@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use platform::Space;
 use platform::watch;
 use store::CommitlogOffset;
+use tokio::time::timeout;
 use tracing::{error, info, warn};
 
 use crate::housekeeping::relocate;
@@ -121,13 +122,16 @@ async fn watch_followers(node: &Node, shutdown: watch::Receiver<bool>) {
         }
         let voters = if position.is_some() { group.raft.view().voters } else { Vec::new() };
         let followers = voters.iter().filter(|id| **id != group.node_id());
-        let responses = join_all(followers.map(|id| group.raft.may_lead(*id, FOLLOWER_TIMEOUT))).await;
-        let rejections: Vec<_> = responses.into_iter().filter_map(Result::err).collect();
-        let is_any_full = rejections
-            .iter()
-            .any(|rejection| raft::Cause::DiskFull(rejection.node).explains(&rejection.reason));
+        let poll = |id| async move {
+            Some((id, timeout(FOLLOWER_TIMEOUT, group.raft.health_of(id)).await.ok()??.unfit))
+        };
+        let reports: Vec<_> = join_all(followers.copied().map(poll)).await.into_iter().flatten().collect();
+        let is_any_full = reports.iter().any(|(id, unfit)| {
+            unfit.as_ref().is_some_and(|reason| raft::Cause::DiskFull(*id).explains(reason))
+        });
         // A follower that is silent or unfit for another reason is not known to have space.
-        let is_blocked = is_any_full && voters.len() - rejections.len() <= voters.len() / 2;
+        let is_blocked =
+            is_any_full && reports.iter().filter(|(_, unfit)| unfit.is_none()).count() < voters.len() / 2;
         reserve.is_reached_by_follower.store(is_any_full, Ordering::Relaxed);
         if reserve.is_reached_by_quorum.swap(is_blocked, Ordering::Relaxed) != is_blocked {
             if is_blocked {
