@@ -21,7 +21,7 @@ mod write;
 pub use chain::Chain;
 pub use error::{BackupError, Fault};
 pub use manifest::{CheckpointCopy, GroupInfo, LogStartSeen, Manifest, SegmentCopy, stored_times};
-pub use parts::missing_parts;
+pub use parts::{missing_parts, prunable_part_bytes};
 pub use read::{Backup, EntryReader};
 pub use repair::{Audit, Finding};
 pub use wire::{BATCH_BYTES, DiskUsage, RESPONSE_BYTES_MAX, SourceStatus};

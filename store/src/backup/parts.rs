@@ -41,6 +41,28 @@ impl PartList {
         Ok(ids.into_iter().collect())
     }
 
+    /// Notes which parts the group no longer has, and drops those that were gone by `horizon_ms`. Returns their size.
+    fn update(
+        &mut self,
+        disk: &dyn Disk,
+        dir: &Path,
+        current: &[PartId],
+        at_ms: Option<u64>,
+        horizon_ms: Option<u64>,
+    ) -> Result<u64, BackupError> {
+        let (present, current) = (self.adopt(disk, dir)?, current.iter().collect::<BTreeSet<_>>());
+        // A merged part has the only copy of its messages until its successor is here.
+        let is_complete = current.iter().all(|id| present.contains(id));
+        let mut freed = 0;
+        self.0.retain(|id, gone_ms| {
+            *gone_ms = gone_ms.or(at_ms.filter(|_| is_complete)).filter(|_| !current.contains(id));
+            let is_needed = gone_ms.is_none() || *gone_ms > horizon_ms;
+            freed += if is_needed { 0 } else { id.bytes };
+            is_needed
+        });
+        Ok(freed)
+    }
+
     /// Writes the list, and then deletes the files that are not on it.
     pub fn commit(&self, disk: &dyn Disk, dir: &Path) -> Result<(), BackupError> {
         if !self.0.is_empty() || disk.exists(&dir.join(PARTS)) {
@@ -79,6 +101,19 @@ pub fn missing_parts(disk: &Arc<dyn Disk>, dir: &Path, current: &[PartId]) -> Ve
     current.iter().filter(|id| !present.contains(id)).copied().collect()
 }
 
+/// The size of the parts that a run with this horizon would delete from the backup in `dir`.
+///
+/// # Errors
+/// If the backup's list or its directory cannot be read.
+pub fn prunable_part_bytes(
+    disk: &dyn Disk,
+    dir: &Path,
+    current: &[PartId],
+    horizon_ms: Option<u64>,
+) -> Result<u64, BackupError> {
+    PartList::read(disk, dir)?.update(disk, dir, current, None, horizon_ms)
+}
+
 /// See [`super::BackupWriter::record_parts`].
 pub(super) fn record(
     disk: &dyn Disk,
@@ -87,18 +122,9 @@ pub(super) fn record(
     at_ms: Option<u64>,
     horizon_ms: Option<u64>,
 ) -> Result<u64, BackupError> {
-    let (before, current) = (PartList::read(disk, dir)?, current.iter().collect::<BTreeSet<_>>());
+    let before = PartList::read(disk, dir)?;
     let mut list = before.clone();
-    let present = list.adopt(disk, dir)?;
-    // A merged part has the only copy of its messages until its successor is here.
-    let is_complete = current.iter().all(|id| present.contains(id));
-    let mut freed = 0;
-    list.0.retain(|id, gone_ms| {
-        *gone_ms = gone_ms.or(at_ms.filter(|_| is_complete)).filter(|_| !current.contains(id));
-        let is_needed = gone_ms.is_none() || *gone_ms > horizon_ms;
-        freed += if is_needed { 0 } else { id.bytes };
-        is_needed
-    });
+    let freed = list.update(disk, dir, current, at_ms, horizon_ms)?;
     if list != before {
         list.commit(disk, dir)?;
     }
@@ -129,7 +155,9 @@ mod tests {
         dir.write(&old).unwrap();
         assert_eq!([prune(10, None), prune(20, Some(15))], [0, 0]);
         dir.write(&new).unwrap();
-        assert_eq!([prune(30, None), prune(40, Some(29)), prune(50, Some(30))], [0, 0, old.id.bytes]);
+        assert_eq!([prune(30, None), prune(40, Some(29))], [0, 0]);
+        let planned = prunable_part_bytes(&disk, root, &[new.id], Some(30)).unwrap();
+        assert_eq!([planned, prune(50, Some(30))], [old.id.bytes; 2]);
         assert_eq!(dir.list().unwrap(), [new.id]);
     }
 }

@@ -11,7 +11,9 @@ use anyhow::bail;
 use platform::Platform;
 use rand::Rng as _;
 use serde_json::json;
-use store::backup::{Backup, BackupError, BackupWriter, Manifest, SourceStatus, missing_parts};
+use store::backup::{
+    Backup, BackupError, BackupWriter, Manifest, SourceStatus, missing_parts, prunable_part_bytes,
+};
 
 use super::copy::{Copier, CopyError, Waiter, check_shared_disk, missing_bytes, part_bytes, space_at};
 use super::inspect::with_advice;
@@ -141,7 +143,8 @@ fn print_plan(
     let copy_bytes = missing_bytes(manifest, status)
         + part_bytes(&missing_parts(&platform.disk, &args.dir, &status.parts));
     let pruned = args.horizon_ms(status).and_then(|horizon_ms| manifest.pruned(horizon_ms));
-    let prune_bytes = pruned.map_or(0, |pruned| manifest.bytes() - pruned.bytes());
+    let prune_bytes = pruned.map_or(0, |pruned| manifest.bytes() - pruned.bytes())
+        + prunable_part_bytes(&*platform.disk, &args.dir, &status.parts, args.horizon_ms(status))?;
     let free = space_at(platform, &args.dir).map(|space| space.available_bytes);
     let lost = first_lost(manifest, status);
     let mut lines =

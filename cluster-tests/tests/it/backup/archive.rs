@@ -1,5 +1,9 @@
 //! A topic that outlives the log: its commands, its backup, and its restore.
 
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::path::Path;
+
 use harness::outcome::Outcome;
 use harness::raw_client::Queue;
 use harness::{ClusterView, WAIT_TIMEOUT, body, eventually};
@@ -21,6 +25,23 @@ async fn update(group: &TestGroup, options: &str, status: i32, expected: &[&str]
         expected,
     )
     .await;
+}
+
+async fn send(group: &TestGroup, queue: &Queue, count: usize) {
+    let addr = group.leader_addr().await;
+    for value in (0..count).map(|number| number.to_string()) {
+        let sent =
+            group.client.send(&addr, queue, body::encode(&value, &value, 3_000), REQUEST_TIMEOUT).await;
+        assert_eq!(sent.0, Outcome::Acked);
+    }
+}
+
+fn parts_in(dir: &Path) -> BTreeSet<OsString> {
+    let paths = OsDisk.list(dir).unwrap_or_default().into_iter();
+    paths
+        .filter(|path| path.extension() == Some("part".as_ref()))
+        .map(|path| path.file_name().unwrap().into())
+        .collect()
 }
 
 /// Runs retention until `usage` says `expected` of the topic.
@@ -59,12 +80,7 @@ async fn a_topic_outlives_the_log_and_the_group() {
     update(&group, "-t reserved -a +reserve.time=1", 0, &[]).await;
     let [audit, reserved] = ["audit", "reserved"].map(|topic| Queue { topic: topic.into(), queue_id: 0 });
     for (queue, count) in [(&audit, MESSAGES), (&reserved, 20), (&TestGroup::queues()[0], 100)] {
-        let addr = group.leader_addr().await;
-        for value in (0..count).map(|number| number.to_string()) {
-            let sent =
-                group.client.send(&addr, queue, body::encode(&value, &value, 3_000), REQUEST_TIMEOUT).await;
-            assert_eq!(sent.0, Outcome::Acked);
-        }
+        send(&group, queue, count).await;
     }
     wait_for_usage(&group, "reserved", |usage| usage["topics"][0]["archivedBytes"].as_u64() > Some(60_000))
         .await;
@@ -101,5 +117,28 @@ async fn a_topic_outlives_the_log_and_the_group() {
         eventually("the other topic", WAIT_TIMEOUT, async || read(&group, &reserved, 0).await).await.len(),
         20
     );
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_part_that_no_node_has_fails_the_backup_but_the_others_are_copied() {
+    let group = TestGroup::start_with(options("lost-part")).await;
+    let cluster = &group.cluster;
+    cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    update(&group, "-t audit -a +retention.time=365d", 0, &[]).await;
+    send(&group, &Queue { topic: "audit".into(), queue_id: 0 }, 140).await;
+    wait_for_usage(&group, "audit", |usage| usage["topics"][0]["archivedBytes"].as_u64() > Some(200_000))
+        .await;
+    let dirs = [0, 1, 2].map(|id| cluster.store_dir(id).join("commitlog/archive"));
+    let mut parts = eventually("all copies", WAIT_TIMEOUT, async || {
+        dirs.iter().map(|dir| parts_in(dir)).min_by_key(BTreeSet::len).filter(|parts| parts.len() >= 2)
+    })
+    .await;
+    let lost = parts.pop_first().unwrap();
+    for dir in &dirs {
+        OsDisk.remove_file(&dir.join(&lost)).unwrap();
+    }
+    assert_fails(cluster, "to b --wait 1", "run the command again").await;
+    assert!(parts_in(&cluster.dir().join("b/archive")).is_superset(&parts));
     group.cluster.finish().await.unwrap();
 }
