@@ -13,6 +13,8 @@ use protocol::command::usage::ProducerUsage;
 
 /// At this many producers, the quieter half is forgotten.
 const ROWS_MAX: usize = 20_000;
+/// Stock clients allow no longer name, and the table must stay small whatever the others send.
+const NAME_CHARS_MAX: usize = 255;
 
 #[derive(Clone, Copy, Hash)]
 pub struct ProducerId<'a> {
@@ -79,7 +81,9 @@ impl Producers {
             rows.extend(sorted.into_iter().take(ROWS_MAX / 2));
         }
         let row = rows.entry(hash).or_insert_with(|| {
-            let printable = |text: &str| text.replace(char::is_control, "?");
+            let printable = |text: &str| {
+                text.chars().take(NAME_CHARS_MAX).collect::<String>().replace(char::is_control, "?")
+            };
             let names = ProducerUsage {
                 topic: id.topic.to_owned(),
                 address: id.address.to_string(),
@@ -127,6 +131,15 @@ impl Producers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_group_name_is_truncated() {
+        let (producers, group) = (Producers::default(), "é".repeat(9_000));
+        producers
+            .counters(ProducerId { topic: "T", address: [0; 4].into(), group: &group, user: None })
+            .record_stored(1, 1);
+        assert_eq!(producers.busiest(Duration::ZERO)[0].group, "é".repeat(NAME_CHARS_MAX));
+    }
 
     #[test]
     fn the_busiest_producer_outlasts_a_crowd_and_idle_ones_are_forgotten() {

@@ -33,10 +33,7 @@ pub fn usage(node: &Arc<Node>, request: &Request) -> HandlerResult {
 
 fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
     let limit = query.limit.clamp(0, ROWS_MAX) as usize;
-    let mut topics = match &query.topic {
-        Some(name) => Vec::from_iter(topics::measure_one(node, name)?),
-        None => topics::measure(node)?,
-    };
+    let mut topics = topics::report(node, query.topic.as_deref())?;
     let mut quotas = quotas::list(node);
     let mut producers = node.stats.producers.busiest(node.monotonic());
     if let Some(name) = &query.topic {
@@ -50,9 +47,8 @@ fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
         let attributes =
             apply_changes(changes, TOPIC_ATTRIBUTES, attributes_of(name)).map_err(io::Error::other)?;
         preview = Some(
-            topics
-                .first()
-                .map(|topic| expiry::preview(node, topic, Retention::of(&attributes)))
+            topics::measure_one(node, name)?
+                .map(|topic| expiry::preview(node, &topic, Retention::of(&attributes)))
                 .unwrap_or_default(),
         );
     }

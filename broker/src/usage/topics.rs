@@ -10,6 +10,7 @@ use std::time::Duration;
 use protocol::command::usage::TopicUsage;
 use store::{QueueInfo, QueueOffset};
 
+use super::held;
 use crate::lookup::store_time_at;
 use crate::node::Node;
 
@@ -22,8 +23,24 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Returns the sizes if this node leads and can measure them promptly. A stalled disk must not hold up the other metrics.
 pub async fn measure_for_scrape(node: &Arc<Node>) -> Option<Vec<TopicUsage>> {
     let leader = node.group.is_ready().then(|| Arc::clone(node))?;
-    let topics = node.platform.tasks.spawn_blocking(move || measure(&leader));
+    let topics = node.platform.tasks.spawn_blocking(move || report(&leader, None));
     tokio::time::timeout(SCRAPE_TIMEOUT, topics).await.ok()?.ok()
+}
+
+/// Like [`measure`], for operators: a topic's size includes its delayed, timer and half messages.
+///
+/// # Errors
+/// See [`measure`].
+pub fn report(node: &Node, only: Option<&str>) -> io::Result<Vec<TopicUsage>> {
+    match only {
+        None => Ok(held::charge(node, measure(node)?)),
+        Some(name) if held::TOPICS.contains(&name) => Ok(Vec::from_iter(measure_one(node, name)?)),
+        Some(name) => {
+            let queues = held::TOPICS.into_iter().chain([name]).flat_map(|topic| node.group.queues_of(topic));
+            let sizes = measure_queues(node, queues.map(|queue| queue.info()).collect())?;
+            Ok(held::charge(node, sizes).into_iter().filter(|topic| topic.name == name).collect())
+        }
+    }
 }
 
 /// Returns the sizes of the topics that have messages, largest first. May block on the disk.
