@@ -3,6 +3,7 @@
 pub use crate::admin::digest::{Digest, digest};
 pub use crate::admin::members::change as change_members;
 pub use crate::archive::is_copying as is_copying_archive;
+pub use crate::archive::transfer::handle_store as store_part;
 pub use crate::consumer::progress;
 pub use crate::events::observer::alarms;
 pub use crate::housekeeping::disk::used_percent;
@@ -12,4 +13,6 @@ pub use crate::housekeeping::system_topics::create as create_system_topics;
 pub use crate::metrics::render as render_metrics;
 pub use crate::node::Node;
 pub use crate::node::member_call::ChangeRequest;
+pub use crate::node::peer_call::PeerResponse;
 pub use crate::state::{Change, GroupConfig, OffsetRow, RELOCATION_SINCE, SetUser, TopicConfig, User};
+pub use crate::usage::topics::report as topic_sizes;

@@ -8,7 +8,7 @@ use tracing::warn;
 
 use super::arrivals::Arrivals;
 use super::change::{ArchiveError, PART_BYTES, Writer};
-use super::pressure::{self, Relief};
+use super::pressure::Relief;
 use super::{expire, merge, step};
 use crate::housekeeping::retention::unpinned_bound;
 use crate::housekeeping::scrub::pause_after;
@@ -83,7 +83,7 @@ impl Leader {
         let expired = expire::by_retention(&self.writer, arrivals, is_requested).await;
         let closed = expire::close_gaps(&mut self.writer).await;
         self.review_at = node.monotonic() + REVIEW_INTERVAL;
-        pressure::review(&node).await?;
+        self.relief.review(&node).await?;
         expired.and(closed)
     }
 

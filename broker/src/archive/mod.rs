@@ -6,7 +6,7 @@
 //! | `step.rs` | archives what must outlive a segment, and deletes the segment |
 //! | `expire.rs`, `arrivals.rs` | delete a topic's oldest messages |
 //! | `merge.rs` | rewrites parts that are small or mostly expired |
-//! | `pressure.rs`, `victims.rs` | free space at the expense of the largest topics, and warn of that |
+//! | `pressure.rs`, `victims.rs`, `warnings.rs` | free space at the expense of the largest topics, and warn of that |
 //! | `overfill.rs` | stops the sends whose messages cannot be deleted |
 //! | `headroom.rs` | finds the log end at which the disks are full |
 //! | `change.rs` | stores new parts on a majority, and commits a change |
@@ -24,6 +24,7 @@ mod step;
 pub mod transfer;
 mod upkeep;
 mod victims;
+mod warnings;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

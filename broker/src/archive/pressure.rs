@@ -1,4 +1,4 @@
-//! Frees space while a majority of the disks is short of it, and warns of the unread messages that this will delete.
+//! Frees space while a majority of the disks is short of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -6,32 +6,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::NodeId;
-use serde_json::json;
 use store::{CommitlogOffset, ConsumeQueue, QueueOffset};
-use tracing::warn;
 
 use super::change::{ArchiveError, Writer};
 use super::victims::{self, Candidate, LogSize};
-use super::{expire, merge, overfill, step};
-use crate::housekeeping::shortage::{self, SHORT_PERCENT};
+use super::{expire, merge, overfill, step, warnings};
+use crate::housekeeping::shortage;
 use crate::housekeeping::{log_start, profiles, retention};
+use crate::node::Node;
 use crate::node::services::profiles::Profile;
-use crate::node::{Node, deleted_unread};
 use crate::state::archive::ByQueue;
 use crate::state::retention::Retention;
-use crate::usage::{expiry, topics};
+use crate::usage::topics;
 
 /// Disk usage from which the leader warns.
 const WARNING_PERCENT: u64 = 80;
-/// The most topics that get a warning, and groups that one names.
-const NAMES_MAX: usize = 10;
 /// Messages per queue from which its recent bytes are estimated.
 const SAMPLE_MESSAGES: usize = 256;
 /// How long the disks take to show that a segment's worth of space was freed.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// How long a refused send counts as a shortage.
 const REFUSAL_TIME: Duration = Duration::from_secs(3);
-/// How long the archive may be without room, while sends are refused, before only promised topics are kept.
+/// How long the archive may be without room, while sends are refused, before only promised and small topics are kept.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -80,6 +76,7 @@ impl Relief {
             return Ok(());
         };
         let is_refusing = node.group.is_disk_full() || !refused_topics(&node).is_empty();
+        let is_blocked = self.blocked_since.is_some();
         let is_last_resort = is_refusing
             && self.blocked_since.take_if(|since| node.monotonic() >= *since + PATIENCE).is_some();
         let urgency = match (is_refusing, is_last_resort) {
@@ -88,13 +85,13 @@ impl Relief {
             (true, false) => Urgency::Refusing,
             (true, true) => Urgency::LastResort,
         };
-        let result = free_space(writer, &reason, urgency).await;
+        let result = free_space(writer, &reason, urgency, is_blocked).await;
         match result {
             Ok(Progress::Trimmed(freed) | Progress::Stepped(freed)) => {
                 let pause = SETTLE_TIME.mul_f64((freed as f64 / segment_bytes as f64).min(1.0));
                 *self = Self { next: (node.monotonic() + pause, end.plus(freed / 2)), blocked_since: None };
             }
-            Err(ArchiveError::NoRoom | ArchiveError::PartialCopy) => {
+            Err(ArchiveError::NoRoom) => {
                 self.blocked_since.get_or_insert(node.monotonic());
             }
             _ => {}
@@ -107,6 +104,16 @@ impl Relief {
         node.run_blocking(move |node| overfill::review(node, is_futile && urgency != Urgency::Lossless))
             .await?;
         result.map(drop)
+    }
+
+    /// Raises or clears the warnings.
+    pub async fn review(&self, node: &Arc<Node>) -> io::Result<()> {
+        let is_blocked = self.blocked_since.is_some();
+        if node.live().storage.clean_forcibly && (is_blocked || seems_above(node, WARNING_PERCENT)) {
+            return node.run_blocking(move |node| find_victims(node, is_blocked)).await.map(drop);
+        }
+        node.services.archiver.leader.lock().warnings.clear();
+        Ok(())
     }
 }
 
@@ -140,7 +147,12 @@ async fn shortage_reason(node: &Node) -> Option<String> {
     shortage::short_majority(node, &profiles::survey(node).await).map(shortage::describe_short)
 }
 
-async fn free_space(writer: &mut Writer, reason: &str, urgency: Urgency) -> Result<Progress, ArchiveError> {
+async fn free_space(
+    writer: &mut Writer,
+    reason: &str,
+    urgency: Urgency,
+    is_blocked: bool,
+) -> Result<Progress, ArchiveError> {
     let (node, is_last_resort) = (Arc::clone(&writer.node), urgency == Urgency::LastResort);
     if !is_last_resort && let Some(freed) = merge::compact(writer, true).await? {
         return Ok(Progress::Trimmed(freed));
@@ -153,7 +165,10 @@ async fn free_space(writer: &mut Writer, reason: &str, urgency: Urgency) -> Resu
     let mut victims = match urgency {
         Urgency::Lossless if node.run_blocking(is_log_sparse).await? => BTreeSet::new(),
         Urgency::Lossless => return Ok(Progress::Waiting),
-        _ => node.run_blocking(find_victims).await?,
+        _ => {
+            let victims = node.run_blocking(move |node| find_victims(node, is_blocked)).await?;
+            if is_last_resort { victims.warned } else { victims.largest }
+        }
     };
     let bound = node.run_blocking(retention::forced_bound).await?;
     if bound.is_some_and(|bound| bound <= node.group.log_start()) {
@@ -169,7 +184,8 @@ async fn free_space(writer: &mut Writer, reason: &str, urgency: Urgency) -> Resu
         victims.clear();
     }
     let starts = oldest_archived(&node, &victims);
-    if !starts.is_empty() {
+    // Rewriting a part needs room too.
+    if !starts.is_empty() && !is_last_resort {
         let before = node.group.tables().archive().clone();
         expire::cut(writer, starts, true).await?;
         return Ok(if *node.group.tables().archive() == before {
@@ -179,9 +195,7 @@ async fn free_space(writer: &mut Writer, reason: &str, urgency: Urgency) -> Resu
         });
     }
     let Some(bound) = bound else { return Ok(Progress::Stuck) };
-    let keeps = |topic: &str, retention: Retention| {
-        retention.is_promised() || !(is_last_resort || victims.contains(topic))
-    };
+    let keeps = |topic: &str, retention: Retention| retention.is_promised() || !victims.contains(topic);
     let reason =
         if is_last_resort { format!("{reason}, and archiving has failed") } else { reason.to_owned() };
     step::advance(writer, bound, &reason, keeps).await.map(Progress::Stepped)
@@ -213,17 +227,14 @@ fn oldest_archived(node: &Node, victims: &BTreeSet<String>) -> ByQueue<u64> {
     starts
 }
 
-/// Raises or clears the warnings.
-pub(super) async fn review(node: &Arc<Node>) -> io::Result<()> {
-    if node.live().storage.clean_forcibly && seems_above(node, WARNING_PERCENT) {
-        return node.run_blocking(find_victims).await.map(drop);
-    }
-    node.services.archiver.leader.lock().warnings.clear();
-    Ok(())
+struct Victims {
+    largest: BTreeSet<String>,
+    /// While the archive has no room, this adds those that the last resort would cut.
+    warned: BTreeSet<String>,
 }
 
 /// Chooses the victims and warns of them, so that no cut comes before its warning. Blocks on the disk.
-fn find_victims(node: &Node) -> io::Result<BTreeSet<String>> {
+fn find_victims(node: &Node, is_blocked: bool) -> io::Result<Victims> {
     let (tables, refused) = (node.group.tables().clone(), refused_topics(node));
     let log = LogSize {
         bytes: node.group.applied_end().0.saturating_sub(log_start::first_served(node).0),
@@ -254,47 +265,11 @@ fn find_victims(node: &Node) -> io::Result<BTreeSet<String>> {
             name: usage.name,
         })
     });
-    let victims = victims::choose(&candidates.collect::<Vec<_>>(), log);
+    let candidates: Vec<_> = candidates.collect();
+    let largest = victims::choose(&candidates, log);
+    let warned =
+        if is_blocked { &largest | &victims::all_but_small(&candidates, log) } else { largest.clone() };
     let soon = if log.can_shrink { log.segment_bytes.max(log.bytes / 4) } else { 0 };
-    warn_of(node, &victims, node.group.log_start().plus(soon))?;
-    Ok(victims)
-}
-
-/// Names the groups that have not read the victims' messages below `bound`.
-fn warn_of(node: &Node, victims: &BTreeSet<String>, bound: CommitlogOffset) -> io::Result<()> {
-    let mut starts = ByQueue::new();
-    for queue in victims.iter().flat_map(|topic| node.group.queues_of(topic)) {
-        starts
-            .entry(queue.topic().to_owned())
-            .or_default()
-            .insert(queue.queue_id(), queue.in_log_below(bound)?.end);
-    }
-    let (tables, mut behind) = (node.group.tables().clone(), BTreeMap::<_, Vec<_>>::new());
-    for subscription in deleted_unread::count_within(&tables, &expiry::expiring(node, &starts)).into_keys() {
-        behind.entry(subscription.topic).or_default().push(subscription.group);
-    }
-    let more = |count: usize| (count > NAMES_MAX).then(|| count - NAMES_MAX);
-    let (before, mut warnings) = (node.services.archiver.leader.lock().warnings.clone(), Vec::new());
-    for (topic, groups) in behind.iter().take(NAMES_MAX) {
-        let names = groups
-            .iter()
-            .take(NAMES_MAX)
-            .cloned()
-            .chain(more(groups.len()).map(|count| format!("and {count} more")));
-        let text = format!(
-            "the disks are nearly full; at {SHORT_PERCENT} %, topic {topic} loses its oldest messages, which these \
-             consumer groups have yet to read: {}",
-            names.collect::<Vec<_>>().join(", ")
-        );
-        if !before.contains(&text) {
-            warn!("{text}");
-            node.events.record("retention", text.clone(), json!({"topic": topic}));
-        }
-        warnings.push(text);
-    }
-    warnings.extend(
-        more(behind.len()).map(|count| format!("{count} more topics are about to lose unread messages")),
-    );
-    node.services.archiver.leader.lock().warnings = warnings;
-    Ok(())
+    warnings::raise(node, &warned, node.group.log_start().plus(soon))?;
+    Ok(Victims { largest, warned })
 }

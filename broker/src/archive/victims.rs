@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+/// The share of all stored bytes that the small topics may have between them.
+const SMALL_PERCENT: u64 = 5;
+
 /// A topic that has messages.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Candidate {
@@ -46,6 +49,20 @@ pub(super) fn choose(topics: &[Candidate], log: LogSize) -> BTreeSet<String> {
     let is_flooding = |topic: &Candidate| topic.is_refused && 2 * topic.logged_bytes > log.bytes;
     let largest = others.iter().map(|topic| size(topic)).chain(rival).max().unwrap_or(0);
     others.retain(|topic| 4 * size(topic) >= 3 * largest || is_flooding(topic));
+    others.into_iter().map(|topic| topic.name.clone()).collect()
+}
+
+/// Returns the topics without a promise, except for the smallest ones. Together, those fit into the spare file.
+pub(super) fn all_but_small(topics: &[Candidate], log: LogSize) -> BTreeSet<String> {
+    let budget =
+        (log.bytes + topics.iter().map(|topic| topic.archived_bytes).sum::<u64>()) * SMALL_PERCENT / 100;
+    let mut others: Vec<_> = topics.iter().filter(|topic| !topic.is_promised).collect();
+    others.sort_by_key(|topic| topic.logged_bytes);
+    let mut kept = 0;
+    others.retain(|topic| {
+        kept += topic.logged_bytes;
+        kept > budget
+    });
     others.into_iter().map(|topic| topic.name.clone()).collect()
 }
 

@@ -137,6 +137,7 @@ pub enum PeerResponse {
     Refused(String),
     /// The requested log entries, as far as they are intact.
     Entries(Vec<Bytes>),
+    /// The response to [`PeerRequest::Status`].
     Status {
         /// The node's uptime by its uncorrected monotonic clock.
         uptime_ms: u64,

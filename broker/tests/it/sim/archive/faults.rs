@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::testing::{is_copying_archive, log_start, quorum_risk};
+use broker::testing::{PeerResponse, is_copying_archive, log_start, quorum_risk, store_part};
 use protocol::ResponseCode;
 use raft::MemberChange;
 use rand::Rng;
@@ -216,4 +216,30 @@ async fn a_power_loss_under_async_flush_does_not_orphan_a_part() {
     assert!(fixture.nodes().map(|node| node.group.log.ends()).all(|ends| ends.flushed >= ends.committed));
     fixture.cluster.cut_all_power().await;
     fixture.recover_and_check().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_part_of_an_impossible_size_is_refused() {
+    let fixture = Fixture::start(1).await;
+    let id = PartId { bytes: u64::MAX, ..PartId::default() };
+    let response = store_part(fixture.nodes().next().unwrap(), 2, id).await;
+    assert!(matches!(response, PeerResponse::Failed(reason) if reason.contains("not a valid part")));
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_size_in_a_queue_file_expires_nothing() {
+    let mut fixture = Fixture::start(1).await;
+    fixture.send_all(QUIET, 10).await;
+    let leader = fixture.leader().await;
+    leader.group.raft.checkpoint_now().await.unwrap();
+    let (path, size_at) =
+        (format!("/store/consumequeue/{QUIET}/0/{:020}", 0), 5 * store::UNIT_BYTES + size_of::<u64>());
+    fixture.cluster.machines[&leader.group.node_id()].disk.corrupt(path.as_ref(), size_at);
+    let unit = leader.group.queues.get(QUIET, 0).unwrap().unit(store::QueueOffset(5)).unwrap().unwrap();
+    assert!(unit.size > 1 << 20, "{unit:?}");
+    fixture.configure(QUIET, &[("retention.bytes", "1M")]).await;
+    fixture.settle().await;
+    fixture.assert_quiet_is_whole().await;
+    fixture.stop().await;
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use broker::testing::Change;
+use broker::testing::{Change, topic_sizes};
+use platform::Disk;
 use simulator::{SEGMENT_BYTES, WALL_MS};
 use tokio::time::sleep;
 
@@ -157,5 +158,77 @@ async fn expiry_frees_the_disks_without_forced_deletion() {
     fixture.configure(FLOOD, &[("retention.time", "1s")]).await;
     wait("all disks have room", || fixture.nodes().all(|node| !node.group.is_disk_full())).await;
     fixture.assert_quiet_is_whole().await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_alarm_also_names_a_topic_that_nobody_consumes() {
+    let mut fixture = Fixture::start(1).await;
+    fixture.configure("unread", &[]).await;
+    fixture.send_all("unread", 250).await;
+    while !fixture.has_alarm("topic unread loses its oldest messages, which no consumer group") {
+        fixture.send_all("unread", 15).await;
+        sleep(Duration::from_secs(6)).await;
+        assert_eq!(fixture.leader().await.group.log_start().0, 0);
+    }
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_archive_without_room_gives_up_a_large_topic_after_a_warning_but_never_a_small_one() {
+    let mut fixture = Fixture::start(1).await;
+    fixture.configure("large", &[]).await;
+    for (topic, count) in [(QUIET, 2), ("large", 30), (FLOOD, 200)] {
+        fixture.send_all(topic, count).await;
+    }
+    sleep(Duration::from_secs(2)).await;
+    for (id, machine) in &fixture.cluster.machines {
+        machine.disk.remove_file(&fixture.node(*id).group.archive.dir().path().join("spare")).unwrap();
+        machine.disk.set_capacity(Some(machine.disk.used_bytes() + SEGMENT_BYTES / 2));
+    }
+    wait("the warning", || fixture.has_alarm("topic large loses")).await;
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(fixture.leader().await.group.log_start().0, 0);
+    wait("the cut", || fixture.nodes().all(|node| node.group.queue_ends("large", 0).0 > 0)).await;
+    wait("all disks have room", || fixture.nodes().all(|node| !node.group.is_disk_full())).await;
+    fixture.assert_quiet_is_whole().await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_prefers_not_to_lead_still_counts_as_having_room() {
+    let mut fixture = Fixture::start(1).await;
+    let partial = fixture.leader().await.group.node_id() % 3 + 1;
+    fixture.cluster.end_faults().await;
+    fixture.cluster.machines[&partial].disk.set_capacity(Some(24 * SEGMENT_BYTES));
+    fixture.send_all(FLOOD, 450).await;
+    sleep(Duration::from_secs(30)).await;
+    assert!(fixture.node(partial).group.lacks_retained_messages());
+    let properties = [("cleanFileForciblyEnable".to_owned(), "false".to_owned())].into();
+    fixture.submit(Change::SetProperties { properties, now_ms: 1 }).await;
+    let full = &fixture.cluster.machines[&(partial % 3 + 1)].disk;
+    full.set_capacity(Some(full.used_bytes() + SEGMENT_BYTES));
+    for _ in 0..10 {
+        sleep(Duration::from_secs(1)).await;
+        fixture.send(QUIET, 50).await.unwrap();
+    }
+    assert!(fixture.node(partial % 3 + 1).group.is_own_disk_full());
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn timer_messages_count_toward_their_real_topics() {
+    let fixture = Fixture::start(1).await;
+    for _ in 0..300 {
+        for (topic, bytes) in [(FLOOD, 2_000), (QUIET, 100)] {
+            fixture
+                .call(message("t", "TIMER_DELAY_SEC\u{1}3600\u{2}", 0, bytes, WALL_MS).with("b", topic))
+                .await;
+        }
+    }
+    let topics = topic_sizes(fixture.leader().await, None).unwrap();
+    assert_eq!(topics.iter().map(|topic| &*topic.name).collect::<Vec<_>>(), [FLOOD, QUIET]);
+    assert!(topics[0].is_estimate && (600_000..800_000).contains(&topics[0].bytes), "{topics:?}");
+    assert_eq!(topic_sizes(fixture.leader().await, Some(QUIET)).unwrap(), topics[1..]);
     fixture.stop().await;
 }

@@ -18,7 +18,7 @@ fn features_of(level: u16) -> Option<&'static str> {
         9 => {
             "group-wide retention, freeing full disks by relocation, the shared client registry, lease renewal, and changing members"
         }
-        10 => "send quotas",
+        10 => "send quotas and retention by topic",
         _ => "features that are newer than this tool",
     })
 }
