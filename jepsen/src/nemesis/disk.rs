@@ -156,7 +156,9 @@ impl Nemesis {
         let cluster = self.group.started()?;
         let mut digests = Vec::new();
         for node in cluster.members() {
-            digests.push(cluster.digest(node, from, upto).await?["digest"].take());
+            let mut digest = cluster.digest(node, from, upto).await?;
+            ensure!(digest["from"] == from, "{} has deleted entry {from} meanwhile", node_name(node));
+            digests.push(digest["digest"].take());
         }
         Ok(digests)
     }
