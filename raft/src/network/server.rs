@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
+use openraft::entry::RaftEntry;
 use platform::{Connection, Listener};
 use store::codec;
 use store::{CheckpointDir, LogReader};
@@ -246,11 +247,26 @@ impl Server {
 
     /// Rejects a request that the log has no space for, after appending the entries that do fit. Otherwise a batch of
     /// several small segments could be rejected forever by a disk that never counts as full.
-    async fn require_space(&self, mut request: AppendRequest) -> Result<AppendRequest, AppendRejection> {
+    ///
+    /// `queued_index` is the last log index that this stream has accepted.
+    async fn require_space(
+        &self,
+        mut request: AppendRequest,
+        queued_index: &mut Option<u64>,
+    ) -> Result<AppendRequest, AppendRejection> {
         let log = &self.responder.reader;
         let Some(end) = request.entries.last().and_then(|entry| Some(entry.sealed()?.header.end())) else {
             return Ok(request);
         };
+        // A probe beyond the end of the log needs no space, however far ahead it is. Its conflict gets this node a snapshot.
+        let last_index = log.last().map(|last| last.log_index).max(*queued_index);
+        if request.prev_log_id.map(|id| id.index) > last_index {
+            let probe = AppendRequest { entries: Vec::new(), ..request };
+            if self.responder.raft.append_entries(probe).await.is_ok_and(|response| response.is_conflict()) {
+                return Ok(request);
+            }
+        }
+        *queued_index = request.entries.last().map(|entry| entry.log_id().index);
         let (appended, left) = (
             log.ends().appended.0,
             log.capacity_toward(store::CommitlogOffset(end.0.saturating_add(RESERVED_BYTES))),
@@ -281,6 +297,7 @@ impl Server {
         tokio::pin!(outcomes);
         let leader_can_defer = AtomicBool::new(false);
         let read = async {
+            let mut queued_index = None;
             loop {
                 let frame = reader.next(&[FrameKind::Append]).await?;
                 self.network.record_contact(peer);
@@ -288,7 +305,7 @@ impl Server {
                 let request = decode_append(frame.body)?;
                 self.responder.check_append(&request)?;
                 self.network.record_leader_contact(&request.vote);
-                let request = self.require_space(request).await?;
+                let request = self.require_space(request, &mut queued_index).await?;
                 if requests.send(request).await.is_err() {
                     return Ok(()); // openraft has ended the stream; the writer still sends its last result
                 }

@@ -243,3 +243,17 @@ async fn a_damaged_size_in_a_queue_file_expires_nothing() {
     fixture.assert_quiet_is_whole().await;
     fixture.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_wiped_node_recovers_in_a_group_that_has_written_more_than_its_disk_holds() {
+    let mut fixture = Fixture::start(1).await;
+    fixture.flood_until(super::DISK_SEGMENTS + 2).await;
+    let wiped = fixture.leader().await.group.node_id() % 3 + 1;
+    fixture.cluster.stop(wiped, Stop::Kill).await;
+    fixture.cluster.replace_disk(wiped);
+    fixture.limit_disks();
+    fixture.cluster.start(wiped).await;
+    fixture.settle().await;
+    fixture.assert_quiet_is_whole().await;
+    fixture.stop().await;
+}
