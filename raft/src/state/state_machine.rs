@@ -499,10 +499,21 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let checkpoint = match std::mem::replace(&mut self.source, SnapshotSource::Empty) {
             SnapshotSource::Stored(point) => {
-                let missing = move || io::Error::other(format!("the checkpoint after {point} is missing"));
-                let file = self.files.checkpoints().find(point).ok_or_else(missing)?;
-                let load = move || file.load().map_err(io::Error::other)?.ok_or_else(missing);
-                self.files.tasks().spawn_blocking(load).await?
+                let file = self.files.checkpoints().find(point);
+                let load = move || {
+                    let loaded =
+                        file.map(|file| file.load()).transpose().map_err(io::Error::other)?.flatten();
+                    loaded.ok_or_else(|| io::Error::other(format!("the checkpoint after {point} is missing")))
+                };
+                match self.files.tasks().spawn_blocking(load).await {
+                    // Installing a newer snapshot has deleted it. openraft ignores a result that is older than that one.
+                    Err(_)
+                        if self.files.snapshot().is_some_and(|newer| newer.log_index > point.log_index) =>
+                    {
+                        return Ok(empty_snapshot());
+                    }
+                    loaded => loaded?,
+                }
             }
             SnapshotSource::Captured(state) => {
                 let dir = self.files.checkpoints().dir();
@@ -513,14 +524,34 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 };
                 self.files.tasks().spawn_blocking(write).await?
             }
-            SnapshotSource::Empty => {
-                return Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotData::Empty });
-            }
+            SnapshotSource::Empty => return Ok(empty_snapshot()),
         };
         // Flush off the Raft thread, because an fsync can outlast a lease while other files are being
         // deleted.
         let (files, last) = (Arc::clone(&self.files), checkpoint.last);
         self.files.tasks().spawn_blocking(move || files.set_snapshot(last)).await?;
         to_snapshot(checkpoint)
+    }
+}
+
+fn empty_snapshot() -> Snapshot {
+    Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotData::Empty }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::NodeConfig;
+
+    #[tokio::test]
+    async fn a_missing_checkpoint_is_fatal_unless_a_newer_snapshot_has_replaced_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = NodeConfig::new("g", 1, [].into(), "127.0.0.1:0".parse().unwrap(), dir.path());
+        let files = Arc::new(Files::open(&config, &platform::Platform::os()).unwrap().0);
+        let [older, newer] = [700, 900].map(|log_index| LogPoint { term: 3, log_index });
+        let builder = || SnapshotBuilder { files: Arc::clone(&files), source: SnapshotSource::Stored(older) };
+        assert!(builder().build_snapshot().await.is_err());
+        files.set_snapshot(newer).unwrap();
+        assert_eq!(builder().build_snapshot().await.unwrap().meta.last_log_id, None);
     }
 }
