@@ -18,22 +18,24 @@ pub struct ArchivePlan {
     copied: Vec<PartId>,
     /// The others, each with the first later part that covers its range.
     absent: Vec<(PartId, Option<PartId>)>,
+    /// Those of which the backup has a damaged file.
+    damaged: BTreeSet<PartId>,
 }
 
 impl ArchivePlan {
     pub(super) fn new(backup: &Backup, table: ArchiveTable) -> Result<Self, RestoreError> {
         let files = BTreeSet::from_iter(backup.parts().list().map_err(io_at(backup.dir()))?);
         let (copied, others): (_, Vec<_>) = table.parts().iter().copied().partition(|id| files.contains(id));
-        let mut absent = Vec::new();
+        let (mut absent, damaged) = (Vec::new(), backup.damaged_parts()?);
         for id in others {
-            if backup.lists_part(id)? {
+            if !damaged.contains(&id) && backup.lists_part(id)? {
                 // This names the file that has gone missing.
                 backup.read_part(id, |_| Ok::<_, RestoreError>(()))?;
             }
             let successors = files.iter().filter(|file| file.version > id.version && file.covers(id.from));
             absent.push((id, successors.min_by_key(|file| file.version).copied()));
         }
-        Ok(Self { table, copied, absent })
+        Ok(Self { table, copied, absent, damaged })
     }
 
     /// The size of the archive at the cut.
@@ -41,7 +43,7 @@ impl ArchivePlan {
         self.table.file_bytes()
     }
 
-    /// How much of it the backup lacks.
+    /// How much of it the backup lacks, or has only in damaged files.
     pub fn missing_bytes(&self) -> u64 {
         self.absent.iter().filter(|(_, successor)| successor.is_none()).map(|(id, _)| id.bytes).sum()
     }
@@ -68,11 +70,18 @@ impl ArchivePlan {
         let mut changes = Vec::new();
         for (&(id, successor), version) in self.absent.iter().zip(self.table.next_change().version..) {
             let mut change = ChangeArchive { version, removed: vec![id], ..ChangeArchive::default() };
-            if let Some(successor) = successor {
-                let (parts, range) = (backup.parts(), id.from..id.to);
-                let extract =
-                    || PartBuilder::merge(&[Arc::new(parts.open(successor)?)], &range, |_, _| 0..u64::MAX);
-                let builder = extract().map_err(io_at(&parts.path_of(successor)))?;
+            let (parts, damaged, range) = (backup.parts(), backup.damaged_part_dir(), id.from..id.to);
+            let extract = |successor| {
+                PartBuilder::merge(&[Arc::new(parts.open(successor)?)], &range, |_, _| 0..u64::MAX)
+            };
+            let builder = match successor {
+                Some(successor) => extract(successor).map_err(io_at(&parts.path_of(successor)))?,
+                None if self.damaged.contains(&id) => {
+                    damaged.salvage(id).map_err(io_at(&damaged.path_of(id)))?
+                }
+                None => PartBuilder::default(),
+            };
+            if !builder.is_empty() {
                 let part = builder.finish(range, version).map_err(&failed)?;
                 dir.write(&part).map_err(&failed)?;
                 change.added.push(part.id);

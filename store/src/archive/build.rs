@@ -127,6 +127,21 @@ impl PartBuilder {
         Ok(builder)
     }
 
+    /// Collects the messages of a damaged part that are still intact.
+    pub(super) fn salvage(part: &Part) -> io::Result<Self> {
+        let mut builder = Self::default();
+        for (topic, run) in part.runs() {
+            for at in run.offsets() {
+                let read =
+                    part.entry(run.entry_of(at)).and_then(|entry| Ok((entry.unit, part.message(&entry)?)));
+                if let Some((unit, stored)) = pages::unless_damaged(read)? {
+                    builder.push((topic, run.queue_id), at, unit, stored.as_deref())?;
+                }
+            }
+        }
+        Ok(builder)
+    }
+
     /// Completes the part for the commitlog `range`, to be added by `version` of the archive table.
     ///
     /// # Errors

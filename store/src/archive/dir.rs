@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use platform::{Disk, DiskFile, OpenMode};
 
-use super::build::BuiltPart;
+use super::build::{BuiltPart, PartBuilder};
 use super::cache::ExtentCache;
 use super::id::PartId;
 use super::pages::{self, PAGE_BYTES};
@@ -65,6 +65,16 @@ impl PartDir {
     /// If it is missing or damaged.
     pub fn open(&self, id: PartId) -> io::Result<Part> {
         Part::open(id, Arc::clone(&self.disk), self.path_of(id), Arc::clone(&self.cache))
+    }
+
+    /// Collects the intact messages of a damaged part. There are none if its directory is damaged.
+    ///
+    /// # Errors
+    /// If the file is missing, or the disk fails.
+    pub fn salvage(&self, id: PartId) -> io::Result<PartBuilder> {
+        pages::unless_damaged(self.open(id))?
+            .as_ref()
+            .map_or_else(|| Ok(PartBuilder::default()), PartBuilder::salvage)
     }
 
     /// Reads the intact pages from the file position `at`, up to [`CHUNK_BYTES`].

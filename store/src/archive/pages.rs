@@ -18,6 +18,16 @@ pub(super) fn damaged(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 
+/// Turns damage into `None`, and keeps the disk's errors.
+pub(super) fn unless_damaged<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) => {
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
+}
+
 pub(super) fn file_bytes(content_bytes: u64) -> u64 {
     content_bytes + content_bytes.div_ceil(PAYLOAD_BYTES) * CRC_BYTES
 }

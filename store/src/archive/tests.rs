@@ -63,6 +63,18 @@ fn assert_holds(archive: &Archive, offsets: Range<u64>) {
 }
 
 #[test]
+fn a_salvage_loses_only_the_blocks_on_a_damaged_page() {
+    let (disk, part) = (SimDisk::new(), build(0..900));
+    dir_on(&disk).write(&part).unwrap();
+    disk.corrupt(&dir_on(&disk).path_of(part.id), 3 * 4_096);
+    let salvaged = dir_on(&disk).salvage(part.id).unwrap().finish(part.id.from..part.id.to, 2).unwrap();
+    let archive = archive_of(&SimDisk::new(), &[&salvaged]);
+    let kept: Vec<_> = (0..900).filter_map(|at| Some((at, archive.message(QUEUE, at).unwrap()?))).collect();
+    assert!(kept.iter().all(|(at, stored)| *stored == message(*at)));
+    assert!((600..900).contains(&kept.len()), "{}", kept.len());
+}
+
+#[test]
 fn messages_are_found_by_queue_offset_id_and_key_before_and_after_a_merge() {
     let parts = [build(0..300), build(300..302)];
     let archive = archive_of(&SimDisk::new(), &parts.each_ref());

@@ -15,16 +15,19 @@ pub(super) const MANIFEST: &str = "manifest";
 pub(super) const GROUP: &str = "group";
 /// It is outside the archive's directory, so that it reveals the loss of that.
 pub(super) const PARTS: &str = "parts";
+/// Has an archive directory of its own, with the parts that a repair has set aside.
+pub(super) const DAMAGED: &str = "damaged";
 /// A record on its way to one of the names above.
 pub(super) const PARTIAL_RECORD: &str = "record.partial";
 /// A checkpoint that is being received.
 pub(super) const PARTIAL_CHECKPOINT: &str = "checkpoint.partial";
 
 /// `lost+found` is there if the directory is the root of a volume.
-const NAMES: [&str; 10] = [
+const NAMES: [&str; 11] = [
     MANIFEST,
     GROUP,
     PARTS,
+    DAMAGED,
     PARTIAL_RECORD,
     PARTIAL_CHECKPOINT,
     LOG_DIR,

@@ -5,11 +5,11 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use platform::Disk;
+use platform::{Disk, OpenMode};
 use serde::{Deserialize, Serialize};
 
 use super::error::{BackupError, Fault, io_at};
-use super::files::{self, PARTS};
+use super::files::{self, DAMAGED, PARTS};
 use crate::archive::{PartDir, PartId, list_parts, read_chunk};
 use crate::codec::Record;
 
@@ -68,11 +68,33 @@ impl PartList {
         if !self.0.is_empty() || disk.exists(&dir.join(PARTS)) {
             files::write_record(disk, dir, PARTS, self)?;
         }
-        let dir = dir.join(PartDir::NAME);
-        let mut unlisted =
-            list_parts(disk, &dir).map_err(io_at(&dir))?.into_iter().filter(|id| !self.0.contains_key(id));
-        unlisted.try_for_each(|id| disk.remove_file(&dir.join(id.to_string())).map_err(io_at(&dir)))
+        let remove = |dir: &Path, is_kept: &dyn Fn(&PartId) -> bool| {
+            let mut others = list_parts(disk, dir).map_err(io_at(dir))?.into_iter().filter(|id| !is_kept(id));
+            others.try_for_each(|id| disk.remove_file(&dir.join(id.to_string())).map_err(io_at(dir)))
+        };
+        let damaged = damaged_parts(disk, dir)?;
+        remove(&dir.join(PartDir::NAME), &|id| self.0.contains_key(id))?;
+        remove(&dir.join(DAMAGED).join(PartDir::NAME), &|id| self.0.contains_key(id) && damaged.contains(id))
     }
+}
+
+/// The parts that a repair has set aside, and that have not been copied again.
+pub(super) fn damaged_parts(disk: &dyn Disk, dir: &Path) -> Result<BTreeSet<PartId>, BackupError> {
+    let ids = list_parts(disk, &dir.join(DAMAGED).join(PartDir::NAME)).map_err(io_at(dir))?;
+    Ok(ids.into_iter().filter(|id| !disk.exists(&dir.join(PartDir::NAME).join(id.to_string()))).collect())
+}
+
+/// Moves a part out of the way of a new copy. A missing one leaves an empty file, so that its loss stays known.
+pub(super) fn set_aside(disk: &dyn Disk, dir: &Path, id: PartId) -> io::Result<()> {
+    let (from, target) =
+        (dir.join(PartDir::NAME).join(id.to_string()), dir.join(DAMAGED).join(PartDir::NAME));
+    disk.create_dir_all(&target)?;
+    if disk.exists(&from) {
+        disk.rename(&from, &target.join(id.to_string()))?;
+    } else {
+        disk.open(&target.join(id.to_string()), OpenMode::Create)?;
+    }
+    target.ancestors().take(3).try_for_each(|dir| disk.sync_dir(dir))
 }
 
 /// Reads a part of the backup in `dir`, and passes its verified chunks to `consume`.

@@ -1,5 +1,6 @@
 //! Reading a backup. Everything is verified as it is read.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -105,6 +106,19 @@ impl Backup {
         consume: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         parts::read_part(&*self.disk, &self.dir, id, consume)
+    }
+
+    /// The parts that a repair has set aside, and that have not been copied again.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn damaged_parts(&self) -> Result<BTreeSet<PartId>, BackupError> {
+        parts::damaged_parts(&*self.disk, &self.dir)
+    }
+
+    /// The directory with their files.
+    pub fn damaged_part_dir(&self) -> PartDir {
+        PartDir::within(Arc::clone(&self.disk), &self.dir.join(files::DAMAGED))
     }
 
     /// Whether the backup has copied the part and not pruned it, whether or not its file is still there.

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use platform::Disk;
 
 use super::adopt::adopt_unlisted;
-use super::error::{BackupError, Fault};
+use super::error::{BackupError, Fault, io_at};
 use super::files::{self, GROUP, Listing, MANIFEST};
 use super::fragments::{self, Fragment};
 use super::manifest::{GroupInfo, Manifest, SegmentCopy};
-use super::parts::{PartList, read_part};
+use super::parts::{PartList, damaged_parts, read_part, set_aside};
 use super::read::{EntryReader, load_checkpoint, load_listed};
 use crate::DirLock;
+use crate::archive::PartId;
 
 /// A damaged file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,11 +33,22 @@ pub struct Audit {
     pub intact: Option<Manifest>,
     /// The log files in that manifest that are still parts of damaged ones.
     fragments: Vec<Fragment>,
-    /// The intact parts of the archive.
+    /// The damaged or missing parts of the archive, including those that an earlier repair has set aside.
+    pub damaged_parts: BTreeSet<PartId>,
     parts: PartList,
 }
 
 impl Audit {
+    /// The size of the intact parts of the archive.
+    pub fn archive_bytes(&self) -> u64 {
+        self.parts
+            .0
+            .keys()
+            .filter(|id| !self.damaged_parts.contains(id))
+            .map(|id| id.bytes)
+            .fold(0, u64::saturating_add)
+    }
+
     /// Reads every file of the backup in `dir`. Without a usable manifest, it relies on the checksums within
     /// the files. `progress` is called with the bytes read so far and their total.
     ///
@@ -59,8 +71,8 @@ impl Audit {
             (None, Some(group)) => Some(auditor.rebuild(group)?),
             (None, None) => None,
         };
-        let parts = auditor.check_parts()?;
-        Ok(Self { findings: auditor.findings, intact, parts, fragments: auditor.fragments })
+        let (parts, damaged_parts) = auditor.check_parts()?;
+        Ok(Self { findings: auditor.findings, intact, parts, damaged_parts, fragments: auditor.fragments })
     }
 
     /// Like [`Audit::of`], but then replaces the manifest with that of the intact part, and deletes the rest.
@@ -94,6 +106,7 @@ impl Audit {
             files::write_record(disk, dir, GROUP, &intact.group)?;
             files::write_record(disk, dir, MANIFEST, intact)?;
             files::remove_leftovers(disk, dir, intact)?;
+            audit.damaged_parts.iter().try_for_each(|id| set_aside(disk, dir, *id)).map_err(io_at(dir))?;
             audit.parts.commit(disk, dir)?;
         }
         Ok(audit)
@@ -155,22 +168,25 @@ impl Auditor<'_> {
         Ok(intact)
     }
 
-    fn check_parts(&mut self) -> Result<PartList, BackupError> {
+    fn check_parts(&mut self) -> Result<(PartList, BTreeSet<PartId>), BackupError> {
         let (disk, dir) = (self.disk, self.dir);
         let mut list = self.note(PartList::read(disk, dir))?.unwrap_or_default();
         list.adopt(disk, dir)?;
         self.total_bytes = list.0.keys().map(|id| id.bytes).fold(self.total_bytes, u64::saturating_add);
-        let mut intact = PartList::default();
-        for (id, gone_ms) in list.0 {
+        let mut damaged = damaged_parts(disk, dir)?;
+        for id in &damaged {
+            list.0.entry(*id).or_default();
+        }
+        for &id in list.0.keys() {
             let read = read_part(disk, dir, id, |_| Ok(()));
             let is_pruned = matches!(read, Err(BackupError::Damaged { fault: Fault::Missing, .. }))
                 && PartList::read(disk, dir).is_ok_and(|list| !list.0.contains_key(&id));
-            if !is_pruned && self.note(read)?.is_some() {
-                intact.0.insert(id, gone_ms);
+            if !is_pruned && !damaged.contains(&id) && self.note(read)?.is_none() {
+                damaged.insert(id);
             }
             self.advance(id.bytes);
         }
-        Ok(intact)
+        Ok((list, damaged))
     }
 
     /// Drops the findings for files that a writer has pruned since `manifest` was read.

@@ -8,6 +8,7 @@ use admin::progress::{Progress, bytes, duration};
 use anyhow::anyhow;
 use platform::Platform;
 use serde_json::json;
+use store::archive::PartId;
 use store::backup::{Audit, Backup, BackupError, Fault, Finding};
 
 use super::copy::part_bytes;
@@ -87,8 +88,11 @@ pub(super) fn list(args: &ListArgs) -> anyhow::Result<ExitCode> {
         age.unwrap_or_default()
     )];
     lines.extend(text::chain_lines(manifest));
+    let damaged = backup.damaged_parts()?;
+    lines.extend(damaged.iter().map(damaged_part_line));
     let mut json = text::manifest_json(manifest);
     json["archiveBytes"] = json!(archive_bytes);
+    json["damagedArchiveFiles"] = json!(damaged.len());
     json["ageMs"] = json!(age_ms);
     text::print(args.json, &json, &lines);
     Ok(ExitCode::SUCCESS)
@@ -106,11 +110,16 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let json = json!({
         "intact": is_intact,
         "repaired": is_repaired,
+        "damagedArchiveFiles": audit.damaged_parts.len(),
         "damaged": audit.findings.iter().map(finding_json).collect::<Vec<_>>(),
         "backup": audit.intact.as_ref().map(text::manifest_json),
     });
     text::print(args.json, &json, &audit_lines(&audit, &args.dir, is_repaired));
     Ok(if is_intact || is_repaired { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn damaged_part_line(id: &PartId) -> String {
+    format!("gap      in the archive file {id}; a restore has only its intact messages")
 }
 
 fn finding_json(finding: &Finding) -> serde_json::Value {
@@ -134,7 +143,8 @@ fn audit_lines(audit: &Audit, dir: &Path, is_repaired: bool) -> Vec<String> {
     };
     let dir = dir.display();
     let (heading, advice) = if lines.is_empty() {
-        (format!("every file is intact, {}", bytes(intact.bytes())), None)
+        let state = if audit.damaged_parts.is_empty() { "every file is intact" } else { "no new damage" };
+        (format!("{state}, {}", bytes(intact.bytes().saturating_add(audit.archive_bytes()))), None)
     } else if is_repaired {
         let advice = format!("`trireme backup to {dir}` copies again whatever the group still has");
         ("repaired; this is left:".to_owned(), Some(advice))
@@ -148,6 +158,7 @@ fn audit_lines(audit: &Audit, dir: &Path, is_repaired: bool) -> Vec<String> {
     };
     lines.push(heading);
     lines.extend(text::chain_lines(intact));
+    lines.extend(audit.damaged_parts.iter().map(damaged_part_line));
     lines.extend(advice);
     lines
 }

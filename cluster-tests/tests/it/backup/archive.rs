@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::io::IoSlice;
 use std::path::Path;
 
 use harness::outcome::Outcome;
 use harness::raw_client::Queue;
 use harness::{ClusterView, WAIT_TIMEOUT, body, eventually};
-use platform::{Disk, OsDisk};
+use platform::{Disk, OpenMode, OsDisk};
 use protocol::{Command, RequestCode};
 
 use super::salvage::read;
@@ -99,6 +100,9 @@ async fn a_topic_outlives_the_log_and_the_group() {
         assert_fails(cluster, line, ".part is missing").await;
     }
     json(cluster, "verify b --repair").await;
+    for line in ["verify b", "list b"] {
+        assert_eq!(json(cluster, line).await["damagedArchiveFiles"], 1);
+    }
     assert!(json(cluster, "restore b --into trial").await["warnings"].to_string().contains("of the archive"));
     assert_eq!(json(cluster, "to b").await["archiveBytes"], first["archiveBytes"]);
 
@@ -117,6 +121,12 @@ async fn a_topic_outlives_the_log_and_the_group() {
         eventually("the other topic", WAIT_TIMEOUT, async || read(&group, &reserved, 0).await).await.len(),
         20
     );
+
+    let dir = cluster.dir().join("b/archive");
+    let file = OsDisk.open(&dir.join(parts_in(&dir).first().unwrap()), OpenMode::ReadWrite).unwrap();
+    file.write_all_at(&[IoSlice::new(b"damage")], 9).unwrap();
+    json(cluster, "verify b --repair").await;
+    assert!(restore(&group, "b").await.contains("of the archive is damaged"));
     group.cluster.finish().await.unwrap();
 }
 

@@ -189,7 +189,7 @@ impl Report<'_> {
         if plan.archive.missing_bytes() > 0 {
             let missing = bytes(plan.archive.missing_bytes());
             warnings
-                .push(format!("the backup lacks {missing} of the archive; the messages in it are missing"));
+                .push(format!("{missing} of the archive is damaged or missing; consumers will skip the messages that cannot be read"));
         }
         if plan.archive.uses_successors() {
             warnings.push(
