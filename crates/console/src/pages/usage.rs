@@ -48,8 +48,17 @@ fn topics(cx: &Context, usage: &Usage) -> Markup {
         );
     };
     let columns = lang.pick(
-        ["Topic", ">Size", "Relative size", ">Archived", ">Messages", ">Sent/s", ">Oldest message"],
-        ["主题", ">大小", "相对大小", ">已归档", ">消息数", ">每秒发送", ">最早的消息"],
+        [
+            "Topic",
+            ">Size",
+            "Relative size",
+            ">Archived",
+            ">Messages",
+            ">Sent/s",
+            ">Oldest message",
+            "Retention",
+        ],
+        ["主题", ">大小", "相对大小", ">已归档", ">消息数", ">每秒发送", ">最早的消息", "保留策略"],
     );
     let rows = html! {
         @for topic in &usage.topics {
@@ -61,6 +70,7 @@ fn topics(cx: &Context, usage: &Usage) -> Markup {
                 td.num { (format::count(topic.messages)) }
                 td.num { (format::bytes(topic.bytes_per_second as u64)) }
                 td.num { (or_unknown(lang, topic.oldest_store_ms.map(|at_ms| cx.time(at_ms)))) }
+                td.name { @if topic.retention.is_empty() { (dash()) } @else { (user_text(&topic.retention)) } }
             }
         }
     };
