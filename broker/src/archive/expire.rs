@@ -30,7 +30,7 @@ pub(super) async fn by_retention(
 ) -> Result<(), ArchiveError> {
     let node = &writer.node;
     let tables = node.group.tables().clone();
-    let all = tables.topics().map(|topic| (&topic.name, Retention::of(&topic.attributes)));
+    let all = tables.topics().map(|topic| (&topic.name, tables.retention(&topic.name)));
     let limited = all.filter(|(name, retention)| retention.has_limit() || tables.archive().has_topic(name));
     let limited: Vec<_> = limited.map(|(name, retention)| (name.clone(), retention)).collect();
     if limited.is_empty() {
@@ -41,7 +41,7 @@ pub(super) async fn by_retention(
     let is_log_due = is_requested || retention::is_due(node)?;
     let mut starts =
         node.run_blocking(move |node| find_starts(node, limited, clock.as_ref(), is_log_due)).await?;
-    starts.retain(|topic, _| node.group.tables().topic(topic) == tables.topic(topic));
+    starts.retain(|topic, _| node.group.tables().retention(topic) == tables.retention(topic));
     cut(writer, starts, node.group.reserve.is_short(node.group.log_start())).await
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::housekeeping::{profiles, retention};
 use crate::node::Node;
 use crate::node::services::send::headroom::Extent;
+use crate::node::services::send::overdraft::Overdraft;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The headroom's share of the disk, unless a segment is larger.
@@ -17,11 +18,22 @@ pub(super) async fn watch(node: &Node) {
         node.timer.tick(POLL_INTERVAL).await;
         let is_active =
             node.group.is_ready() && node.group.has_archive() && node.live().storage.clean_forcibly;
+        renew_overdraft(node, is_active);
         let find = || is_active.then(|| extent(node)).flatten();
         if find().is_some_and(|extent| node.group.log.ends().appended.0 + 2 * extent.bytes > extent.end) {
             profiles::survey(node).await;
         }
-        node.services.headroom.set(find());
+        node.services.headroom.set(find(), node.group.log.ends().appended.0);
+    }
+}
+
+fn renew_overdraft(node: &Node, is_active: bool) {
+    let (log, is_full) = (&node.group.log, node.group.is_disk_full());
+    let mut overdraft = node.services.headroom.overdraft.lock();
+    if is_active {
+        overdraft.renew(log.ends().appended.0, log.segment_bytes(), is_full, node.monotonic());
+    } else {
+        *overdraft = Overdraft::default();
     }
 }
 

@@ -73,7 +73,9 @@ pub fn alarms(node: &Node) -> Vec<String> {
     blocks.extend(refused.into_iter().map(|topic| (topic, Block::All)));
     let refused = blocks.into_iter().take(REFUSAL_ALARMS_MAX).map(|(topic, block)| match block {
         Block::All => format!("topic {topic} is filling the last of the disks; rejecting its sends"),
-        Block::Delayed => format!("delayed messages fill the disks; rejecting those of topic {topic}"),
+        Block::Delayed => {
+            format!("half or delayed messages fill the disks; rejecting those of topic {topic}")
+        }
     });
     lacking.into_iter().chain(status.failure.clone()).chain(status.warnings.clone()).chain(refused).collect()
 }

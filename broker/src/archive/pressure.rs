@@ -72,6 +72,9 @@ impl Relief {
         self.next = (node.monotonic() + SETTLE_TIME / 2, end.plus(segment_bytes / 8));
         let Some(reason) = shortage_reason(&node).await else {
             self.blocked_since = None;
+            if node.live().storage.clean_forcibly && seems_above(&node, WARNING_PERCENT) {
+                return Ok(node.run_blocking(overfill::forestall).await?);
+            }
             node.services.headroom.set_blocks([].into());
             return Ok(());
         };
@@ -260,13 +263,26 @@ fn find_victims(node: &Node, is_blocked: bool) -> io::Result<Victims> {
             recent_bytes,
             logged_bytes: usage.bytes - usage.archived_bytes,
             archived_bytes: usage.archived_bytes,
-            is_promised: Retention::of(&topic.attributes).is_promised(),
+            is_promised: tables.retention(&topic.name).is_promised(),
             is_refused: refused.binary_search(&usage.name).is_ok(),
             name: usage.name,
         })
     });
     let candidates: Vec<_> = candidates.collect();
-    let largest = victims::choose(&candidates, log);
+    let mut largest = victims::choose(&candidates, log);
+    // Pending messages cannot be cut, so the topics that use up the rest must make their own room.
+    if overfill::pending_percent(node)? >= overfill::PENDING_PERCENT {
+        let busiest = node.services.headroom.busiest();
+        let crowding = candidates
+            .iter()
+            .filter(|topic| !topic.is_promised && busiest.binary_search(&topic.name).is_ok());
+        // Less than this would relieve no disk.
+        if 2 * crowding.clone().map(|topic| topic.logged_bytes + topic.archived_bytes).sum::<u64>()
+            >= log.segment_bytes
+        {
+            largest.extend(crowding.map(|topic| topic.name.clone()));
+        }
+    }
     let warned =
         if is_blocked { &largest | &victims::all_but_small(&candidates, log) } else { largest.clone() };
     let soon = if log.can_shrink { log.segment_bytes.max(log.bytes / 4) } else { 0 };

@@ -33,9 +33,7 @@ pub(super) async fn advance(
     let decide = || -> BTreeMap<_, _> {
         let tables = node.group.tables().clone();
         let topics = tables.topics().filter(|topic| is_archivable(topic));
-        topics
-            .map(|topic| (topic.name.clone(), keeps(&topic.name, Retention::of(&topic.attributes))))
-            .collect()
+        topics.map(|topic| (topic.name.clone(), keeps(&topic.name, tables.retention(&topic.name)))).collect()
     };
     let (decided, from) = (decide(), node.group.log_start());
     let queues: Vec<_> = decided

@@ -30,7 +30,6 @@ use crate::node::leader::{LEADER_TIMEOUT, LeaderLocation, locate_leader};
 use crate::node::local_time;
 use crate::node::peer_call::{DeletionCause, DeletionRequest, DeletionResponse, PeerRequest, PeerResponse};
 use crate::node::ticks::Ticks;
-use crate::state::retention::Retention;
 use crate::timer;
 
 /// Segments that are always kept: the active one and the one before it.
@@ -180,7 +179,7 @@ pub fn is_due(node: &Node) -> io::Result<bool> {
 /// messages, and the others may drop them only while it does.
 async fn may_drop_ahead(node: &Node, bound: CommitlogOffset) -> bool {
     let tables = node.group.tables().clone();
-    let promised = tables.topics().filter(|topic| Retention::of(&topic.attributes).is_promised());
+    let promised = tables.topics().filter(|topic| tables.retention(&topic.name).is_promised());
     let queues: Vec<_> = promised.flat_map(|topic| node.group.queues_of(&topic.name)).collect();
     if queues.iter().all(|queue| queue.in_log_below(bound).is_ok_and(|offsets| offsets.is_empty())) {
         return true;
@@ -268,8 +267,7 @@ async fn decide(
         DeletionCause::DiskPressure => shortage::describe_short(short.unwrap_or_default()),
     };
     let (tables, log_ms) = (node.group.tables().clone(), node.log_retention_ms());
-    if node.group.has_archive()
-        && tables.topics().any(|topic| Retention::of(&topic.attributes).outlives(log_ms))
+    if node.group.has_archive() && tables.topics().any(|topic| tables.retention(&topic.name).outlives(log_ms))
     {
         node.services.archiver.leader.lock().expired_below = Some((start, reason, log_ms));
         if cause == DeletionCause::Operator {

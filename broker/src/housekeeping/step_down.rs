@@ -13,8 +13,8 @@ use platform::watch;
 use tracing::{info, warn};
 
 use crate::housekeeping::displace::Displacer;
-use crate::housekeeping::shortage;
 use crate::housekeeping::watchdog::is_available;
+use crate::housekeeping::{profiles, shortage};
 use crate::node::Node;
 use crate::pull;
 use raft::node_name;
@@ -44,7 +44,7 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             pull::finish_all(&node);
         }
         displacer.tick(&node);
-        let Some(reason) = reason.filter(|_| view.is_leader()) else {
+        let Some(reason) = reason.filter(|_| view.is_leader() && !is_making_room(&node)) else {
             last_attempt = None;
             node.services.keeps_leadership.store(false, Ordering::Relaxed);
             continue;
@@ -55,6 +55,22 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             transfer_leadership(&node, &reason, is_first).await;
         }
     }
+}
+
+/// Whether this leader is only full for a moment, along with the others. A transfer would interrupt the relief.
+fn is_making_room(node: &Node) -> bool {
+    let is_group_short = || {
+        let mut all = node.services.profiles.lock().latest.clone();
+        all.insert(node.group.node_id(), profiles::own(node));
+        shortage::short_majority(node, &all).is_some()
+    };
+    let is_recent = node.services.headroom.overdraft.lock().is_open(node.monotonic());
+    is_recent
+        && node.group.is_own_disk_full()
+        && !node.group.is_out_of_space()
+        && node.group.is_full_copy()
+        && !node.services.routes.is_draining()
+        && is_group_short()
 }
 
 /// Publishes this node's fitness to its peers. Returns the reason if it should not lead.

@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use protocol::names;
 use serde_json::json;
 use store::QueueInfo;
 use tracing::warn;
@@ -131,6 +132,18 @@ pub fn count_within(tables: &Tables, removed: &ByQueue<Range<u64>>) -> BTreeMap<
             if count > 0 {
                 lost.insert(Subscription { group: group.clone(), topic: topic.to_owned() }, count);
             }
+        }
+    }
+    // A group has no offset for its retry topic until it first reads from there.
+    for (topic, queues) in removed {
+        let group = names::parts_of_pop_retry_topic(topic)
+            .map(|(group, _)| group)
+            .or(names::group_of_retry_topic(topic));
+        let count = queues.values().map(|offsets| offsets.end.saturating_sub(offsets.start)).sum();
+        if let Some(group) = group.filter(|group| count > 0 && tables.group(group).is_some())
+            && tables.consumer_offsets(group, topic).next().is_none()
+        {
+            lost.insert(Subscription { group: group.to_owned(), topic: topic.clone() }, count);
         }
     }
     lost

@@ -207,7 +207,12 @@ impl Group {
     pub fn is_own_disk_full(&self) -> bool {
         self.reserve.is_reached.load(Ordering::Relaxed)
             || self.reserve.is_overrun(|| self.log.ends().appended)
-            || self.log.remaining_capacity().is_some()
+            || self.is_out_of_space()
+    }
+
+    /// Whether the log, a queue or the index has failed to grow.
+    pub(crate) fn is_out_of_space(&self) -> bool {
+        self.log.remaining_capacity().is_some()
             || self.queues.is_backlog_full()
             || self.index.is_backlog_full()
     }

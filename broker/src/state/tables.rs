@@ -30,6 +30,7 @@ use super::queue_starts::QueueStarts;
 use super::quota::Quota;
 use super::relocations::{Relocate, Relocations};
 use super::request_modes::RequestModes;
+use super::retention::Retention;
 use super::returned_leases::ReturnedLeases;
 use super::section::{ENTRY_BYTES, Section, SectionSink, string_bytes, string_map_bytes};
 use super::timers::{TimerNotPending, Timers, TimersCompleted};
@@ -476,6 +477,12 @@ impl Tables {
     /// The user's send quota.
     pub fn user_quota(&self, name: &str) -> Option<Quota> {
         Quota::of(self.user_attributes(name)?)
+    }
+
+    /// The topic's retention. A pop's retry topic cannot be configured, and has that of the popped topic.
+    pub fn retention(&self, name: &str) -> Retention {
+        let name = protocol::names::parts_of_pop_retry_topic(name).map_or(name, |(_, topic)| topic);
+        self.topic(name).map(|topic| Retention::of(&topic.attributes)).unwrap_or_default()
     }
 
     /// The topic's send quota.

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use protocol::message::properties;
 use protocol::{ResponseCode as code, names};
 
-use crate::delay;
 use crate::node::Node;
 use crate::node::services::send::buckets::{Bucket, Scope};
 use crate::node::services::send::headroom::Block;
 use crate::request::Rejection;
 use crate::send::SendPayload;
-use crate::state::retention::Retention;
 use crate::stats::{ProducerCounters, ProducerId};
+use crate::{delay, transaction};
 
 /// The accounts of one admitted send. Dropping it refunds the charge, because a proposal may be built many times.
 pub struct Meter {
@@ -26,7 +25,7 @@ impl Meter {
     /// # Errors
     /// Returns `SYSTEM_BUSY`, RocketMQ's code for flow control, if a quota is used up. Also fails if the
     /// topic is filling the last of the disks.
-    pub fn admit(node: &Node, send: &SendPayload) -> Result<Self, Rejection> {
+    pub fn admit(node: &Node, send: &SendPayload, is_overdrawn: bool) -> Result<Self, Rejection> {
         let topic = send.header.topic.as_str();
         let tables = node.group.tables();
         let user = send.user.as_deref().filter(|user| tables.user(user).is_some());
@@ -56,7 +55,8 @@ impl Meter {
             }
             buckets.push(bucket);
         }
-        check_headroom(node, send).inspect_err(|_| producer.record_refused(send.estimated_bytes() as u64))?;
+        check_headroom(node, send, is_overdrawn)
+            .inspect_err(|_| producer.record_refused(send.estimated_bytes() as u64))?;
         Ok(Self { buckets, producer, charged: [0; 2] })
     }
 
@@ -73,7 +73,14 @@ impl Meter {
     }
 }
 
-fn check_headroom(node: &Node, send: &SendPayload) -> Result<(), Rejection> {
+/// Whether the send may pass although the disk is full.
+pub fn overdraw(node: &Node, send: &SendPayload) -> bool {
+    let (topic, bytes) = (&send.header.topic, send.estimated_bytes() as u64);
+    let exists = node.group.tables().topic(topic).is_some();
+    exists && !node.group.is_out_of_space() && node.services.headroom.overdraw(topic, bytes, node.monotonic())
+}
+
+fn check_headroom(node: &Node, send: &SendPayload, is_overdrawn: bool) -> Result<(), Rejection> {
     const PROMISED: &str = "its retention.time keeps more than fits";
     let (headroom, topic, text) = (&node.services.headroom, &send.header.topic, &send.header.properties);
     let cause = match headroom.block_of(topic) {
@@ -81,13 +88,10 @@ fn check_headroom(node: &Node, send: &SendPayload) -> Result<(), Rejection> {
         Some(Block::Delayed) if delay::level(text) > 0 || properties::ask_for_time(text) => {
             "no more delayed messages fit"
         }
-        _ if !headroom.is_near() => return Ok(()),
+        Some(Block::Delayed) if transaction::is_half(text, 0) => "no more half messages fit",
+        _ if is_overdrawn || !headroom.is_near() => return Ok(()),
         _ => {
-            let is_promised = node
-                .group
-                .tables()
-                .topic(topic)
-                .is_some_and(|topic| Retention::of(&topic.attributes).is_promised());
+            let is_promised = node.group.tables().retention(topic).is_promised();
             let (bytes, appended) = (send.estimated_bytes() as u64, node.group.log.ends().appended.0);
             if headroom.admit(topic, is_promised, bytes, appended, node.monotonic()) {
                 return Ok(());

@@ -15,7 +15,7 @@ use crate::node::submit::SubmitError;
 use crate::request::Rejection;
 use crate::send::leader::check::{self, Destination};
 use crate::send::leader::dedup::{self, DedupCheck, Duplicate};
-use crate::send::leader::meter::Meter;
+use crate::send::leader::meter::{self, Meter};
 use crate::send::leader::unit::{self, PreparedSend};
 use crate::send::outcome::{SendAck, SendError};
 use crate::send::{SendPayload, out_of_order};
@@ -85,7 +85,8 @@ pub fn build<'a>(
 
 impl ProposalBuilder {
     fn add(&mut self, node: &Node, term: u64, send: &SendPayload) -> Result<SendPlan, Rejection> {
-        if node.group.is_disk_full() {
+        let is_full = node.group.is_disk_full();
+        if is_full && !meter::overdraw(node, send) {
             return Err(disk_full());
         }
         if node.registrar.has_lost_name() {
@@ -104,7 +105,7 @@ impl ProposalBuilder {
         };
         let (unit_bytes, effect_count) = (self.units.len(), self.effects.len());
         let creates_topics = !new_topics.is_empty();
-        let prepared = Meter::admit(node, send).and_then(|mut meter| {
+        let prepared = Meter::admit(node, send, is_full).and_then(|mut meter| {
             self.add_create_effects(node, new_topics, new_groups.clone())?;
             let prepared = unit::prepare(node, send, &destination, &mut self.units)?;
             self.check_size(node, prepared.bytes)?;

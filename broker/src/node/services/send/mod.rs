@@ -4,5 +4,6 @@ pub mod buckets;
 pub mod headroom;
 pub mod in_flight;
 pub mod lanes;
+pub mod overdraft;
 pub mod pending;
 pub mod sequencer;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::testing::{Change, topic_sizes};
-use platform::Disk;
+use platform::{Disk, OpenMode};
 use simulator::{SEGMENT_BYTES, WALL_MS};
 use tokio::time::sleep;
 
@@ -112,20 +112,37 @@ async fn the_group_frees_itself_in_whichever_order_another_program_takes_the_las
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_flood_of_timer_messages_is_refused_before_the_disks_are_full() {
+/// Floods with messages that have `properties` until they are refused. The quiet topic must keep sending for a minute more.
+async fn flood_with_pending(properties: &str, sys_flag: i32, refusal: &str) {
     let mut fixture = Fixture::start(1).await;
-    let timer = message("t", "TIMER_DELAY_SEC\u{1}3600\u{2}", 0, LARGE_BYTES, WALL_MS).with("b", FLOOD);
+    let pending = message("t", properties, 0, LARGE_BYTES, WALL_MS).with("b", FLOOD).with("f", sys_flag);
+    let mut is_refused = false;
     for _ in 0..40 {
         for _ in 0..15 {
-            fixture.call(timer.clone()).await;
+            is_refused |=
+                fixture.call(pending.clone()).await.remark.is_some_and(|remark| remark.contains(refusal));
             sleep(Duration::from_millis(50)).await;
         }
         fixture.send(QUIET, 50).await.unwrap();
     }
-    assert!(fixture.call(timer).await.remark.unwrap().contains("no more delayed messages fit"));
+    assert!(is_refused);
+    for _ in 0..30 {
+        sleep(Duration::from_secs(2)).await;
+        fixture.send(QUIET, 50).await.unwrap();
+        assert!(!fixture.has_alarm("topic quiet"), "{:?}", fixture.alarms());
+    }
     fixture.assert_quiet_is_whole().await;
     fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_of_timer_messages_spares_the_quiet_topic_until_they_are_delivered() {
+    flood_with_pending("TIMER_DELAY_SEC\u{1}60\u{2}", 0, "no more delayed messages fit").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_of_half_messages_spares_the_quiet_topic() {
+    flood_with_pending("TRAN_MSG\u{1}true\u{2}PGROUP\u{1}p\u{2}", 4, "no more half messages fit").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -230,5 +247,20 @@ async fn timer_messages_count_toward_their_real_topics() {
     assert_eq!(topics.iter().map(|topic| &*topic.name).collect::<Vec<_>>(), [FLOOD, QUIET]);
     assert!(topics[0].is_estimate && (600_000..800_000).contains(&topics[0].bytes), "{topics:?}");
     assert_eq!(topic_sizes(fixture.leader().await, Some(QUIET)).unwrap(), topics[1..]);
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_few_timer_messages_are_not_blamed_for_a_disk_that_something_else_has_filled() {
+    let fixture = Fixture::start(1).await;
+    for machine in fixture.cluster.machines.values() {
+        let other = machine.disk.open("/other".as_ref(), OpenMode::Create).unwrap();
+        other.allocate(super::DISK_SEGMENTS * SEGMENT_BYTES * 87 / 100 - machine.disk.used_bytes()).unwrap();
+    }
+    let timer = message("t", "TIMER_DELAY_SEC\u{1}3600\u{2}", 0, LARGE_BYTES, WALL_MS).with("b", QUIET);
+    for _ in 0..10 {
+        sleep(Duration::from_secs(3)).await;
+        assert_eq!(fixture.call(timer.clone()).await.code, protocol::ResponseCode::SUCCESS);
+    }
     fixture.stop().await;
 }

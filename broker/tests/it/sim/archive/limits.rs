@@ -125,3 +125,22 @@ async fn messages_expire_within_the_log_and_stay_expired_but_a_leased_one_return
     }
     fixture.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_retries_of_a_pop_follow_the_retention_of_their_topic_and_their_loss_is_reported() {
+    let (mut fixture, retries) = (Fixture::start(1).await, Origin::Retry.real_topic(GROUP, QUIET));
+    fixture.configure(QUIET, &[("retention.time", "365d")]).await;
+    fixture.send_all(QUIET, 1).await;
+    fixture.call(pop_first(5_000)).await;
+    fixture.wait_for_ends(&retries, (0, 1)).await;
+    fixture.flood_until(2).await;
+    let properties = [("fileReservedTime".to_owned(), "0".to_owned())].into();
+    fixture.submit(Change::SetProperties { properties, now_ms: 1 }).await;
+    sleep(Duration::from_secs(2)).await;
+    fixture.call(Command::request(RequestCode::DELETE_EXPIRED_COMMITLOG)).await;
+    fixture.settle().await;
+    assert_eq!(fixture.leader().await.group.queue_ends(&retries, 0), (0, 1));
+    fixture.configure(QUIET, &[("retention.time", "1s")]).await;
+    wait("the alarm", || fixture.has_alarm(&format!("deleted 1 messages of topic {retries}"))).await;
+    fixture.stop().await;
+}
