@@ -500,11 +500,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let checkpoint = match std::mem::replace(&mut self.source, SnapshotSource::Empty) {
             SnapshotSource::Stored(point) => {
                 let file = self.files.checkpoints().find(point);
-                let load = move || {
-                    let loaded =
-                        file.map(|file| file.load()).transpose().map_err(io::Error::other)?.flatten();
-                    loaded.ok_or_else(|| io::Error::other(format!("the checkpoint after {point} is missing")))
-                };
+                let missing = move || io::Error::other(format!("the checkpoint after {point} is missing"));
+                let load =
+                    move || file.ok_or_else(missing)?.load().map_err(io::Error::other)?.ok_or_else(missing);
                 match self.files.tasks().spawn_blocking(load).await {
                     // Installing a newer snapshot has deleted it. openraft ignores a result that is older than that one.
                     Err(_)

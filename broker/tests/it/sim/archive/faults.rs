@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::testing::{PeerResponse, is_copying_archive, log_start, quorum_risk, store_part};
+use broker::testing::{is_copying_archive, log_start, quorum_risk, store_part};
 use protocol::ResponseCode;
 use raft::MemberChange;
 use rand::Rng;
@@ -223,7 +223,7 @@ async fn a_part_of_an_impossible_size_is_refused() {
     let fixture = Fixture::start(1).await;
     let id = PartId { bytes: u64::MAX, ..PartId::default() };
     let response = store_part(fixture.nodes().next().unwrap(), 2, id).await;
-    assert!(matches!(response, PeerResponse::Failed(reason) if reason.contains("not a valid part")));
+    assert!(format!("{response:?}").contains("not a valid part"));
     fixture.stop().await;
 }
 
