@@ -216,7 +216,8 @@ impl Consumer {
         let pop = Command::request(request::POP_MESSAGE).with_header(&header);
         let response = self.caller.call(pop, code::POLLING_TIMEOUT).await?;
         if response.code != code::SUCCESS {
-            return Some(());
+            // Without a pop time, no leader has served it. The empty response only spares the client its backoff.
+            return (response.ext.get("popTime") != Some("0")).then_some(());
         }
         for message in PopConsumer::parse_response(&response) {
             self.received.insert(message.value);
