@@ -50,7 +50,7 @@ pub async fn handle_read(node: &Node, id: PartId, at: u64) -> PeerResponse {
         .map_or_else(|error| PeerResponse::Failed(error.to_string()), PeerResponse::PartChunk)
 }
 
-/// Serves [`PeerRequest::StorePart`].
+/// Copies a new part from the leader that has built it.
 pub async fn handle_store(node: &Arc<Node>, from: NodeId, id: PartId) -> PeerResponse {
     if PartId::parse(&id.to_string()).is_none() {
         return PeerResponse::Failed(format!("{id} is not a valid part"));

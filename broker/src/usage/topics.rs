@@ -27,10 +27,10 @@ pub async fn measure_for_scrape(node: &Arc<Node>) -> Option<Vec<TopicUsage>> {
     tokio::time::timeout(SCRAPE_TIMEOUT, topics).await.ok()?.ok()
 }
 
-/// Like [`measure`], for operators: a topic's size includes its delayed, timer and half messages.
+/// Returns the sizes that operators see, which include delayed, timer and half messages. May block on the disk.
 ///
 /// # Errors
-/// See [`measure`].
+/// If a consume queue cannot be read, or another count takes too long.
 pub fn report(node: &Node, only: Option<&str>) -> io::Result<Vec<TopicUsage>> {
     match only {
         None => Ok(held::charge(node, measure(node)?)),
