@@ -2,11 +2,14 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::io;
 use std::sync::Arc;
 
-use protocol::command::usage::{ExpiryPreview, TopicUsage};
+use protocol::command::usage::ExpiryPreview;
+use protocol::names;
 use store::{CommitlogOffset, ConsumeQueue, QueueOffset, QueueUnit};
 
+use super::topics;
 use crate::node::{Node, deleted_unread};
 use crate::pull::verify::{VerifiedEntry, read_message};
 use crate::state::archive::{ByQueue, rows};
@@ -97,25 +100,38 @@ fn starts_by_size(queues: &[Arc<ConsumeQueue>], mut excess_bytes: u64) -> Vec<u6
     starts
 }
 
-/// Tells what `retention` would delete of the topic, which has the size `usage`.
-pub fn preview(node: &Node, usage: &TopicUsage, retention: Retention) -> ExpiryPreview {
+/// Reports what `retention` would delete of a topic and of its pop retry topics, which share it.
+///
+/// # Errors
+/// If a topic cannot be measured.
+pub fn preview(node: &Node, topic: &str, retention: Retention) -> io::Result<ExpiryPreview> {
     let (age_ms, below) = match retention.time_ms {
         Some(time_ms) => (time_ms, CommitlogOffset(u64::MAX)),
         None => (retention.reserve_ms.max(node.log_retention_ms()), node.group.log_start()),
     };
-    let excess_bytes = retention.bytes.map_or(0, |bytes| usage.bytes.saturating_sub(bytes));
-    let limits = Limits { before: Some((node.now_ms().saturating_sub(age_ms), below)), excess_bytes };
-    let expiring = expiring(node, &[(usage.name.clone(), starts(node, &usage.name, limits))].into());
-    let messages = rows(&expiring).map(|(.., offsets)| offsets.end.saturating_sub(offsets.start)).sum();
-    let tables = node.group.tables().clone();
-    let unread = deleted_unread::count_within(&tables, &expiring).into_iter();
-    ExpiryPreview {
-        is_lower_bound: (excess_bytes > 0 && messages >= BUDGET_MESSAGES)
-            || !node.group.archive.is_complete()
-            || node.group.lacks_retained_messages(),
-        messages,
-        unread: unread.map(|(subscription, count)| (subscription.group, count)).collect(),
+    let (tables, before) = (node.group.tables().clone(), Some((node.now_ms().saturating_sub(age_ms), below)));
+    let is_affected = |name: &&String| {
+        names::parts_of_pop_retry_topic(name).map_or(name.as_str(), |(_, origin)| origin) == topic
+    };
+    let mut new_starts = ByQueue::new();
+    for name in tables.topics().map(|topic| &topic.name).filter(is_affected) {
+        let bytes = topics::measure_one(node, name)?.map_or(0, |usage| usage.bytes);
+        let excess_bytes = retention.bytes.map_or(0, |max| bytes.saturating_sub(max));
+        new_starts.insert(name.clone(), starts(node, name, Limits { before, excess_bytes }));
     }
+    let (expiring, mut preview) = (expiring(node, &new_starts), ExpiryPreview::default());
+    for (name, _, offsets) in rows(&expiring) {
+        *(if name == topic { &mut preview.messages } else { &mut preview.retries }) +=
+            offsets.end.saturating_sub(offsets.start);
+    }
+    for (subscription, count) in deleted_unread::count_within(&tables, &expiring) {
+        *preview.unread.entry(subscription.group).or_default() += count;
+    }
+    preview.is_lower_bound = (retention.bytes.is_some()
+        && preview.messages.max(preview.retries) >= BUDGET_MESSAGES)
+        || !node.group.archive.is_complete()
+        || node.group.lacks_retained_messages();
+    Ok(preview)
 }
 
 /// The offsets that each queue loses if it moves to its start in `starts`.

@@ -1,6 +1,6 @@
 //! Charges delayed, timer and half messages to the topics that they were sent to.
 //!
-//! Only a message's properties name that topic, so long queues are sampled.
+//! Only a message's properties name that topic, so the shares of a long queue are estimated from a sample.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

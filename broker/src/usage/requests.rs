@@ -46,11 +46,7 @@ fn collect(node: &Node, query: &GetUsage) -> io::Result<Usage> {
     if let Some((name, changes)) = query.topic.as_ref().zip(query.attributes.as_ref()) {
         let attributes =
             apply_changes(changes, TOPIC_ATTRIBUTES, attributes_of(name)).map_err(io::Error::other)?;
-        preview = Some(
-            topics::measure_one(node, name)?
-                .map(|topic| expiry::preview(node, &topic, Retention::of(&attributes)))
-                .unwrap_or_default(),
-        );
+        preview = Some(expiry::preview(node, name, Retention::of(&attributes))?);
     }
     let is_truncated = topics.len().max(producers.len()).max(quotas.len()) > limit;
     let mut rates = BTreeMap::<&str, f64>::new();

@@ -150,8 +150,13 @@ impl UpdateTopic {
             let (expiry, total) =
                 (usage.expiry.unwrap_or_default(), usage.topics.first().map_or(0, |topic| topic.messages));
             let bound = if expiry.is_lower_bound { "at least " } else { "" };
+            let retries = if expiry.retries > 0 {
+                format!(", and {bound}{} of their retries", expiry.retries)
+            } else {
+                String::new()
+            };
             lines.push(format!(
-                "\n{} would delete {bound}{} of its {total} messages",
+                "\n{} would delete {bound}{} of its {total} messages{retries}",
                 usage.broker_name, expiry.messages
             ));
             lines.extend(

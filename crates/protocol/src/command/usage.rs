@@ -76,7 +76,9 @@ json_body! {
         pub is_lower_bound: bool => "lowerBound",
         /// Their number.
         pub messages: u64 => "messages",
-        /// How many of them each consumer group has not read.
+        /// The messages that the topic's pop retry topics would lose as well.
+        pub retries: u64 => "retries",
+        /// How many of both kinds each consumer group has not read.
         pub unread: std::collections::BTreeMap<String, u64> => "unread",
     }
 

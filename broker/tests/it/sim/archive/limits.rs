@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use broker::testing::Change;
 use protocol::command::pop::PopRequest;
+use protocol::command::usage::{GetUsage, Usage};
 use protocol::message::{parse, walk};
 use protocol::pop::Origin;
 use protocol::{Command, RequestCode, ResponseCode, names};
@@ -140,6 +141,15 @@ async fn the_retries_of_a_pop_follow_the_retention_of_their_topic_and_their_loss
     fixture.call(Command::request(RequestCode::DELETE_EXPIRED_COMMITLOG)).await;
     fixture.settle().await;
     assert_eq!(fixture.leader().await.group.queue_ends(&retries, 0), (0, 1));
+    let query =
+        GetUsage { topic: Some(QUIET.into()), limit: 1, attributes: Some("+retention.time=1s".into()) };
+    let response = fixture.call(Command::request(RequestCode::GET_USAGE).with_header(&query)).await;
+    let plan = Usage::read(&response.body).unwrap().expiry.unwrap();
+    assert_eq!(plan.retries, 1);
+    assert_eq!(
+        plan.unread[GROUP], plan.messages,
+        "the popped message counts as read, and its retry as unread"
+    );
     fixture.configure(QUIET, &[("retention.time", "1s")]).await;
     wait("the alarm", || fixture.has_alarm(&format!("deleted 1 messages of topic {retries}"))).await;
     fixture.stop().await;
