@@ -272,16 +272,7 @@ fn find_victims(node: &Node, is_blocked: bool) -> io::Result<Victims> {
     let mut largest = victims::choose(&candidates, log);
     // Pending messages cannot be cut, so the topics that use up the rest must make their own room.
     if overfill::pending_percent(node)? >= overfill::PENDING_PERCENT {
-        let busiest = node.services.headroom.busiest();
-        let crowding = candidates
-            .iter()
-            .filter(|topic| !topic.is_promised && busiest.binary_search(&topic.name).is_ok());
-        // Less than this would relieve no disk.
-        if 2 * crowding.clone().map(|topic| topic.logged_bytes + topic.archived_bytes).sum::<u64>()
-            >= log.segment_bytes
-        {
-            largest.extend(crowding.map(|topic| topic.name.clone()));
-        }
+        largest.extend(victims::crowding(&candidates, &node.services.headroom.busiest(), log));
     }
     let warned =
         if is_blocked { &largest | &victims::all_but_small(&candidates, log) } else { largest.clone() };

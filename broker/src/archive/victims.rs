@@ -54,16 +54,33 @@ pub(super) fn choose(topics: &[Candidate], log: LogSize) -> BTreeSet<String> {
 
 /// Returns the topics without a promise, except for the smallest ones. Together, those fit into the spare file.
 pub(super) fn all_but_small(topics: &[Candidate], log: LogSize) -> BTreeSet<String> {
+    spare_small(topics, log, |topic| topic.logged_bytes).into_iter().map(|topic| topic.name.clone()).collect()
+}
+
+/// Returns those of the `busiest` topics, which are sorted, that must make their own room beside a flood that cannot be
+/// cut. A small topic never does, however busy it is.
+pub(super) fn crowding(topics: &[Candidate], busiest: &[String], log: LogSize) -> BTreeSet<String> {
+    let mut crowding = spare_small(topics, log, size);
+    crowding.retain(|topic| busiest.binary_search(&topic.name).is_ok());
+    // Less than this would relieve no disk.
+    if crowding.iter().map(|topic| size(topic)).sum::<u64>() < log.segment_bytes / 2 {
+        return BTreeSet::new();
+    }
+    crowding.into_iter().map(|topic| topic.name.clone()).collect()
+}
+
+/// The topics without a promise, except for the smallest by `bytes`, up to [`SMALL_PERCENT`] in all.
+fn spare_small(topics: &[Candidate], log: LogSize, bytes: fn(&Candidate) -> u64) -> Vec<&Candidate> {
     let budget =
         (log.bytes + topics.iter().map(|topic| topic.archived_bytes).sum::<u64>()) * SMALL_PERCENT / 100;
     let mut others: Vec<_> = topics.iter().filter(|topic| !topic.is_promised).collect();
-    others.sort_by_key(|topic| topic.logged_bytes);
+    others.sort_by_key(|topic| bytes(topic));
     let mut kept = 0;
     others.retain(|topic| {
-        kept += topic.logged_bytes;
+        kept += bytes(topic);
         kept > budget
     });
-    others.into_iter().map(|topic| topic.name.clone()).collect()
+    others
 }
 
 fn size(topic: &Candidate) -> u64 {
@@ -101,6 +118,21 @@ mod tests {
         };
         let log = LogSize { bytes: log_bytes, segment_bytes: 10, can_shrink: log_bytes > 20 };
         choose(&topics.iter().map(candidate).collect::<Vec<_>>(), log).into_iter().collect()
+    }
+
+    #[test]
+    fn a_small_topic_is_not_cut_for_being_busy_beside_a_large_one() {
+        let topics = [("archived", 1, 20), ("idle", 20, 0), ("large", 20, 0), ("small", 6, 1)].map(
+            |(name, logged_bytes, archived_bytes)| Candidate {
+                name: name.into(),
+                logged_bytes,
+                archived_bytes,
+                ..Candidate::default()
+            },
+        );
+        let log = LogSize { bytes: 200, segment_bytes: 10, can_shrink: true };
+        let cut = crowding(&topics, &["archived", "large", "small"].map(String::from), log);
+        assert_eq!(Vec::from_iter(cut), ["archived", "large"]);
     }
 
     #[test]
