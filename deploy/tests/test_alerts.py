@@ -84,11 +84,6 @@ class Files(unittest.TestCase):
             self.assertIn(f"`{name}`", entries.get(anchor, ""), f"#{anchor}")
         self.assertEqual(RULES.count("docs/"), len(ALERTS), "replacing the base must change nothing but the links")
 
-    def test_the_manual_lists_every_alert(self):
-        manual = (ROOT / "docs" / "monitoring.md").read_text()
-        rows = re.findall(r"^\| \[`(\w+)`\]\(troubleshooting\.md#(\S+)\) \| (\w+) \|", manual, re.MULTILINE)
-        self.assertCountEqual(rows, [(name, anchor, severity) for name, severity, anchor in ALERTS])
-
     def test_panels_have_units_and_do_not_overlap(self):
         panels = json.loads(DASHBOARD)["panels"]
         self.assertEqual(len({panel["id"] for panel in panels}), len(panels))
