@@ -1,0 +1,1 @@
+"""Tests of frameworks that are built on RocketMQ's clients."""
