@@ -1,10 +1,8 @@
 """`cargo xtask dist`: every artifact is unpacked or installed, and run."""
 
-import configparser
 import json
 import os
 import re
-import shlex
 import stat
 import subprocess
 import unittest
@@ -16,6 +14,7 @@ from support.containers import Container
 from support.image import Store
 from support.network import Network
 from support.tools import ROOT, VERSION, run, scratch, trireme
+from support.units import command_line, read_service
 
 UNITS = ["trireme-namesrv", "trireme-broker", "trireme-proxy"]
 DIST = scratch("dist") / "with space"
@@ -60,20 +59,15 @@ class Machine:
         return self.run("dpkg", "--install", "/run/package.deb")
 
     def unit(self, name):
-        parser = configparser.ConfigParser(interpolation=None)
-        parser.optionxform = str
-        parser.read_string((self.root / f"usr/lib/systemd/system/{name}.service").read_text())
-        return parser["Service"]
+        return read_service(self.root / f"usr/lib/systemd/system/{name}.service")
 
     def start(self, name):
         """Starts a unit's command as systemd would: as its user, in /, with that user's home and nothing else inherited."""
         unit = self.unit(name)
-        # Any other setting would have to be applied here.
-        assert set(unit) == {"User", "ExecStart", "Restart", "RestartSec", "TimeoutStopSec", "LimitNOFILE"}, set(unit)
+        run(*command_line(unit, "ExecCondition", self.root))
         with (self.layers.parent / f"{name}.log").open("ab") as log:
             self.services[name] = subprocess.Popen(
-                ["chroot", self.root, "setpriv", f"--reuid={unit['User']}", f"--regid={unit['User']}", "--init-groups", "--reset-env",
-                 *shlex.split(unit["ExecStart"])], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                command_line(unit, "ExecStart", self.root), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def stop(self, name):
         self.services[name].terminate()
@@ -183,6 +177,17 @@ class Package(unittest.TestCase):
         machine.run("trireme", "ready", "--wait", TIMEOUT_S)
         wait_for("the route", lambda: remoting.route("127.0.0.1:9876", "TopicTest"), TIMEOUT_S)
         self.assertIn("from-the-package", self.admin("printMsg", "-t", "TopicTest"))
+
+    def test_the_units_are_sandboxed(self):
+        for unit in UNITS:
+            # Without a sandbox, the exposure is 90 of 100.
+            self.machine.run("systemd-analyze", "security", "--offline=true", "--threshold=50", f"/usr/lib/systemd/system/{unit}.service")
+
+    def test_an_invalid_file_fails_the_condition_that_systemd_does_not_retry(self):
+        for unit in UNITS:
+            (self.machine.root / f"etc/trireme/{unit.removeprefix('trireme-')}.conf").write_text("listenPort = many\n")
+            with self.assertRaisesRegex(RuntimeError, r"(?s)status 1:.*listenPort"):
+                self.machine.start(unit)
 
     def test_the_proxy_starts_as_its_unit_would(self):
         self.machine.start("trireme-proxy")
