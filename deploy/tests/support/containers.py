@@ -48,6 +48,8 @@ class Container:
         (bundle / "resolv.conf").write_text(f"nameserver {GATEWAY}\n{resolver_options}\n")
         binds = [*(Mount(bundle / name, f"/etc/{name}", read_only=True) for name in ("hosts", "resolv.conf")), *(mounts or [])]
         uid, gid = (user or image.user).split(":")
+        # Unlike an engine, crun would default to root.
+        self.exec_prefix = [*CRUN, "exec", f"--user={uid}:{gid}", self.id]
         variables = {**image.environment, "HOSTNAME": hostname, **(environment or {})}
         (bundle / "config.json").write_text(json.dumps({
             "ociVersion": "1.0.2",
@@ -104,11 +106,11 @@ class Container:
 
     def exec(self, *args: str, timeout_s: float = 150) -> subprocess.CompletedProcess[str]:
         """Like `docker exec`."""
-        return subprocess.run([*CRUN, "exec", self.id, *args], input="", capture_output=True, text=True, timeout=timeout_s, check=False)
+        return subprocess.run([*self.exec_prefix, *args], input="", capture_output=True, text=True, timeout=timeout_s, check=False)
 
     def output_of(self, *args: str) -> str:
         """Like `exec`, but returns the standard output, and raises RuntimeError if the command fails."""
-        return run(*CRUN, "exec", self.id, *args)
+        return run(*self.exec_prefix, *args)
 
     def logs(self) -> str:
         """Like `docker logs`."""
