@@ -18,7 +18,8 @@ LABEL org.opencontainers.image.title="Trireme" \
       org.opencontainers.image.description="A RocketMQ-compatible message broker, replicated with Raft" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=staged /system /
-COPY --from=staged --chown=3000:3000 /data /var/lib
+# Group 0 can write the data directory, for platforms that assign an arbitrary user id.
+COPY --from=staged --chown=3000:0 /data /var/lib
 ENV PATH=/usr/bin \
     HOME=/var/lib/trireme \
     TRIREME_ADVERTISE=127.0.0.1

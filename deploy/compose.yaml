@@ -92,7 +92,18 @@ services:
       <<: *healthcheck
       test: [CMD, trireme, ready, --port=9878]
 
+  # Runs only on request: docker compose run --rm backup
+  backup:
+    <<: *service
+    profiles: [backup]
+    restart: "no"
+    # A group without users serves backups only over a node's loopback interface.
+    network_mode: service:n0
+    command: [backup, to, broker-a, --keep=14d, -a, "127.0.0.1:10913"]
+    volumes: ["${TRIREME_BACKUP:-backup}:/var/lib/trireme"]
+
 volumes:
+  backup:
   namesrv:
   n0:
   n1:

@@ -6,12 +6,12 @@ import unittest
 import urllib.request
 
 from suite.waiting import wait_for
-from support.containers import Container, new_volume
+from support.containers import Container, Mount, new_volume
 from support.grpc_load import GrpcLoad
 from support.image import build_image
 from support.load import StockLoad, violations
 from support.network import Network
-from support.tools import ROOT, VERSION, run
+from support.tools import ROOT, VERSION, run, trireme
 
 NODES = ["n0", "n1", "n2"]
 TIMEOUT_S = 90
@@ -48,6 +48,19 @@ class Project:
         args = (service["entrypoint"] or self.image.entrypoint) + service["command"]
         mounts = [self.volumes[volume["source"]] for volume in service.get("volumes", [])]
         self.containers[name] = Container(self.image, host, args, environment=service["environment"], mounts=mounts)
+
+    def back_up(self):
+        """Like `docker compose run --rm backup`; returns the volume."""
+        service = read_services(COMPOSE_PROFILES="backup")["backup"]
+        assert set(service) <= KNOWN_KEYS | {"network_mode", "profiles"}, set(service)
+        volume = new_volume(self.image, service["volumes"][0]["target"])
+        self.run_once(self.containers[service["network_mode"].removeprefix("service:")].host, service["command"], [volume])
+        return volume
+
+    def run_once(self, host, command, mounts):
+        container = Container(self.image, host, self.image.entrypoint + command, environment=self.services["n0"]["environment"],
+                              mounts=mounts)
+        assert container.wait(TIMEOUT_S) == 0, container.logs()
 
     def is_healthy(self, name):
         kind, *args = self.services[name]["healthcheck"]["test"]
@@ -108,12 +121,55 @@ class Compose(unittest.TestCase):
         self.assertEqual(({port["host_ip"] for port in proxy["ports"]}, proxy["image"]), ({"0.0.0.0"}, "mine:1"))
         self.assertIn("--advertise=mq.test", proxy["command"])
 
-    def test_killing_the_leader_fails_no_send(self):
+    def start_project(self):
         project = Project()
         self.addCleanup(project.close)
         for name in ("namesrv", "proxy", *NODES):
             project.start(name)
         project.wait_until_healthy()
+        return project
+
+    def test_the_host_administers_the_group_through_the_proxy(self):
+        def admin(*args):
+            return run(trireme(), "admin", *args, "-n", "127.0.0.1:9876")
+
+        project = self.start_project()
+        self.assertRegex(admin("health", "--wait", "30"), "^healthy")
+        admin("updateTopic", "-c", "DefaultCluster", "-t", "FromTheHost")
+        self.assertIn("FromTheHost", project.mqadmin("topicList"))
+        self.assertIn(project.leader(), admin("leader"))
+        self.assertIn("broker-a", admin("clusterList"))
+        run(trireme(), "bench", "-n", "127.0.0.1:9876", "--rate=100", "--duration=1", "--warmup=0")
+
+        follower = next(name for name in NODES if name != project.leader())
+        project.kill(follower)
+
+        def is_reported():
+            try:
+                admin("health")
+            except RuntimeError as error:
+                return follower in str(error)
+            return False
+
+        wait_for("health to name the dead node", is_reported, TIMEOUT_S)
+
+    def test_a_backup_restores_the_group_after_all_its_volumes_are_lost(self):
+        project = self.start_project()
+        project.mqadmin("updateTopic", "-c", "DefaultCluster", "-t", "TopicTest")
+        project.mqadmin("sendMessage", "-t", "TopicTest", "-p", "backed-up")
+        backup = project.back_up()
+        for name in project.services:
+            project.kill(name)
+        project.volumes |= {name: new_volume(project.image, backup.target) for name in NODES}
+        command = re.search(r"backup restore /mnt.*", (ROOT / "docs/docker.md").read_text())[0].split()
+        project.run_once(project.network.add_host(), command, [project.volumes["n0"], Mount(backup.source, "/mnt")])
+        for name in ("namesrv", *NODES, "proxy"):
+            project.start(name)
+        project.wait_until_healthy()
+        self.assertIn("backed-up", project.mqadmin("printMsg", "-t", "TopicTest"))
+
+    def test_killing_the_leader_fails_no_send(self):
+        project = self.start_project()
         load = StockLoad()
         self.addCleanup(load.kill)
         for topic in [*load.topics(), "TopicTest"]:

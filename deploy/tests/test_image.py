@@ -8,7 +8,9 @@ import re
 import shlex
 import signal
 import unittest
+import urllib.request
 
+from suite.waiting import wait_for
 from support.containers import Container, Mount, new_volume
 from support.grpc_load import GrpcLoad
 from support.image import build_image
@@ -24,8 +26,8 @@ GRACE_S = 10
 TIMEOUT_S = 60
 
 
-def manual_commands(prefix):
-    lines = MANUAL.replace("\\\n", " ").splitlines()
+def manual_commands(prefix, page=MANUAL):
+    lines = page.replace("\\\n", " ").splitlines()
     return [shlex.split(line.removeprefix(prefix)) for line in lines if line.startswith(prefix)]
 
 
@@ -112,6 +114,18 @@ class Image(unittest.TestCase):
         self.run_manual_steps(container)
         self.assertIn("kept-in-the-volume", container.output_of("mqadmin", "printMsg", "-n", "127.0.0.1:9876", "-t", "TopicTest"))
 
+    def test_the_command_in_the_readme_serves_the_demo_and_the_consoles(self):
+        readme = (ROOT / "README.md").read_text()
+        (command,) = manual_commands("    docker run ", readme)
+        self.assertIn(command, manual_commands("docker run "))
+        container = self.docker_run(*command, *SMALL_SEGMENTS[1:])
+        self.run_manual_steps(container)
+        links = wait_for("the demo's link", lambda: re.findall(r"http://127.0.0.1:30907/\S*", container.logs()), TIMEOUT_S)
+        browser = urllib.request.build_opener(urllib.request.HTTPCookieProcessor())
+        for link in [*links, *re.findall(r"`(http://\S+/ui/)`", readme), *(f"http://127.0.0.1:309{node}3/ui/" for node in "123")]:
+            with browser.open(link, timeout=TIMEOUT_S) as response:
+                self.assertIn("<html", response.read().decode(), link)
+
     def test_the_ports_can_be_published_under_other_numbers(self):
         options, namesrv = re.search(r"the ports are taken \| `(.+?)` \| `(.+?)`", MANUAL).groups()
         container = self.docker_run(*shlex.split(options), "-p", "127.0.0.1:18081:8081", "trireme", *SMALL_SEGMENTS)
@@ -138,7 +152,6 @@ class Image(unittest.TestCase):
             self.assertRegex(container.logs(), r"chown.* 3000")
 
     def test_a_user_without_an_account_can_run_it(self):
-        os.chown(self.volume.source, 12345, 0)
         container = self.docker_run("--user", "12345:0", "trireme", *SMALL_SEGMENTS)
         self.run_manual_steps(container)
         self.assertEqual(container.stop(GRACE_S), 0, container.logs())
