@@ -33,6 +33,17 @@ groups:
           summary: No node of group {{ $labels.node_id }} reports metrics.
           runbook_url: docs/troubleshooting.md#a-group-reports-no-metrics
 
+      # Name servers remember a group until it is retired, even one that Prometheus has forgotten or never scraped.
+      - alert: TriremeGroupMissing
+        expr: |
+          min by (job, namespace, cluster, exported_cluster, node_id) (rocketmq_namesrv_group_missing) == 1
+          unless on (job, namespace, cluster, exported_cluster, node_id) ALERTS{alertname="TriremeGroupDown"}
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The name servers have lost all nodes of group {{ $labels.node_id }}.
+          runbook_url: docs/troubleshooting.md#a-group-is-missing
+
       - alert: TriremeMetricsMissing
         expr: absent(rocketmq_raft_ready)
         for: 10m
@@ -70,10 +81,14 @@ groups:
             Prometheus.
           runbook_url: docs/troubleshooting.md#a-node-is-not-responding
 
-      # The share of followers that are connected, caught up and able to vote. A standalone node has none.
+      # The leader's own judgment. For a leader too old to report it, the share of followers that are connected, caught
+      # up and able to vote. A standalone node has none.
       - alert: TriremeMajorityAtRisk
         expr: |
-          avg by (job, namespace, cluster, exported_cluster, node_id) (
+          min by (job, namespace, cluster, exported_cluster, node_id) (
+            rocketmq_raft_failures_survived < 1 and rocketmq_raft_voters > 1 and rocketmq_raft_ready == 1
+          )
+          or avg by (job, namespace, cluster, exported_cluster, node_id) (
             (
               rocketmq_raft_peer_connected
               unless on (job, namespace, cluster, exported_cluster, node_id, peer) label_replace(
@@ -82,6 +97,7 @@ groups:
               or 0 * rocketmq_raft_peer_connected
             )
             and ignoring (peer) rocketmq_raft_ready == 1
+            unless ignoring (peer) rocketmq_raft_failures_survived
           ) <= 0.5
         for: 30m
         labels: {severity: critical}
@@ -299,6 +315,17 @@ groups:
           summary: No name server knows the leader of group {{ $labels.node_id }}.
           runbook_url: docs/troubleshooting.md#clients-have-no-route-or-cannot-connect
 
+      - alert: TriremeGroupClosed
+        expr: |
+          group by (job, namespace, cluster, exported_cluster, node_id, kind) (
+            rocketmq_alarms_by_kind{kind=~"writePermWiped|brokerPermission"} > 0
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Group {{ $labels.node_id }} is closed to producers or consumers ({{ $labels.kind }}).
+          runbook_url: docs/troubleshooting.md#a-group-is-closed
+
       - alert: TriremeNameServerDown
         expr: min by (job, namespace, cluster, exported_cluster, node_id, namesrv) (rocketmq_broker_registered) == 0
         for: 5m
@@ -371,10 +398,23 @@ groups:
           summary: Group {{ $labels.node_id }} was upgraded a week ago, but its feature level is still held.
           runbook_url: docs/troubleshooting.md#an-upgrade-was-not-finalized
 
+      # The threshold suits a daily backup. A node forgets the last read when it restarts, so look back for a week.
+      - alert: TriremeBackupStale
+        expr: |
+          time() - max by (job, namespace, cluster, exported_cluster, node_id) (
+            max_over_time((time() - rocketmq_backup_last_read_age_seconds)[7d:5m])
+          ) > 26 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: No backup has read from group {{ $labels.node_id }} for {{ $value | humanizeDuration }}.
+          runbook_url: docs/troubleshooting.md#the-backup-is-stale
+
       # Catches the alarms that have no rule of their own. It stays quiet while another alert explains them.
       - alert: TriremeNodeAlarm
         expr: |
           rocketmq_alarms > 0
+          unless rocketmq_alarms
+            <= sum without (kind, severity) (rocketmq_alarms_by_kind{kind=~"writePermWiped|brokerPermission"})
           unless on (job, namespace, cluster, exported_cluster, node_id) (
             ALERTS{alertname=~"Trireme(NoLeader|Node(Down|Fenced|Halted)|FollowerBehind)"}
             or ALERTS{alertname=~"Trireme(UnreadMessagesDeleted|NameServerDown)"}

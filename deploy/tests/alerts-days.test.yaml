@@ -30,3 +30,20 @@ tests:
         expr: *firing
         exp_samples:
           - {value: 1, labels: '{alertname="TriremeUpgradeNotFinalized", severity="warning", node_id="after"}'}
+
+  - name: a backup stops, even if its node restarts, while another only moves to a different node
+    interval: 6h
+    input_series:
+      - {series: 'rocketmq_raft_ready{node_id="never", peer_id="n0"}', values: 1x5}
+      - {series: 'rocketmq_backup_last_read_age_seconds{node_id="stopped", peer_id="n0"}', values: 0+21600x5}
+      - {series: 'rocketmq_backup_last_read_age_seconds{node_id="restarted", peer_id="n0"}', values: 0 stale}
+      - {series: 'rocketmq_backup_last_read_age_seconds{node_id="moved", peer_id="n0"}', values: 0+21600x5}
+      - {series: 'rocketmq_backup_last_read_age_seconds{node_id="moved", peer_id="n1"}', values: 1x5}
+    alert_rule_test:
+      - {eval_time: 24h, alertname: TriremeBackupStale}
+    promql_expr_test:
+      - eval_time: 30h
+        expr: *firing
+        exp_samples:
+          - {value: 1, labels: '{alertname="TriremeBackupStale", severity="warning", node_id="stopped"}'}
+          - {value: 1, labels: '{alertname="TriremeBackupStale", severity="warning", node_id="restarted"}'}

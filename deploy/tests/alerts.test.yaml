@@ -399,3 +399,57 @@ tests:
       - {series: 'rocketmq_proxy_leader{job="staging", node_id="g"}', values: 0x10}
     alert_rule_test:
       - {eval_time: 10m, alertname: TriremeProxyHasNoLeader}
+
+  - name: all name servers miss a group, and no other alert says so
+    interval: 1m
+    input_series:
+      - {series: 'rocketmq_namesrv_group_missing{instance="ns1", node_id="gone"}', values: 0 1x5}
+      - {series: 'rocketmq_namesrv_group_missing{instance="ns2", node_id="gone"}', values: 0 1x5}
+      - {series: 'rocketmq_namesrv_group_missing{instance="ns1", node_id="cut-off"}', values: 0 1x5}
+      - {series: 'rocketmq_namesrv_group_missing{instance="ns2", node_id="cut-off"}', values: 0x6}
+      - {series: 'rocketmq_namesrv_group_missing{instance="ns1", node_id="retired"}', values: 0 1 1 1 stale}
+      - {series: 'rocketmq_namesrv_group_missing{instance="ns1", node_id="scraped"}', values: 0 1x5}
+      - {series: 'rocketmq_raft_ready{node_id="scraped", peer_id="n0"}', values: 1 stale}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: TriremeGroupMissing}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: *firing
+        exp_samples:
+          - {value: 1, labels: '{alertname="TriremeGroupMissing", severity="critical", node_id="gone"}'}
+          - {value: 1, labels: '{alertname="TriremeGroupDown", severity="critical", node_id="scraped"}'}
+
+  - name: a group is left closed, which hides no other alarm
+    interval: 1m
+    input_series:
+      - {series: 'rocketmq_raft_ready{node_id="g", peer_id="n0"}', values: 1x20}
+      - {series: 'rocketmq_alarms{node_id="g", peer_id="n0"}', values: 1x20}
+      - {series: 'rocketmq_alarms_by_kind{node_id="g", peer_id="n0", kind="writePermWiped", severity="warning"}', values: 1x20}
+      - {series: 'rocketmq_alarms{node_id="h", peer_id="n0"}', values: 2x20}
+      - {series: 'rocketmq_alarms_by_kind{node_id="h", peer_id="n0", kind="brokerPermission", severity="warning"}', values: 1x20}
+      - {series: 'rocketmq_alarms_by_kind{node_id="reopened", peer_id="n0", kind="writePermWiped", severity="warning"}', values: 1x5 stale}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: TriremeGroupClosed}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: *firing
+        exp_samples:
+          - {value: 1, labels: '{alertname="TriremeGroupClosed", severity="warning", node_id="g", kind="writePermWiped"}'}
+          - {value: 1, labels: '{alertname="TriremeGroupClosed", severity="warning", node_id="h", kind="brokerPermission"}'}
+          - {value: 1, labels: '{alertname="TriremeNodeAlarm", severity="warning", node_id="h", peer_id="n0"}'}
+
+  - name: the leader says that its group survives no failure, although its followers respond
+    interval: 1m
+    input_series:
+      - {series: 'rocketmq_raft_ready{node_id="g", peer_id="n0"}', values: 1x30}
+      - {series: 'rocketmq_raft_voters{node_id="g", peer_id="n0"}', values: 3x30}
+      - {series: 'rocketmq_raft_failures_survived{node_id="g", peer_id="n0"}', values: 0x30}
+      - {series: 'rocketmq_raft_peer_connected{node_id="g", peer_id="n0", peer="n1"}', values: 1x30}
+      - {series: 'rocketmq_raft_ready{node_id="standalone", peer_id="n0"}', values: 1x30}
+      - {series: 'rocketmq_raft_voters{node_id="standalone", peer_id="n0"}', values: 1x30}
+      - {series: 'rocketmq_raft_failures_survived{node_id="standalone", peer_id="n0"}', values: 0x30}
+    promql_expr_test:
+      - eval_time: 30m
+        expr: *firing
+        exp_samples:
+          - {value: 1, labels: '{alertname="TriremeMajorityAtRisk", severity="critical", node_id="g"}'}

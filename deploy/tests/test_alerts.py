@@ -54,7 +54,8 @@ def active_alerts():
 
 def panel_queries(**variables):
     """Every query of the dashboard by panel title and letter, with the variables expanded as Grafana does."""
-    variables = {"__rate_interval": "1m", "namespace": ".*", "job": ".*", "cluster": ".*", "group": ".*"} | variables
+    variables = {"__rate_interval": "1m", "namespace": ".*", "job": ".*", "cluster": ".*", "group": ".*", "topic": ".*",
+                 "consumer_group": ".*"} | variables
     return [
         (f"{panel['title']} {target['refId']}", re.sub(r"\$(\w+)", lambda match: variables[match[1]], target["expr"]))
         for panel in json.loads(DASHBOARD)["panels"] for target in panel.get("targets", [])
@@ -165,6 +166,10 @@ class ScrapedGroup(unittest.TestCase):
                 for alert in rule["alerts"]:
                     self.assertNotRegex(alert["annotations"]["summary"], r"<|  | \.", "a template failed, or a label is missing")
 
+    def expect_failures_survived(self, count):
+        expression = dict(panel_queries())["Failures survived A"]
+        wait_for(f"the panel to show {count}", lambda: [each["value"][1] for each in query(expression)] == [count] * len(JOBS), TIMEOUT_S)
+
     def test_a_healthy_group_fills_the_dashboard_and_raises_no_alert(self):
         load = StockLoad(["go"], ("plain",))
         for topic in [*load.topics(), "%DLQ%billing"]:
@@ -172,6 +177,7 @@ class ScrapedGroup(unittest.TestCase):
         self.admin("sendMessage", "-t", "%DLQ%billing", "-p", "undeliverable")
         self.addCleanup(load.kill)
         load.start(NAMESRV)
+        run(trireme(), "backup", "to", self.directory / "backup", "-a", NODES["n0"])
         self.wait_until_scraped()
 
         for variables in ({}, {"job": "plain", "cluster": "RaftCluster", "group": self.group}, {"namespace": "shop", "cluster": "eu-west"}):
@@ -181,6 +187,10 @@ class ScrapedGroup(unittest.TestCase):
                     wait_for(f"data in the panel {title} with {variables}", has_data, TIMEOUT_S)
         for title, expression in panel_queries(group="another"):
             self.assertEqual(query(expression), [], title)
+        for variable, titles in (("topic", ["Messages in A", "Lag A"]), ("consumer_group", ["Lag A", "Dead letters A"])):
+            for title in titles:
+                self.assertEqual(query(dict(panel_queries(**{variable: "another"}))[title]), [], title)
+        self.expect_failures_survived("1")
         for variable in json.loads(DASHBOARD)["templating"]["list"][1:]:
             selector, label = re.fullmatch(r"label_values\((.*), (\w+)\)", re.sub(r"\$\w+", ".*", variable["query"])).groups()
             self.assertTrue(api(f"label/{label}/values", **{"match[]": selector}), variable["name"])
@@ -202,6 +212,10 @@ class ScrapedGroup(unittest.TestCase):
         self.admin("updateTopic", "-c", "RaftCluster", "-t", "orders")
         self.wait_until_scraped()
         self.expect_alerts()
+
+        self.admin("wipeWritePerm", "-b", self.group)
+        self.expect_alerts(("GroupClosed", None))
+        self.admin("addWritePerm", "-b", self.group)
 
         self.write_certificate(days=7)
         self.expect_alerts(*(("CertificateExpiring", node) for node in NODES))
@@ -231,6 +245,7 @@ class ScrapedGroup(unittest.TestCase):
         self.kill(leader)
         degraded = [("NodeDown", leader), ("MajorityAtRisk", None)]
         self.expect_alerts(*degraded)
+        self.expect_failures_survived("0")
 
         self.kill("proxy")
         self.kill("namesrv")
@@ -245,4 +260,4 @@ class ScrapedGroup(unittest.TestCase):
         self.kill(last)
         gone = {(job, "GroupDown", None) for job in JOBS} | {(None, "MetricsMissing", None)}
         wait_for("the alerts for a group that is gone", lambda: gone <= active_alerts(), TIMEOUT_S)
-        self.assertEqual([series["value"][1] for series in query(dict(panel_queries())["Nodes serving A"])], ["0"] * len(JOBS))
+        self.expect_failures_survived("-1")
