@@ -75,7 +75,7 @@ impl HttpServer {
 async fn groups(State(shared): State<Arc<Shared>>) -> Response {
     let now = shared.now();
     let groups: Vec<Value> = shared.table().groups().map(|group| view(group, now)).collect();
-    web::json(StatusCode::OK, &json!({ "groups": groups }))
+    web::json(StatusCode::OK, &json!({ "groups": groups, "missing": shared.table().missing(None) }))
 }
 
 async fn leader(State(shared): State<Arc<Shared>>, Path(name): Path<String>) -> Response {
@@ -133,6 +133,10 @@ fn collect(table: &RouteTable, now: Duration, out: &mut Families<'_>) -> fmt::Re
     out.gauges("rocketmq_namesrv_leader", "1 if a leader is registered.", rows)?;
     let rows = per_group(&groups, Group::term);
     out.gauges("rocketmq_namesrv_term", "Term of the last leader that registered.", rows)?;
+    let rows = table.known().iter().map(|(name, cluster)| {
+        ([("cluster", cluster.as_str()), ("node_id", name.as_str())], i64::from(table.group(name).is_none()))
+    });
+    out.gauges("rocketmq_namesrv_group_missing", "1 if no node of a known group is registered.", rows)?;
     let silent = groups.iter().flat_map(|group| {
         let [cluster, node_id] = labels(group);
         group.members.values().map(move |member| {

@@ -1,5 +1,5 @@
-//! The KV config, which is the only state that a name server keeps on disk. It holds the configuration of
-//! ordered topics.
+//! A key-value file. One is the KV config, which holds the configuration of ordered topics, and another lists the
+//! known broker groups.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -85,6 +85,14 @@ impl KvConfig {
         self.mutate(|namespaces| {
             namespaces.entry(namespace.to_owned()).or_default().insert(key.to_owned(), value.to_owned());
             true
+        })
+    }
+
+    /// Replaces a namespace with the result of `current`, which is called in the order of the writes. Blocks on file I/O.
+    pub fn replace(&self, namespace: &str, current: impl FnOnce() -> Table) -> Result<(), KvError> {
+        self.mutate(|namespaces| {
+            let table = current();
+            namespaces.insert(namespace.to_owned(), table.clone()).unwrap_or_default() != table
         })
     }
 

@@ -3,7 +3,8 @@
 //!
 //! Name servers are independent of each other: brokers register with all of them, and clients query any.
 //! [`Namesrv`] wires the parts together. `route_table` holds the routing logic, `processor` serves RocketMQ's
-//! requests, `liveness` expires brokers, and `http` serves the HTTP API. Only the KV config is kept on disk.
+//! requests, `liveness` expires brokers, and `http` serves the HTTP API. Only the KV config and the names of the
+//! broker groups are kept on disk.
 
 mod config;
 mod http;
@@ -60,7 +61,11 @@ impl Namesrv {
     /// See [`StartError`]. Nothing is left running.
     pub async fn start(config: &Config, platform: &Platform) -> Result<Self, StartError> {
         let kv = KvConfig::open(platform.disk.clone(), &config.kv_config_path)?;
-        let shared = Arc::new(Shared::new(config, kv, platform));
+        // Name servers on one machine, including RocketMQ's, share the default KV config. Only an operator may rewrite it.
+        let known_path =
+            config.kv_config_path.with_extension(format!("groups-{}.json", config.listen.port()));
+        let shared =
+            Arc::new(Shared::new(config, kv, KvConfig::open(platform.disk.clone(), &known_path)?, platform));
         let (stop, stopped) = watch::channel(false);
         let processor = Arc::new(Processor::new(shared.clone()));
         let remoting = ServerConfig { idle_timeout: config.idle_close, ..ServerConfig::default() };

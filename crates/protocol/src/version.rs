@@ -1,5 +1,7 @@
 //! Release numbers for the `version` member of a header. Each is an ordinal in Java's `MQVersion`.
 
+use std::sync::LazyLock;
+
 /// The release that Trireme reports: 5.3.3.
 ///
 /// Java clients reject SQL filters if a broker reports less than 232, and request the old route JSON from a
@@ -20,34 +22,22 @@ pub const V4_9_4: i32 = 401;
 /// 5.0.0: the first release whose compressed registration ends with a section on static topics.
 pub const V5_0_0: i32 = 413;
 
-/// Returns Java's name for `version`, such as `V5_3_3` for [`VERSION`], or `None` if the release is not
-/// listed here.
-pub fn name(version: i32) -> Option<&'static str> {
-    NAMES.iter().find(|(ordinal, _)| *ordinal == version).map(|(_, name)| *name)
-}
+const V4_0_0_SNAPSHOT: i32 = 212;
 
-/// The releases that matter to us, oldest first.
-const NAMES: [(i32, &str); 22] = [
-    (V3_0_11, "V3_0_11"),
-    (V3_1_8_SNAPSHOT, "V3_1_8_SNAPSHOT"),
-    (V3_4_9, "V3_4_9"),
-    (232, "V4_1_0_SNAPSHOT"),
-    (317, "V4_5_2"),
-    (333, "V4_6_0"),
-    (355, "V4_7_1"),
-    (373, "V4_8_0"),
-    (393, "V4_9_0"),
-    (V4_9_3, "V4_9_3"),
-    (V4_9_4, "V4_9_4"),
-    (403, "V4_9_5"),
-    (405, "V4_9_6"),
-    (407, "V4_9_7"),
-    (409, "V4_9_8"),
-    (V5_0_0, "V5_0_0"),
-    (441, "V5_1_4"),
-    (453, "V5_2_0"),
-    (473, "V5_3_0"),
-    (475, "V5_3_1"),
-    (477, "V5_3_2"),
-    (VERSION, "V5_3_3"),
-];
+/// Returns Java's name for `version`, such as `V5_3_3` for [`VERSION`]. Of 3.x, only the releases above have one.
+pub fn name(version: i32) -> Option<&'static str> {
+    static NAMES: LazyLock<Vec<String>> = LazyLock::new(|| {
+        // Java lists every release up to 5.9.9 in advance, each after its snapshot.
+        let names = |number: i32| {
+            ["_SNAPSHOT", ""]
+                .map(|suffix| format!("V{}_{}_{}{suffix}", number / 100, number / 10 % 10, number % 10))
+        };
+        (400..600).flat_map(names).collect()
+    });
+    match version {
+        V3_0_11 => Some("V3_0_11"),
+        V3_1_8_SNAPSHOT => Some("V3_1_8_SNAPSHOT"),
+        V3_4_9 => Some("V3_4_9"),
+        _ => NAMES.get(usize::try_from(version.checked_sub(V4_0_0_SNAPSHOT)?).ok()?).map(String::as_str),
+    }
+}

@@ -61,6 +61,7 @@ async fn handle(directory: &Directory, request: &Command, host: &str) -> Result<
         | code::DELETE_KV_CONFIG
         | code::WIPE_WRITE_PERM_OF_BROKER
         | code::ADD_WRITE_PERM_OF_BROKER
+        | code::RETIRE_BROKER_GROUP
         | code::DELETE_TOPIC_IN_NAMESRV
         | code::REGISTER_TOPIC_IN_NAMESRV
         | code::UPDATE_NAMESRV_CONFIG => {

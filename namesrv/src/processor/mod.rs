@@ -2,6 +2,7 @@
 
 mod auth;
 mod kv;
+mod missing;
 mod register;
 mod result;
 mod route;
@@ -35,9 +36,14 @@ impl Handler for Processor {
         match request.code {
             request::PUT_KV_CONFIG
             | request::DELETE_KV_CONFIG
+            | request::RETIRE_BROKER_GROUP
             | request::WIPE_WRITE_PERM_OF_BROKER
             | request::ADD_WRITE_PERM_OF_BROKER => {
                 tokio::task::spawn_blocking(move || responder.send(handle(&shared, connection, &request)));
+            }
+            request::REGISTER_BROKER => {
+                responder.send(handle(&shared, connection, &request));
+                missing::save_new_groups(shared);
             }
             _ => responder.send(handle(&shared, connection, &request)),
         }
@@ -56,7 +62,7 @@ impl Handler for Processor {
 
 fn handle(shared: &Shared, connection: u64, request: &Command) -> Command {
     tracing::debug!(connection, code = request.code, opaque = request.opaque, "request");
-    dispatch(shared, connection, request).unwrap_or_else(|error| {
+    let response = dispatch(shared, connection, request).unwrap_or_else(|error| {
         tracing::debug!(
             connection,
             request = request.code,
@@ -65,7 +71,8 @@ fn handle(shared: &Shared, connection: u64, request: &Command) -> Command {
             "request rejected"
         );
         Command::response_to(request, error.code).with_remark(error.remark)
-    })
+    });
+    missing::mark_partial(shared, request, response)
 }
 
 fn dispatch(shared: &Shared, connection: u64, command: &Command) -> HandlerResult {
@@ -83,6 +90,7 @@ fn dispatch(shared: &Shared, connection: u64, command: &Command) -> HandlerResul
         request::GET_BROKER_MEMBER_GROUP => route::member_group(shared, command),
         request::WIPE_WRITE_PERM_OF_BROKER => topic::wipe_write_perm(shared, command),
         request::ADD_WRITE_PERM_OF_BROKER => topic::add_write_perm(shared, command),
+        request::RETIRE_BROKER_GROUP => missing::retire(shared, command),
         request::DELETE_TOPIC_IN_NAMESRV => topic::delete(shared, command),
         request::REGISTER_TOPIC_IN_NAMESRV => topic::add(shared, command),
         request::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => topic::all(shared, command),

@@ -75,6 +75,9 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
     if let Some(address) = address_field {
         response = response.with(RegisterBroker::GROUP_ADDRESS, address);
     }
+    if address_field.is_some() && shared.table().is_wiped(&group) {
+        response = response.with(RegisterBroker::WRITE_PERM_WIPED, true);
+    }
     if let Some(rival) = registered.rival {
         response = response.with(RegisterBroker::RIVAL_ADDR, rival);
     }

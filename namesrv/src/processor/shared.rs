@@ -10,13 +10,17 @@ use remoting::{Connection, LogLimit};
 
 use super::auth::BrokerAuth;
 use crate::config::{Config, LiveConfig};
-use crate::kv_config::{KvConfig, WRITE_PERM_WIPED};
+use crate::kv_config::{KvConfig, KvError, WRITE_PERM_WIPED};
 use crate::route_table::{RemovedBroker, RouteTable};
+
+const KNOWN_GROUPS: &str = "KNOWN_GROUPS";
 
 /// The route table, the KV config and the open connections.
 pub(crate) struct Shared {
     table: RwLock<RouteTable>,
     pub kv: KvConfig,
+    /// The file of [`RouteTable::known`].
+    known_groups: KvConfig,
     pub live: LiveConfig,
     clock: Arc<dyn Clock>,
     /// Open connections by id, so that an expired broker's connection can be closed.
@@ -28,13 +32,16 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub fn new(config: &Config, kv: KvConfig, platform: &Platform) -> Self {
+    pub fn new(config: &Config, kv: KvConfig, known_groups: KvConfig, platform: &Platform) -> Self {
         let wiped = kv.list(WRITE_PERM_WIPED).unwrap_or_default().into_keys();
-        let table = RwLock::new(RouteTable::new(wiped));
+        let table = RwLock::new(
+            RouteTable::new(wiped).expecting(known_groups.list(KNOWN_GROUPS).unwrap_or_default()),
+        );
         let auth = config.register_secret.clone().map(|secret| BrokerAuth::new(secret, platform));
         Self {
             table,
             kv,
+            known_groups,
             live: LiveConfig::new(config),
             clock: platform.clock.clone(),
             connections: Mutex::default(),
@@ -46,6 +53,11 @@ impl Shared {
     /// Returns the current time on the route table's clock.
     pub fn now(&self) -> Duration {
         self.clock.monotonic()
+    }
+
+    /// Writes the known groups if they differ from the file. Blocks on file I/O.
+    pub fn save_known_groups(&self) -> Result<(), KvError> {
+        self.known_groups.replace(KNOWN_GROUPS, || self.table().known().clone())
     }
 
     /// Locks the table for reading.

@@ -13,6 +13,7 @@
 //!
 //! A RocketMQ broker always has state version 0, and is treated as RocketMQ's own name server would treat it.
 
+mod known;
 mod types;
 
 #[cfg(test)]
@@ -25,6 +26,7 @@ use std::time::Duration;
 use protocol::route::DataVersion;
 use protocol::{names, perm};
 
+use known::KnownGroups;
 pub(crate) use types::{
     Group, LEADER_ID, Queues, RegisterError, RegisterOutcome, Registration, RemovedBroker,
 };
@@ -42,12 +44,46 @@ pub(crate) struct RouteTable {
     wiped: BTreeSet<String>,
     /// Why a name is refused on a connection.
     refusals: BTreeMap<(u64, String), Reservation>,
+    known: KnownGroups,
+    /// Whether the known groups have changed since [`Self::take_unsaved`].
+    is_unsaved: bool,
 }
 
 impl RouteTable {
     /// Creates an empty table in which the `wiped` groups are read-only.
     pub fn new(wiped: impl IntoIterator<Item = String>) -> Self {
         Self { wiped: wiped.into_iter().collect(), ..Self::default() }
+    }
+
+    /// Expects these groups, by name and cluster, to register.
+    #[must_use]
+    pub fn expecting(self, known: BTreeMap<String, String>) -> Self {
+        Self { known: KnownGroups::new(known), ..self }
+    }
+
+    /// The groups that have registered and were not retired, with their clusters.
+    pub fn known(&self) -> &BTreeMap<String, String> {
+        &self.known.clusters
+    }
+
+    /// Whether a registration has changed [`Self::known`] since the last call.
+    pub fn take_unsaved(&mut self) -> bool {
+        std::mem::take(&mut self.is_unsaved)
+    }
+
+    /// The known groups without a member, or only those that may have `topic`.
+    pub fn missing(&self, topic: Option<&str>) -> BTreeMap<&str, &str> {
+        self.known.missing(topic)
+    }
+
+    /// Forgets a group. Returns false if it still has a member.
+    pub fn retire(&mut self, name: &str) -> bool {
+        let is_gone = !self.groups.contains_key(name);
+        if is_gone {
+            self.known.retire(name);
+            self.wiped.remove(name);
+        }
+        is_gone
     }
 
     /// Applies a broker's registration. With `is_complete`, a leader's registration also removes the group's
@@ -86,6 +122,9 @@ impl RouteTable {
         if is_new_id && registration.topics.len() == 1 {
             return Err(RegisterError::SingleTopic { group: registration.group, id: registration.id });
         }
+        let is_raft_group =
+            registration.version.state_version > 0 && names::first_name(&registration.group).is_none();
+        self.is_unsaved |= self.known.register(&registration.group, &registration.cluster, is_raft_group);
         let group =
             self.groups.entry(registration.group.clone()).or_insert_with(|| Group::new(&registration));
         let version_before = group.remove_other_ids(&registration);
@@ -199,6 +238,8 @@ impl RouteTable {
         }
         for name in emptied {
             self.groups.remove(&name);
+            let topics = self.topics.iter().filter(|(_, groups)| groups.contains_key(&name));
+            self.known.vanish(&name, topics.map(|(topic, _)| topic.clone()));
             self.remove_topics_of(&name, |_| true);
         }
         removed
@@ -294,7 +335,7 @@ impl RouteTable {
     }
 
     /// Returns whether write permission is wiped for the group that has this first or second name.
-    fn is_wiped(&self, name: &str) -> bool {
+    pub fn is_wiped(&self, name: &str) -> bool {
         let is_wiped = |name: &str| self.wiped.contains(name);
         is_wiped(name) || names::first_name(name).is_some_and(is_wiped)
     }

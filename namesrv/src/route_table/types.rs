@@ -180,7 +180,7 @@ pub(super) struct Reservation {
 /// One broker of a group.
 #[derive(Debug)]
 pub(crate) struct Member {
-    group_id: Option<u128>,
+    pub group_id: Option<u128>,
     peer_addrs: Option<String>,
     pub addr: String,
     /// While it is draining: since when, on the caller's clock, and its `drainAddress`.

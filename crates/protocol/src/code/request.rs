@@ -339,6 +339,12 @@ super::table::codes! {
     GET_USAGE = 7150,
     /// To the broker. A Trireme extension.
     UPDATE_USER_ATTRIBUTES = 7151,
+    /// To the broker. A Trireme extension.
+    RELAY_HTTP_GET = 7160,
+    /// To the name server. A Trireme extension.
+    RETIRE_BROKER_GROUP = 7161,
+    /// From the name server to the broker. A Trireme extension.
+    NOTIFY_WRITE_PERM_CHANGED = 7162,
     /// To the broker.
     POP_MESSAGE = 200_050,
     /// To the broker.

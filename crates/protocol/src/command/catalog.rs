@@ -7,7 +7,7 @@
 use super::admin::SubscriptionGroupConfig;
 use super::header;
 use crate::json::body::{json_body, json_enum};
-use crate::route::TopicConfig;
+use crate::route::{MessageQueue, TopicConfig};
 
 /// The maximum number of rows in a page. A greater `limit` is reduced to this.
 pub const ROWS_MAX: i32 = 200;
@@ -385,5 +385,37 @@ json_body! {
         pub rates: std::collections::BTreeMap<String, f64> => "rates",
         /// How this node's clients subscribe, by consumer group.
         pub subscription_sets: std::collections::BTreeMap<String, Vec<SubscriptionSet>> => "subscriptionSets",
+    }
+}
+
+/// Which member of a consumer group reads each queue. The members decide that among themselves, and report it in
+/// their responses to request 307.
+#[derive(Clone, Debug, Default)]
+pub struct QueueOwners {
+    claims: std::collections::BTreeMap<MessageQueue, Vec<String>>,
+    silent: Vec<String>,
+}
+
+impl QueueOwners {
+    /// Records the body of a member's response, or that it gave none.
+    pub fn add(&mut self, client_id: &str, running_info: Option<&[u8]>) {
+        let Some(info) = running_info.and_then(|body| crate::json::parse(body).ok()) else {
+            self.silent.push(client_id.to_owned());
+            return;
+        };
+        let queues = info.get("mqTable").and_then(serde_json::Value::as_object).into_iter().flatten();
+        for queue in queues.filter_map(|(queue, _)| crate::json::from_slice(queue.as_bytes()).ok()) {
+            self.claims.entry(queue).or_default().push(client_id.to_owned());
+        }
+    }
+
+    /// The members that claim a queue. There may be several during a rebalance.
+    pub fn of(&self, queue: &MessageQueue) -> &[String] {
+        self.claims.get(queue).map_or(&[], Vec::as_slice)
+    }
+
+    /// The members that did not respond, and may own the queues that nobody claims.
+    pub fn silent(&self) -> &[String] {
+        &self.silent
     }
 }

@@ -16,6 +16,10 @@ pub use crate::route::{
 pub use grpc::{GRPC_FIELD, GrpcGroup, GrpcNode, GrpcRoute};
 pub use register::{RegisterBodyError, RegisterBrokerBody, TopicConfigWrapper};
 
+/// Trireme extension, in responses with a route, the clusters or a topic list: the broker groups that the answer lacks
+/// because all their nodes are gone. It is a JSON object that maps each name to its cluster.
+pub const MISSING_GROUPS_FIELD: &str = "missingGroups";
+
 /// The broker id of a group's leader.
 pub const LEADER_BROKER_ID: i64 = 0;
 
@@ -206,6 +210,8 @@ impl RegisterBroker {
     pub const MEMBER_ADDRS: &str = "memberAddrs";
     /// Trireme extension, in the response: the address of another group's broker that has or wants the same name.
     pub const RIVAL_ADDR: &str = "rivalAddr";
+    /// Trireme extension, in the response: present while the name server has wiped the group's write permission.
+    pub const WRITE_PERM_WIPED: &str = "writePermWiped";
     /// Trireme extension: the `host:port` that topic routes show instead of the group's nodes, or
     /// [`NO_GROUP_ADDRESS`](Self::NO_GROUP_ADDRESS). A name server that supports the field echoes it in its
     /// response.

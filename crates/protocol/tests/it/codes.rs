@@ -43,7 +43,8 @@ fn releases_have_their_ordinals() {
             known += 1;
         }
     }
-    assert_eq!(known, 22);
+    assert!(known >= 22, "{known}");
+    assert_eq!([513, 612, i32::MIN].map(version::name), [Some("V5_5_0"), None, None]);
 }
 
 #[test]
