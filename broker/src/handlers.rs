@@ -11,7 +11,7 @@ use protocol::{Command, RequestCode as code};
 
 use crate::access::permissions::Resource::{Cluster, Group, Groups, Topic, Topics};
 use crate::access::permissions::{Permission, RequiredPermissions};
-use crate::frontend::combined_port;
+use crate::frontend::{combined_port, http};
 use crate::request::{BatchHandler, HandlerFn, HandlerSpec, RetryPolicy, ServedBy, success};
 use crate::state::Action::{Create, Delete, Get, List, Pub, Sub, Update};
 use crate::{
@@ -422,6 +422,7 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::CHECK_PRODUCE_ACCESS => any_node(PRODUCE, PERMITTED),
         code::CHECK_CONSUME_ACCESS => any_node(CONSUME, PERMITTED),
         code::CHECK_ROUTE_ACCESS => any_node(&[Permission(Topic, &[Pub, Sub])], PERMITTED),
+        code::RELAY_HTTP_GET => any_node(GET_CLUSTER, async_handler!(http::relay::get)),
         code::GET_NODE_SHARE => any_node(GET_CLUSTER, sync_handler!(catalog::requests::node_share)),
         other => HandlerSpec { retry: Idempotent, ..spec_for(dry_run::change(other)?)? },
     })

@@ -404,13 +404,13 @@ impl Store {
             resets: tokio::sync::RwLock::default(),
         };
         let run = platform.rng.rng("unique-key").random();
+        let registrar = Registrar::new(config.network.namesrv_addrs.len());
         let node = Arc::new(Node {
             group,
             timer: AlignedTimer::start(),
             stats: Stats::default(),
             rpc_times: Arc::new(RpcTimes::new(Arc::clone(&platform.clock))),
             events: Events::open(&platform.disk, Arc::clone(&platform.clock), &platform.tasks, &storage.root),
-            registrar: Registrar::new(config.network.namesrv_addrs.len()),
             expressions: sql92::Cache::default(),
             unique_keys: UniqueKeys::new(config.network.store_host.ip(), std::process::id(), run),
             rng: Mutex::new(platform.rng.rng("queue-choice")),
@@ -424,7 +424,12 @@ impl Store {
             connections: Mutex::default(),
             platform: platform.clone(),
             live,
-            client: Arc::new(Client::new(name_server_platform, ClientConfig::default(), None)),
+            client: Arc::new(Client::new(
+                name_server_platform,
+                ClientConfig::default(),
+                Some(registrar.handler()),
+            )),
+            registrar,
             config,
         });
         peers.attach(&node, handlers::spec_for);

@@ -12,6 +12,7 @@ use remoting::{Handler, Server, ServerConfig};
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 use web::host::Mount;
+use web::views::ElectionCause;
 
 use crate::access::bootstrap_user;
 use crate::archive;
@@ -338,7 +339,7 @@ async fn transfer_leadership(node: &Node) {
         views.wait_for(|view| !view.peers.iter().any(|peer| peer.id == target && is_available(view, peer)));
     tokio::select! {
         biased;
-        done = node.group.transfer_leadership(target, TRANSFER_TIMEOUT) => if let Err(error) = done {
+        done = node.group.transfer_leadership(target, ElectionCause::Shutdown, TRANSFER_TIMEOUT) => if let Err(error) = done {
             warn!(to = node_name(target), %error, "failed to transfer leadership; the other nodes will hold an election");
         },
         _ = target_down => info!(

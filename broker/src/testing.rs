@@ -5,7 +5,7 @@ pub use crate::admin::members::change as change_members;
 pub use crate::archive::is_copying as is_copying_archive;
 pub use crate::archive::transfer::handle_store as store_part;
 pub use crate::consumer::progress;
-pub use crate::events::observer::alarms;
+pub use crate::events::alarms::alarms;
 pub use crate::housekeeping::disk::used_percent;
 pub use crate::housekeeping::drain::quorum_risk;
 pub use crate::housekeeping::log_start;

@@ -1,11 +1,12 @@
 //! Name server selection and failover.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use protocol::command::route::{GetRouteInfo, TopicRouteData};
+use protocol::command::route::{GetRouteInfo, MISSING_GROUPS_FIELD, TopicRouteData};
 use protocol::{Command, RequestCode, ResponseCode};
 use tokio::time::Instant;
 
@@ -24,12 +25,14 @@ pub(crate) struct NameServers {
     current: AtomicUsize,
     /// For each one that failed its last request, the time until which it is tried last.
     avoided: Mutex<Vec<Option<Instant>>>,
+    /// The broker groups that responses have lacked, with their clusters.
+    pub(crate) omitted: Mutex<BTreeMap<String, String>>,
 }
 
 impl NameServers {
     pub(crate) fn new(addrs: Vec<String>, timeout: Duration, transport: Arc<Transport>) -> Self {
         let avoided = Mutex::new(vec![None; addrs.len()]);
-        Self { addrs, timeout, transport, current: AtomicUsize::new(0), avoided }
+        Self { addrs, timeout, transport, current: AtomicUsize::new(0), avoided, omitted: Mutex::default() }
     }
 
     /// The configured addresses.
@@ -45,6 +48,7 @@ impl NameServers {
                 Ok(response) => {
                     self.avoid(index, None);
                     self.current.store(index, Ordering::Relaxed);
+                    self.omitted.lock().extend(missing_groups(&response));
                     return Ok(response);
                 }
                 Err(error) => {
@@ -108,4 +112,13 @@ impl NameServers {
             _ => Err(crate::transport::rejection_error(&self.addrs.join(";"), request.code, &response)),
         }
     }
+}
+
+/// The broker groups that a name server's response lacks, with their clusters.
+pub(crate) fn missing_groups(response: &Command) -> BTreeMap<String, String> {
+    response
+        .ext
+        .get(MISSING_GROUPS_FIELD)
+        .and_then(|field| serde_json::from_str(field).ok())
+        .unwrap_or_default()
 }

@@ -2,6 +2,10 @@
 //!
 //! The wording may change between releases. It contains text from clients, which callers must escape.
 
+mod reconcile;
+
+pub use reconcile::reconcile;
+
 use protocol::command::why::{
     Blocker, Gap, GroupAnswer, Loss, MESSAGES_MAX, MemberSubscription, MessageAnswer, MessageState, Note,
     Retry, Uncertainty, Verdict, WhyResponse,

@@ -29,6 +29,7 @@ mod shared;
 mod state;
 #[cfg(test)]
 mod suite;
+mod term_end;
 mod timestamp;
 mod types;
 mod view;
@@ -68,4 +69,5 @@ pub use peer_handler::{Candidate, PeerHandler};
 pub use proposal::{Priority, Proposal, Receipt};
 pub use restored_log::{RebuildError, RestoredLog};
 pub use state::apply::{Apply, ApplyError, Halt, ReadSeal, Reply, WriteSections};
+pub use term_end::TermEnd;
 pub use view::{PeerHealth, PeerView, Role, View};

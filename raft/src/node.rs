@@ -28,6 +28,7 @@ use crate::proposal::{Proposal, Receipt};
 use crate::run;
 use crate::shared::{Shared, Stop};
 use crate::state::apply::Apply;
+use crate::term_end::TermEnd;
 use crate::types::{LogId, TypeConfig};
 use crate::view::{PeerHealth, View};
 use crate::{NodeId, node_name};
@@ -351,6 +352,11 @@ impl Node {
             Ok(Ok(view)) if view.fatal.is_none() => Ok(()),
             Ok(_) => Err(ChangeError::Stopped),
         }
+    }
+
+    /// What this node has seen of the end of `term`, if that is the latest term to have ended.
+    pub fn end_of_term(&self, term: u64) -> Option<TermEnd> {
+        self.shared.network.term_end.of(term)
     }
 
     /// Sets or clears the reason why this node cannot be the leader. While one is set, the node declines

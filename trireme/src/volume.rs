@@ -121,7 +121,8 @@ fn check_access(path: &Path, dir: &Path, setting: &str) -> anyhow::Result<()> {
             };
             bail!(
                 "cannot {action} {dir}: this process runs as user {uid}, but {shown} has owner {}:{} and mode {:o}. \
-                 Run `{command}`, or change {setting}. In Kubernetes, set fsGroup: {gid} in the pod's \
+                 Run `{command}`, or change {setting}. In a container, apply that on the host, to the directory \
+                 that is mounted there. In Kubernetes, set fsGroup: {gid} in the pod's \
                  securityContext",
                 stat.st_uid,
                 stat.st_gid,

@@ -31,6 +31,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use platform::watch;
+use web::health::{AlarmKind, Finding};
 
 use crate::node::Node;
 use crate::node::services::send::headroom::Block;
@@ -57,7 +58,7 @@ pub fn is_copying(node: &Node) -> bool {
 }
 
 /// The alarms of retention by topic.
-pub fn alarms(node: &Node) -> Vec<String> {
+pub fn alarms(node: &Node) -> Vec<Finding> {
     let (archive, status) = (&node.group.archive, node.services.archiver.leader.lock());
     let lacking = archive.lacking();
     let lacking = lacking.first().map(|first| {
@@ -77,5 +78,9 @@ pub fn alarms(node: &Node) -> Vec<String> {
             format!("half or delayed messages fill the disks; rejecting those of topic {topic}")
         }
     });
-    lacking.into_iter().chain(status.failure.clone()).chain(status.warnings.clone()).chain(refused).collect()
+    let mut alarms = Vec::from_iter(lacking.map(|text| AlarmKind::PartialCopy.with(text)));
+    alarms.extend(status.failure.iter().map(|text| AlarmKind::Retention.with(text)));
+    alarms.extend(status.warnings.iter().map(|text| AlarmKind::UnreadAtRisk.with(text)));
+    alarms.extend(refused.map(|text| AlarmKind::Flood.with(text)));
+    alarms
 }

@@ -1,4 +1,6 @@
 //! The tasks that observe the node and record events in [`Events`](crate::node::events::Events).
 
+pub(crate) mod alarms;
+pub(crate) mod election;
 pub(crate) mod failover;
 pub(crate) mod observer;

@@ -1,7 +1,5 @@
-//! Turns changes of the node's state into events, each reported once with its cause, and computes the current
-//! alarms.
+//! Turns changes of the node's state into events, each reported once with its cause.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,13 +10,13 @@ use serde_json::{Value, json};
 use tracing::{error, info, warn};
 use web::views::Change;
 
+use super::alarms::{members_mismatch, no_leader};
+use super::election;
 use super::failover::{self, FailoverTimer};
-use crate::archive;
-use crate::housekeeping::{drain, own_file, profiles, shortage};
 use crate::node::Node;
 use crate::node::events::peers::{self, Outage};
 use crate::node::leader::role_name;
-use crate::node::standing::{self, Standing};
+use crate::node::standing;
 use raft::node_name;
 
 /// How often to check conditions that have no change notification.
@@ -33,7 +31,7 @@ type EventDraft = (&'static str, String, Value);
 pub(crate) async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut views = node.group.raft.views();
     let (mut before, mut was_ready) = (View::default(), false);
-    let mut failover_timer = FailoverTimer::default();
+    let (mut failover_timer, mut last_leader) = (FailoverTimer::default(), None);
     let (mut conditions, mut was_caught_up) = (Conditions::default(), false);
     loop {
         let view = views.borrow_and_update().clone();
@@ -47,7 +45,9 @@ pub(crate) async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         }
         if view.is_leader() && !(before.is_leader() && before.term == view.term) {
             node.stats.elections_won.fetch_add(1, Ordering::Relaxed);
+            election::report(&node, &view, last_leader);
         }
+        last_leader = view.leader.map(|leader| (leader, view.term)).or(last_leader);
         let ready = [was_ready, is_ready];
         if let Some(takeover) =
             failover_timer.observe(node.group.node_id(), &before, &view, ready, node.monotonic())
@@ -146,15 +146,6 @@ fn changes(before: &View, after: &View) -> Vec<EventDraft> {
         emit("fatal", reason.clone(), json!({}));
     }
     events
-}
-
-/// Describes the absence of a leader, with the evidence that the last one is gone if there is any.
-fn no_leader(view: &View) -> String {
-    let reason = view
-        .leader_gone
-        .as_ref()
-        .map_or_else(String::new, |reason| format!("; the previous leader is gone: {reason}"));
-    format!("no leader is known in term {}{reason}", view.term)
 }
 
 /// Reports peers that have stopped or resumed responding.
@@ -277,153 +268,10 @@ impl Conditions {
     }
 }
 
-/// Describes the mismatch if this node's `dLegerPeers` differs from the group's membership, unless the members
-/// were changed on purpose.
-fn members_mismatch(node: &Node, view: &View) -> Option<String> {
-    // A fenced node may be replaying a membership of the past.
-    if !view.roster.is_empty() || view.fenced {
-        return None;
-    }
-    let names = |ids: &BTreeSet<NodeId>| ids.iter().copied().map(node_name).collect::<Vec<_>>().join(", ");
-    let configured: BTreeSet<_> = node.config.quorum.members.keys().copied().collect();
-    let members: BTreeSet<_> = view.voters.iter().copied().collect();
-    (!members.is_empty() && configured != members).then(|| {
-        format!(
-            "dLegerPeers lists {}, but the group's members are {}; the group's membership takes precedence",
-            names(&configured),
-            names(&members)
-        )
-    })
-}
-
-/// Returns the alarms that follow from the Raft view.
-fn raft_alarms(view: &View, standing: Standing) -> Vec<String> {
-    // A learner is expected to be fenced and behind.
-    let is_voter = standing != Standing::Learner;
-    let mut alarms: Vec<String> = view.fatal.iter().cloned().collect();
-    alarms.extend(view.alarms.iter().cloned());
-    if view.fenced && is_voter {
-        alarms.push("fenced: may have lost entries, and cannot vote until it has caught up".to_owned());
-    }
-    if view.fatal.is_none() && view.leader.is_none() {
-        alarms.push(no_leader(view));
-    }
-    alarms.extend(view.halted.iter().map(|reason| format!("halted: stopped applying entries: {reason}")));
-    alarms.extend(view.blocked_reason.clone());
-    if view.is_leader() && !view.is_ready() {
-        alarms.push("elected leader, but not confirmed by a majority".to_owned());
-    }
-    let is_new =
-        |reason: &String| is_voter && !view.is_leader() && !alarms.iter().any(|alarm| alarm.contains(reason));
-    let behind = view.behind_reason().filter(is_new);
-    alarms.extend(behind.map(|reason| format!("not caught up, so not serving clients: {reason}")));
-    // The leader reports its own links in more detail.
-    let peers = view.peers.iter().filter(|peer| !view.is_leader() && view.voters.contains(&peer.id));
-    alarms.extend(peers.filter_map(peers::link_alarm));
-    alarms
-}
-
-/// Returns the current problems of the node and its group, one sentence each, for `/status`, `/readyz` and
-/// the metrics.
-pub fn alarms(node: &Node, view: &View) -> Vec<String> {
-    let config = &node.config.quorum;
-    if let Some(reason) = standing::outsider_reason(config, view) {
-        return view.fatal.iter().cloned().chain([reason]).collect();
-    }
-    let mut alarms = raft_alarms(view, Standing::of(config, view));
-    for (peer, trouble) in node.events.peers.all() {
-        alarms.push(format!("{} is not responding: {}", node_name(peer), trouble.cause));
-    }
-    let damage = node.group.log.damage();
-    let everywhere = damage.iter().filter(|damage| damage.is_lost).count();
-    if everywhere < damage.len() {
-        let damaged = damage.len() - everywhere;
-        alarms.push(format!(
-            "{damaged} log ranges are damaged on this node and not yet repaired; see `damaged` in /status"
-        ));
-    }
-    if everywhere > 0 {
-        alarms.push(format!(
-            "{everywhere} log ranges are damaged on every node and cannot be served; see `damaged` in /status"
-        ));
-    }
-    alarms.extend(node.services.tls_server.alarm());
-    alarms.extend(node.services.tls_client.as_ref().and_then(|client| client.alarm()));
-    // Otherwise, the server has reported on the same files.
-    if node.config.tls.mode == tls::Mode::Disabled {
-        alarms.extend(node.group.raft.certificate_alarm());
-    }
-    alarms.extend(node.live.conflicts());
-    if node.group.is_own_disk_full() {
-        let root = &node.config.storage.root;
-        let free = node.platform.disk.space(root).map_or_else(
-            |error| error.to_string(),
-            |space| format!("{} MiB free", space.available_bytes >> 20),
-        );
-        alarms.push(format!("the disk that holds {} is full ({free}); rejecting sends", root.display()));
-    } else if node.group.is_disk_full() {
-        alarms.push("the quorum depends on a follower whose disk is full; rejecting sends".to_owned());
-    }
-    alarms.extend(shortage::alarm(node, view));
-    alarms.extend(archive::alarms(node));
-    alarms.extend(profiles::clock_alarm(node));
-    alarms.extend(profiles::safety_alarms(node));
-    let kept_for = node.group.retention_pins.lock().clone();
-    alarms.extend(kept_for.iter().map(|description| format!("old segments are kept for {description}")));
-    let backlog = node.group.backlog();
-    if let Some(error) = backlog.error {
-        alarms.push(format!(
-            "failed to write consume queues and key index ({} bytes are buffered in memory): {error}",
-            backlog.bytes
-        ));
-    }
-    let jumped_ms = node.clock_jumped_ms.load(Ordering::Relaxed);
-    if jumped_ms != 0 {
-        let jumped = jumped_ms / 1_000;
-        alarms.push(format!("the wall clock has jumped by {jumped} s; age-based retention is suspended"));
-    }
-    alarms.extend(node.services.deleted_unread.alarms());
-    alarms.extend(node.registrar.alarms(node.monotonic()));
-    if let Some(address) = &node.live().network.group_address {
-        alarms.extend(node.registrar.ignoring_address().iter().map(|namesrv| {
-            format!(
-                "groupAddress={address} has no effect at name server {namesrv}, which is RocketMQ's or an older Trireme: \
-                 replace it, or clear groupAddress and use trireme proxy"
-            )
-        }));
-    }
-    alarms.extend(members_mismatch(node, view));
-    alarms.extend(node.events.member_alarm.lock().clone());
-    alarms.extend(drain::alarm(node));
-    alarms.extend(warnings(node, view));
-    alarms
-}
-
-/// The alarms that only ask for an edit of this node's file. They are expected in the middle of a rolling change.
-pub fn warnings(node: &Node, view: &View) -> Vec<String> {
-    let mut warnings = node.live.safety_differences(node.group.tables().properties());
-    warnings.extend(own_file::members_alarm(node, view));
-    warnings.extend(node.services.profiles.lock().stray_reason.clone());
-    warnings
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use raft::Role;
-
-    /// The broker's alarms once overwrote Raft's, which hid them.
-    #[test]
-    fn includes_raft_alarms_and_the_halt_reason() {
-        let mut view = View::default();
-        view.leader = Some(2);
-        view.alarms = vec!["waits for n1, n2".to_owned()];
-        view.halted = Some("cannot apply entry 7".to_owned());
-        assert_eq!(
-            raft_alarms(&view, Standing::Voter),
-            ["waits for n1, n2", "halted: stopped applying entries: cannot apply entry 7"]
-        );
-    }
 
     #[test]
     fn reports_each_change_once() {

@@ -89,7 +89,13 @@ pub fn dispatch(
 pub fn unsupported(request: &RawRequest) -> Command {
     debug!(code = request.code, client = %request.origin.client(), "request code not supported");
     // The leading space is RocketMQ's.
-    let remark = format!(" request type {} not supported", request.code);
+    let mut remark = format!(" request type {} not supported", request.code);
+    if request.code == protocol::RequestCode::UPDATE_AND_CREATE_STATIC_TOPIC {
+        remark.push_str(
+            ": Trireme has no static topics. For RocketMQ Streams, first create this topic, and the same name plus \
+             -stateTopic, as ordinary topics with 8 queues",
+);
+    }
     error_response(request, ResponseCode::REQUEST_CODE_NOT_SUPPORTED, remark)
 }
 

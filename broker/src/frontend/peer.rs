@@ -17,9 +17,10 @@ use tracing::warn;
 use crate::admin::members;
 use crate::archive::transfer;
 use crate::clients::{push, sync};
+use crate::events::election;
 use crate::frontend::dispatch::unsupported;
 use crate::housekeeping::pause_detector;
-use crate::housekeeping::{backup_hold, grpc_gossip, profiles, repair, retention, second_name};
+use crate::housekeeping::{backup_hold, grpc_gossip, profiles, rates, repair, retention, second_name};
 use crate::node::Node;
 use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
@@ -150,6 +151,8 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         ),
         Ok(PeerRequest::ReadPart { id, at }) => transfer::handle_read(&node, id, at).await,
         Ok(PeerRequest::StorePart(id)) => transfer::handle_store(&node, from, id).await,
+        Ok(PeerRequest::Notice(json)) => election::handle_notice(&node, &json),
+        Ok(PeerRequest::Rates { since_ms }) => rates::handle_peer_request(&node, since_ms),
         Ok(PeerRequest::Profile) => {
             PeerResponse::Profile(serde_json::json!(profiles::own(&node)).to_string())
         }

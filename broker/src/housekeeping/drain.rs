@@ -15,8 +15,9 @@ use platform::watch;
 use raft::node_name;
 use tokio::time::sleep;
 use tracing::info;
+use web::health::{Condition, Quorum};
 
-use crate::housekeeping::shortage;
+use crate::housekeeping::conditions;
 use crate::housekeeping::step_down;
 use crate::housekeeping::watchdog::is_available;
 use crate::node::Node;
@@ -51,31 +52,20 @@ pub async fn quorum_risk(node: &Node) -> Option<String> {
     if Standing::of(&node.config.quorum, &view) != Standing::Voter {
         return None;
     }
-    let peers: Vec<_> = view
-        .peers
-        .iter()
-        .map(|peer| peer.id)
-        .filter(|id| view.voters.is_empty() || view.voters.contains(id))
-        .collect();
-    let query_health = |&id| {
-        let raft = node.group.raft.clone();
-        (id, platform::spawn(async move { raft.health_of(id).await }))
-    };
-    let mut unavailable = Vec::new();
-    let healths: Vec<_> = peers.iter().map(query_health).collect();
-    let partial = shortage::partial_copies(node).await;
-    for (id, health) in healths {
-        let name = node_name(id);
-        unavailable.extend(match health.await.ok().flatten() {
-            None => Some(format!("{name} is not responding")),
-            Some(health) if !health.is_caught_up => Some(format!("{name} is not caught up")),
-            Some(_) if partial.contains(&id) && !partial.contains(&local_id) => {
-                Some(shortage::describe_partial(id))
-            }
-            Some(health) => health.unfit,
-        });
+    let mut voters = conditions::poll(node, &view).await;
+    voters.retain(|id, _| view.voters.is_empty() || view.voters.contains(id));
+    // Otherwise no node could be drained to repair a group of partial copies.
+    for condition in voters
+        .values_mut()
+        .filter(|condition| **condition == Condition::PartialCopy && !node.group.is_full_copy())
+    {
+        *condition = Condition::Follower;
     }
-    let has_quorum = peers.is_empty() || 2 * (peers.len() - unavailable.len()) > peers.len() + 1;
+    voters.insert(local_id, Condition::Draining);
+    let unavailable = voters.iter().filter(|(id, condition)| **id != local_id && !condition.is_dependable());
+    let unavailable: Vec<_> =
+        unavailable.map(|(id, condition)| format!("{} {}", node_name(*id), condition.phrase())).collect();
+    let has_quorum = voters.len() == 1 || Quorum::of(voters.into_values()).is_dependable();
     (!has_quorum).then(|| {
         format!(
             "without {} the group would lose its majority: {}",

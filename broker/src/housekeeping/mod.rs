@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `access_changes.rs` | reauthorizes clients when users or permissions change |
 //! | `clock_watch.rs` | detects wall clock jumps |
+//! | `conditions.rs` | classifies the members for the judgment of health |
 //! | `disk.rs` | keeps a disk reserve for Raft's own writes and for releasing pins |
 //! | `displace.rs` | moves clients off a lagging node, if a load balancer can reroute them |
 //! | `drain.rs` | shuts down without disturbing clients |
@@ -17,7 +18,7 @@
 //! | `prefer_leader.rs` | transfers leadership to the preferred node |
 //! | `profiles.rs` | compares the voters' settings, disks and clocks |
 //! | `queue_flush.rs` | writes the consume queues and the key index to disk |
-//! | `rates.rs` | samples traffic, latency and consumer lag every second |
+//! | `rates.rs` | samples traffic, latency and consumer lag every second, and copies the peers' samples |
 //! | `registration.rs` | registers with the name servers |
 //! | `relocate.rs` | copies half messages and popped messages out of expiring segments |
 //! | `repair.rs` | repairs damaged log entries from peers |
@@ -33,6 +34,7 @@
 pub mod access_changes;
 pub mod backup_hold;
 pub mod clock_watch;
+pub mod conditions;
 pub mod disk;
 pub mod displace;
 pub mod drain;

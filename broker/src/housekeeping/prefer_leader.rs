@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use raft::node_name;
 use tracing::warn;
+use web::views::ElectionCause;
 
 use crate::node::Node;
 
@@ -20,7 +21,10 @@ pub async fn prefer_leader(node: &Node) {
         peer.and_then(|peer| peer.matched_index).is_some_and(|matched| matched >= view.commit_index);
     let may_lead =
         view.is_ready() && is_caught_up && view.voters.contains(&preferred) && !view.is_leaving(preferred);
-    if may_lead && let Err(error) = node.group.transfer_leadership(preferred, TRANSFER_TIMEOUT).await {
+    if may_lead
+        && let Err(error) =
+            node.group.transfer_leadership(preferred, ElectionCause::Preferred, TRANSFER_TIMEOUT).await
+    {
         warn!(to = node_name(preferred), %error, "failed to transfer leadership to the preferred node; retrying");
     }
 }

@@ -349,6 +349,7 @@ pub async fn register(
                 reconnected: None,
             });
             node.registrar.record_rival(addr, rival);
+            node.registrar.record_wipe(addr, reply.ext.contains(RegisterBroker::WRITE_PERM_WIPED));
         }
         if reply.code != code::SUCCESS {
             let remark = reply.remark.unwrap_or_default();

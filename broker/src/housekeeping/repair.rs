@@ -16,6 +16,7 @@ use serde_json::json;
 use store::codec::{self, CodecError};
 use store::{LogRange, RepairError, StoredEntry};
 use tracing::{error, info, warn};
+use web::views::ElectionCause;
 
 use crate::housekeeping::watchdog::successor;
 use crate::node::Node;
@@ -255,7 +256,7 @@ async fn transfer_leadership(node: &Node) {
         return;
     }
     let Some(target) = successor(&view) else { return };
-    match node.group.transfer_leadership(target, TRANSFER_TIMEOUT).await {
+    match node.group.transfer_leadership(target, ElectionCause::Damage, TRANSFER_TIMEOUT).await {
         Ok(()) => info!(to = node_name(target), "transferred leadership because this node's log is damaged"),
         Err(error) => {
             warn!(to = node_name(target), %error, "failed to transfer leadership away from a damaged log; retrying");

@@ -83,10 +83,12 @@ pub async fn partial_copies(node: &Node) -> BTreeSet<NodeId> {
         return BTreeSet::new();
     }
     let profiles = profiles::survey(node).await.into_iter();
-    profiles
-        .filter(|(_, profile)| profile.log_min > node.group.log_start().0 || profile.lacking_bytes > 0)
-        .map(|(id, _)| id)
-        .collect()
+    profiles.filter(|(_, profile)| is_partial(node, profile)).map(|(id, _)| id).collect()
+}
+
+/// Whether the node with this profile is a partial copy.
+pub fn is_partial(node: &Node, profile: &Profile) -> bool {
+    node.group.has_log_start() && (profile.log_min > node.group.log_start().0 || profile.lacking_bytes > 0)
 }
 
 /// Says that node `id` is a partial copy.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use platform::watch;
 use tracing::{info, warn};
+use web::views::ElectionCause;
 
 use crate::housekeeping::displace::Displacer;
 use crate::housekeeping::watchdog::is_available;
@@ -104,6 +105,19 @@ pub fn unfit_reason(node: &Node) -> Option<String> {
     })
 }
 
+/// Classifies the reason that [`publish`] returns.
+fn cause(node: &Node) -> ElectionCause {
+    if node.group.views.borrow().is_leaving(node.group.node_id()) {
+        ElectionCause::Members
+    } else if node.services.routes.is_draining() {
+        ElectionCause::Drain
+    } else if node.group.is_own_disk_full() || !node.group.is_full_copy() {
+        ElectionCause::Disk
+    } else {
+        ElectionCause::Configuration
+    }
+}
+
 /// Transfers leadership to the most up-to-date peer that accepts it.
 async fn transfer_leadership(node: &Node, reason: &str, is_first: bool) {
     let view = node.group.raft.view();
@@ -116,7 +130,7 @@ async fn transfer_leadership(node: &Node, reason: &str, is_first: bool) {
             failures.push(format!("{to}: {rejection}"));
             continue;
         }
-        match node.group.transfer_leadership(peer.id, TRANSFER_TIMEOUT).await {
+        match node.group.transfer_leadership(peer.id, cause(node), TRANSFER_TIMEOUT).await {
             Ok(()) => return info!(group = node.group.name(), to, reason, "transferred leadership"),
             Err(error) => failures.push(format!("{to}: {error}")),
         }

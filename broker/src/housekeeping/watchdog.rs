@@ -13,8 +13,9 @@ use std::time::Duration;
 use platform::AlignedTimer;
 use raft::{NodeId, PeerView, View};
 use tracing::{error, info, warn};
+use web::views::ElectionCause;
 
-use crate::node::Node;
+use crate::node::{Node, notice};
 use raft::node_name;
 
 /// How often the counter is incremented and checked.
@@ -118,7 +119,7 @@ fn step_down(runtime: &tokio::runtime::Runtime, raft: &raft::Node, group: &str, 
         to = node_name(to),
         "the broker runtime is stalled; transferring leadership"
     );
-    match runtime.block_on(raft.transfer_leader(to, TRANSFER_TIMEOUT)) {
+    match runtime.block_on(notice::hand_over(raft, to, ElectionCause::Stall, TRANSFER_TIMEOUT)) {
         Ok(()) => info!(group, node = me, to = node_name(to), "transferred leadership"),
         Err(error) => {
             warn!(group, node = me, to = node_name(to), %error, "failed to transfer leadership; retrying");

@@ -4,6 +4,7 @@
 //! into atomics in `stats`.
 
 mod clients;
+mod health;
 mod lag;
 mod raft;
 mod storage;
@@ -19,7 +20,6 @@ use std::sync::Arc;
 use protocol::command::usage::TopicUsage;
 use web::metrics::{Families, Format};
 
-use crate::events::observer;
 use crate::node::Node;
 use ::raft::node_name;
 
@@ -38,8 +38,8 @@ pub fn render(node: &Arc<Node>, format: Format, topics: Vec<TopicUsage>) -> Stri
 fn collect(node: &Node, topics: &[TopicUsage], out: &mut Families<'_>) -> fmt::Result {
     let view = node.group.raft.view();
     raft::collect(node, &view, out)?;
-    let alarms = observer::alarms(node, &view).len();
-    out.gauge("rocketmq_alarms", "Active alarms; /status lists them.", alarms)?;
+    health::collect(node, &view, out)?;
+    out.process()?;
     let help = "When this process started, in seconds since the Unix epoch.";
     out.gauge("rocketmq_start_time_seconds", help, node.started_ms / 1_000)?;
     registrations(node, out)?;

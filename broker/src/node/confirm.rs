@@ -26,6 +26,7 @@ pub async fn confirm_local(node: &Node) -> Result<Leader, ConfirmError> {
         addr: node.remoting_addr_of(confirmed.leader),
         read_index: Some(confirmed.log_index),
         linearizable: true,
+        election: node.events.election(confirmed.term),
         ..Leader::default()
     })
 }

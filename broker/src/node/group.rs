@@ -14,9 +14,11 @@ use store::archive::Archive;
 use store::codec::NUMBERED_SINCE;
 use store::{Backlog, CommitlogOffset, ConsumeQueue, KeyIndex, LogReader, Queues};
 use tracing::info;
+use web::views::ElectionCause;
 
 use crate::config::LiveConfig;
 use crate::node::batch_cache::BatchCache;
+use crate::node::notice;
 use crate::node::offset_buffer::OffsetBuffer;
 use crate::node::reserve::{ReleaseLimits, Reserve};
 use crate::node::submit::{self, SubmitError, Ticket};
@@ -343,9 +345,14 @@ impl Group {
     ///
     /// # Errors
     /// See [`ChangeError`].
-    pub async fn transfer_leadership(&self, target: NodeId, timeout: Duration) -> Result<(), ChangeError> {
+    pub async fn transfer_leadership(
+        &self,
+        target: NodeId,
+        cause: ElectionCause,
+        timeout: Duration,
+    ) -> Result<(), ChangeError> {
         let (from, to) = (node_name(self.node_id()), node_name(target));
-        info!(group = self.name(), from, to, "transferring leadership");
-        self.raft.transfer_leader(target, timeout).await
+        info!(group = self.name(), from, to, ?cause, "transferring leadership");
+        notice::hand_over(&self.raft, target, cause, timeout).await
     }
 }

@@ -11,6 +11,7 @@ pub mod grpc_addresses;
 pub mod leader;
 pub mod local_time;
 pub mod member_call;
+pub mod notice;
 pub mod offset_buffer;
 pub mod peer_call;
 pub mod peer_status;

@@ -79,6 +79,11 @@ pub enum PeerRequest {
     /// Asks the called node to copy a new part from the caller. `Accepted` means that it is durable there. Requires
     /// feature level 10.
     StorePart(PartId),
+    /// A notice about leadership, as JSON. The called node's build must support feature level 10.
+    Notice(String),
+    /// Requests the called node's samples after this time or, without one, all that it has of any node. Its build must
+    /// support feature level 10.
+    Rates { since_ms: Option<u64> },
 }
 
 /// A node's request to advance the log start.
@@ -162,6 +167,8 @@ pub enum PeerResponse {
     PartChunk(Bytes),
     /// The called node's disk has no room for the part.
     NoRoom,
+    /// Samples by node name, as JSON.
+    Rates(String),
 }
 
 impl Record for PeerResponse {

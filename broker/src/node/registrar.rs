@@ -1,11 +1,14 @@
 //! Triggers name server registrations and tracks their results. `housekeeping/registration.rs` performs them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use platform::watch;
+use protocol::{Command, RequestCode, ResponseCode};
+use remoting::{Connection, Handler, Responder};
 use tracing::debug;
 
 use crate::node::local_time;
@@ -18,7 +21,7 @@ const CHALLENGES_MAX: usize = 64;
 /// The state of this node's registrations.
 pub struct Registrar {
     /// Incremented whenever a new registration is needed.
-    pub requested: watch::Sender<u64>,
+    pub requested: Arc<watch::Sender<u64>>,
     /// For each name server, the value of `requested` that its last successful registration covered. It is
     /// `u64::MAX` while the server is down, so that nothing waits for it.
     pub completed: Vec<watch::Sender<u64>>,
@@ -28,6 +31,8 @@ pub struct Registrar {
     unregistered: Mutex<BTreeMap<String, Unregistered>>,
     /// Name servers that do not support `groupAddress`.
     ignoring_address: Mutex<BTreeSet<String>>,
+    /// Name servers that have wiped the group's write permission.
+    wiped_at: Mutex<BTreeSet<String>>,
     /// The other groups with this group's name, by name server.
     rivals: Mutex<BTreeMap<String, Rival>>,
     /// Whether one of `rivals` has the route. Sends read this without the lock.
@@ -59,11 +64,12 @@ impl Registrar {
     /// Creates a registrar for the given number of name servers.
     pub fn new(name_servers: usize) -> Self {
         Self {
-            requested: watch::Sender::new(1),
+            requested: Arc::new(watch::Sender::new(1)),
             completed: (0..name_servers).map(|_| watch::Sender::new(0)).collect(),
             challenges: Mutex::default(),
             unregistered: Mutex::default(),
             ignoring_address: Mutex::default(),
+            wiped_at: Mutex::default(),
             rivals: Mutex::default(),
             is_refused: AtomicBool::new(false),
         }
@@ -173,6 +179,23 @@ impl Registrar {
         self.ignoring_address.lock().iter().cloned().collect()
     }
 
+    /// Records whether the name server at `addr` has wiped the group's write permission.
+    pub fn record_wipe(&self, addr: &str, is_wiped: bool) {
+        let mut wiped_at = self.wiped_at.lock();
+        wiped_at.remove(addr);
+        wiped_at.extend(is_wiped.then(|| addr.to_owned()));
+    }
+
+    /// The name servers that route no producers to the group.
+    pub fn wiped_at(&self) -> BTreeSet<String> {
+        self.wiped_at.lock().clone()
+    }
+
+    /// The handler for the name servers' own requests.
+    pub fn handler(&self) -> Arc<dyn Handler> {
+        Arc::new(NamesrvHandler(Arc::clone(&self.requested)))
+    }
+
     /// Triggers a registration with all name servers, and returns its number.
     pub fn trigger(&self) -> u64 {
         let mut count = 0;
@@ -195,6 +218,19 @@ impl Registrar {
         if tokio::time::timeout(timeout, all_done).await.is_err() {
             debug!(?timeout, "timed out waiting for name server registrations");
         }
+    }
+}
+
+struct NamesrvHandler(Arc<watch::Sender<u64>>);
+
+impl Handler for NamesrvHandler {
+    fn on_request(&self, _: &Arc<Connection>, request: Command, responder: Responder) {
+        let is_known = request.code == RequestCode::NOTIFY_WRITE_PERM_CHANGED;
+        if is_known {
+            self.0.send_modify(|requested| *requested += 1);
+        }
+        let code = if is_known { ResponseCode::SUCCESS } else { ResponseCode::REQUEST_CODE_NOT_SUPPORTED };
+        responder.send(Command::response_to(&request, code));
     }
 }
 

@@ -159,7 +159,7 @@ impl Resend<'_> {
         }
         let target = self.target(origin)?;
         let copy = self.copy(&letter, origin, &target)?;
-        if self.header.is_to_topic && self.status == LetterStatus::Resent {
+        if self.header.is_to_topic {
             // Anyone who can send to the dead-letter topic can make up a letter's origin.
             access::permit_message(self.node, self.request, &[Action::Pub], &copy)
                 .map_err(LetterError::Denied)?;

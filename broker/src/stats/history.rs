@@ -1,6 +1,6 @@
 //! The last 15 minutes of traffic and latency, one sample per second. The caller supplies the time.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -54,26 +54,43 @@ fn percentile_ms(now: &HistogramSnapshot, before: &HistogramSnapshot, fraction: 
     None
 }
 
-/// The recent samples, in order of their timestamps.
+/// The recent samples of this node and its peers, by node name and in order of their timestamps.
 #[derive(Default)]
-pub struct History(Mutex<VecDeque<Sample>>);
+pub struct History(Mutex<BTreeMap<String, VecDeque<Sample>>>);
 
 impl History {
     /// Appends a sample. If the wall clock was set back, the samples that now lie in the future are dropped.
-    pub fn push(&self, sample: Sample) {
-        let mut samples = self.0.lock();
-        let earlier = samples.partition_point(|old| old.at_ms < sample.at_ms);
-        samples.truncate(earlier);
+    pub fn push(&self, node: &str, sample: Sample) {
+        let mut nodes = self.0.lock();
+        let samples = nodes.entry(node.to_owned()).or_default();
+        samples.truncate(samples.partition_point(|old| old.at_ms < sample.at_ms));
         if samples.len() == SAMPLES_MAX {
             samples.pop_front();
         }
         samples.push_back(sample);
     }
 
+    /// Adds those samples of a copy that are older than all known ones, as far as they fit.
+    pub fn backfill(&self, node: &str, copy: &[Sample]) {
+        let mut nodes = self.0.lock();
+        let samples = nodes.entry(node.to_owned()).or_default();
+        for sample in copy.iter().rev() {
+            if samples.len() < SAMPLES_MAX && samples.front().is_none_or(|first| sample.at_ms < first.at_ms) {
+                samples.push_front(*sample);
+            }
+        }
+    }
+
     /// The samples taken after `since_ms`, oldest first.
-    pub fn after(&self, since_ms: u64) -> Vec<Sample> {
-        let samples = self.0.lock();
+    pub fn after(&self, node: &str, since_ms: u64) -> Vec<Sample> {
+        let nodes = self.0.lock();
+        let Some(samples) = nodes.get(node) else { return Vec::new() };
         samples.range(samples.partition_point(|sample| sample.at_ms <= since_ms)..).copied().collect()
+    }
+
+    /// Forgets all nodes but these.
+    pub fn retain(&self, members: &[String]) {
+        self.0.lock().retain(|node, _| members.contains(node));
     }
 }
 
@@ -111,10 +128,13 @@ mod tests {
     #[test]
     fn history_is_bounded_and_stays_in_order() {
         let history = History::default();
-        let times = |since_ms| history.after(since_ms).iter().map(|sample| sample.at_ms).collect::<Vec<_>>();
-        (1..=1_000).for_each(|at_ms| history.push(Sample { at_ms, ..Sample::default() }));
+        let times =
+            |since_ms| history.after("n0", since_ms).iter().map(|sample| sample.at_ms).collect::<Vec<_>>();
+        (1..=1_000).for_each(|at_ms| history.push("n0", Sample { at_ms, ..Sample::default() }));
         assert_eq!((times(0).len(), times(998)), (SAMPLES_MAX, vec![999, 1_000]));
-        history.push(Sample { at_ms: 102, ..Sample::default() });
+        history.push("n0", Sample { at_ms: 102, ..Sample::default() });
         assert_eq!(times(0), [101, 102]);
+        history.backfill("n0", &[99, 100, 101, 500].map(|at_ms| Sample { at_ms, ..Sample::default() }));
+        assert_eq!(times(0), [99, 100, 101, 102]);
     }
 }

@@ -9,6 +9,7 @@ mod group;
 mod message;
 mod namesrv;
 mod offset;
+mod reach;
 mod topic;
 mod why;
 
@@ -60,6 +61,8 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// ```
 pub struct Admin {
     core: Arc<ClientCore>,
+    /// `None` unless [`Admin::with_group_addresses`] was called.
+    detours: Option<reach::Detours>,
 }
 
 impl Admin {
@@ -70,7 +73,7 @@ impl Admin {
     /// # Errors
     /// Fails if no name server is configured.
     pub async fn start(config: impl Into<ClientConfig>) -> Result<Self, ClientError> {
-        Ok(Self { core: ClientCore::start(config.into(), None, None).await? })
+        Ok(Self { detours: None, core: ClientCore::start(config.into(), None, None).await? })
     }
 
     /// Like [`Admin::start`], but signs every request with `credentials`.
@@ -81,13 +84,13 @@ impl Admin {
         config: impl Into<ClientConfig>,
         credentials: Credentials,
     ) -> Result<Self, ClientError> {
-        Ok(Self { core: ClientCore::start(config.into(), Some(credentials), None).await? })
+        Ok(Self { detours: None, core: ClientCore::start(config.into(), Some(credentials), None).await? })
     }
 
     /// Creates an admin client without contacting a name server. If none is configured, only the methods that
     /// end in `_at` work.
     pub fn new(config: ClientConfig, credentials: Option<Credentials>) -> Self {
-        Self { core: ClientCore::detached(config, credentials) }
+        Self { detours: None, core: ClientCore::detached(config, credentials) }
     }
 
     /// The configured name servers.

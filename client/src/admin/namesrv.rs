@@ -26,6 +26,7 @@ impl Admin {
         let is_primary = |name: &String| names::first_name(name).is_none();
         info.broker_addr_table.retain(|name, _| is_primary(name));
         info.cluster_addr_table.values_mut().for_each(|groups| groups.retain(is_primary));
+        self.take_detours(&mut info).await;
         Ok(info)
     }
 

@@ -40,6 +40,19 @@ async fn a_group_frees_its_disks_although_waiting_messages_pin_the_oldest_segmen
         (cluster.view().await.statuses().filter(|(_, status)| status.disk_full).count() == 3).then_some(())
     })
     .await;
+    for id in 0..3 {
+        eventually("an equally full node to stay ready for consumers", RECOVERY_TIMEOUT, async || {
+            let response = web::client::get(
+                &platform::TokioNet,
+                &cluster.http_addr(id),
+                "/readyz?strict",
+                REQUEST_TIMEOUT,
+            )
+            .await;
+            response.ok()?.is_ok().then_some(())
+        })
+        .await;
+    }
     eventually("the leader's replacement to be refused", RECOVERY_TIMEOUT, async || {
         let leader = harness::node_name(group.leader().await);
         let output =

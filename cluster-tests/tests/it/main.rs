@@ -35,6 +35,7 @@ mod mixed;
 mod namesrv;
 mod offsets;
 mod old_stores;
+mod on_call;
 mod partition;
 mod pause;
 mod proxy;

@@ -327,13 +327,32 @@ fn namesrv_config(value: &Value) -> Vec<String> {
         .collect()
 }
 
+/// A consumer group's setting, as RocketMQ's `toString` prints it.
+pub(crate) fn group_setting(name: &str, value: &Value) -> String {
+    let (class, members): (_, &[_]) = match (name, value) {
+        (_, Value::Array(items)) => {
+            return format!("[{}]", items.iter().map(plain).collect::<Vec<_>>().join(", "));
+        }
+        (_, Value::Null) => return "null".to_owned(),
+        ("groupRetryPolicy", _) => {
+            ("GroupRetryPolicy", &["type", "exponentialRetryPolicy", "customizedRetryPolicy"])
+        }
+        ("exponentialRetryPolicy", _) => ("ExponentialRetryPolicy", &["initial", "max", "multiplier"]),
+        ("customizedRetryPolicy", _) => ("CustomizedRetryPolicy", &["next"]),
+        _ => return plain(value),
+    };
+    let members: Vec<_> =
+        members.iter().map(|name| format!("{name}={}", group_setting(name, &value[name]))).collect();
+    format!("{class}{{{}}}", members.join(", "))
+}
+
 fn consumer_config(value: &Value) -> Vec<String> {
     let render_config = |config: &Value| {
         let [cluster, broker] = fields(config, ["cluster", "brokerName"]);
         let rule = "=".repeat(29);
         let fields = config.as_object().into_iter().flatten();
         let fields = fields.filter(|(name, _)| !["cluster", "brokerName"].contains(&name.as_str()));
-        let fields = fields.map(|(name, value)| printf("%-40s=  %s", [name, &plain(value)]));
+        let fields = fields.map(|(name, value)| printf("%-40s=  %s", [name, &group_setting(name, value)]));
         std::iter::once(format!("{rule}{cluster}:{broker}{rule}")).chain(fields).collect::<Vec<_>>()
     };
     rows(value).flat_map(render_config).collect()

@@ -4,8 +4,8 @@ use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
-use crate::commands;
 use crate::context::{Context, NAMESRV_DEFAULT, Output};
+use crate::{commands, partial};
 
 /// Lists the global options after a command's own in its help.
 const GLOBAL_DISPLAY_ORDER: usize = 1_000;
@@ -168,7 +168,9 @@ pub(crate) async fn execute(matches: &ArgMatches, is_classic: bool) -> anyhow::R
     let context = Context::new(namesrv, timeout_ms, output)?;
     let report = commands::dispatch(name, flags, &context).await;
     context.close().await;
-    context.print(&report?)
+    let is_partial = partial::warn(&context, flags.try_get_one("cluster").ok().flatten());
+    context.print(&report?)?;
+    if is_partial { partial::check(name) } else { Ok(()) }
 }
 
 #[cfg(test)]

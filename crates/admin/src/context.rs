@@ -1,6 +1,7 @@
 //! The context of a command: its connection to the cluster, and its output format.
 
 use std::io::ErrorKind;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
@@ -9,6 +10,7 @@ use platform::Disk;
 use tokio::sync::OnceCell;
 
 use crate::classic;
+use crate::relay::RelayNet;
 use crate::report::Report;
 use crate::terminal;
 use crate::tools::Tools;
@@ -22,6 +24,7 @@ pub(crate) struct Context {
     credentials: Option<Credentials>,
     output: Output,
     admin: OnceCell<Admin>,
+    pub(crate) relay: Arc<RelayNet>,
 }
 
 /// The output format.
@@ -46,7 +49,9 @@ impl Context {
         config.connect_timeout = timeout.min(config.connect_timeout);
         let tools = Tools::find(&*config.platform.disk)?;
         config.platform = tools.platform()?;
-        Ok(Self { config, credentials: tools.user, output, admin: OnceCell::new() })
+        let relay = Arc::new(RelayNet::new(Admin::new(config.clone(), tools.user.clone())));
+        config.platform.net = relay.clone();
+        Ok(Self { config, relay, credentials: tools.user, output, admin: OnceCell::new() })
     }
 
     /// Whether the output must match RocketMQ's `mqadmin`.
@@ -64,12 +69,18 @@ impl Context {
         self.admin.get_or_try_init(|| self.start_admin(&self.config)).await
     }
 
+    /// The admin client, if the command has used it.
+    pub(crate) fn started_admin(&self) -> Option<&Admin> {
+        self.admin.get()
+    }
+
     /// A separate admin client with other settings, which signs as the operator.
     pub(crate) async fn start_admin(&self, config: &ClientConfig) -> anyhow::Result<Admin> {
-        Ok(match &self.credentials {
+        let admin = match &self.credentials {
             Some(credentials) => Admin::start_as(config, credentials.clone()).await?,
             None => Admin::start(config).await?,
-        })
+        };
+        Ok(admin.with_group_addresses())
     }
 
     /// The settings for starting a producer or a consumer.
@@ -191,12 +202,22 @@ impl Context {
         }
     }
 
+    /// Warns that a listing of nodes has one row for each group whose nodes are unreachable.
+    pub(crate) fn note_group_addresses(&self) {
+        for (group, address) in self.admin.get().map(Admin::group_addresses_in_use).unwrap_or_default() {
+            terminal::print_error(&format!(
+                "note: only the address {address} of {group} is reachable from here, so this covers one of its nodes"
+            ));
+        }
+    }
+
     /// Like [`Self::leaders`], but includes the followers.
     pub(crate) async fn nodes(&self, target: &Target) -> anyhow::Result<Vec<String>> {
         match (&target.broker, &target.cluster) {
             (Some(addr), _) => Ok(vec![addr.clone()]),
             (None, Some(cluster)) => {
                 let nodes = self.admin().await?.nodes_of_cluster(cluster).await?;
+                self.note_group_addresses();
                 Ok(nodes.into_iter().map(|(_, _, addr)| addr).collect())
             }
             (None, None) => bail!("specify a broker (-b) or a cluster (-c)"),

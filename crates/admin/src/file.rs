@@ -31,14 +31,14 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> anyhow::Result<Vec<u8>> {
 ///
 /// # Errors
 /// On an I/O error, which may leave an existing file damaged.
-pub(crate) fn write(disk: &dyn Disk, path: &Path, text: &str) -> anyhow::Result<()> {
+pub(crate) fn write(disk: &dyn Disk, path: &Path, contents: impl AsRef<[u8]>) -> anyhow::Result<()> {
     let context = || format!("cannot write {}", path.display());
     if let Some(dir) = path.parent() {
         disk.create_dir_all(dir).with_context(context)?;
     }
     let file = disk.open(path, OpenMode::Create).with_context(context)?;
     file.set_len(0).with_context(context)?;
-    file.write_all_at(&[IoSlice::new(text.as_bytes())], 0).with_context(context)
+    file.write_all_at(&[IoSlice::new(contents.as_ref())], 0).with_context(context)
 }
 
 #[cfg(test)]

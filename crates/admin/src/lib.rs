@@ -13,8 +13,10 @@ mod context;
 mod file;
 #[cfg(test)]
 mod flags;
+mod partial;
 mod printf;
 pub mod progress;
+mod relay;
 mod report;
 mod terminal;
 pub mod time;

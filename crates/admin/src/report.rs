@@ -52,8 +52,10 @@ impl Table {
     fn to_text(&self) -> String {
         let mut table = TextTable::new();
         table.load_preset(presets::NOTHING);
-        // Wraps to the terminal's width, and never wraps in a pipe.
-        table.set_content_arrangement(ContentArrangement::Dynamic);
+        // Wraps to the terminal's width, and never wraps in a pipe or on a terminal whose size was not set.
+        if table.width() != Some(0) {
+            table.set_content_arrangement(ContentArrangement::Dynamic);
+        }
         table.set_style(TableComponent::HeaderLines, '─');
         table.set_header(self.columns.iter().map(|(_, heading)| *heading));
         for row in &self.rows {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use harness::raw_client::RawClient;
 use platform::Platform;
-use protocol::{Command, RequestCode, json};
 use serde_json::Value;
 
 use crate::cli::{GROUP, Options};
@@ -109,18 +108,17 @@ impl Target {
         Ok(endpoints)
     }
 
-    /// The leaders of all broker groups, on which the topic is created.
+    /// The addresses at which clients reach the broker groups, on which the topic is created.
     async fn leaders(&self) -> anyhow::Result<Vec<String>> {
-        let request = || Command::request(RequestCode::GET_BROKER_CLUSTER_INFO);
         let mut last_error = None;
         for namesrv in &self.namesrvs {
-            match self.client.call_ok(namesrv, request(), REQUEST_TIMEOUT).await {
-                Ok(reply) => {
-                    let info = json::parse(&reply.body)?;
-                    let brokers = info["brokerAddrTable"].as_object().into_iter().flatten();
-                    let leader =
-                        |(_, broker): (_, &Value)| broker["brokerAddrs"]["0"].as_str().map(str::to_owned);
-                    return Ok(brokers.filter_map(leader).collect());
+            // Every broker has this topic. Unlike the list of clusters, a route shows a group's address.
+            match self.client.route(namesrv, protocol::names::OFFSET_MOVED_EVENT, REQUEST_TIMEOUT).await {
+                Ok(route) => {
+                    let brokers = route["brokerDatas"].as_array().into_iter().flatten();
+                    return Ok(brokers
+                        .filter_map(|broker| broker["brokerAddrs"]["0"].as_str().map(str::to_owned))
+                        .collect());
                 }
                 Err(error) => last_error = Some(error),
             }

@@ -12,6 +12,7 @@ mod memory;
 pub mod mutants;
 mod net;
 mod ports;
+mod process;
 mod rng;
 #[cfg(feature = "sim")]
 pub mod sim;
@@ -30,6 +31,7 @@ pub use histogram::{Histogram, HistogramSnapshot};
 pub use memory::memory_bytes;
 pub use net::{Connection, Listener, Net, ResettingNet, TokioNet};
 pub use ports::{BLOCK_PORTS, PortBlock};
+pub use process::ProcessUsage;
 pub use rng::{OsRng, RngSource, SeededRng};
 pub use sink::Sink;
 pub use task_group::{Spawner, TaskGroup, in_current_group, random_seed, spawn};

@@ -29,6 +29,11 @@ pub(crate) fn expiry_alarm(name: &str, not_after_ms: Option<u64>, now_ms: u64) -
     })
 }
 
+/// Whether an alarm of this crate only gives notice of a certificate that is still valid.
+pub fn is_expiry_notice(alarm: &str) -> bool {
+    alarm.contains(" expires in ") && alarm.ends_with(" days")
+}
+
 /// Rejects a renewal that would replace a valid certificate with an expired one.
 pub(crate) fn check_renewal(
     identity: Option<&Identity>,

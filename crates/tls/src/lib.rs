@@ -28,6 +28,7 @@ use std::sync::{Arc, OnceLock};
 
 use rustls::crypto::CryptoProvider;
 
+pub use certificate::is_expiry_notice;
 pub use client::{Client, is_certificate_required, wrap_client};
 pub use peers::{ChannelKey, PeerSettings, Peers};
 pub use proxy_protocol::TrustedProxies;

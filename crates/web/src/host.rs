@@ -53,8 +53,8 @@ pub trait Host: Send + Sync + 'static {
     /// The node's `/events`, from sequence number `since`.
     fn events(&self, since: u64) -> Vec<Event>;
 
-    /// The node's `/rates`, after `since_ms`.
-    fn rates(&self, since_ms: u64) -> Vec<Sample>;
+    /// The `/rates` of the member named `id`: the node's own, or its copy of a peer's.
+    fn rates(&self, id: &str) -> Vec<Sample>;
 
     /// The node's `/access`.
     fn access(&self) -> Access;
@@ -70,6 +70,9 @@ pub trait Host: Send + Sync + 'static {
     /// # Errors
     /// If the user is unknown or disabled, or the password is wrong.
     fn authenticate(&self, login: Login<'_>, from: SocketAddr) -> Result<(), Denied>;
+
+    /// The password of an enabled user, for continuing a session that began on another node.
+    fn password_of(&self, user: &str) -> Option<String>;
 
     /// Checks that an authenticated user has `Sub` on a topic, even in `observe` mode. As for a consumer, a
     /// retry topic needs `Sub` on its group instead.

@@ -5,6 +5,7 @@
 pub mod client;
 mod connection;
 mod guard;
+pub mod health;
 pub mod host;
 pub mod log_filter;
 pub mod metrics;

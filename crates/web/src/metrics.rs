@@ -120,6 +120,34 @@ impl Families<'_> {
         self.counters(name, help, [(NO_LABELS, value)])
     }
 
+    /// Writes the standard `process_*` metrics, as far as the operating system reports them.
+    ///
+    /// # Errors
+    /// If the writer fails.
+    pub fn process(&mut self) -> fmt::Result {
+        let usage = platform::ProcessUsage::read();
+        let mut cpu = self.0.encode_descriptor(
+            "process_cpu_seconds",
+            "User and system CPU time.",
+            None,
+            MetricType::Counter,
+        )?;
+        cpu.encode_family(&NO_LABELS)?
+            .encode_counter::<NoLabelSet, _, u64>(&usage.cpu.as_secs_f64(), None)?;
+        let gauges = [
+            (
+                "process_resident_memory_bytes",
+                "Resident memory, including mapped segments.",
+                usage.resident_bytes,
+            ),
+            ("process_open_fds", "Open files and sockets.", usage.open_files),
+            ("process_max_fds", "The limit on open files and sockets.", usage.open_files_max),
+        ];
+        gauges
+            .into_iter()
+            .try_for_each(|(name, help, value)| value.map_or(Ok(()), |value| self.gauge(name, help, value)))
+    }
+
     /// Writes a counter with several label sets.
     ///
     /// # Errors

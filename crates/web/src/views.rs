@@ -7,7 +7,9 @@
 
 mod access;
 mod change;
+mod election;
 mod events;
+mod findings;
 mod members;
 mod rates;
 
@@ -21,7 +23,9 @@ use serde::{Deserialize, Serialize};
 use crate::client::{self, HttpError, HttpResponse};
 pub use access::{Access, Denial};
 pub use change::{Change, ChangeStage};
+pub use election::{Election, ElectionCause};
 pub use events::{Event, Events, Failover};
+pub use findings::{AlarmKind, Finding, Severity};
 pub use members::{ChangePlan, ChangeRefusal, GroupMember, Members, PlanStatus};
 pub use rates::{Rates, Sample};
 
@@ -113,6 +117,9 @@ pub struct Leader {
     /// Whether a quorum confirmed the leader after the request arrived.
     #[serde(default)]
     pub linearizable: bool,
+    /// When and why the leader was elected. An older leader does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub election: Option<Election>,
 }
 
 /// The consistency of a `/leader` request.
@@ -278,9 +285,9 @@ pub struct Status {
     pub drained_in_ms: Option<u64>,
     /// The current problems, one sentence each.
     pub alarms: Vec<String>,
-    /// The alarms that only ask for an edit of the node's file, and do not make it unsafe to restart another node.
+    /// The same alarms with their kinds. An older build has none; see [`Status::all_findings`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
+    pub findings: Vec<Finding>,
     /// Space on the log's disk.
     pub disk: Option<DiskSpace>,
     /// The other nodes, as seen from this one.
@@ -461,6 +468,13 @@ impl Status {
             return Err(ViewError::Malformed { path: "/status".to_owned(), source });
         }
         Ok(status)
+    }
+
+    /// The ids and HTTP addresses that the node knows, from its peer connections and from the membership in the log.
+    pub fn http_addrs(&self) -> impl Iterator<Item = (&str, &str)> {
+        let peers = self.peers.iter().map(|peer| (&peer.id, &peer.http));
+        let members = self.membership.iter().map(|member| (&member.id, &member.http));
+        peers.chain(members).filter_map(|(node, http)| Some((node.as_str(), http.as_deref()?)))
     }
 
     /// Whether the node is the leader and is ready to serve.

@@ -40,6 +40,7 @@ use crate::membership::fence::Fence;
 use crate::membership::identity::Incarnation;
 use crate::network::{LeaderMonitor, Network};
 use crate::state::state_machine::RaftHandle;
+use crate::term_end::TermEnd;
 use crate::types::{LeaderId, Vote, log_id};
 use crate::view::View;
 use crate::{NodeId, node_name};
@@ -258,10 +259,12 @@ impl DeadLeaderDetector {
                 return false;
             }
             let incarnation = self.network.peer_record(leadership.leader).incarnation;
+            let record = |end| self.network.term_end.record(leadership.term, end);
             let reason = match self.network.probe(leadership.leader, leadership.term, PROBE_TIMEOUT).await {
                 ProbeResult::Leader => return false,
                 ProbeResult::Inconclusive(_) => continue,
                 ProbeResult::ConnectionRefused { addr } => {
+                    record(TermEnd::Exited);
                     let refused = RefusedConnection {
                         leader: leadership.leader,
                         incarnation,
@@ -273,8 +276,14 @@ impl DeadLeaderDetector {
                     self.state().refused = Some(refused);
                     format!("connection refused at {addr}")
                 }
-                ProbeResult::Restarted => "its process has restarted".to_owned(),
-                ProbeResult::NotLeader => "it reports that it is not the leader".to_owned(),
+                ProbeResult::Restarted => {
+                    record(TermEnd::Exited);
+                    "its process has restarted".to_owned()
+                }
+                ProbeResult::NotLeader => {
+                    record(TermEnd::SteppedDown);
+                    "it reports that it is not the leader".to_owned()
+                }
             };
             if self.leadership() == Some(leadership) {
                 self.mark_dead(leadership, reason);

@@ -30,6 +30,7 @@ use super::{call, snapshot};
 use crate::NodeId;
 use crate::membership::member::Member;
 use crate::state::snapshot_data::SnapshotData;
+use crate::term_end::TermEnd;
 use crate::timestamp::RaftInstant;
 use crate::types::{AppendRequest, AppendResult, Snapshot, TypeConfig, Vote};
 
@@ -266,6 +267,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let request = Request::transfer(&request);
         if let Some(term) = request.term() {
             self.network.transfer_offer.offer(term);
+            self.network.term_end.record(term, TermEnd::Transferred);
         }
         match self.send_request(&request, option.soft_ttl()).await? {
             Response::Transferred => Ok(Ok(())),

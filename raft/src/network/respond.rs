@@ -19,6 +19,7 @@ use super::messages::{Request, Response, WireLogId, WireVote, vote_request};
 use super::state::{AckRejection, Alarm, Network};
 use crate::membership::identity::DirectoryState;
 use crate::state::state_machine::RaftHandle;
+use crate::term_end::TermEnd;
 use crate::types::{AppendRequest, AppendResult, TypeConfig, log_point};
 use crate::view::View;
 use crate::{NodeId, node_name};
@@ -141,6 +142,7 @@ impl Responder {
             ),
             Request::MayLead => network.cannot_lead().map_or(Response::MayLead, reject),
             Request::Transfer { from, to, last } => {
+                network.term_end.record(from.term(), TermEnd::Transferred);
                 if let Some(reason) = network.cannot_lead() {
                     return reject(reason);
                 }

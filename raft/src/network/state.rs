@@ -27,6 +27,7 @@ use crate::membership::level::FeatureLevel;
 use crate::membership::member::Member;
 use crate::membership::roster::Roster;
 use crate::state::state_machine::RaftHandle;
+use crate::term_end::LastTermEnd;
 use crate::timestamp::Clocks;
 use crate::types::Vote;
 use crate::view::TransferOffer;
@@ -89,6 +90,7 @@ pub(crate) struct Network {
     pub(crate) new_leader: Notify,
     /// The latest term in which this node offered leadership to another.
     pub(crate) transfer_offer: TransferOffer,
+    pub(crate) term_end: LastTermEnd,
     /// Notified when the view is out of date for a reason that openraft's metrics do not show.
     pub(crate) view_trigger: Notify,
     /// Notified when a peer reports a different feature level.
@@ -204,6 +206,7 @@ impl Network {
             peer_disconnected: Notify::new(),
             new_leader: Notify::new(),
             transfer_offer: TransferOffer::default(),
+            term_end: LastTermEnd::default(),
             view_trigger: Notify::new(),
             peer_level_changed: Notify::new(),
             is_forced: AtomicBool::new(false),

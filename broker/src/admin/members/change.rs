@@ -5,10 +5,12 @@ use std::time::Duration;
 use raft::{ChangeError, MemberChange, NodeId, Refusal, node_name};
 use serde_json::json;
 use tracing::info;
+use web::health::Condition;
 use web::views::{ChangePlan, PlanStatus};
 
 use super::admission;
 use super::call::{MEMBERS_SINCE, fetch, is_too_old};
+use crate::housekeeping::conditions::{self, Conditions};
 use crate::housekeeping::shortage;
 use crate::node::Node;
 use crate::node::member_call::{ChangeRequest, MemberError, MemberRequest};
@@ -53,6 +55,7 @@ pub(super) async fn change_as_leader(
         let hint = Some("Bring that node back, or confirm with its name.".to_owned());
         return Err(MemberError::Refused { reason, hint });
     }
+    let conditions = conditions::poll(node, &raft.view()).await;
     let result = if request.is_plan {
         raft.plan_change(&change).await
     } else {
@@ -71,7 +74,7 @@ pub(super) async fn change_as_leader(
         request.add.is_some() && plan.status == raft::PlanStatus::New && plan.newcomer_error.is_none();
     let passed_checks = if is_checked { admission::CHECKS.map(str::to_owned).into() } else { Vec::new() };
     let needs_confirmation = plan.needs_confirmation || loss.is_some();
-    Ok(ChangePlan { needs_confirmation, passed_checks, loss, ..to_view(node, plan) })
+    Ok(ChangePlan { needs_confirmation, passed_checks, loss, ..to_view(node, plan, conditions, request) })
 }
 
 /// Refuses to let a voter go whose disk the group depends on. If it is down, this says what is lost with it instead.
@@ -123,7 +126,19 @@ fn record(node: &Node, request: &ChangeRequest) {
     node.events.record("operator", text, json!({"add": add, "addr": addr, "remove": remove}));
 }
 
-fn to_view(node: &Node, plan: raft::ChangePlan) -> ChangePlan {
+/// Raft decides by who can vote, so that a group with full disks can still move. The plan shows whom it can rely on.
+fn to_view(
+    node: &Node,
+    plan: raft::ChangePlan,
+    mut conditions: Conditions,
+    request: &ChangeRequest,
+) -> ChangePlan {
+    let survived = |conditions: &Conditions, voters| {
+        conditions::quorum(conditions, voters).failures_survived().unwrap_or(0) as u64
+    };
+    let before = survived(&conditions, &plan.voters_before);
+    conditions.extend(request.add.as_ref().map(|(id, _)| (*id, Condition::Follower)));
+    let after = survived(&conditions, &plan.voters_after);
     let names = |ids: Vec<NodeId>| ids.into_iter().map(node_name).collect();
     let ends = node.group.log.ends();
     ChangePlan {
@@ -136,8 +151,8 @@ fn to_view(node: &Node, plan: raft::ChangePlan) -> ChangePlan {
         voters_before: names(plan.voters_before),
         voters_after: names(plan.voters_after),
         unavailable: plan.unavailable.into_iter().map(|(id, reason)| (node_name(id), reason)).collect(),
-        tolerance_during: plan.tolerance_during as u64,
-        tolerance_after: plan.tolerance_after as u64,
+        tolerance_during: before.min(after),
+        tolerance_after: after,
         needs_confirmation: plan.needs_confirmation,
         newcomer_error: plan.newcomer_error,
         passed_checks: Vec::new(),

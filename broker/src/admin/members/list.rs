@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use raft::{NodeId, PeerView, View, node_name};
 use web::views::{Change, GroupMember, Members, Role};
 
 use super::call::{call, fetch, is_too_old};
-use crate::housekeeping::{shortage, step_down};
+use crate::housekeeping::{conditions, shortage, step_down};
 use crate::node::Node;
 use crate::node::member_call::{MemberReport, MemberRequest, MemberResponse};
 use crate::node::standing;
@@ -44,19 +44,16 @@ pub(super) fn own_report(node: &Node) -> MemberReport {
 /// Asks every member for its report.
 pub(super) async fn collect(node: &Node) -> Members {
     let (own_id, view, ends) = (node.group.node_id(), node.group.raft.view(), node.group.log.ends());
-    let reports = join_all(view.peers.iter().map(|peer| report_of(node, &view, peer))).await;
+    let reports = join_all(view.peers.iter().map(|peer| report_of(node, &view, peer)));
+    let (reports, conditions) = join(reports, conditions::poll(node, &view)).await;
+    // The lease in the first view may have expired meanwhile.
+    let view = node.group.raft.view();
     let mut reports: BTreeMap<_, _> = reports.into_iter().flatten().collect();
     reports.insert(own_id, own_report(node));
     let addrs = standing::peer_addrs(&node.config.quorum, &view);
     let members: Vec<_> =
         addrs.iter().map(|(id, addr)| member(node, &view, *id, addr, reports.get(id))).collect();
-    // A member that drains in order to leave still votes.
-    let is_draining = |id: &NodeId| {
-        let health = view.peers.iter().find(|peer| peer.id == *id).and_then(|peer| peer.health.as_ref());
-        view.is_leaving(*id) && health.map_or(*id == own_id, |health| health.is_caught_up)
-    };
-    let counts = |(id, member): &(&NodeId, &GroupMember)| member.voter && (member.healthy || is_draining(id));
-    let healthy = addrs.keys().zip(&members).filter(counts).count();
+    let quorum = conditions::quorum(&conditions, &view.voters);
     // Offsets are the same on every node, and a new one starts where this node's log does.
     let total = ends.committed.0.saturating_sub(ends.min.0);
     let newcomer = view.roster.change.as_ref().and_then(|change| change.add);
@@ -75,7 +72,10 @@ pub(super) async fn collect(node: &Node) -> Members {
         members,
         removed: view.roster.removed.iter().copied().map(node_name).collect(),
         change,
-        tolerance: healthy.checked_sub(view.voters.len() / 2 + 1).map(|spare| spare as u64),
+        tolerance: quorum
+            .failures_survived()
+            .filter(|_| quorum.is_dependable() || (quorum.can_elect() && view.is_caught_up()))
+            .map(|spare| spare as u64),
         peer_list: if node.config.quorum.is_group { standing::peer_list(&addrs) } else { String::new() },
     }
 }

@@ -37,11 +37,14 @@ pub struct RatesQuery {
     /// Only samples after this time are returned.
     #[serde(default)]
     since_ms: u64,
+    /// The member whose samples are wanted; this node by default.
+    node: Option<String>,
 }
 
 pub async fn rates(State(node): State<Arc<Node>>, Query(query): Query<RatesQuery>) -> Response {
-    let samples = node.stats.history.after(query.since_ms);
-    web::json(StatusCode::OK, &Rates { node: node_name(node.group.node_id()), samples })
+    let name = query.node.unwrap_or_else(|| node_name(node.group.node_id()));
+    let samples = node.stats.history.after(&name, query.since_ms);
+    web::json(StatusCode::OK, &Rates { node: name, samples })
 }
 
 /// Renders the metrics on a blocking thread, because message ages are read from the log.

@@ -10,8 +10,8 @@ use raft::{View, node_name};
 use serde_json::json;
 
 use crate::archive;
-use crate::events::observer;
-use crate::housekeeping::drain;
+use crate::events::alarms;
+use crate::housekeeping::{conditions, drain};
 use crate::node::Node;
 use crate::node::leader::role_name;
 use crate::node::standing;
@@ -66,7 +66,12 @@ pub async fn readyz(State(node): State<Arc<Node>>, RawQuery(query): RawQuery) ->
             Some("the group bootstraps once every member has been started; start the others".to_owned()),
         )
     } else {
-        let disk_full = || node.group.is_disk_full().then(|| "the disk is full; rejecting sends".to_owned());
+        // If the rest of the group cannot take sends either, consumers must still be able to reach the backlog.
+        let is_dispensable = || conditions::last_known(&node, &view).is_dependable();
+        let disk_full = || {
+            (node.group.is_own_disk_full() && is_dispensable())
+                .then(|| "the disk is full; rejecting sends".to_owned())
+        };
         let draining =
             || drain::time_redirecting(&node).map(|_| "draining; moving clients to drainAddress".to_owned());
         let copying = || archive::is_copying(&node).then(|| "copying the archive".to_owned());
@@ -76,7 +81,7 @@ pub async fn readyz(State(node): State<Arc<Node>>, RawQuery(query): RawQuery) ->
     let code = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     web::json(
         code,
-        &json!({"ready": is_ready, "reason": reason, "alarms": observer::alarms(&node, &view), "role": role_name(view.role), "term": view.term,
+        &json!({"ready": is_ready, "reason": reason, "alarms": alarms::alarms(&node, &view), "role": role_name(view.role), "term": view.term,
             "leader": view.leader.map(node_name)}),
     )
 }

@@ -61,8 +61,8 @@ impl Host for NodeHost {
         events.filter_map(|event| serde_json::from_value(event).ok()).collect()
     }
 
-    fn rates(&self, since_ms: u64) -> Vec<Sample> {
-        self.node.stats.history.after(since_ms)
+    fn rates(&self, id: &str) -> Vec<Sample> {
+        self.node.stats.history.after(id, 0)
     }
 
     fn access(&self) -> Access {
@@ -91,6 +91,10 @@ impl Host for NodeHost {
             vec![(None, denied)],
         );
         Err(Denied("the user name or password is wrong, or the user is disabled".to_owned()))
+    }
+
+    fn password_of(&self, user: &str) -> Option<String> {
+        enabled_user(&self.node, user).ok().map(|user| user.password.0.clone())
     }
 
     fn authorize_read(&self, user: &str, topic: &str, from: SocketAddr) -> Result<(), Denied> {
@@ -139,14 +143,14 @@ impl Host for NodeHost {
 }
 
 /// The console's outgoing connections. Name servers and the other nodes may differ in whether they use TLS.
-struct ConsoleNet {
+pub(super) struct ConsoleNet {
     namesrv_addrs: Vec<String>,
     name_servers: Arc<dyn Net>,
     peers: Arc<dyn Net>,
 }
 
 impl ConsoleNet {
-    fn new(node: &Node) -> Result<Self, TlsError> {
+    pub(super) fn new(node: &Node) -> Result<Self, TlsError> {
         let (config, plain) = (&node.config, || Arc::clone(&node.platform.net));
         let name_servers = node.services.tls_client.as_ref().map_or_else(plain, |tls| tls.wrap(plain()));
         // The other nodes are assumed to be configured like this one.

@@ -9,7 +9,7 @@ use axum::response::Response;
 use raft::{View, node_name};
 use serde::Deserialize;
 use serde_json::json;
-use web::views::{ErrorBody, Leader};
+use web::views::{ElectionCause, ErrorBody, Leader};
 
 use crate::housekeeping::drain;
 use crate::housekeeping::watchdog::successor;
@@ -58,6 +58,7 @@ fn local_leader(node: &Node, view: &View) -> Leader {
         ready: Some(view.is_ready()),
         fenced: Some(view.fenced),
         linearizable: false,
+        election: node.events.election(view.term).filter(|_| view.leader.is_some()),
     }
 }
 
@@ -104,7 +105,7 @@ pub async fn transfer(State(node): State<Arc<Node>>, Query(query): Query<Transfe
     };
     let to = node_name(target);
     node.events.record("operator", format!("leadership transfer to {to} requested"), json!({"to": to}));
-    match node.group.transfer_leadership(target, TRANSFER_TIMEOUT).await {
+    match node.group.transfer_leadership(target, ElectionCause::Operator, TRANSFER_TIMEOUT).await {
         Ok(()) => web::json(
             StatusCode::OK,
             &json!({"leader": node_name(target), "from": node_name(node.group.node_id())}),

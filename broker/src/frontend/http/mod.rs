@@ -14,6 +14,7 @@ mod index;
 mod leader;
 mod log_filter;
 mod members;
+pub mod relay;
 mod status;
 
 use std::io;

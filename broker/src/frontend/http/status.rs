@@ -13,7 +13,7 @@ use web::views::{
 };
 
 use crate::config::FlushDiskType;
-use crate::events::observer;
+use crate::events::alarms;
 use crate::housekeeping::drain;
 use crate::node::Node;
 use crate::node::events::peers;
@@ -30,7 +30,7 @@ pub async fn status(State(node): State<Arc<Node>>) -> Response {
 pub(super) fn build_status(node: &Node) -> Status {
     let view = node.group.raft.view();
     let tables = node.group.tables().sizes();
-    let halves = half_messages(node);
+    let (halves, findings) = (half_messages(node), alarms::findings(node, &view));
     let leases = node.group.tables().lease_count() as u64;
     let count = |table| tables.get(table).map(|count| *count as u64);
     Status {
@@ -73,8 +73,8 @@ pub(super) fn build_status(node: &Node) -> Status {
         members: peers::rows(&view, node.group.node_id(), &node.events.peers),
         second_name: node.services.second_name.is_held().then(|| names::second_name(node.group.name())),
         drained_in_ms: drain::time_remaining(node).map(|left| left.as_millis() as u64),
-        alarms: observer::alarms(node, &view),
-        warnings: observer::warnings(node, &view),
+        alarms: findings.iter().map(|finding| finding.text.clone()).collect(),
+        findings,
         disk: disk(node),
         peers: view.peers.iter().map(|peer_view| peer(node, &view, peer_view)).collect(),
         topics: count("topics"),

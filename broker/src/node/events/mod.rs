@@ -17,6 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 use platform::{Clock, Disk, DiskFile, JobSender, OpenMode, Tasks, Work};
 use serde_json::{Map, Value, json};
 use tracing::warn;
+use web::views::{Election, ElectionCause};
 
 pub(crate) use peers::PeerOutages;
 
@@ -44,6 +45,10 @@ pub struct Events {
     pub(crate) last_failover: Mutex<Option<failover::FailoverTimings>>,
     /// On the leader, why the group's members need an operator's attention.
     pub(crate) member_alarm: Mutex<Option<String>>,
+    /// The latest election that this node has won or been told of.
+    election: Mutex<Option<Election>>,
+    /// The latest term whose leader has announced a transfer to this node, and its cause.
+    pub(crate) handover: Mutex<Option<(u64, ElectionCause)>>,
 }
 
 #[derive(Default)]
@@ -80,6 +85,8 @@ impl Events {
             peers: PeerOutages::default(),
             last_failover: Mutex::default(),
             member_alarm: Mutex::default(),
+            election: Mutex::default(),
+            handover: Mutex::default(),
         }
     }
 
@@ -105,6 +112,20 @@ impl Events {
         if let Some(lines) = &self.lines {
             lines.try_send(line);
         }
+    }
+
+    /// Records an election, unless it or a later one is known.
+    pub fn record_election(&self, election: Election) {
+        let mut latest = self.election.lock();
+        if latest.as_ref().is_none_or(|latest| latest.term < election.term) {
+            self.record("election", election.to_string(), json!(election));
+            *latest = Some(election);
+        }
+    }
+
+    /// The election of `term`, if that is the latest one.
+    pub fn election(&self, term: u64) -> Option<Election> {
+        self.election.lock().clone().filter(|election| election.term == term)
     }
 
     /// Records the start of this process, and how the previous one ended.

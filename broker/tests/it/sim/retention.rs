@@ -204,7 +204,13 @@ async fn two_small_disks_advance_the_start_on_all_nodes_and_a_restart_does_not_m
     assert!((1..MESSAGES / 4).contains(&min), "deleted {min} messages to free 3 %");
     fixture.cluster.stop(small, Stop::Kill).await;
     fixture.cluster.start(small).await;
-    while fixture.node(leader).group.transfer_leadership(small, CALL_TIMEOUT).await.is_err() {
+    while fixture
+        .node(leader)
+        .group
+        .transfer_leadership(small, web::views::ElectionCause::Operator, CALL_TIMEOUT)
+        .await
+        .is_err()
+    {
         assert!(fixture.started.elapsed() < WAIT_TIMEOUT, "the restarted node never takes over");
         sleep(CALL_TIMEOUT).await;
     }
@@ -435,7 +441,12 @@ async fn a_new_leader_without_room_creates_the_system_topics_later() {
     let group = &fixture.node(next).group;
     group.raft.set_capacity_end(Some(group.log.ends().appended.plus(4 * SEGMENT_BYTES)));
     group.raft.set_reserved_bytes(8 * SEGMENT_BYTES);
-    fixture.node(leader).group.transfer_leadership(next, CALL_TIMEOUT).await.unwrap();
+    fixture
+        .node(leader)
+        .group
+        .transfer_leadership(next, web::views::ElectionCause::Operator, CALL_TIMEOUT)
+        .await
+        .unwrap();
     wait("the new leader is ready", || group.is_ready()).await;
     let term = group.serving_term();
     sleep(Duration::from_millis(100)).await;

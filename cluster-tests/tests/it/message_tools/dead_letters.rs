@@ -204,6 +204,7 @@ async fn a_restricted_user(tools: &Tools) {
     std::fs::write(config.join("tools.yml"), "accessKey: app\nsecretKey: pw\n").unwrap();
 
     assert_eq!(tools.run("deadLetters list --json").await.assert(0, "left out").column("group"), ["ledger"]);
+    tools.run("deadLetters resend -g ledger --all --again --to-topic --plan").await.assert(1, "1 failed");
     let denied =
         tools.run("deadLetters resend -g ledger --all --again --to-topic").await.assert(1, "1 failed");
     assert!(denied.lines[0].contains("no permission to access Topic:steps"), "{denied:?}");
@@ -214,4 +215,8 @@ async fn a_restricted_user(tools: &Tools) {
     assert!(denied.lines[0].contains("no permission"), "{denied:?}");
     tools.run("why ABCDEF -g billing").await.assert(1, "permission denied");
     tools.run("why ABCDEF -t steps").await.assert(1, "no message in steps has this id");
+
+    let policies = vec![PolicyInfo { entries: vec![entry("Topic:%DLQ%billing")], policy_type: None }];
+    root.set_acl_at(&addr, &AclInfo { subject: Some("User:app".to_owned()), policies }).await.unwrap();
+    tools.run("deadLetters resend -g billing --all --plan").await.assert(1, "Group:billing");
 }

@@ -6,8 +6,9 @@ use anyhow::ensure;
 use client::Admin;
 use client::protocol::code::dry_run;
 use client::protocol::command::admin::{CreateGroups, CreateTopics, SubscriptionGroupConfig};
+use client::protocol::command::dead_letter::{LetterOffsets, ResendLetters};
 use client::protocol::route::TopicConfig;
-use client::protocol::{Command, RequestCode, ResponseCode};
+use client::protocol::{Command, RequestCode, ResponseCode, names};
 
 /// Fails if a broker at `addrs` would refuse `change`.
 pub(super) async fn validate(admin: &Admin, addrs: &[String], change: Command) -> anyhow::Result<()> {
@@ -18,6 +19,17 @@ pub(super) async fn validate(admin: &Admin, addrs: &[String], change: Command) -
         }
     }
     Ok(())
+}
+
+/// Fails if the operator may not resend the group's dead letters. A resend of none is authorized, and changes nothing.
+pub(super) async fn authorize_resend(admin: &Admin, addr: &str, group: &str) -> anyhow::Result<()> {
+    let header = ResendLetters {
+        topic: names::dlq_topic(group),
+        consumer_group: group.to_owned(),
+        ..ResendLetters::default()
+    };
+    let request = Command::request(RequestCode::RESEND_DEAD_LETTERS).with_header(&header);
+    try_send(admin, addr, request.with_body(LetterOffsets::default().to_bytes())).await.map(drop)
 }
 
 /// Returns whether the broker supports `request`, and fails if it refuses it.

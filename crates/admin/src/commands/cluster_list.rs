@@ -7,7 +7,7 @@ use client::ClientError;
 use serde_json::{Value, json};
 
 use super::leader::http_addr;
-use super::status;
+use super::survey;
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::{Report, Table};
@@ -34,6 +34,7 @@ impl AdminCommand for ClusterList {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let (report, nodes) = self.list(context).await?;
+        context.note_group_addresses();
         if self.interval.is_some() {
             // There is no exit status to report here; each round shows the missing nodes.
             return context.repeat(self.interval, async || Ok(self.list(context).await?.0)).await;
@@ -69,8 +70,9 @@ impl ClusterList {
             let addrs: BTreeSet<String> = registered.iter().map(|(_, _, addr)| addr.clone()).collect();
             let http = registered
                 .iter()
+                .filter(|(name, ..)| !admin.group_addresses_in_use().contains_key(name))
                 .filter_map(|(name, _, addr)| Some((http_addr(addr, "").ok()?, name.clone())));
-            let absent = status::unregistered(context, &http.collect::<Vec<_>>(), &addrs).await;
+            let absent = survey::unregistered(context, &http.collect::<Vec<_>>(), &addrs).await;
             let broker_name = registered.first().map(|(name, _, _)| name.clone());
             for (name, id, addr) in registered {
                 // A node that does not respond still gets a row.

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use web::views::{ErrorBody, Status};
 
 use super::leader::{NodeSelector, post};
-use super::status::{available_voters, collect_rows};
+use super::survey::{available_voters, collect_rows};
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::Report;

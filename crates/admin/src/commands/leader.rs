@@ -59,6 +59,7 @@ impl AdminCommand for Leader {
             ("term", "Term"),
             ("confirmed", "Confirmed"),
             ("error", "Error"),
+            ("cause", "Cause"),
         ]);
         let mut has_leader = false;
         let nodes = self.nodes.find(context).await?;
@@ -66,6 +67,7 @@ impl AdminCommand for Leader {
             views::Leader::fetch(&*net, &addr, consistency, REQUEST_TIMEOUT).await
         };
         for (addr, group, response) in query_all(context, nodes, query).await {
+            let cause = response.as_ref().ok().and_then(|view| Some(view.election.as_ref()?.cause));
             let (leader, leader_addr, term, confirmed, error) = match response {
                 Ok(view) => (view.leader, view.addr, Some(view.term), Some(view.linearizable), None),
                 Err(error) => match error.downcast::<ViewError>() {
@@ -85,6 +87,7 @@ impl AdminCommand for Leader {
                 json!(term),
                 json!(confirmed),
                 json!(error),
+                json!(cause),
             ]);
         }
         if !has_leader {
@@ -151,6 +154,15 @@ impl NodeSelector {
         self.http.iter().any(|given| given == addr)
     }
 
+    /// The selected groups that a name server reports as missing. The caller must report them.
+    pub(super) async fn missing_groups(&self, context: &Context) -> Vec<String> {
+        let Some(admin) = context.started_admin().filter(|_| self.http.is_empty()) else { return Vec::new() };
+        let mut missing = admin.take_omitted_groups();
+        missing.extend(admin.missing_groups().await);
+        missing.retain(|_, cluster| self.cluster.as_ref().is_none_or(|selected| selected == cluster));
+        missing.into_keys().collect()
+    }
+
     /// The selected cluster, if one was given.
     pub(super) fn cluster(&self) -> Option<&str> {
         self.cluster.as_deref()
@@ -169,6 +181,15 @@ impl NodeSelector {
         let mut nodes = Vec::new();
         for cluster in clusters {
             for (name, _, addr) in admin.nodes_of_cluster(&cluster).await? {
+                if admin.group_addresses_in_use().contains_key(&name) {
+                    let members = context
+                        .relay
+                        .add_group(&addr)
+                        .await
+                        .with_context(|| format!("cannot reach {name}"))?;
+                    nodes.extend(members.into_iter().map(|http| (http, name.clone())));
+                    continue;
+                }
                 // If the node does not respond, assume the default HTTP port.
                 let config = tokio::time::timeout(CONFIG_TIMEOUT, admin.broker_config_at(&addr)).await;
                 let config = config.ok().and_then(Result::ok).unwrap_or_default();

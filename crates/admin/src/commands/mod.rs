@@ -6,6 +6,7 @@ mod bootstrap;
 mod broker;
 mod broker_config;
 mod broker_consume_stats;
+mod bundle;
 mod changes;
 mod cluster_list;
 mod config_list;
@@ -18,6 +19,7 @@ mod dead_letters;
 mod delete_topic;
 mod disk_usage;
 mod drain;
+mod events;
 mod export;
 pub(crate) mod group_client;
 mod ha_status;
@@ -33,6 +35,7 @@ mod query_cq;
 mod query_msg;
 mod redeliver;
 mod reset_offset;
+mod retire_group;
 mod running_info;
 mod scan;
 mod send_message;
@@ -40,6 +43,7 @@ mod send_rt;
 mod stats_all;
 mod status;
 mod sub_group;
+mod survey;
 mod tail;
 mod topic_list;
 mod topic_route;
@@ -86,6 +90,8 @@ commands! {
         leader::Leader,
         status::Status,
         status::Health,
+        events::Events,
+        bundle::Bundle,
         leader::TransferLeader,
         drain::Drain,
         members::Members,
@@ -101,6 +107,7 @@ commands! {
         broker_config::UpdateBrokerConfig,
         write_perm::WipeWritePerm,
         write_perm::AddWritePerm,
+        retire_group::RetireGroup,
         broker::CleanExpiredCq,
         broker::CleanUnusedTopic,
         broker::DeleteExpiredCommitLog,

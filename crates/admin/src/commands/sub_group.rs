@@ -4,15 +4,17 @@ use anyhow::{Context as _, bail};
 use client::Admin;
 use client::protocol::command::admin::SubscriptionGroupConfig;
 use client::protocol::names;
-use client::protocol::{Command, RequestCode};
+use client::protocol::{Command, RequestCode, ResponseCode};
 use serde_json::{Value, json};
 
 use super::delete_topic::{contents, pop_retries};
 use super::update_topic::attributes;
+use crate::classic;
 use crate::command::{AdminCommand, JavaBool};
 use crate::commands::changes;
 use crate::context::{Context, EitherTarget, Target};
-use crate::report::{Report, plain};
+use crate::report::Report;
+use crate::terminal::print_error;
 
 /// Options of `updateSubGroup`. The defaults match RocketMQ's tool.
 #[derive(Debug, clap::Args)]
@@ -31,9 +33,9 @@ pub(crate) struct UpdateSubGroup {
     /// Allow broadcasting mode
     #[arg(short = 'd', long = "consumeBroadcastEnable", value_name = "true|false", default_value = "false")]
     broadcast: JavaBool,
-    /// Consume in order
-    #[arg(short = 'o', long = "consumeMessageOrderly", value_name = "true|false", default_value = "false")]
-    orderly: JavaBool,
+    /// Consume in order; if omitted, an existing group keeps its setting
+    #[arg(short = 'o', long = "consumeMessageOrderly", value_name = "true|false")]
+    orderly: Option<JavaBool>,
     /// Number of queues in the retry topic
     #[arg(short = 'q', long = "retryQueueNums", value_name = "N", default_value_t = 1)]
     retry_queues: i32,
@@ -72,24 +74,28 @@ impl AdminCommand for UpdateSubGroup {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let policy = self.retry_policy.as_deref().map(serde_json::from_str).transpose();
         let policy = policy.context("-p is not valid JSON")?;
+        let attributes = attributes(self.attributes.as_deref().unwrap_or_default())?;
+        let admin = context.admin().await?;
+        let addrs = context.leaders(&self.target.into()).await?;
         let defaults = SubscriptionGroupConfig::default();
         let config = SubscriptionGroupConfig {
             group_name: self.group.clone(),
             consume_enable: self.consume.0,
             consume_from_min_enable: self.from_min.0,
             consume_broadcast_enable: self.broadcast.0,
-            consume_message_orderly: self.orderly.0,
+            consume_message_orderly: match self.orderly {
+                Some(JavaBool(is_orderly)) => is_orderly,
+                None => is_orderly(admin, &addrs, &self.group).await?,
+            },
             retry_queue_nums: self.retry_queues,
             retry_max_times: self.retries_max,
             group_retry_policy: policy.unwrap_or_else(|| defaults.group_retry_policy.clone()),
             broker_id: self.broker_id,
             which_broker_when_consume_slowly: self.slow_broker_id,
             notify_consumer_ids_changed_enable: self.notify.0,
-            attributes: attributes(self.attributes.as_deref().unwrap_or_default())?,
+            attributes,
             ..defaults
         };
-        let admin = context.admin().await?;
-        let addrs = context.leaders(&self.target.into()).await?;
         let mut lines = vec![format!("group {} on {}", self.group, addrs.join(", "))];
         lines.extend(changed_settings(admin, &addrs, std::slice::from_ref(&config)).await);
         let subject = lines.join("\n");
@@ -106,6 +112,29 @@ impl AdminCommand for UpdateSubGroup {
         classic.push(java_string(&config)?);
         Ok(Report::done(format!("updated {subject}"), classic.join("\n")))
     }
+}
+
+/// Whether the group consumes in order on any of these brokers.
+async fn is_orderly(admin: &Admin, addrs: &[String], group: &str) -> anyhow::Result<bool> {
+    for addr in addrs {
+        match admin.group_configs_at(addr).await {
+            Ok(groups)
+                if groups
+                    .subscription_group_table
+                    .get(group)
+                    .is_some_and(|group| group.consume_message_orderly) =>
+            {
+                return Ok(true);
+            }
+            Ok(_) => {}
+            // The user may create groups, but not list them.
+            Err(error) if error.code() == Some(ResponseCode::NO_PERMISSION) => {
+                print_error(&format!("warning: cannot read the settings on {addr}; assuming -o false"))
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(false)
 }
 
 /// One line for each setting of an existing group that `groups` would change.
@@ -136,7 +165,8 @@ pub(super) async fn changed_settings(
 fn java_string(config: &SubscriptionGroupConfig) -> anyhow::Result<String> {
     let config = serde_json::to_value(config)?;
     let fields = config.as_object().into_iter().flatten();
-    let fields: Vec<_> = fields.map(|(name, value)| format!("{name}={}", plain(value))).collect();
+    let fields: Vec<_> =
+        fields.map(|(name, value)| format!("{name}={}", classic::group_setting(name, value))).collect();
     Ok(format!("SubscriptionGroupConfig{{{}}}", fields.join(", ")))
 }
 

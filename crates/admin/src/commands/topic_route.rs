@@ -1,5 +1,6 @@
 //! `topicRoute`: prints a topic's route.
 
+use client::Admin;
 use client::protocol::perm;
 use client::protocol::route::{BrokerData, QueueData, TopicRouteData};
 use serde_json::{Value, json};
@@ -27,6 +28,12 @@ impl AdminCommand for TopicRoute {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let route = context.admin().await?.topic_route(&self.topic).await?;
+        // This client lists the real nodes even if they are unreachable. A port that serves only routes lists none.
+        let nodes = Admin::new(context.config(), context.credentials())
+            .cluster_info()
+            .await
+            .unwrap_or_default()
+            .broker_addr_table;
         let mut queues = Table::new(&[
             ("brokerName", "Broker"),
             ("cluster", "Cluster"),
@@ -34,7 +41,8 @@ impl AdminCommand for TopicRoute {
             ("writeQueueNums", "Write queues"),
             ("perm", "Permission"),
             ("topicSysFlag", "Flag"),
-            ("leader", "Leader"),
+            ("leader", "Address"),
+            ("addressOf", "Address of"),
             ("others", "Other nodes"),
         ]);
         for data in &route.queue_datas {
@@ -45,6 +53,10 @@ impl AdminCommand for TopicRoute {
                 .filter(|(id, _)| **id != 0)
                 .map(|(id, addr)| format!("{id}: {addr}"))
                 .collect();
+            let addr = group.and_then(|group| group.leader_addr());
+            let owner = nodes.get(&data.broker_name).zip(addr).map(|(group, addr)| {
+                if group.broker_addrs.values().any(|node| node == addr) { "leader" } else { "group" }
+            });
             queues.push(vec![
                 json!(data.broker_name),
                 json!(group.map(|group| &group.cluster)),
@@ -52,7 +64,8 @@ impl AdminCommand for TopicRoute {
                 json!(data.write_queue_nums),
                 json!(perm::text(data.perm)),
                 json!(data.topic_sys_flag),
-                json!(group.and_then(|group| group.leader_addr())),
+                json!(addr),
+                json!(owner),
                 json!(others.join(", ")),
             ]);
         }

@@ -1,6 +1,5 @@
 //! The state of the broker group, as collected from its nodes.
 
-pub mod health;
 mod monitor;
 pub mod rates;
 mod snapshot;

@@ -4,7 +4,6 @@
 //! nothing, and many tabs cost the other nodes no more than one.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,11 +11,11 @@ use parking_lot::Mutex;
 use platform::Clock;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
-use web::client::TransportError;
+use web::health::Failure;
 use web::host::Host;
 use web::views::{Event, Events, Rates, Sample, Status, ViewError};
 
-use super::snapshot::{Failure, Group, Node};
+use super::snapshot::{Group, Node};
 
 const FETCH_TIMEOUT: Duration = Duration::from_millis(500);
 /// A status that is younger than this is not fetched again.
@@ -97,11 +96,11 @@ impl Inner {
             let tracked = nodes.entry(id.clone()).or_default();
             (tracked.node.is_local, tracked.node.http) =
                 (id == local.node, addr.filter(|addr| !addr.is_empty()));
+            tracked.adopt_samples(self.host.rates(&id));
             tracked.node.id = id;
             if tracked.node.is_local {
                 tracked.set_status(Ok(local.clone()), self.clock.wall_ms());
-                let (since, since_ms) = tracked.history_end();
-                tracked.add_history(self.host.events(since), self.host.rates(since_ms));
+                tracked.add_history(self.host.events(tracked.history_end().0), Vec::new());
             } else if !tracked.is_polling && !is_within(tracked.status_at, STATUS_AGE_MAX) {
                 tracked.is_polling = true;
                 tokio::spawn(Arc::clone(self).poll(
@@ -142,14 +141,7 @@ impl Inner {
         match Status::fetch(&*self.host.net(), addr, FETCH_TIMEOUT).await {
             Ok(status) if status.node == id && status.group == group => Ok(status),
             Ok(other) => Err(Failure::Other(format!("{addr} belongs to {} of {}", other.node, other.group))),
-            Err(ViewError::NoResponse(error)) => Err(match error.reason {
-                TransportError::Connect(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                    Failure::Refused
-                }
-                TransportError::Timeout(_) => Failure::Timeout,
-                reason => Failure::Other(format!("{addr}: {reason}")),
-            }),
-            Err(error) => Err(Failure::Other(format!("{addr}: {error}"))),
+            Err(error) => Err(Failure::of(addr, &error)),
         }
     }
 
@@ -181,7 +173,15 @@ impl Tracked {
         (since, self.node.samples.last().map_or(0, |sample| sample.at_ms))
     }
 
-    fn add_history(&mut self, events: Vec<Event>, samples: Vec<Sample>) {
+    /// Takes the hosting node's copy of the samples, which outlives a crash, and keeps the newer ones.
+    fn adopt_samples(&mut self, mut copy: Vec<Sample>) {
+        let Some(end_ms) = copy.last().map(|sample| sample.at_ms) else { return };
+        copy.extend(self.node.samples.iter().filter(|sample| sample.at_ms > end_ms));
+        self.node.samples = Arc::new(copy);
+    }
+
+    fn add_history(&mut self, events: Vec<Event>, mut samples: Vec<Sample>) {
+        samples.retain(|sample| sample.at_ms > self.history_end().1);
         self.history_at = Some(Instant::now());
         append(&mut self.node.events, events, EVENTS_MAX);
         append(&mut self.node.samples, samples, SAMPLES_MAX);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use web::health::{Failure, Health, Observation};
 use web::views::{Event, Sample, Status};
 
 /// The nodes of the group, in the order of their numbers. The hosting node is always among them.
@@ -32,17 +33,6 @@ pub struct Node {
     pub lacks_rates: bool,
 }
 
-/// The reason that a node's status is missing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Failure {
-    /// Nothing listens at its address.
-    Refused,
-    Timeout,
-    NoAddress,
-    /// Any other error, described in English.
-    Other(String),
-}
-
 impl Node {
     /// Its current status, or `None` if it does not respond.
     pub fn status(&self) -> Option<&Status> {
@@ -56,6 +46,14 @@ impl Node {
 }
 
 impl Group {
+    pub fn health(&self) -> Health<'_> {
+        Health::of(self.nodes.iter().map(|node| Observation {
+            id: &node.id,
+            status: node.status(),
+            failure: node.failure.as_ref(),
+        }))
+    }
+
     pub fn node(&self, id: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.id == id)
     }

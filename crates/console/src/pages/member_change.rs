@@ -1,10 +1,10 @@
 //! The change of members in progress, as a panel on the overview.
 
 use maud::{Markup, html};
+use web::health::Health;
 use web::views::{Change, ChangeStage, CommitlogOffsets};
 
 use crate::context::Context;
-use crate::group::health::Health;
 use crate::group::{Group, Node};
 use crate::ui::widgets::{Tone, bar, command, facts, or_unknown, panel, visible};
 use crate::ui::{Lang, format};

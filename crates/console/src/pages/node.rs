@@ -1,11 +1,11 @@
 //! One node: its progress, storage, charts and events, and the actions that move leadership or drain it.
 
 use maud::{Markup, html};
+use web::health::{Condition, Health};
 use web::views::Status;
 
 use super::{charts, events, node_state};
 use crate::context::Context;
-use crate::group::health::{Health, State, is_own_disk_full};
 use crate::group::terms::terms;
 use crate::group::{Group, Node};
 use crate::page::{Page, PageError};
@@ -17,8 +17,8 @@ const REFRESH_MS: u64 = 1_000;
 pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let (lang, group) = (cx.lang, cx.group().await);
     let node = find(lang, &group, cx.path.trim_start_matches("nodes/"))?;
-    let (id, health) = (&node.id, Health::of(&group));
-    let (title, state) = (tr!(lang, "Node {id}", "节点 {id}"), health.state(node));
+    let (id, health) = (&node.id, group.health());
+    let (title, state) = (tr!(lang, "Node {id}", "节点 {id}"), health.condition(&node.id));
     let events: Vec<_> = node.events.iter().rev().map(|event| (id.as_str(), event)).collect();
     let addrs = group.http_addrs();
     let body = html! {
@@ -39,7 +39,7 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
             (problems(cx, &health, node))
             @if let Some(status) = node.status() {
                 div.columns { (replication(cx, &health, node, status)) (storage(lang, status)) }
-                @if !matches!(state, State::NotAdded | State::Learner | State::Leaving | State::Removed) {
+                @if !matches!(state, Condition::NotAdded | Condition::Learner | Condition::Leaving | Condition::Removed) {
                     div.columns { @if status.voters.len() > 1 { (transfer_panel(cx, status, state, &addrs)) } (drain_panel(cx, status, &addrs)) }
                 }
             }
@@ -57,10 +57,10 @@ fn find<'a>(lang: Lang, group: &'a Group, id: &str) -> Result<&'a Node, PageErro
 }
 
 fn problems(cx: &Context, health: &Health<'_>, node: &Node) -> Markup {
-    let state = health.state(node);
+    let state = health.condition(&node.id);
     let problem = node_state::problem(cx.lang, node, state);
     let own = node.status().into_iter().flat_map(|status| &status.alarms).map(String::as_str);
-    let diagnosis = health.peer(node).and_then(|peer| peer.error.as_deref());
+    let diagnosis = health.peer(&node.id).and_then(|peer| peer.error.as_deref());
     let causes: Vec<_> = own.chain(diagnosis).chain(node.failure_detail()).collect();
     let content = html! {
         @if let Some(problem) = &problem { p { b { (problem) } } }
@@ -120,7 +120,7 @@ fn storage(lang: Lang, status: &Status) -> Markup {
     let rows = [
         (
             lang.pick("Disk", "磁盘"),
-            node_state::disk_usage(lang, status.disk.as_ref(), is_own_disk_full(status)),
+            node_state::disk_usage(lang, status.disk.as_ref(), status.is_own_disk_full()),
         ),
         (lang.pick("Log size", "日志大小"), size(log.appended, log.min)),
         (
@@ -135,7 +135,7 @@ fn storage(lang: Lang, status: &Status) -> Markup {
     panel(lang.pick("Storage and clients", "存储与客户端"), facts(&rows))
 }
 
-fn transfer_panel(cx: &Context, status: &Status, state: State, addrs: &str) -> Markup {
+fn transfer_panel(cx: &Context, status: &Status, state: Condition, addrs: &str) -> Markup {
     let (lang, id) = (cx.lang, status.node.as_str());
     let is_leader = status.is_ready_leader();
     let label = if is_leader {
@@ -145,7 +145,7 @@ fn transfer_panel(cx: &Context, status: &Status, state: State, addrs: &str) -> M
     };
     let fields = html! {
         input type="hidden" name=(if is_leader { "from" } else { "to" }) value=(id);
-        button disabled[!is_leader && state != State::Follower] { (label) }
+        button disabled[!is_leader && state != Condition::Follower] { (label) }
     };
     let arguments: &[&str] = if is_leader {
         &["transferLeader", "-a", addrs]
@@ -202,7 +202,7 @@ fn http_addr(lang: Lang, node: &Node) -> Result<&str, PageError> {
 pub async fn transfer(cx: &Context) -> Result<Page, PageError> {
     let (lang, group) = (cx.lang, cx.group().await);
     let no_leader = || PageError::Unavailable(tr!(lang, "The group has no leader.", "该组没有主节点。"));
-    let from = cx.param("from").or(Health::of(&group).leader.map(|(id, _)| id)).ok_or_else(no_leader)?;
+    let from = cx.param("from").or(group.health().leader.map(|(id, _)| id)).ok_or_else(no_leader)?;
     let to = cx.param("to").map(|to| find(lang, &group, to)).transpose()?.map(|node| node.id.as_str());
     let path = format::url("/leader/transfer", &[("to", to.unwrap_or_default())]);
     cx.change_node(http_addr(lang, find(lang, &group, from)?)?, &path).await?;

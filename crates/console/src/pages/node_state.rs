@@ -1,106 +1,115 @@
 //! A node's state in words, and the facts that its card and its page share.
 
 use maud::{Markup, html};
+use web::health::{Condition, Health};
 use web::views::DiskSpace;
 
 use crate::group::Node;
-use crate::group::health::{Health, State};
 use crate::ui::widgets::{Tone, badge, bar, or_unknown};
 use crate::ui::{Lang, format};
 
 /// A disk that is at least this full is highlighted.
 const DISK_WARNING_PERCENT: u64 = 80;
 
-pub fn tone(state: State) -> Tone {
+pub fn tone(state: Condition) -> Tone {
     match state {
-        State::Leader => Tone::Good,
-        State::Follower | State::Learner => Tone::Plain,
-        State::Draining
-        | State::Leaving
-        | State::NotAdded
-        | State::Removed
-        | State::CatchingUp
-        | State::Fenced
-        | State::Leaderless
-        | State::Unknown => Tone::Warning,
-        State::DiskFull | State::CutOff | State::Halted | State::Down | State::Unresponsive => Tone::Bad,
+        Condition::Leader => Tone::Good,
+        Condition::Follower | Condition::Learner => Tone::Plain,
+        Condition::Draining
+        | Condition::Leaving
+        | Condition::PartialCopy
+        | Condition::NotAdded
+        | Condition::Removed
+        | Condition::CatchingUp
+        | Condition::Fenced
+        | Condition::Leaderless
+        | Condition::Unknown => Tone::Warning,
+        Condition::DiskFull
+        | Condition::CutOff
+        | Condition::Halted
+        | Condition::Down
+        | Condition::Unresponsive => Tone::Bad,
     }
 }
 
-pub fn state_badge(lang: Lang, state: State) -> Markup {
+pub fn state_badge(lang: Lang, state: Condition) -> Markup {
     let label = match state {
-        State::Leader => lang.pick("leader", "主节点"),
-        State::Follower => lang.pick("follower", "从节点"),
-        State::Draining => lang.pick("draining", "排空中"),
-        State::Leaving => lang.pick("leaving", "退出中"),
-        State::Learner => lang.pick("learner", "学习者"),
-        State::NotAdded => lang.pick("not a member", "非成员"),
-        State::Removed => lang.pick("removed", "已移除"),
-        State::DiskFull => lang.pick("disk full", "磁盘已满"),
-        State::Leaderless => lang.pick("no leader", "无主节点"),
-        State::CutOff => lang.pick("cut off", "已失联"),
-        State::CatchingUp => lang.pick("catching up", "追赶中"),
-        State::Fenced => lang.pick("fenced", "已隔离"),
-        State::Halted => lang.pick("halted", "已停止"),
-        State::Down => lang.pick("down", "已宕机"),
-        State::Unresponsive => lang.pick("not responding", "无响应"),
-        State::Unknown => lang.pick("unknown", "状态未知"),
+        Condition::Leader => lang.pick("leader", "主节点"),
+        Condition::Follower => lang.pick("follower", "从节点"),
+        Condition::Draining => lang.pick("draining", "排空中"),
+        Condition::Leaving => lang.pick("leaving", "退出中"),
+        Condition::Learner => lang.pick("learner", "学习者"),
+        Condition::NotAdded => lang.pick("not a member", "非成员"),
+        Condition::Removed => lang.pick("removed", "已移除"),
+        Condition::PartialCopy => lang.pick("partial copy", "副本不完整"),
+        Condition::DiskFull => lang.pick("disk full", "磁盘已满"),
+        Condition::Leaderless => lang.pick("no leader", "无主节点"),
+        Condition::CutOff => lang.pick("cut off", "已失联"),
+        Condition::CatchingUp => lang.pick("catching up", "追赶中"),
+        Condition::Fenced => lang.pick("fenced", "已隔离"),
+        Condition::Halted => lang.pick("halted", "已停止"),
+        Condition::Down => lang.pick("down", "已宕机"),
+        Condition::Unresponsive => lang.pick("not responding", "无响应"),
+        Condition::Unknown => lang.pick("unknown", "状态未知"),
     };
     badge(tone(state), label)
 }
 
 /// A sentence about what is wrong with a node, if anything is.
-pub fn problem(lang: Lang, node: &Node, state: State) -> Option<String> {
+pub fn problem(lang: Lang, node: &Node, state: Condition) -> Option<String> {
     let id = &node.id;
     Some(match state {
-        State::Leader | State::Follower | State::Leaderless => return None,
-        State::Draining => tr!(lang, "{id} is draining before a shutdown.", "{id} 正在排空，准备停机。"),
-        State::Leaving => tr!(lang, "{id} is leaving the group.", "{id} 正在退出该组。"),
-        State::Learner => {
+        Condition::Leader | Condition::Follower | Condition::Leaderless => return None,
+        Condition::Draining => tr!(lang, "{id} is draining before a shutdown.", "{id} 正在排空，准备停机。"),
+        Condition::Leaving => tr!(lang, "{id} is leaving the group.", "{id} 正在退出该组。"),
+        Condition::Learner => {
             tr!(
                 lang,
                 "{id} is joining the group, and does not vote yet.",
                 "{id} 正在加入该组，暂不参与投票。"
             )
         }
-        State::NotAdded => tr!(
+        Condition::NotAdded => tr!(
             lang,
             "{id} is not a member. It waits for trireme admin addMember or replaceMember.",
             "{id} 还不是成员，正在等待 trireme admin addMember 或 replaceMember。"
         ),
-        State::Removed => tr!(
+        Condition::Removed => tr!(
             lang,
             "{id} no longer belongs to the group, and can be stopped.",
             "{id} 已不属于该组，可以停机。"
         ),
-        State::DiskFull => tr!(lang, "The disk of {id} is full.", "{id} 的磁盘已满。"),
-        State::CutOff => {
+        Condition::PartialCopy => {
+            tr!(lang, "{id} lacks old messages that the group retains.", "{id} 缺少该组仍保留的旧消息。")
+        }
+        Condition::DiskFull => tr!(lang, "The disk of {id} is full.", "{id} 的磁盘已满。"),
+        Condition::CutOff => {
             tr!(lang, "{id} is running, but cut off from the leader.", "{id} 仍在运行，但与主节点失联。")
         }
-        State::CatchingUp => {
+        Condition::CatchingUp => {
             tr!(
                 lang,
                 "{id} is catching up, and serves no clients yet.",
                 "{id} 正在追赶进度，暂不为客户端提供服务。"
             )
         }
-        State::Fenced => tr!(
+        Condition::Fenced => tr!(
             lang,
             "{id} is fenced: its store is new or may have lost data, so it cannot vote until it has copied the log.",
             "{id} 已被隔离：其存储是新建的或可能丢失了数据，在复制完日志之前不能投票。"
         ),
-        State::Halted => {
+        Condition::Halted => {
             tr!(lang, "{id} has halted and needs an operator.", "{id} 已停止工作，需要人工处理。")
         }
-        State::Down => {
+        Condition::Down => {
             tr!(lang, "{id} is down: nothing listens on its port.", "{id} 已宕机：其端口无人监听。")
         }
-        State::Unresponsive => tr!(
+        Condition::Unresponsive => tr!(
             lang,
             "{id} is not responding: it is paused or hung, or the network does not reach it.",
             "{id} 没有响应：进程已暂停或卡住，或者网络不通。"
         ),
-        State::Unknown => tr!(
+        Condition::Unknown => tr!(
             lang,
             "The state of {id} is unknown, because this console cannot reach its HTTP port.",
             "{id} 的状态未知，因为此控制台无法访问其 HTTP 端口。"
@@ -113,8 +122,8 @@ pub fn replication_lag(lang: Lang, health: &Health<'_>, node: &Node) -> Markup {
     if health.leader.is_some_and(|(id, _)| id == node.id) {
         return html! { span.muted { "–" } };
     }
-    let is_silent = matches!(health.state(node), State::Down | State::Unresponsive);
-    let entries = health.peer(node).and_then(|peer| peer.lag_entries).filter(|_| !is_silent);
+    let is_silent = matches!(health.condition(&node.id), Condition::Down | Condition::Unresponsive);
+    let entries = health.peer(&node.id).and_then(|peer| peer.lag_entries).filter(|_| !is_silent);
     let text = entries.map(|entries| match (entries, format::count(entries)) {
         (1, _) => tr!(lang, "1 entry", "1 条日志"),
         (_, count) => tr!(lang, "{count} entries", "{count} 条日志"),

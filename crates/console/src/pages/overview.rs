@@ -1,12 +1,12 @@
 //! The overview: the verdict, any change of members, a card for each node, counts and charts.
 
 use maud::{Markup, html};
+use web::health::Health;
 use web::views::Status;
 
 use super::{charts, member_change, node_state, verdict};
 use crate::context::Context;
 use crate::group::Node;
-use crate::group::health::{Health, is_own_disk_full};
 use crate::group::terms::terms;
 use crate::page::{Page, PageError};
 use crate::ui::format;
@@ -17,7 +17,7 @@ const REFRESH_MS: u64 = 500;
 
 pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let group = cx.group().await;
-    let (health, terms) = (Health::of(&group), terms(&group));
+    let (health, terms) = (group.health(), terms(&group));
     let (title, verdict) = verdict::render(cx, &group, &health, &terms);
     let body = html! {
         (verdict)
@@ -30,7 +30,7 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
 }
 
 fn card(cx: &Context, health: &Health<'_>, node: &Node) -> Markup {
-    let (lang, state) = (cx.lang, health.state(node));
+    let (lang, state) = (cx.lang, health.condition(&node.id));
     let status = node.status();
     let time = match status {
         Some(status) => (lang.pick("Started", "启动于"), cx.time(status.started_ms as i64)),
@@ -42,7 +42,10 @@ fn card(cx: &Context, health: &Health<'_>, node: &Node) -> Markup {
     let disk = status.and_then(|status| status.disk.as_ref());
     let rows = [
         (lang.pick("Lag", "复制延迟"), node_state::replication_lag(lang, health, node)),
-        (lang.pick("Disk", "磁盘"), node_state::disk_usage(lang, disk, status.is_some_and(is_own_disk_full))),
+        (
+            lang.pick("Disk", "磁盘"),
+            node_state::disk_usage(lang, disk, status.is_some_and(web::views::Status::is_own_disk_full)),
+        ),
         (
             lang.pick("Connections", "连接数"),
             or_unknown(lang, status.map(|status| format::count(status.connections))),
@@ -53,7 +56,7 @@ fn card(cx: &Context, health: &Health<'_>, node: &Node) -> Markup {
         ),
         time,
     ];
-    let member = health.peer(node).and_then(|peer| peer.remoting.as_ref());
+    let member = health.peer(&node.id).and_then(|peer| peer.remoting.as_ref());
     html! {
         section id={ "node-" (node.id) } class={ "card " (node_state::tone(state).class()) } {
             header {

@@ -5,7 +5,6 @@ use web::views::Failover;
 
 use super::events;
 use crate::context::Context;
-use crate::group::health::Health;
 use crate::group::terms::{Term, terms};
 use crate::page::{Page, PageError};
 use crate::ui::widgets::{Tone, badge, empty, table};
@@ -18,7 +17,7 @@ const TERMS_MAX: usize = 20;
 pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let (lang, group) = (cx.lang, cx.group().await);
     let title = lang.pick("Timeline", "时间线");
-    let current = Health::of(&group).leader.map(|(_, term)| term);
+    let current = group.health().leader.map(|(_, term)| term);
     let body = html! {
         h1 { (title) }
         (term_table(cx, &terms(&group), current))

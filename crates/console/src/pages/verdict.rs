@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use protocol::perm;
+use web::health::{Condition, Health};
 use web::views::Status;
 
 use super::node_state;
 use crate::context::Context;
 use crate::group::Group;
-use crate::group::health::{Health, State, is_own_disk_full};
 use crate::group::terms::Term;
 use crate::ui::widgets::{Tone, visible};
 use crate::ui::{Lang, format};
@@ -17,8 +17,11 @@ use crate::ui::{Lang, format};
 /// Returns the sentence, and the markup that contains it.
 pub fn render(cx: &Context, group: &Group, health: &Health<'_>, terms: &[Term<'_>]) -> (String, Markup) {
     let lang = cx.lang;
-    let problems: Vec<_> =
-        group.nodes.iter().filter_map(|node| node_state::problem(lang, node, health.state(node))).collect();
+    let problems: Vec<_> = group
+        .nodes
+        .iter()
+        .filter_map(|node| node_state::problem(lang, node, health.condition(&node.id)))
+        .collect();
     let alarms = alarms(group);
     let rejection = health.leader_status().and_then(|status| rejection(lang, status));
     let since_ms = health.leader.and_then(|(_, number)| terms.iter().find(|term| term.number == number));
@@ -62,7 +65,7 @@ fn alarms(group: &Group) -> BTreeMap<&str, Vec<&str>> {
 /// The reason that a leader turns clients away, which matters more than how many failures it survives.
 fn rejection(lang: Lang, leader: &Status) -> Option<String> {
     let bits = leader.broker_permission.map_or(perm::READ_WRITE, |bits| bits as i32);
-    if is_own_disk_full(leader) {
+    if leader.is_own_disk_full() {
         Some(tr!(lang, "Its disk is full, so sends are rejected.", "其磁盘已满，发送请求将被拒绝。"))
     } else if leader.disk_full {
         Some(tr!(
@@ -98,8 +101,8 @@ fn led(
         Some(since) => tr!(lang, "{id} has been the leader since {since}.", "{id} 自 {since} 起担任主节点。"),
         None => tr!(lang, "{id} is the leader.", "{id} 是主节点。"),
     };
-    let outlook = match health.failures_survived() {
-        Some(0) if health.voter_count() == 1 => {
+    let outlook = match health.quorum().failures_survived() {
+        Some(0) if health.voters().len() == 1 => {
             tr!(
                 lang,
                 "It is the only node, so the group survives no failure.",
@@ -122,13 +125,13 @@ fn led(
 }
 
 fn leaderless(lang: Lang, health: &Health<'_>) -> String {
-    let (total, needed) = (health.voter_count(), health.majority());
-    let responding =
-        health.count(|state| !matches!(state, State::Down | State::Unresponsive | State::Unknown));
-    let voting = health.count(|state| state == State::Leaderless);
+    let (total, needed) = (health.voters().len(), health.quorum().majority());
+    let responding = health
+        .count(|state| !matches!(state, Condition::Down | Condition::Unresponsive | Condition::Unknown));
+    let voting = health.count(|state| state == Condition::Leaderless);
     // Only a closed port proves that a node is not serving clients on the other side of a partition.
     let may_serve_elsewhere =
-        health.count(|state| matches!(state, State::Unresponsive | State::Unknown)) >= needed;
+        health.count(|state| matches!(state, Condition::Unresponsive | Condition::Unknown)) >= needed;
     if may_serve_elsewhere {
         tr!(
             lang,
@@ -149,7 +152,7 @@ fn leaderless(lang: Lang, health: &Health<'_>) -> String {
 
 fn details(cx: &Context, group: &Group, health: &Health<'_>, since_ms: Option<i64>) -> String {
     let lang = cx.lang;
-    let (healthy, total) = (health.count(State::is_dependable), health.voter_count());
+    let (healthy, total) = (health.count(Condition::is_dependable), health.voters().len());
     let mut parts: Vec<_> =
         group.local().map(|status| format!("{} / {}", status.cluster, status.group)).into_iter().collect();
     parts.extend(health.leader.map(|(_, term)| tr!(lang, "term {term}", "任期 {term}")));

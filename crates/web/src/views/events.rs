@@ -6,6 +6,7 @@ use platform::Net;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::election::Election;
 use super::{ViewError, fetch_view};
 
 /// The response to `GET /events`.
@@ -64,6 +65,11 @@ impl Event {
     /// The leader that a `leader` event names; `None` if the leader was lost, and for other kinds.
     pub fn leader(&self) -> Option<&str> {
         self.fields.get("leader").filter(|_| self.kind == "leader")?.as_str()
+    }
+
+    /// The details of an `election` event.
+    pub fn election(&self) -> Option<Election> {
+        (self.kind == "election").then(|| Election::deserialize(&self.fields).ok())?
     }
 
     /// The phases of a `failover` event.

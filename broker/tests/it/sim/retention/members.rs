@@ -59,7 +59,12 @@ async fn restart_as_leader(fixture: &mut Fixture, id: u64, how: Stop) {
     fixture.cluster.start(id).await;
     fixture.wait_until("all have caught up", |node| node.group.is_caught_up()).await;
     sleep(CALL_TIMEOUT).await;
-    fixture.node(fixture.roles().await[0]).group.transfer_leadership(id, CALL_TIMEOUT).await.unwrap();
+    fixture
+        .node(fixture.roles().await[0])
+        .group
+        .transfer_leadership(id, web::views::ElectionCause::Operator, CALL_TIMEOUT)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(start_paused = true)]

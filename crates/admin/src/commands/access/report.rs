@@ -193,7 +193,9 @@ impl AccessStatus {
         let modes = self.modes.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         let (denied, clients) = (self.denied(), self.clients.len());
         let tense = if modes == "enforce" { "are" } else { "would be" };
-        format!("mode {modes}; {clients} clients are connected, {denied} {tense} denied")
+        format!(
+            "mode {modes}; {clients} clients are connected now; of all that were seen, {denied} {tense} denied"
+        )
     }
 }
 

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use self::select::{Letters, Selection};
 use crate::command::AdminCommand;
+use crate::commands::changes;
 use crate::context::Context;
 use crate::report::Report;
 use crate::usage::UsageError;
@@ -137,6 +138,9 @@ impl DeadLetters {
         let options = ResendOptions { to_topic: self.to_topic, again: self.again, plan: self.plan };
         let (admin, mut counts) = (context.admin().await?, BTreeMap::<&str, usize>::new());
         let resend = async |letters: Letters<'_>| {
+            if self.plan {
+                changes::authorize_resend(admin, letters.addr, group).await?;
+            }
             let Resent { results, error } = request(admin, group, &letters, options).await;
             for result in &results {
                 *counts.entry(result.status.name()).or_default() += 1;

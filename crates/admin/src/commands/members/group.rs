@@ -7,7 +7,7 @@ use anyhow::{anyhow, bail, ensure};
 use web::views::{ChangePlan, ChangeRefusal, ErrorBody, Members, ViewError};
 
 use crate::commands::leader::{NodeSelector, post};
-use crate::commands::status::collect_rows;
+use crate::commands::survey::collect_rows;
 use crate::context::Context;
 
 /// Allows for the node asking the leader, and the leader asking the other members.

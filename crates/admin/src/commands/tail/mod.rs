@@ -13,7 +13,7 @@ use crate::command::AdminCommand;
 use crate::context::{Context, OutputClosed};
 use crate::report::Report;
 use crate::usage::UsageError;
-use crate::{terminal, time};
+use crate::{partial, terminal, time};
 
 /// Options of `tail`.
 #[derive(Debug, clap::Args)]
@@ -95,6 +95,7 @@ impl Tail {
         let filter = (self.tags.is_some() || self.sql.is_some()).then_some(&selector);
         let Position { ranges, notices } =
             start.resolve(context.admin().await?, consumer, &self.topic, filter).await?;
+        let is_partial = partial::warn(context, None);
         for text in notices {
             terminal::print_error(&format!("tail: {text}"));
         }
@@ -111,6 +112,10 @@ impl Tail {
                 None => break,
             }
         }
+        anyhow::ensure!(
+            !(is_partial && self.to_end),
+            "the output lacks the messages of a missing broker group"
+        );
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use web::views::{Consistency, Leader, Role, Status};
 
 use super::group::{Build, Confirmed, GroupState, NodeState};
 use crate::commands::leader::NodeSelector;
-use crate::commands::status::{NodeRow, collect_rows};
+use crate::commands::survey::{NodeRow, collect_rows};
 use crate::context::Context;
 
 /// The timeout for one HTTP request, and for a node to apply what the leader has confirmed.

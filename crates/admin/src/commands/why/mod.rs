@@ -1,6 +1,5 @@
 //! `why`, which tells what happened to a message in each consumer group.
 
-mod reconcile;
 mod report;
 
 use std::time::Duration;
@@ -16,6 +15,7 @@ use self::report::{Answers, Outcome};
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::Report;
+use crate::terminal::print_error;
 
 /// How often a broker group is asked again while it has no leader.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -65,7 +65,12 @@ impl AdminCommand for Why {
         request.subject()?;
         let admin = context.admin().await?;
         let groups = match self.broker {
-            Some(addr) => vec![(addr.clone(), vec![addr])],
+            Some(addr) => {
+                print_error(
+                    "why: asking one broker group only; another one may hold a retry of a message that has passed here",
+                );
+                vec![(addr.clone(), vec![addr])]
+            }
             None => broker_groups(admin).await?,
         };
         let mut results =
@@ -89,7 +94,7 @@ impl AdminCommand for Why {
                 Err(error) => answers.unanswered.push((name, format!("{error:#}"))),
             }
         }
-        reconcile::reconcile(&mut answers.responses);
+        client::why::reconcile(&mut answers.responses);
         let outcome = answers.outcome();
         if outcome == Outcome::Found {
             return Ok(answers.report());

@@ -138,11 +138,27 @@ fn message_text(broker_name: &str, message: &MessageAnswer) -> String {
 }
 
 fn command_line(words: &[String]) -> String {
-    let words: Vec<_> = words.iter().map(|word| shell_quote(word)).collect();
-    format!("trireme admin {}", words.join(" "))
+    let (mut line, mut is_value) = ("trireme admin".to_owned(), false);
+    for word in words {
+        // A value that starts with a dash would be taken for an option, unless it is attached.
+        line.push(if is_value && word.starts_with('-') { '=' } else { ' ' });
+        line.push_str(&shell_quote(word));
+        is_value = !is_value && ["-g", "-t", "-i", "--id"].contains(&word.as_str());
+    }
+    line
 }
 
 /// Keeps a tag or a client id from passing for a line of the answer.
 fn one_line(text: &str) -> String {
     text.replace('\n', r"\n").replace('\r', r"\r")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_suggested_command_runs_even_if_a_name_looks_like_an_option() {
+        let line = super::command_line(&["consumerProgress", "-g", "-g"].map(String::from));
+        let matches = crate::command("admin").try_get_matches_from(line.split(' ').skip(1)).unwrap();
+        assert_eq!(matches.subcommand().unwrap().1.get_one::<String>("group").unwrap(), "-g");
+    }
 }

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use client::protocol::command::why::{Gap, GroupAnswer, Uncertainty, Verdict, WhyResponse};
+use protocol::command::why::{Gap, GroupAnswer, Uncertainty, Verdict, WhyResponse};
 
-pub(super) fn reconcile(responses: &mut [WhyResponse]) {
+/// Corrects the responses of several broker groups to the same question.
+pub fn reconcile(responses: &mut [WhyResponse]) {
     // The group that an offset id names has answered, so the others' doubts are settled.
     if responses.iter().any(|response| !response.gaps.contains(&Gap::ForeignId)) {
         for response in &mut *responses {

@@ -1,0 +1,41 @@
+//! `RELAY_HTTP_GET` (7160): reads a member's status for a tool that reaches only the group's address.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::ResponseCode as code;
+
+use super::host::ConsoleNet;
+use super::status::build_status;
+use crate::node::Node;
+use crate::request::{HandlerResult, Request, RequestError, success};
+
+/// These show the same to every caller. Others may trust this node's address.
+const PATHS: [&str; 7] = ["/status", "/leader", "/members", "/events", "/rates", "/metrics", "/access"];
+/// Less than the tools wait, so that they learn the cause.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2_500);
+
+/// Gets `path` from the member at `httpAddr`. Without that field, it returns this node's `/status`.
+pub async fn get(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let status = build_status(&node);
+    let Some(addr) = request.ext.get("httpAddr") else {
+        return Ok(success(&request).with_body(serde_json::json!(status).to_string()).into());
+    };
+    let path = request.ext.required("path")?;
+    if !status.http_addrs().any(|(_, known)| known == addr) {
+        return Err(RequestError::rejected(code::INVALID_PARAMETER, "no member has this HTTP address"));
+    }
+    let (route, query) = path.split_once('?').unwrap_or((path, ""));
+    if !PATHS.contains(&route)
+        || !query.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"=&".contains(&byte))
+    {
+        return Err(RequestError::rejected(
+            code::INVALID_PARAMETER,
+            "this needs a direct connection to the node",
+        ));
+    }
+    let net = ConsoleNet::new(&node).map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
+    let response = web::client::get(&net, addr, path, RESPONSE_TIMEOUT).await;
+    let response = response.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
+    Ok(success(&request).with("status", i32::from(response.status)).with_body(response.body).into())
+}

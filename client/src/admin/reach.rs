@@ -1,0 +1,102 @@
+//! Broker groups that are out of reach: those whose nodes are all gone, and those that only their group address leads to.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use protocol::command::route::LEADER_BROKER_ID;
+use protocol::route::{BrokerData, ClusterInfo};
+use protocol::{Command, RequestCode, names};
+use tokio::time::timeout;
+
+use super::Admin;
+use crate::error::ClientError;
+use crate::namesrv::missing_groups;
+
+/// A server that takes longer counts as unreachable.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// For each broker group that was probed, its group address if none of its nodes is reachable.
+pub(super) type Detours = Mutex<BTreeMap<String, Option<String>>>;
+
+impl Admin {
+    /// Returns the broker groups, with their clusters, that have no registered node and were not retired. It asks
+    /// every name server, because a replaced one remembers none. Those that do not respond promptly are skipped.
+    pub async fn missing_groups(&self) -> BTreeMap<String, String> {
+        let ask = |addr| {
+            timeout(PROBE_TIMEOUT, self.call(addr, Command::request(RequestCode::GET_BROKER_CLUSTER_INFO)))
+        };
+        let responses = join_all(self.namesrv_addrs().iter().map(|addr| ask(addr))).await;
+        responses.iter().flatten().flatten().flat_map(missing_groups).collect()
+    }
+
+    /// Returns the missing broker groups, with their clusters, that this client's routes and listings have left out
+    /// since the last call. If there are any, the results since then are partial.
+    pub fn take_omitted_groups(&self) -> BTreeMap<String, String> {
+        std::mem::take(&mut *self.core.routes.namesrv().omitted.lock())
+    }
+
+    /// Makes the name server at `addr` forget a missing broker group.
+    ///
+    /// # Errors
+    /// Fails if a node of the group is registered there.
+    pub async fn retire_group_at(&self, addr: &str, broker_name: &str) -> Result<(), ClientError> {
+        self.call(addr, Command::request(RequestCode::RETIRE_BROKER_GROUP).with("brokerName", broker_name))
+            .await
+            .map(drop)
+    }
+
+    /// Makes [`Admin::cluster_info`] list a broker group with the address in its topic routes, as its only node, if this
+    /// client cannot connect to any of the real ones.
+    #[must_use]
+    pub fn with_group_addresses(self) -> Self {
+        Self { detours: Some(Detours::default()), ..self }
+    }
+
+    /// The broker groups that [`Admin::with_group_addresses`] has applied to, with their addresses.
+    pub fn group_addresses_in_use(&self) -> BTreeMap<String, String> {
+        let detours = self.detours.iter().flat_map(|detours| detours.lock().clone());
+        detours.filter_map(|(name, address)| Some((name, address?))).collect()
+    }
+
+    pub(super) async fn take_detours(&self, info: &mut ClusterInfo) {
+        let Some(detours) = &self.detours else { return };
+        let new =
+            info.broker_addr_table.values().filter(|group| !detours.lock().contains_key(&group.broker_name));
+        let probes: Vec<_> = new.map(|group| self.probe(group)).collect();
+        let probed = join_all(probes).await;
+        detours.lock().extend(probed.into_iter().flatten());
+        for (name, address) in self.group_addresses_in_use() {
+            if let Some(group) = info.broker_addr_table.get_mut(&name) {
+                group.broker_addrs = [(LEADER_BROKER_ID, address)].into();
+            }
+        }
+    }
+
+    /// Returns the group's entry in [`Detours`], or `None` if it is to be probed again.
+    async fn probe(&self, group: &BrokerData) -> Option<(String, Option<String>)> {
+        let net = &self.config().platform.net;
+        let mut attempts: FuturesUnordered<_> =
+            group.broker_addrs.values().map(|addr| timeout(PROBE_TIMEOUT, net.connect(addr))).collect();
+        while let Some(attempt) = attempts.next().await {
+            if matches!(attempt, Ok(Ok(_))) {
+                return Some((group.broker_name.clone(), None));
+            }
+        }
+        // Every broker has this topic.
+        let route = self.topic_route(names::OFFSET_MOVED_EVENT).await.ok()?;
+        let address = route
+            .broker_datas
+            .iter()
+            .find(|routed| routed.broker_name == group.broker_name)?
+            .leader_addr()?;
+        group
+            .broker_addrs
+            .values()
+            .all(|addr| addr != address)
+            .then(|| (group.broker_name.clone(), Some(address.to_owned())))
+    }
+}

@@ -1,0 +1,70 @@
+//! Every leader change has a cause, and both it and the old leader's samples outlive that node.
+
+use harness::{ClusterOptions, PeerNetwork, WAIT_TIMEOUT, eventually, node_name};
+use platform::TokioNet;
+use web::views::ElectionCause::{Crash, Drain, Operator, Shutdown, Silence};
+use web::views::{Consistency, Rates};
+
+use super::{expect, json};
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
+
+#[tokio::test]
+async fn each_way_to_lose_a_leader_is_told_apart() {
+    let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("causes") };
+    let group = TestGroup::start_exclusive(options).await;
+    let (cluster, mut terms) = (&group.cluster, Vec::new());
+    for cause in [Operator, Drain, Silence, Shutdown, Crash] {
+        cluster.heal().await.unwrap();
+        expect(cluster, "health --wait 20", 0, "").await;
+        let old = group.wait_for_convergence().await;
+        let fault = match cause {
+            Operator => cluster.transfer_leader(old, (old + 1) % 3).await,
+            Drain => cluster.drain(old, true).await,
+            Silence => cluster.pause(old).await,
+            Shutdown => cluster.stop(old).await,
+            _ => cluster.kill(old).await,
+        };
+        fault.unwrap();
+        let follower = 3 - old - group.wait_for_new_leader(old).await;
+        let election = eventually("the cause", WAIT_TIMEOUT, async || {
+            cluster.query_leader(follower, Consistency::Quorum).await.ok()?.election
+        })
+        .await;
+        assert_eq!((election.cause, election.from), (cause, Some(node_name(old))));
+        terms.push((election.term, cause));
+        if cause == Drain {
+            cluster.drain(old, false).await.unwrap();
+        }
+    }
+    // The winner of the last election but one is dead.
+    let events = json(cluster, "events --kind election").await;
+    for (term, cause) in terms {
+        let listed = events.as_array().unwrap().iter().filter(|event| event["term"] == term);
+        assert_eq!(
+            Vec::from_iter(listed.map(|event| &event["cause"])),
+            [&serde_json::json!(cause)],
+            "{events}"
+        );
+    }
+    assert!(expect(cluster, "events", 0, "process exited").await.contains("the result is partial"));
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_crashed_leader_gets_its_samples_back_from_the_others() {
+    let group = TestGroup::start("samples").await;
+    let (cluster, leader) = (&group.cluster, group.wait_for_convergence().await);
+    let path = format!("/rates?node={}", node_name(leader));
+    let first_sample_at = async |node| {
+        let response =
+            web::client::get(&TokioNet, &cluster.http_addr(node), &path, REQUEST_TIMEOUT).await.ok()?;
+        Some(response.parse::<Rates>().ok()?.samples.first()?.at_ms)
+    };
+    let first_ms = eventually("a copy", WAIT_TIMEOUT, async || first_sample_at((leader + 1) % 3).await).await;
+    cluster.restart_with(leader, "").await.unwrap();
+    eventually("the old samples", WAIT_TIMEOUT, async || {
+        first_sample_at(leader).await.filter(|ms| *ms == first_ms)
+    })
+    .await;
+    group.cluster.finish().await.unwrap();
+}

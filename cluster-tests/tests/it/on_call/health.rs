@@ -1,0 +1,110 @@
+//! Every tool gives the same judgment, and none calls a dead or closed group healthy.
+
+use client::Admin;
+use harness::{Cluster, ClusterOptions, ClusterView};
+use protocol::{Command, RequestCode, ResponseCode};
+
+use super::{expect, json, wait_for, wait_for_metric};
+use crate::fixture::{TOPIC, TestGroup};
+
+#[tokio::test]
+async fn a_dead_group_is_reported_across_a_name_server_restart_until_it_is_retired() {
+    const MISSING: &str = "broker group other is missing";
+    let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("missing") }).await;
+    let (cluster, options) =
+        (&group.cluster, ClusterOptions { nodes: 1, ..ClusterOptions::new("missing-other") });
+    let other =
+        Cluster::prepare(options.with("brokerName", "other").with("namesrvAddr", cluster.namesrv_addr()))
+            .await
+            .unwrap();
+    other.start_node(0).await.unwrap();
+    wait_for(cluster, "health", 0, "n0 leads other").await;
+    expect(cluster, "updateTopic -c RaftCluster -t shared", 0, "").await;
+    expect(cluster, "retireGroup -b other", 1, "still registered").await;
+
+    other.kill(0).await.unwrap();
+    wait_for(cluster, "health", 1, MISSING).await;
+    for args in ["health --wait 0", "status", "tail -e -t shared", "updateTopic -c RaftCluster -t new"] {
+        expect(cluster, args, 1, MISSING).await;
+    }
+    for args in ["clusterList", "topicList", "topicStatus -t shared", "events", "bundle"] {
+        expect(cluster, args, 0, "is partial").await;
+    }
+    assert_eq!(expect(cluster, &format!("tail -e -t {TOPIC}"), 0, "").await, "", "it never had this topic");
+    wait_for_metric(&cluster.namesrv_http_addr(), "rocketmq_namesrv_group_missing", 1).await;
+
+    for is_retired in [false, true] {
+        cluster.kill_namesrv().await.unwrap();
+        cluster.start_namesrv().await.unwrap();
+        wait_for(cluster, "leader", 0, "RaftNode00").await;
+        expect(cluster, "health", i32::from(!is_retired), if is_retired { "healthy" } else { MISSING }).await;
+        expect(cluster, "retireGroup -b other", i32::from(is_retired), "other").await;
+    }
+    other.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn warnings_pass_the_gate_and_a_drained_follower_counts_the_same_everywhere() {
+    let group = TestGroup::start_exclusive(ClusterOptions::new("one-judgment")).await;
+    let cluster = &group.cluster;
+    let leader = cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
+    let (http, set) = (cluster.http_addr(leader), "updateBrokerConfig -c RaftCluster -k brokerPermission -v");
+    for (close, warning, open) in [
+        ("wipeWritePerm -b RaftNode00", "routes no producers", "addWritePerm -b RaftNode00"),
+        (&format!("{set} 2"), "turns consumers away", &format!("{set} 6")),
+    ] {
+        expect(cluster, close, 0, "").await;
+        wait_for(cluster, "health", 1, warning).await;
+        expect(cluster, "health --wait 10", 0, "safe to continue").await;
+        wait_for_metric(&http, "rocketmq_health", 1).await;
+        expect(cluster, open, 0, "").await;
+        wait_for(cluster, "health", 0, "healthy: 3 nodes").await;
+    }
+
+    for (is_drained, survived) in [(true, 0), (false, 1)] {
+        cluster.drain((leader + 1) % 3, is_drained).await.unwrap();
+        let health = json(cluster, "health").await;
+        assert_eq!(health["safe"], !is_drained, "{health}");
+        assert_eq!(health["groups"][0]["tolerance"], survived);
+        assert_eq!(json(cluster, "members").await["tolerance"], survived);
+        let (_, plan) = super::admin(cluster, "addMember n3=127.0.0.1:1 --plan --json").await;
+        assert!(plan.contains(&format!("\"toleranceAfter\":{survived}")), "{plan}");
+        wait_for_metric(&http, "rocketmq_raft_failures_survived", survived).await;
+        wait_for_metric(&http, "rocketmq_health", if is_drained { 2 } else { 0 }).await;
+    }
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_unread_messages_of_an_abandoned_group_do_not_block_the_gate() {
+    let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("abandoned") }).await;
+    let cluster = &group.cluster;
+    group.send_some().await;
+    expect(cluster, "updateSubGroup -c RaftCluster -g abandoned", 0, "").await;
+    expect(cluster, &format!("resetOffsetByTime -g abandoned -t {TOPIC} -s 0"), 0, "").await;
+    expect(cluster, &format!("updateTopic -c RaftCluster -t {TOPIC} -a +retention.time=1s"), 0, "").await;
+    wait_for(cluster, "health", 1, "had not read").await;
+    expect(cluster, "health --wait 0", 0, "warning: n0 of RaftNode00: retention deleted").await;
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_node_relays_only_the_public_routes_of_its_own_group() {
+    let group = TestGroup::start("relay").await;
+    let (cluster, addr) = (&group.cluster, group.cluster.broker_addr(group.wait_for_convergence().await));
+    let admin = Admin::start(cluster.namesrv_addr().as_str()).await.unwrap();
+    let relay = async |http: String, path| {
+        let request = Command::request(RequestCode::RELAY_HTTP_GET).with("httpAddr", http).with("path", path);
+        admin.ask_at(&addr, request).await.unwrap()
+    };
+    assert!(
+        String::from_utf8_lossy(&relay(cluster.http_addr(1), "/status").await.body)
+            .contains(r#""node":"n1""#)
+    );
+    for path in ["/backup", "/ui/", "/status/../backup", "/status?a HTTP/1.1"] {
+        assert_eq!(relay(cluster.http_addr(1), path).await.code, ResponseCode::INVALID_PARAMETER, "{path}");
+    }
+    assert_eq!(relay(cluster.namesrv_http_addr(), "/metrics").await.code, ResponseCode::INVALID_PARAMETER);
+    group.cluster.finish().await.unwrap();
+}

@@ -1,0 +1,37 @@
+//! `retireGroup`: makes the name servers forget a broker group that is gone for good.
+
+use anyhow::ensure;
+use client::protocol::ResponseCode;
+
+use crate::command::AdminCommand;
+use crate::context::Context;
+use crate::report::Report;
+
+/// Options of `retireGroup`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RetireGroup {
+    /// Broker group name
+    #[arg(short = 'b', long = "brokerName", value_name = "NAME")]
+    broker: String,
+}
+
+impl AdminCommand for RetireGroup {
+    const NAME: &'static str = "retireGroup";
+    const ABOUT: &'static str = "Forget a broker group that is gone for good";
+    const EXAMPLES: &'static [&'static str] = &["-b broker-b"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let (admin, group) = (context.admin().await?, &self.broker);
+        let was_missing = admin.missing_groups().await.contains_key(group);
+        // A proxy shows the view of one name server, but passes this on to all of them.
+        let retire = async |addr: &str| match admin.retire_group_at(addr, group).await {
+            Err(error) if error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => Ok(()),
+            result => Ok(result?),
+        };
+        context.for_each_node(admin.namesrv_addrs(), retire).await?;
+        ensure!(was_missing, "no name server reports a missing broker group named {group}");
+        Ok(Report::Done(format!(
+            "retired {group}; its stores are untouched, and it returns if a node is started"
+        )))
+    }
+}

@@ -1,0 +1,51 @@
+//! Says so when a command has left out a broker group whose nodes are all gone.
+
+use anyhow::ensure;
+use client::Admin;
+
+use crate::context::Context;
+use crate::terminal::{print_error, shell_quote};
+
+/// These change or copy what every group has, so a script must not take a partial result for success.
+const NEED_ALL_GROUPS: &str = "access cloneGroupOffset copyAcl copyUser createAcl createUser deadLetters deleteAcl \
+    deleteSubGroup deleteTopic deleteUser exportConfigs exportMetadata exportMetrics grantRole importAcl printMsg \
+    resetOffsetByTime setConsumeMode skipAccumulatedMessage updateAcl updateBrokerConfig updateSubGroup \
+    updateSubGroupList updateTopic updateTopicList updateTopicPerm updateUser upgrade";
+
+/// Describes a missing group, and what to do about it.
+pub(crate) fn describe(group: &str) -> String {
+    format!(
+        "broker group {group} is missing: none of its nodes is registered. Start them, or run `retireGroup -b {}`",
+        shell_quote(group)
+    )
+}
+
+/// Warns of the groups of `cluster`, or of any, that were left out since the last call. Returns whether there are any.
+pub(crate) fn warn(context: &Context, cluster: Option<&String>) -> bool {
+    let mut omitted = context.started_admin().map(Admin::take_omitted_groups).unwrap_or_default();
+    omitted.retain(|_, known| cluster.is_none_or(|cluster| cluster == known));
+    for group in omitted.keys() {
+        print_error(&format!("warning: the result is partial, because {}", describe(group)));
+    }
+    !omitted.is_empty()
+}
+
+/// Fails if `command` is no use without all groups.
+pub(crate) fn check(command: &str) -> anyhow::Result<()> {
+    ensure!(
+        !NEED_ALL_GROUPS.split(' ').any(|name| name == command),
+        "this has covered only the running broker groups; repeat it once all are back"
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_listed_command_exists() {
+        let commands = crate::commands::all();
+        for name in super::NEED_ALL_GROUPS.split(' ') {
+            assert!(commands.iter().any(|command| command.get_name() == name), "{name}");
+        }
+    }
+}
