@@ -3,9 +3,10 @@
 import time
 
 import pytest
-from frameworks.application import TIMEOUT_S, Application
 from suite import remoting
 from suite.waiting import wait_for
+
+from frameworks.application import TIMEOUT_S, Application
 
 # The client would need up to 50 s to find a topic that is created after its start. That includes retry topics.
 QUEUES = {"plain": 4, "tags": 1, "retry": 1, "%RETRY%retry": 1, "dead": 1, "%RETRY%dead": 1, "delay": 1, "ordered": 4}
