@@ -30,6 +30,7 @@ EVERY_OPTION = {
     "nameServer": {**SCHEDULING, "replicas": 3, "storage": {"size": "1Gi", "className": "fast"}},
     "proxy": {**SCHEDULING, "enabled": True, "advertiseHost": "mq.example.com",
               "service": {"type": "LoadBalancer", "annotations": {"internal": "true"}, "loadBalancerSourceRanges": ["10.0.0.0/8"]}},
+    "backup": {"enabled": True, "keep": "36h", "storage": {"className": "remote"}, "podLabels": {"team": "007"}},
     "auth": {"enabled": True},
     "tls": {"secretName": "certificate", "mode": "enforcing"},
     "test": {"podLabels": {"mesh": "off"}, "podAnnotations": {"mesh/inject": "false"}},
@@ -77,6 +78,8 @@ class ChartTest(unittest.TestCase):
             (container,) = pod["spec"]["containers"]
             self.assertEqual(container["image"], f"trireme:{VERSION}")
             self.assertTrue(container["securityContext"]["readOnlyRootFilesystem"])
+            (spread,) = pod["spec"]["topologySpreadConstraints"]
+            self.assertEqual((spread["topologyKey"], spread["whenUnsatisfiable"]), ("topology.kubernetes.io/zone", "ScheduleAnyway"))
 
         def budgets():
             return {name: (budget["spec"]["maxUnavailable"], budget["status"]["expectedPods"])
@@ -124,7 +127,7 @@ class ChartTest(unittest.TestCase):
             namespace.kubectl(*validate, stdin=manifests.replace("podMetricsEndpoints", "podMetricEndpoints"))
 
         namespace.deploy(EVERY_OPTION, release, package)
-        self.wait_for_pods(namespace, 3 + 3 + 3 + 2)
+        self.wait_for_pods(namespace, 3 + 3 + 3 + 2 + 2)
         (rule,) = json.loads(namespace.kubectl("get", "prometheusrules", "--output=json"))["items"]
         links = [alert["annotations"]["runbook_url"] for group in rule["spec"]["groups"] for alert in group["rules"]]
         source = re.findall(r"runbook_url: docs/(\S+)", (ROOT / "conf/alerts.yaml").read_text())
@@ -156,6 +159,8 @@ class ChartTest(unittest.TestCase):
             ({"proxy": {"enabled": True, "advertiseHost": "mq", "firstGrpcPort": 10911}}, "proxy.firstGrpcPort"),
             ({"broker": {"properties": {"grpcServerPort": 9000}}}, "must be 8081"),
             ({"tls": {"mode": "enforcing"}}, "tls.secretName"),
+            ({"backup": {"enabled": True}}, "auth.enabled"),
+            ({"broker": {"updateStrategy": {"rollingUpdate": {"maxUnavailable": 2}}}}, "maxUnavailable"),
         ]:
             with self.subTest(values), self.assertRaises(RuntimeError) as raised:
                 run("helm", "template", CHART, "--values", values_file(values))
@@ -167,6 +172,38 @@ class ChartTest(unittest.TestCase):
                          for name in ("proxy", "broker"))
         self.assertNotRegex(proxy, r"-grpc|grpcPorts = \w")
         self.assertIn("grpcServerPort = 0", broker)
+
+    def test_the_memory_request_covers_requests_in_flight_unless_the_limit_is_lower(self):
+        for limit, request in (("1.5Gi", "768Mi"), ("512Mi", "512Mi"), ("0.5G", "0.5G"), (2**32, "768Mi")):
+            manifests = run("helm", "template", CHART, "--values", values_file({"broker": {"resources": {"limits": {"memory": limit}}}}))
+            self.assertRegex(manifests, rf"cpu: 250m\s+memory: {request}\n")
+
+    def test_only_nodes_block_an_eviction_while_no_pod_is_ready(self):
+        namespace = self.namespace("eviction")
+        namespace.deploy({"proxy": {"enabled": True, "advertiseHost": "mq"}})
+        policies = {name: each["spec"].get("unhealthyPodEvictionPolicy") for name, each in namespace.all("poddisruptionbudgets").items()}
+        self.assertEqual(policies, {"trireme-broker-a": None, "trireme-namesrv": "AlwaysAllow", "trireme-proxy": "AlwaysAllow"})
+
+    def test_the_update_strategy_of_a_release_can_change(self):
+        namespace = self.namespace("strategy")
+        default, canary = ({"type": "RollingUpdate", "rollingUpdate": {"partition": partition}} for partition in (0, 2))
+        for strategy in ({}, canary, {}, {"type": "OnDelete"}, {}):
+            namespace.helm("upgrade", "--install", "trireme", CHART, "--values", values_file({"broker": {"updateStrategy": strategy}}),
+                           *(["--server-side=false"] if "OnDelete" in strategy.values() else []))
+            self.assertEqual(namespace.get("statefulsets", "trireme-broker-a")["spec"]["updateStrategy"], strategy or default)
+
+    def test_the_values_of_the_first_chart_can_be_reused(self):
+        run("helm", "template", CHART, "--values", values_file({"backup": None, "upgradeCheck": None, "broker": {"updateStrategy": None}}))
+
+    def test_name_servers_can_get_volumes_later(self):
+        namespace = self.namespace("forgetful")
+        self.assertIn("wipeWritePerm", namespace.deploy({}))
+        self.wait_for_pods(namespace, 5)
+        namespace.kubectl("delete", "statefulset", "trireme-namesrv", "--cascade=orphan")
+        self.assertNotIn("wipeWritePerm", namespace.deploy({"nameServer": {"storage": {"size": "1Gi"}}}))
+        for name in ("trireme-namesrv-0", "trireme-namesrv-1"):
+            namespace.kubectl("delete", "pod", name, "--force")
+            wait_for(f"a volume in {name}", lambda name=name: f"data-{name}" in str(namespace.get("pods", name)["spec"]), TIMEOUT_S)
 
     def test_a_build_number_is_a_valid_image_tag(self):
         self.assertIn('"trireme:20261226"', run("helm", "template", CHART, "--values", values_file({"image": {"tag": 20261226}})))

@@ -6,6 +6,7 @@ import dataclasses
 import http.client
 import json
 import re
+import signal
 import time
 import unittest
 import urllib.request
@@ -13,7 +14,7 @@ import urllib.request
 from kubernetes.control_plane import ControlPlane
 from kubernetes.kubelet import Kubelet
 from kubernetes.loop import Loop
-from kubernetes.namespace import Namespace
+from kubernetes.namespace import CHART, Namespace
 from kubernetes.services import DNS_CACHE_S, Services
 from suite.waiting import wait_for
 from support.grpc_load import GrpcLoad
@@ -126,6 +127,32 @@ class PodTest(unittest.TestCase):
                     sample.applied[name] = status["appliedIndex"] or 0
                     sample.committed = max(sample.committed, status["commitIndex"] or 0)
         return sample
+
+    def assert_no_upgrade_while_a_node_hangs(self, values):
+        def generations():
+            return {name: workload["metadata"]["generation"] for name, workload in self.namespace.all("statefulsets").items()}
+
+        before, node = generations(), self.kubelet.pods()[NODES[1]].container
+        node.signal(signal.SIGSTOP)
+        with self.assertRaisesRegex(RuntimeError, "pre-upgrade hooks failed"):
+            self.namespace.deploy({**values, "timeZone": "Asia/Shanghai", "upgradeCheck": {"waitSeconds": 1}})
+        node.signal(signal.SIGCONT)
+        self.assertIn("n1 of broker-a", self.kubelet.pods()["trireme-upgrade-check"].container.logs())
+        self.assertEqual(generations(), before)
+
+    def back_up(self, values):
+        self.namespace.deploy({**values, "backup": {"enabled": True}})
+        self.wait_for_rollout()
+        for group in values["groups"]:
+            (backup,) = (pod.container for name, pod in self.kubelet.pods().items() if f"{group['name']}-backup" in name)
+            self.wait_for("the backup", lambda backup=backup: "caught up" in backup.logs())
+            backup.output_of("trireme", "backup", "verify", "/var/lib/trireme/backup")
+
+    def restore_the_first_group(self):
+        self.namespace.kubectl("delete", "pvc", "--selector", "app.kubernetes.io/instance=trireme,trireme/group=broker-a")
+        self.namespace.kubectl("create", "--filename", CHART / "examples/restore.yaml")
+        self.namespace.kubectl("wait", "pod/trireme-restore", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=60s")
+        self.namespace.kubectl("delete", "pod", "trireme-restore")
 
     def test_a_rolling_update_fails_no_send_and_keeps_two_nodes_caught_up(self):
         self.start_cluster("update")
@@ -259,7 +286,7 @@ class PodTest(unittest.TestCase):
         self.kubelet.pods()[NODES[int(leader.removeprefix("n"))]].crash()
         print(grpc.finish(), end=" ")
 
-    def test_two_groups_with_users_and_tls_serve_an_outside_client_and_survive_a_reinstall(self):
+    def test_two_groups_with_users_and_tls_serve_an_outside_client_and_survive_a_reinstall_and_a_restore(self):
         self.start_cluster("secure")
         directory = scratch("secure")
         names = ["mq.example.com", f"*.secure.svc.{DOMAIN}",
@@ -271,7 +298,7 @@ class PodTest(unittest.TestCase):
         self.namespace.kubectl("create", "secret", "generic", "certificate",
                                *(f"--from-file={directory / name}" for name in ("ca.crt", "tls.crt", "tls.key")))
         values = {**VALUES, "groups": [{"name": "broker-a"}, {"name": "broker-b"}], "auth": {"enabled": True},
-                  "tls": {"secretName": "certificate", "mode": "enforcing"},
+                  "tls": {"secretName": "certificate", "mode": "enforcing"}, "nameServer": {"storage": {"size": "1Gi"}},
                   "proxy": {"enabled": True, "replicas": 1, "advertiseHost": "mq.example.com"}}
 
         def deploy(values):
@@ -300,10 +327,14 @@ class PodTest(unittest.TestCase):
             outside(user, "topicRoute", "-t", "orders")
         self.admin("upgrade", "hold")
         self.admin("upgrade", "finalize")
+        self.assert_no_upgrade_while_a_node_hangs(values)
+        self.admin("wipeWritePerm", "-b", "broker-b")
+        self.back_up(values)
 
         # The second install brings its own Secret, with the password that the volumes hold.
         self.namespace.helm("uninstall", "trireme")
-        self.wait_for("the pods to stop", lambda: list(self.kubelet.pods()) == ["trireme-test"])
+        self.wait_for("the pods to stop", lambda: list(self.namespace.all("pods")) == ["trireme-test"])
+        self.restore_the_first_group()
         secret = {"peer-secret": "three banks of oars", "register-secret": "a ram of cast bronze",
                   "admin.json": json.dumps({"username": "admin", "password": password}),
                   "tools.yml": f"{user}tls: true\ntrustCertPath: /etc/trireme/tls/ca.crt\n"}
@@ -314,3 +345,5 @@ class PodTest(unittest.TestCase):
         messages = outside(user + tls, "printMsg", "-t", "orders")
         self.assertIn("order for broker-a", messages)
         self.assertIn("order for broker-b", messages)
+        queues = json.loads(outside(user + tls, "topicRoute", "-t", "orders", "--json"))
+        self.assertEqual({each["brokerName"]: each["perm"] for each in queues}, {"broker-a": "RW-", "broker-b": "R--"}, "the wipe lasts")

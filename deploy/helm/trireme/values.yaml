@@ -43,6 +43,7 @@ broker:
   # release takes further steps; see "Change the number of nodes" in docs/kubernetes.md.
   replicas: 3
   storage:
+    # A whole number with a unit; at least 1Gi.
     size: 20Gi
     # Defaults to the cluster's default StorageClass.
     className: ""
@@ -53,22 +54,31 @@ broker:
   properties: {}
   # How long a node may take to recover its store before it is restarted.
   startupSeconds: 1800
+  # The StatefulSets' updateStrategy. With `rollingUpdate: {partition: 2}`, an upgrade replaces only the pods from that
+  # index on. With `type: OnDelete`, it replaces none until you delete them. To switch a release to OnDelete with
+  # Helm 4, pass --server-side=false, because server-side apply cannot remove the default partition.
+  updateStrategy: {}
   # A CPU limit stalls heartbeats and causes elections. A memory limit also bounds the page cache.
   resources:
     requests:
       cpu: 250m
-      memory: 256Mi
+      # Requests in flight alone may take 512 MiB. A lower memory limit lowers this too.
+      memory: 768Mi
   nodeSelector: {}
   tolerations: []
-  topologySpreadConstraints: []
+  # Prefers separate zones. With DoNotSchedule, a pod stays Pending rather than crowd a zone.
+  topologySpreadConstraints:
+    - {maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway}
   priorityClassName: ""
   podLabels: {}
   podAnnotations: {}
 
 nameServer:
+  # Choose it at install. A change restarts all nodes and proxies, and some route lookups fail until the first node is back.
   replicas: 2
-  # A name server stores only the entries of updateKvConfig and updateOrderConf. Without a size, it loses them when
-  # its pod is replaced. This cannot change after the install.
+  # A name server stores the groups that it has seen, and the effects of wipeWritePerm, updateKvConfig and
+  # updateOrderConf. Without a size, it loses them when its pod is replaced, so set one, such as 1Gi, for production.
+  # To add it later, see "Name server volumes" in docs/kubernetes.md.
   storage:
     size: ""
     className: ""
@@ -79,7 +89,8 @@ nameServer:
       memory: 64Mi
   nodeSelector: {}
   tolerations: []
-  topologySpreadConstraints: []
+  topologySpreadConstraints:
+    - {maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway}
   priorityClassName: ""
   podLabels: {}
   podAnnotations: {}
@@ -108,10 +119,38 @@ proxy:
       memory: 128Mi
   nodeSelector: {}
   tolerations: []
-  topologySpreadConstraints: []
+  topologySpreadConstraints:
+    - {maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway}
   priorityClassName: ""
   podLabels: {}
   podAnnotations: {}
+
+# A pod for each group that keeps a backup current, on a volume that outlives the release. Needs auth.enabled.
+backup:
+  enabled: false
+  # How far back a restore can go.
+  keep: 14d
+  # The backup's directory on the volume. A restored group needs a new one.
+  directory: backup
+  storage:
+    # Room for the traffic of `keep` plus fileReservedTime.
+    size: 100Gi
+    # Choose storage that does not fail together with the nodes' volumes.
+    className: ""
+  resources:
+    requests:
+      cpu: 50m
+      memory: 128Mi
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  podLabels: {}
+  podAnnotations: {}
+
+# `helm upgrade` first waits until it is safe to stop a node, and otherwise fails without changing anything.
+upgradeCheck:
+  enabled: true
+  waitSeconds: 120
 
 # A Secret to use instead of the generated one; required with `helm template` and Argo CD. Its keys are peer-secret
 # and register-secret, admin.json with `auth`, and tools.yml with `auth` or enforced TLS.
@@ -132,7 +171,7 @@ tls:
 # An existing ServiceAccount for all pods. They do not use the Kubernetes API, and mount no token.
 serviceAccountName: ""
 
-# The pod of `helm test`. A service mesh must not inject a sidecar into it, or the test never ends.
+# The pods of `helm test` and upgradeCheck. A service mesh must not inject a sidecar into them, or they never end.
 test:
   podLabels: {}
   podAnnotations: {}

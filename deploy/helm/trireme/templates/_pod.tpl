@@ -100,7 +100,7 @@ timeoutSeconds: 5
 - {key: admin.json, path: admin.json}
 {{- end }}
 {{- end }}
-{{- if and (has .component (list "broker" "test")) (or $values.auth.enabled $isEnforcing) }}
+{{- if and (has .component (list "broker" "backup" "test")) (or $values.auth.enabled $isEnforcing) }}
 - {key: {{ and $isEnforcing (not $values.existingSecret) | ternary "tools-tls.yml" "tools.yml" }}, path: conf/tools.yml}
 {{- end }}
 {{- end -}}
@@ -158,6 +158,10 @@ metadata:
   {{- include "trireme.metadata" . | nindent 2 }}
 spec:
   maxUnavailable: 1
+  {{- /* A node that is not ready may still vote, or hold entries that the next leader needs. */}}
+  {{- if ne .component "broker" }}
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  {{- end }}
   selector:
     matchLabels:
       {{- include "trireme.selector" . | nindent 6 }}

@@ -1,5 +1,11 @@
 {{- range $group := .Values.groups }}
-{{- $settings := $.Values.broker }}
+{{- $settings := deepCopy $.Values.broker }}
+{{- /* Kubernetes would reject the default request next to a lower limit. */}}
+{{- with $limit := dig "resources" "limits" "memory" "" $settings }}
+{{- if lt (include "trireme.bytes" $limit | int64) (include "trireme.bytes" (dig "resources" "requests" "memory" 0 $settings) | int64) }}
+{{- $_ := set $settings.resources.requests "memory" $limit }}
+{{- end }}
+{{- end }}
 {{- $storage := mergeOverwrite (deepCopy $settings.storage) ($group.storage | default dict) }}
 {{- $component := dict "root" $ "component" "broker" "group" $group "settings" $settings "storage" $storage }}
 {{- $_ := set $component "config" (include "trireme.brokerProperties" $component) }}
@@ -54,6 +60,12 @@ spec:
   serviceName: {{ $name }}-headless
   # After an outage no node is ready until a majority runs.
   podManagementPolicy: Parallel
+  {{- with $settings.updateStrategy }}
+  updateStrategy:
+    type: {{ .type | default "RollingUpdate" }}
+    {{- /* A null removes the API server's default, which it rejects next to OnDelete. */}}
+    rollingUpdate: {{ toJson .rollingUpdate }}
+  {{- end }}
   selector:
     matchLabels:
       {{- include "trireme.selector" $component | nindent 6 }}

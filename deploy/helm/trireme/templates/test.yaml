@@ -1,5 +1,5 @@
 {{- $component := dict "root" . "component" "test" "settings" .Values.nameServer }}
-# `helm test` succeeds once every group has a leader, and all its nodes are caught up and have no alarms.
+# `helm test` succeeds once every group has a leader, and it is safe to stop a node.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -19,7 +19,7 @@ spec:
   containers:
     - {{ include "trireme.container" $component | indent 6 | trim }}
         {{- include "trireme.adminEnv" . | nindent 8 }}
-      # Name servers forget a group whose nodes are all down, so the nodes are listed here.
+      # Name servers do not know a group that has never started, so the nodes are listed here.
       args:
         - admin
         - health

@@ -1,0 +1,45 @@
+# Restores a group's backup onto a new volume for its first node; see "Back up and restore" in docs/kubernetes.md.
+# Adjust the two claim names, the size, the storage class and the image to your release.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: data-trireme-broker-a-0
+  labels: {app.kubernetes.io/instance: trireme}
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    requests: {storage: 20Gi}
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: trireme-restore
+  labels: {app.kubernetes.io/instance: trireme}
+spec:
+  restartPolicy: Never
+  automountServiceAccountToken: false
+  securityContext:
+    runAsNonRoot: true
+    runAsUser: 3000
+    runAsGroup: 3000
+    fsGroup: 3000
+    fsGroupChangePolicy: OnRootMismatch
+    seccompProfile: {type: RuntimeDefault}
+  containers:
+    - name: restore
+      image: trireme:0.2.0
+      # To go back in time, add an argument such as "--at=2026-09-03 14:02:10", in the time zone below.
+      args: [backup, restore, /mnt/backup, --into=/var/lib/trireme/store]
+      env:
+        - {name: TZ, value: UTC}
+      securityContext:
+        allowPrivilegeEscalation: false
+        capabilities: {drop: [ALL]}
+      volumeMounts:
+        - {name: backup, mountPath: /mnt, readOnly: true}
+        - {name: data, mountPath: /var/lib/trireme}
+  volumes:
+    - name: backup
+      persistentVolumeClaim: {claimName: trireme-broker-a-backup}
+    - name: data
+      persistentVolumeClaim: {claimName: data-trireme-broker-a-0}

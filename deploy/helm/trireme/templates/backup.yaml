@@ -1,0 +1,49 @@
+{{- $settings := .Values.backup | default dict }}
+{{- if $settings.enabled }}
+{{- if not .Values.auth.enabled }}
+{{- fail "backup.enabled needs auth.enabled, because only a super user may take a backup; auth.mode=observe rejects no client" }}
+{{- end }}
+{{- range $group := .Values.groups }}
+{{- $name := printf "%s-backup" (include "trireme.name" (dict "root" $ "group" $group)) }}
+{{- $component := dict "root" $ "component" "backup" "group" $group "name" $name "settings" $settings "config" "" }}
+---
+# Without the release's labels, so that deleting the nodes' claims by selector spares the backup.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  {{- include "trireme.claimSpec" $settings.storage | nindent 2 }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "trireme.metadata" $component | nindent 2 }}
+spec:
+  replicas: 1
+  # Only one process can write to a backup.
+  strategy: {type: Recreate}
+  selector:
+    matchLabels:
+      {{- include "trireme.selector" $component | nindent 6 }}
+  template:
+    metadata:
+      {{- include "trireme.podMetadata" $component | nindent 6 }}
+    spec:
+      {{- include "trireme.podSpec" $component | nindent 6 }}
+      containers:
+        - {{ include "trireme.container" $component | indent 10 | trim }}
+            {{- include "trireme.adminEnv" $ | nindent 12 }}
+          args: [backup, to, {{ quote $settings.directory }}, --follow, --keep={{ $settings.keep }}, -g, {{ quote $group.name }}]
+          volumeMounts:
+            {{- include "trireme.volumeMounts" $component | trim | nindent 12 }}
+            - {name: data, mountPath: /var/lib/trireme}
+      volumes:
+        {{- include "trireme.volumes" $component | trim | nindent 8 }}
+        - name: data
+          persistentVolumeClaim: {claimName: {{ $name }}}
+{{- end }}
+{{- end }}
