@@ -223,7 +223,7 @@ class ScrapedGroup(unittest.TestCase):
         with open(self.disk / "filler", "wb") as filler:
             space = os.statvfs(self.disk)
             os.posix_fallocate(filler.fileno(), 0, space.f_bavail * space.f_frsize - (8 << 20))
-        self.expect_alerts(*((name, node) for name in ("DiskFilling", "DiskFull") for node in NODES))
+        self.expect_alerts(*((name, node) for name in ("DiskFilling", "DiskFull") for node in NODES), ("MajorityAtRisk", None))
 
         def is_rejecting():
             try:
