@@ -1,6 +1,7 @@
 """Builds and drives the Spring Cloud Stream application in `stream/`."""
 
 import dataclasses
+import os
 import pathlib
 
 from runner.installs import MAVEN, locked
@@ -12,6 +13,8 @@ from suite.waiting import wait_for
 
 SOURCE = pathlib.Path(__file__).resolve().parent / "stream"
 TIMEOUT_S = 120
+# These JVMs are too short-lived to gain from the optimizing compiler.
+QUICK_START = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -31,8 +34,10 @@ def build(home: pathlib.Path) -> str:
     home.mkdir()
     log, class_path = home / "install.log", f"{home}/classes:{SOURCE}:{home}/lib/*"
     with locked(MAVEN):
-        install.run("Spring Cloud Stream", [*maven(), f"-DoutputDirectory={home}/lib", DEPENDENCY_PLUGIN], log, SOURCE)
-    javac = [tool("javac"), "-proc:none", "-cp", class_path, "-d", home / "classes", "Application.java"]
+        install.run("Spring Cloud Stream", [*maven(), f"-DoutputDirectory={home}/lib", DEPENDENCY_PLUGIN], log, SOURCE,
+                    MAVEN_OPTS=" ".join([*QUICK_START, os.environ.get("MAVEN_OPTS", "")]))
+    javac = [tool("javac"), *(f"-J{option}" for option in QUICK_START), "-proc:none",
+             "-cp", class_path, "-d", home / "classes", "Application.java"]
     install.run("Spring Cloud Stream", javac, log, SOURCE)
     return class_path
 
@@ -42,7 +47,7 @@ class Application:
 
     def __init__(self, cluster: Cluster) -> None:
         home = cluster.directory / "application"
-        command = [tool("java"), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8",
+        command = [tool("java"), "-Xmx256m", *QUICK_START, "-Dfile.encoding=UTF-8",
                    "-Dstdout.encoding=UTF-8", f"-Duser.home={home}", "-cp", build(home), "stream.Application",
                    f"--spring.cloud.stream.rocketmq.binder.name-server={cluster.namesrv}"]
         self.program = Program("stream", "stream", command, None, home, home.with_suffix(".log"))
