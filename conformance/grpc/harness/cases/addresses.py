@@ -2,6 +2,7 @@
 
 import random
 
+from servers.cluster import SECOND_GROUP
 from servers.process import TIMEOUT_S
 from suite import remoting
 from suite.waiting import wait_for
@@ -44,6 +45,8 @@ def mapped_port(scenario: Scenario) -> None:
 def two_groups(scenario: Scenario) -> None:
     """Clients that know one node of one group use a topic on two groups, and message groups keep their order."""
     cluster = scenario.cluster
+    # Later cases share the name server, which would report the group as missing.
+    scenario.cleanup.callback(cluster.admin, "retireGroup", "-b", SECOND_GROUP)
     scenario.cleanup.callback(wait_for, "the second group to leave", lambda: len(remoting.masters(cluster.namesrv)) == 1, TIMEOUT_S)
     scenario.cleanup.enter_context(cluster.other_group(scenario.name, SECOND_GROUP_PORT_SHIFT))
     scenario.create_topic()
