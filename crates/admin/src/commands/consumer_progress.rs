@@ -1,17 +1,25 @@
 //! `consumerProgress`: consumer offsets and lag.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use client::protocol::command::admin::ConsumeStats;
+use client::protocol::command::catalog::QueueOwners;
 use client::protocol::command::heartbeat::{ConsumeType, MessageModel};
-use client::protocol::{names, version};
+use client::protocol::{ResponseCode, names, version};
 use client::{Admin, ClientError};
+use futures_util::future::join_all;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use crate::command::{AdminCommand, JavaBool};
 use crate::context::Context;
 use crate::report::{Report, Table};
+use crate::terminal::print_error;
 use crate::time;
+
+/// How long a member has to report its queues.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Options of `consumerProgress`.
 #[derive(Debug, clap::Args)]
@@ -22,9 +30,9 @@ pub(crate) struct ConsumerProgress {
     /// Show only this topic
     #[arg(short = 't', long = "topicName", value_name = "TOPIC")]
     topic: Option<String>,
-    /// Show which client owns each queue
-    #[arg(short = 's', long = "showClientIP", value_name = "true|false", num_args = 0..=1, default_missing_value = "true", default_value = "false")]
-    show_client: JavaBool,
+    /// Show which client owns each queue; on by default, except in mqadmin's format
+    #[arg(short = 's', long = "showClientIP", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    show_client: Option<JavaBool>,
     /// Accepted for compatibility, and ignored
     #[arg(short = 'c', long = "cluster", value_name = "CLUSTER", hide = true)]
     cluster: Option<String>,
@@ -38,8 +46,9 @@ impl AdminCommand for ConsumerProgress {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
+        let show_client = self.show_client.map_or(!context.is_classic(), |show| show.0);
         match &self.group {
-            Some(group) => group_progress(admin, group, self.topic.as_deref(), self.show_client.0).await,
+            Some(group) => group_progress(admin, group, self.topic.as_deref(), show_client).await,
             None => all_groups(admin, context.is_classic()).await,
         }
     }
@@ -63,7 +72,7 @@ async fn group_progress(
             anyhow::bail!("group {group} is in broadcasting mode, so each member keeps its own offsets");
         }
     }
-    let owners = if show_client { owners(admin, group).await? } else { Vec::new() };
+    let owners = if show_client { owners(admin, group).await } else { QueueOwners::default() };
     let mut table = Table::new(&[
         ("topic", "Topic"),
         ("brokerName", "Broker"),
@@ -76,7 +85,7 @@ async fn group_progress(
         ("lastTime", "Last consumed"),
     ]);
     for (queue, offsets) in &stats.offset_table {
-        let owner = owners.iter().find(|(owned, _)| owned == queue).map(|(_, client)| client);
+        let owner = owners.of(queue).first();
         table.push(vec![
             json!(queue.topic),
             json!(queue.broker_name),
@@ -88,6 +97,13 @@ async fn group_progress(
             json!(offsets.pull_offset - offsets.consumer_offset),
             json!(time::format_or_empty(offsets.last_timestamp)),
         ]);
+    }
+    if !owners.silent().is_empty() {
+        let silent = owners.silent().join(", ");
+        print_error(&format!(
+            "warning: these members did not answer, and may own the queues without a client: {}",
+            silent.escape_debug()
+        ));
     }
     let total = json!({
         "consumeTps": (stats.consume_tps * 100.0).round() / 100.0,
@@ -113,24 +129,29 @@ fn total_lag(stats: &ConsumeStats) -> i64 {
 }
 
 /// The owner of each queue, as reported by the clients.
-async fn owners(
-    admin: &Admin,
-    group: &str,
-) -> anyhow::Result<Vec<(client::protocol::route::MessageQueue, String)>> {
-    let mut owners = Vec::new();
-    for connection in admin.consumer_connection(group).await?.connection_set {
-        // Skip clients that do not respond.
-        let Ok(info) = admin.consumer_running_info(group, &connection.client_id, false).await else {
-            continue;
-        };
-        let Ok(info) = client::protocol::json::parse(&info) else { continue };
-        let queues = info.get("mqTable").and_then(Value::as_object).into_iter().flatten();
-        owners.extend(queues.filter_map(|(queue, _)| {
-            let queue = client::protocol::json::from_slice(queue.as_bytes()).ok()?;
-            Some((queue, connection.client_id.clone()))
-        }));
+async fn owners(admin: &Admin, group: &str) -> QueueOwners {
+    let mut owners = QueueOwners::default();
+    let connection = match admin.consumer_connection(group).await {
+        Ok(connection) => connection,
+        Err(
+            ClientError::NoRoute { .. }
+            | ClientError::Refused { code: ResponseCode::CONSUMER_NOT_ONLINE, .. },
+        ) => return owners,
+        Err(error) => {
+            print_error(&format!("warning: the queues' owners are unknown: {error}"));
+            return owners;
+        }
+    };
+    // Members that pop share all queues.
+    let members =
+        connection.connection_set.iter().filter(|_| connection.consume_type != ConsumeType::ConsumePop);
+    let ids: Vec<_> = members.map(|member| &member.client_id).collect();
+    let requests: Vec<_> =
+        ids.iter().map(|id| timeout(MEMBER_TIMEOUT, admin.consumer_running_info(group, id, false))).collect();
+    for (id, response) in ids.iter().zip(join_all(requests).await) {
+        owners.add(id, response.ok().and_then(Result::ok).as_deref());
     }
-    Ok(owners)
+    owners
 }
 
 /// The groups that have retry topics. RocketMQ's `mqadmin` mistakes a pop's `GROUP+TOPIC` for another group.
