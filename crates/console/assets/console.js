@@ -73,6 +73,9 @@ async function refresh(url = location.href, options = {}) {
     showOffline(!next);
     if (!current || !next || isSubmitting || request !== latestRequest) return;
     patch(current, next);
+    // Behind a load balancer, another node may have taken over, and it accepts only its own sign-out form.
+    const [visitor, nextVisitor] = [document, page].map((root) => root.querySelector(".visitor"));
+    if (visitor && nextVisitor) patch(visitor, nextVisitor);
     document.title = page.title;
   } catch {
     showOffline(true);

@@ -7,14 +7,17 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Admin, ClientConfig};
+use client::{Admin, ClientConfig, ClientError, Outcome};
 use futures_util::future::{BoxFuture, join_all};
 use maud::{Markup, Render, html};
 use platform::{Connection, Listener, Net, Platform};
 use protocol::signature::{Credentials, HttpProof};
+use protocol::{Command, ResponseCode};
 use web::host::Host;
 use web::views::{Access, ErrorBody};
 
+use crate::group::cluster::Surveyor;
+use crate::group::digest::{Digest, Digests};
 use crate::group::{Group, Monitor};
 use crate::page::PageError;
 use crate::params::Params;
@@ -38,6 +41,7 @@ pub struct Shared {
     pub host: Arc<dyn Host>,
     pub platform: Platform,
     pub monitor: Monitor,
+    pub digests: Digests,
     pub signer: Signer,
 }
 
@@ -54,6 +58,8 @@ pub struct Visitor {
     pub addr: SocketAddr,
     /// Whether the browser runs on the node's own machine.
     pub is_local: bool,
+    /// The `Host` header, which the server has checked against its names.
+    pub authority: Option<String>,
     /// Whether access control is on. If so, no page runs without a `user`.
     pub requires_user: bool,
     /// The user who has signed in.
@@ -191,7 +197,7 @@ impl Context {
 
     /// A form with a token for `path`.
     pub fn post(&self, path: &str, fields: impl Render) -> Markup {
-        let id = token::random_id(&*self.shared.platform.rng);
+        let id = self.random_id();
         let token = self.shared.signer.issue(&id, path, self.user().unwrap_or_default(), self.now_ms as u64);
         html! { form method="post" action=(path) { input type="hidden" name=(token::FIELD) value=(token); (fields) } }
     }
@@ -212,16 +218,53 @@ impl Context {
 
     /// A client that acts as the visitor. It reaches [`NODE`] and the name servers, and nothing else.
     pub fn admin(&self) -> &Admin {
-        self.admin.get_or_init(|| {
-            let net = Arc::new(VisitorNet { host: Arc::clone(&self.shared.host), from: self.visitor.addr });
-            let config = ClientConfig {
-                namesrv: self.host().settings().namesrv_addrs.clone(),
-                instance_name: "console".to_owned(),
-                platform: Platform { net, ..self.shared.platform.clone() },
-                ..ClientConfig::new("")
-            };
-            Admin::new(config, self.credentials())
-        })
+        self.admin.get_or_init(|| self.new_admin())
+    }
+
+    fn new_admin(&self) -> Admin {
+        let net = Arc::new(VisitorNet { host: Arc::clone(&self.shared.host), from: self.visitor.addr });
+        Admin::new(self.client_config(net), self.credentials())
+    }
+
+    fn client_config(&self, net: Arc<dyn Net>) -> ClientConfig {
+        ClientConfig {
+            namesrv: self.host().settings().namesrv_addrs.clone(),
+            instance_name: "console".to_owned(),
+            platform: Platform { net, ..self.shared.platform.clone() },
+            ..ClientConfig::new("")
+        }
+    }
+
+    /// Sends the hosting node a request that [`Admin`] has no method for. Any code but 0 is an error.
+    pub async fn call(&self, name: &'static str, request: Command) -> Result<Command, ClientError> {
+        let response = self.admin().ask_at(NODE, request).await?;
+        let outcome = match (response.code, response.ext.get("outcome")) {
+            (ResponseCode::SUCCESS, _) => return Ok(response),
+            (_, Some("none")) => Outcome::Failed,
+            _ => Outcome::Unknown,
+        };
+        let (addr, remark) = (NODE.to_owned(), response.remark.unwrap_or_default());
+        Err(ClientError::Refused { addr, request: name, code: response.code, remark, outcome })
+    }
+
+    /// The means to look at the other broker groups.
+    pub fn surveyor(&self) -> Surveyor {
+        Surveyor::new(
+            self.client_config(self.host().net()),
+            self.host().status().group,
+            self.visitor.requires_user,
+        )
+    }
+
+    /// What the visitor should know about consumer groups and other broker groups; `None` until it is collected.
+    pub async fn digest(&self) -> Option<Arc<Digest>> {
+        let viewer = (self.user().map(str::to_owned), self.visitor.addr.ip());
+        self.shared.digests.get(viewer, || Digest::collect(self.new_admin(), NODE, self.surveyor())).await
+    }
+
+    /// 128 random bits in hex.
+    pub fn random_id(&self) -> String {
+        token::random_id(&*self.shared.platform.rng)
     }
 
     fn credentials(&self) -> Option<Credentials> {
@@ -267,15 +310,17 @@ impl Context {
             None => web::client::post(&*net, addr, path, CHANGE_TIMEOUT).await,
         };
         let response = response.map_err(|error| match error.reason {
-            web::client::TransportError::Connect(_) => PageError::Unavailable(error.to_string()),
-            _ => PageError::OutcomeUnknown(error.to_string()),
+            web::client::TransportError::Connect(_) => {
+                PageError::Unavailable(error.to_string()).reported(None)
+            }
+            _ => PageError::OutcomeUnknown(error.to_string()).reported(None),
         })?;
         let message = || ErrorBody::from_response(&response).error;
         match response.status {
             200 => Ok(()),
-            403 => Err(PageError::Forbidden(message())),
-            400 | 409 => Err(PageError::Refused(message())),
-            _ => Err(PageError::Unavailable(message())),
+            403 => Err(PageError::Forbidden(message()).reported(Some(ResponseCode::NO_PERMISSION))),
+            400 | 409 => Err(PageError::Refused(message()).reported(None)),
+            _ => Err(PageError::Unavailable(message()).reported(None)),
         }
     }
 }

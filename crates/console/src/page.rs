@@ -10,7 +10,7 @@ use protocol::ResponseCode;
 use web::host::Denied;
 
 use crate::ui::Lang;
-use crate::ui::widgets::{Tone, notice, visible};
+use crate::ui::widgets::{Tone, notice, server_text, visible};
 
 /// The content of a page, without the layout around it.
 #[derive(Clone)]
@@ -57,6 +57,8 @@ pub enum PageError {
     OutcomeUnknown(String),
     /// A request to the broker failed.
     Broker(ClientError),
+    /// An error whose message a server wrote in English, with its response code if it has one.
+    Reported(Box<PageError>, Option<i32>),
 }
 
 impl From<ClientError> for PageError {
@@ -67,24 +69,37 @@ impl From<ClientError> for PageError {
 
 impl From<Denied> for PageError {
     fn from(denied: Denied) -> Self {
-        Self::Forbidden(denied.0)
+        Self::Forbidden(denied.0).reported(Some(ResponseCode::NO_PERMISSION))
     }
 }
 
 impl PageError {
+    /// Marks the message as a server's.
+    pub fn reported(self, code: Option<i32>) -> Self {
+        Self::Reported(Box::new(self), code)
+    }
+
     /// Renders the error of a request that changes nothing.
     pub fn into_page(self, lang: Lang) -> Page {
-        self.render(lang, None)
+        self.render(lang, None, None)
     }
 
     /// Renders the error of an action, with a link to the relative URL of its form.
     pub fn into_result(self, lang: Lang, back: &str) -> Page {
-        self.render(lang, Some(back))
+        self.render(lang, Some(back), None)
     }
 
-    fn render(self, lang: Lang, back: Option<&str>) -> Page {
+    fn render(self, lang: Lang, back: Option<&str>, chinese: Option<&str>) -> Page {
         let (status, title, message) = match self {
-            Self::Broker(error) => return classify(&error, lang, back.is_some()).render(lang, back),
+            Self::Broker(error) => return classify(&error, lang, back.is_some()).render(lang, back, None),
+            Self::Reported(error, code) => {
+                let chinese = match (&*error, code) {
+                    (Self::Refused(_), None) => "该组目前的状态不允许此操作。",
+                    (Self::OutcomeUnknown(_), _) => "没有得到明确的结果。请先确认当前状态，再决定是否重试。",
+                    _ => chinese_for(code),
+                };
+                return error.render(lang, back, Some(chinese));
+            }
             Self::Refused(message) => (StatusCode::CONFLICT, lang.pick("Refused", "已拒绝"), message),
             Self::Invalid(message) => {
                 (StatusCode::BAD_REQUEST, lang.pick("Invalid request", "请求无效"), message)
@@ -105,7 +120,10 @@ impl PageError {
         let tone = if status.is_server_error() { Tone::Bad } else { Tone::Warning };
         let body = html! {
             h1 { (title) }
-            (notice(tone, visible(&message)))
+            @match chinese {
+                Some(chinese) => (notice(tone, server_text(lang, &message, chinese))),
+                None => (notice(tone, visible(&message))),
+            }
             p { @match back {
                 // The prefix keeps the link on this server, whatever the form contained.
                 Some(back) => a href={ "./" (back) } { (lang.pick("Back to the form", "返回表单")) },
@@ -118,19 +136,44 @@ impl PageError {
 
 fn classify(error: &ClientError, lang: Lang, is_action: bool) -> PageError {
     let message = describe(error);
-    match error.code() {
+    let classified = match error.code() {
         Some(ResponseCode::NO_PERMISSION) => PageError::Forbidden(message),
         Some(ResponseCode::TOPIC_NOT_EXIST | ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST) => {
             PageError::NotFound(message)
         }
-        Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => PageError::Unavailable(tr!(
-            lang,
-            "The leader runs an older build that cannot serve this page. Upgrade it, or transfer leadership.",
-            "主节点运行的是旧版本，无法提供此页面。请升级该节点，或切换主节点。"
-        )),
+        Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => {
+            return PageError::Unavailable(tr!(
+                lang,
+                "The leader runs an older build that cannot serve this page. Upgrade it, or transfer leadership.",
+                "主节点运行的是旧版本，无法提供此页面。请升级该节点，或切换主节点。"
+            ));
+        }
         _ if is_action && error.outcome() == Outcome::Unknown => PageError::OutcomeUnknown(message),
         _ => PageError::Unavailable(message),
+    };
+    classified.reported(error.code())
+}
+
+fn chinese_for(code: Option<i32>) -> &'static str {
+    match code {
+        None => "无法联系到服务端，或请求未能完成。",
+        Some(ResponseCode::NO_PERMISSION) => "当前用户、地址或资源的权限不允许此操作。",
+        Some(ResponseCode::TOPIC_NOT_EXIST) => "主题不存在。",
+        Some(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST) => "消费者组不存在。",
+        Some(ResponseCode::INVALID_PARAMETER) => "参数无效，请检查填写的内容。",
+        Some(ResponseCode::MESSAGE_ILLEGAL) => "消息的大小或属性不符合要求。",
+        Some(ResponseCode::QUERY_NOT_FOUND) => "没有找到所查询的内容。",
+        Some(ResponseCode::SYSTEM_BUSY | ResponseCode::FLOW_CONTROL) => {
+            "Broker 繁忙或已超出配额，请稍后重试。"
+        }
+        Some(ResponseCode::SERVICE_NOT_AVAILABLE) => "服务暂时不可用，可能正在选举或磁盘已满。",
+        Some(_) => "服务端未能处理此请求。",
     }
+}
+
+/// A client error as part of a page.
+pub fn error_text(lang: Lang, error: &ClientError) -> Markup {
+    server_text(lang, &describe(error), chinese_for(error.code()))
 }
 
 /// A client error for a visitor: the broker's own message if there is one, or else the chain of causes.

@@ -48,6 +48,20 @@ pub fn route_for(path: &str) -> Option<Route> {
         "clients" => Route::Data(handler!(pages::clients::page)),
         "usage" => Route::Data(handler!(pages::usage::page)),
         "access" => Route::Data(handler!(pages::access::page)),
+        "cluster" => Route::Health(handler!(pages::cluster::page)),
+        "messages/tail" => Route::Data(handler!(pages::messages::tail::page)),
+        "messages/send" => Route::Data(handler!(pages::messages::send::page)),
+        "user" => Route::Data(handler!(pages::user::page)),
+        "do/send" => Route::Action(handler!(pages::messages::send::send)),
+        "do/limit-topic" => Route::Action(handler!(pages::topics::limits::apply)),
+        "do/create-group" => Route::Action(handler!(pages::groups::edit::create)),
+        "do/change-group" => Route::Action(handler!(pages::groups::edit::change)),
+        "do/delete-group" => Route::Action(handler!(pages::groups::edit::delete)),
+        "do/create-user" => Route::Action(handler!(pages::user::actions::create)),
+        "do/change-user" => Route::Action(handler!(pages::user::actions::change)),
+        "do/delete-user" => Route::Action(handler!(pages::user::actions::delete)),
+        "do/set-rule" => Route::Action(handler!(pages::user::actions::set_rule)),
+        "do/delete-rule" => Route::Action(handler!(pages::user::actions::delete_rule)),
         "do/create-topic" => Route::Action(handler!(pages::topics::actions::create)),
         "do/change-topic" => Route::Action(handler!(pages::topics::actions::change)),
         "do/delete-topic" => Route::Action(handler!(pages::topics::actions::delete)),
@@ -60,9 +74,10 @@ pub fn route_for(path: &str) -> Option<Route> {
 }
 
 /// The paths and names in the navigation bar.
-pub fn navigation(lang: Lang) -> [(&'static str, &'static str); 10] {
+pub fn navigation(lang: Lang) -> [(&'static str, &'static str); 11] {
     [
         ("", lang.pick("Overview", "概览")),
+        ("cluster", lang.pick("Cluster", "集群")),
         ("timeline", lang.pick("Timeline", "时间线")),
         ("topics", lang.pick("Topics", "主题")),
         ("groups", lang.pick("Groups", "消费者组")),

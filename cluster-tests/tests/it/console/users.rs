@@ -104,7 +104,7 @@ async fn assert_cannot_change_anything(group: &Guarded, viewer: &Browser) {
         for (name, value) in form.fields.iter_mut().filter(|(_, value)| value.is_empty()) {
             match name.as_str() {
                 "confirm" => confirmed.clone_into(value),
-                "name" => "created".clone_into(value),
+                "name" | "body" => "created".clone_into(value),
                 _ => {}
             }
         }
@@ -146,7 +146,7 @@ async fn rules_and_audit_lines_use_the_browsers_address() {
     group.set_mode("enforce").await;
 
     let cleartext = Browser::remote(&addr);
-    cleartext.get("").await.assert(403, "https://");
+    cleartext.get("topics").await.assert(403, &format!("href=\"https://{addr}/ui/topics\""));
     let form =
         Browser::local(&addr).get("").await.form("sign-in").with("user", "far").with("password", PASSWORD);
     let refused = cleartext.submit(&form).await;

@@ -1,5 +1,7 @@
 //! The state of the broker group, as collected from its nodes.
 
+pub mod cluster;
+pub mod digest;
 mod monitor;
 pub mod rates;
 mod snapshot;

@@ -97,7 +97,14 @@ mod tests {
         assert_eq!(window.max(&nodes, |sample| Some(sample.messages_in)), [Some(30.0), None, Some(1.0)]);
 
         nodes[0].id = "n0".to_owned();
-        let terms = [Term { number: 1, leader: "n0", started_ms: 0, is_start_exact: true, failover: None }];
+        let terms = [Term {
+            number: 1,
+            leader: "n0",
+            started_ms: 0,
+            is_start_exact: true,
+            failover: None,
+            cause: None,
+        }];
         assert_eq!(window.sum(&nodes, &terms, |sample| sample.messages_in), [Some(25.0), None, None]);
     }
 }

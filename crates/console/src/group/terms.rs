@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use web::views::Failover;
+use web::views::{ElectionCause, Event, Failover};
 
 use super::snapshot::Group;
 
@@ -16,6 +16,8 @@ pub struct Term<'a> {
     pub is_start_exact: bool,
     /// The phases of the takeover, once the leader has reported them.
     pub failover: Option<Failover>,
+    /// Why the leader changed, if a node has recorded it.
+    pub cause: Option<ElectionCause>,
 }
 
 /// Returns the terms that the events still cover, newest first.
@@ -31,6 +33,7 @@ pub fn terms(group: &Group) -> Vec<Term<'_>> {
                     started_ms,
                     is_start_exact,
                     failover: None,
+                    cause: None,
                 });
                 if (!is_start_exact, started_ms) < (!term.is_start_exact, term.started_ms) {
                     (term.started_ms, term.is_start_exact) = (started_ms, is_start_exact);
@@ -38,11 +41,20 @@ pub fn terms(group: &Group) -> Vec<Term<'_>> {
             } else if let Some(failover) = event.failover() {
                 let (number, leader) = (failover.term, node.id.as_str());
                 // A leader that is reelected records no `leader` event if it never saw the gap.
-                let term =
-                    Term { number, leader, started_ms: event.at_ms, is_start_exact: false, failover: None };
+                let term = Term {
+                    number,
+                    leader,
+                    started_ms: event.at_ms,
+                    is_start_exact: false,
+                    failover: None,
+                    cause: None,
+                };
                 terms.entry(number).or_insert(term).failover.get_or_insert(failover);
             }
         }
+    }
+    for election in group.nodes.iter().flat_map(|node| node.events.iter()).filter_map(Event::election) {
+        terms.entry(election.term).and_modify(|term| term.cause = Some(election.cause));
     }
     terms.into_values().rev().collect()
 }

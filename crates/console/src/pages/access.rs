@@ -7,12 +7,12 @@ use client::ClientError;
 use futures_util::future::{join, try_join};
 use maud::{Markup, html};
 use protocol::ResponseCode;
-use protocol::command::access::{AclInfo, PolicyEntryInfo};
+use protocol::command::access::AclInfo;
 use web::views::{Access, Denial};
 
 use crate::context::{Context, NODE, PAGE_SIZE};
-use crate::page::{Page, PageError, describe};
-use crate::pages::listing;
+use crate::page::{Page, PageError, error_text};
+use crate::pages::{listing, user};
 use crate::ui::widgets::{self, Tone, badge, notice, panel, user_text, visible};
 use crate::ui::{Lang, format};
 
@@ -35,7 +35,7 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let (first_user, first_denial) = (cx.first_row_of("users")?, cx.first_row_of("denials")?);
     let is_off = mode == "off";
     let body = html! {
-        div.heading { h1 { (title) } (badge(if mode == "enforce" { Tone::Good } else { Tone::Warning }, &mode)) }
+        div.heading { h1 { (title) } (badge(if mode == "enforce" { Tone::Good } else { Tone::Warning }, mode_name(lang, &mode))) }
         @if is_off { div.panel { (turn_on(cx)) } } @else { p { (explain(lang, &mode)) } }
         (node_warnings(lang, &mode, &reports))
         @if !is_off {
@@ -51,6 +51,7 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
             Ok(accounts) => (panel(lang.pick("Users", "用户"), users(cx, accounts, first_user))),
             Err(error) => (panel(lang.pick("Users", "用户"), users_error(lang, error))),
         }
+        @if accounts.is_ok() { (user::create_form(cx)) }
     };
     Ok(Page::new(title, body))
 }
@@ -76,7 +77,7 @@ fn explain(lang: Lang, mode: &str) -> &'static str {
         "enforce" => lang.pick("Requests without permission are refused.", "没有权限的请求会被拒绝。"),
         "observe" => lang.pick(
             "Every request is checked, but none is refused. Switch to enforce once no client is listed below.",
-            "每个请求都会被检查，但不会被拒绝。下方不再列出任何客户端后，即可切换到 enforce。",
+            "每个请求都会被检查，但不会被拒绝。下方不再列出任何客户端后，即可切换到强制执行。",
         ),
         _ => lang.pick("This node is not caught up, so it does not know the mode.", "此节点尚未追上主节点，无法确定当前模式。"),
     }
@@ -111,6 +112,7 @@ fn node_warnings(lang: Lang, mode: &str, reports: &[(String, Option<Access>)]) -
                     "{node} 没有响应，无法得知其模式和被它拒绝的请求。"
                 ))),
                 Some(other) if other != mode => {
+                    @let other = mode_name(lang, &other);
                     (notice(Tone::Warning, tr!(lang, "{node} reports the mode {other}.", "{node} 报告的模式为 {other}。")))
                 },
                 Some(_) => {}
@@ -159,8 +161,8 @@ fn denial_row(cx: &Context, denial: &Denial) -> Markup {
                 @else { span.clip { (user_text(&denial.user)) } }
             }
             td.name { span.mono { (user_text(&denial.addr)) } div.muted { (user_text(&denial.client_id)) } }
-            td.name { (user_text(&denial.request())) }
-            td.prose.muted { (user_text(&denial.reason)) }
+            td.name { code { (user_text(&denial.request())) } }
+            td.prose.muted { (widgets::server_text(cx.lang, &denial.reason, chinese_reason(&denial.reason))) }
             td.num { (format::count(denial.count)) }
             td.num { (cx.time(denial.last_ms as i64)) }
         }
@@ -173,8 +175,37 @@ fn users_error(lang: Lang, error: &ClientError) -> Markup {
             lang.pick("To see the users, you need Get on the cluster.", "查看用户需要集群的 Get 权限。");
         return html! { p.muted { (text) } };
     }
-    let reason = visible(&describe(error));
-    notice(Tone::Warning, tr!(lang, "The users cannot be listed: {reason}", "无法列出用户：{reason}"))
+    notice(
+        Tone::Warning,
+        html! { (lang.pick("The users cannot be listed: ", "无法列出用户：")) (error_text(lang, error)) },
+    )
+}
+
+fn mode_name(lang: Lang, mode: &str) -> &str {
+    let chinese = match mode {
+        "off" => "未启用",
+        "observe" => "观察",
+        "enforce" => "强制执行",
+        _ => "未知",
+    };
+    lang.pick(mode, chinese)
+}
+
+/// A denial has no code, but its text is RocketMQ's, which does not change.
+fn chinese_reason(reason: &str) -> &'static str {
+    let reasons = [
+        ("cannot be null.", "请求未提供用户名"),
+        ("is not found.", "用户不存在"),
+        ("is disabled.", "用户已被禁用"),
+        ("signature failed.", "签名或密码错误"),
+        ("is not a super user.", "需要超级用户"),
+        ("the decision is deny.", "规则拒绝了此请求"),
+        ("no matched policies.", "没有规则允许此请求"),
+    ];
+    reasons
+        .into_iter()
+        .find(|(end, _)| reason.ends_with(end))
+        .map_or("请求未通过校验", |(_, chinese)| chinese)
 }
 
 fn users(cx: &Context, accounts: &[Account], first_row: usize) -> Markup {
@@ -182,7 +213,7 @@ fn users(cx: &Context, accounts: &[Account], first_row: usize) -> Markup {
     let rows = html! {
         @for account in accounts.iter().skip(first_row).take(PAGE_SIZE) {
             tr {
-                th.name scope="row" { (user_text(&account.name)) }
+                th.name scope="row" { a href=(user::url(&account.name)) { (user_text(&account.name)) } }
                 td.nowrap { (if account.is_super { lang.pick("super", "超级用户") } else { lang.pick("normal", "普通用户") }) }
                 td.nowrap {
                     @if account.is_enabled { (lang.pick("enabled", "已启用")) }
@@ -213,20 +244,9 @@ fn rules(lang: Lang, account: &Account) -> Markup {
         @else if entries.is_empty() { span.muted { (lang.pick("No rules, so nothing is allowed", "没有规则，因此没有任何权限")) } }
         @else {
             ul.lines {
-                @for (entry, is_default) in entries.iter().take(RULES_MAX) { li { (rule(lang, entry, *is_default)) } }
+                @for (entry, is_default) in entries.iter().take(RULES_MAX) { li { (user::rule(lang, entry, *is_default)) } }
                 @if omitted > 0 { li.muted { (tr!(lang, "and {omitted} more", "另有 {omitted} 条")) } }
             }
         }
-    }
-}
-
-fn rule(lang: Lang, entry: &PolicyEntryInfo, is_default: bool) -> Markup {
-    let sources = visible(&entry.source_ips.join(", "));
-    html! {
-        @if entry.decision.as_deref() == Some("Allow") { (badge(Tone::Good, lang.pick("allow", "允许"))) }
-        @else { (badge(Tone::Warning, lang.pick("deny", "拒绝"))) }
-        " " (entry.actions.join(", ")) " " code { (user_text(entry.resource.as_deref().unwrap_or_default())) }
-        @if !sources.is_empty() { " " span.muted { (tr!(lang, "from {sources}", "来源 {sources}")) } }
-        @if is_default { " " span.muted { (lang.pick("(default rule)", "（默认规则）")) } }
     }
 }

@@ -165,8 +165,8 @@ fn resend_fields(cx: &Context) -> Markup {
 
 fn letter_table(cx: &Context, title: &str, rows: &Markup) -> Markup {
     let columns = cx.lang.pick(
-        ["Message id", "Died", "Original topic", ">Attempts", "Body", "Resent"],
-        ["消息 ID", "进入死信时间", "原主题", ">消费次数", "消息体", "已重发"],
+        ["Message id", "Died", "Original topic", ">Attempts", "Keys", "Body", "Resent"],
+        ["消息 ID", "进入死信时间", "原主题", ">消费次数", "Key", "消息体", "已重发"],
     );
     widgets::table(title, &columns, rows)
 }
@@ -185,6 +185,7 @@ fn letter_row(cx: &Context, row: &Row, state: &LetterResult, is_known: bool) -> 
         td { (cx.time(row.store_ms)) }
         td { (or_unknown(lang, row.original_topic.as_ref().map(|topic| html! { span.clip.short { (user_text(topic)) } }))) }
         td.num { (row.reconsume_times) }
+            td { span.clip.short { (user_text(row.content.as_ref().map_or("", |content| &content.keys))) } }
         td { (row.preview(cx)) }
         td.nowrap { (or_unknown(lang, state.resent_ms.map(|ms| cx.time(ms)).or(no))) }
     } }
@@ -226,7 +227,10 @@ pub async fn resend(cx: &Context) -> Result<Page, PageError> {
         @for (id, result) in ids.iter().zip(&resent.results) { tr {
             th scope="row" { a.mono.nowrap href=(format::url("messages", &[("id", id)])) { (id) } }
             td { (status_badge(cx, result.status)) }
-            td.prose { (user_text(result.error.as_deref().or(result.target.as_deref()).unwrap_or_default())) }
+            td.prose { @match &result.error {
+                    Some(error) => (widgets::server_text(lang, error, "Broker 没有确认此次重发")),
+                    None => (user_text(result.target.as_deref().unwrap_or_default())),
+                } }
         } }
     };
     let title = lang.pick("Resend dead letters", "重新发送死信");

@@ -5,7 +5,8 @@ use web::views::Event;
 
 use crate::context::{Context, PAGE_SIZE};
 use crate::page::PageError;
-use crate::ui::widgets::{Tone, badge, empty, panel, table, user_text};
+use crate::pages::event_text;
+use crate::ui::widgets::{Tone, badge, empty, panel, server_text, table};
 
 /// Renders one page of `events`, which are newest first and come with their node's name.
 pub fn render(cx: &Context, events: &[(&str, &Event)]) -> Result<Markup, PageError> {
@@ -22,8 +23,8 @@ pub fn render(cx: &Context, events: &[(&str, &Event)]) -> Result<Markup, PageErr
             tr {
                 td { (cx.time(event.at_ms as i64)) }
                 td { a href={ "nodes/" (node) } { (node) } }
-                td { (badge(tone(event), &event.kind)) }
-                td.prose lang="en" { (user_text(&event.text)) }
+                td { (badge(tone(event), event_text::kind(lang, &event.kind))) }
+                td.prose { (server_text(lang, &event.text, &event_text::chinese(event))) }
             }
         }
     };
@@ -37,7 +38,7 @@ pub fn render(cx: &Context, events: &[(&str, &Event)]) -> Result<Markup, PageErr
     let content = html! {
         div { div.tabs role="group" aria-label=(lang.pick("Kind", "类型")) {
             a href=(link("")) aria-current=[chosen.is_none().then_some("true")] { (lang.pick("all", "全部")) }
-            @for kind in kinds { a href=(link(kind)) aria-current=[(chosen == Some(kind)).then_some("true")] { (kind) } }
+            @for kind in kinds { a href=(link(kind)) aria-current=[(chosen == Some(kind)).then_some("true")] { (event_text::kind(lang, kind)) } }
         } }
         @if events.is_empty() {
             (empty(lang.pick("No events", "没有事件"), lang.pick(

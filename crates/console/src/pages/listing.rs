@@ -15,7 +15,7 @@ pub const LIMIT: i32 = PAGE_SIZE as i32;
 /// How often these pages update themselves.
 pub const REFRESH_MS: u64 = 5_000;
 /// A backlog is shown in amber once its oldest message is this old.
-const LAG_WARNING_MS: i64 = 60_000;
+pub const LAG_WARNING_MS: i64 = 60_000;
 
 /// The `start` of a listing request, from the parameter `name` that holds the page number.
 pub fn start(cx: &Context, name: &str) -> Result<i32, PageError> {
@@ -168,7 +168,13 @@ pub fn yes_or_no(lang: Lang, is_set: bool) -> Markup {
 /// Converts the error of a change. One that the broker blames on its parameters is the visitor's to fix.
 pub fn refusal(error: ClientError) -> PageError {
     match error.code() {
-        Some(ResponseCode::INVALID_PARAMETER) => PageError::Invalid(describe(&error)),
+        Some(ResponseCode::INVALID_PARAMETER | ResponseCode::MESSAGE_ILLEGAL) => {
+            PageError::Invalid(describe(&error)).reported(error.code())
+        }
+        // RocketMQ's code for an invalid attribute.
+        Some(ResponseCode::SYSTEM_ERROR) if error.outcome() == Outcome::Failed => {
+            PageError::Refused(describe(&error)).reported(error.code())
+        }
         _ => error.into(),
     }
 }
@@ -177,7 +183,7 @@ pub fn refusal(error: ClientError) -> PageError {
 pub fn before_change(error: PageError) -> PageError {
     match error {
         PageError::Broker(error) if error.outcome() == Outcome::Unknown => {
-            PageError::Unavailable(describe(&error))
+            PageError::Unavailable(describe(&error)).reported(error.code())
         }
         error => error,
     }

@@ -6,7 +6,7 @@ use web::views::{Change, ChangeStage, CommitlogOffsets};
 
 use crate::context::Context;
 use crate::group::{Group, Node};
-use crate::ui::widgets::{Tone, bar, command, facts, or_unknown, panel, visible};
+use crate::ui::widgets::{Tone, bar, command, facts, or_unknown, panel, server_text};
 use crate::ui::{Lang, format};
 
 /// Renders nothing unless a change is in progress.
@@ -21,7 +21,10 @@ pub fn render(cx: &Context, group: &Group, health: &Health<'_>) -> Markup {
         rows.push((lang.pick("Copied", "已复制"), or_unknown(lang, progress(lang, group, health, change))));
     }
     if let Some(reason) = &change.waits_for {
-        rows.push((lang.pick("Waiting for", "正在等待"), html! { span lang="en" { (visible(reason)) } }));
+        rows.push((
+            lang.pick("Waiting for", "正在等待"),
+            server_text(lang, reason, "相关节点满足进入下一阶段的条件"),
+        ));
     }
     let content = html! { (facts(&rows)) (command(&["members", "-a", &group.http_addrs()])) };
     html! { div #member-change { (panel(&title(lang, change), content)) } }

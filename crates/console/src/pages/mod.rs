@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod clients;
+pub mod cluster;
 pub mod configuration;
 pub mod dead_letters;
 pub mod groups;
@@ -12,10 +13,15 @@ pub mod overview;
 pub mod timeline;
 pub mod topics;
 pub mod usage;
+pub mod user;
 pub mod why;
 
+mod attention;
 mod charts;
+mod event_text;
 mod events;
+mod form;
 mod listing;
 mod node_state;
+mod owners;
 mod verdict;

@@ -5,12 +5,13 @@ use web::health::{Condition, Health};
 use web::views::Status;
 
 use super::{charts, events, node_state};
+
 use crate::context::Context;
 use crate::group::terms::terms;
 use crate::group::{Group, Node};
 use crate::page::{Page, PageError};
-use crate::ui::widgets::{Tone, command, facts, notice, or_unknown, panel, visible};
-use crate::ui::{Lang, format};
+use crate::ui::widgets::{Tone, command, facts, notice, or_unknown, panel, server_text};
+use crate::ui::{Lang, alarm, condition, format};
 
 const REFRESH_MS: u64 = 1_000;
 
@@ -24,7 +25,7 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let body = html! {
         div.heading {
             h1 { (title) }
-            (node_state::state_badge(lang, state))
+            (condition::state_badge(lang, state))
             div.toolbar {
                 @if node.is_local {
                     a.button href="configuration" { (lang.pick("Configuration", "配置")) }
@@ -59,14 +60,15 @@ fn find<'a>(lang: Lang, group: &'a Group, id: &str) -> Result<&'a Node, PageErro
 fn problems(cx: &Context, health: &Health<'_>, node: &Node) -> Markup {
     let state = health.condition(&node.id);
     let problem = node_state::problem(cx.lang, node, state);
-    let own = node.status().into_iter().flat_map(|status| &status.alarms).map(String::as_str);
+    let has_alarms = node.status().is_some_and(|status| !status.all_findings().is_empty());
     let diagnosis = health.peer(&node.id).and_then(|peer| peer.error.as_deref());
-    let causes: Vec<_> = own.chain(diagnosis).chain(node.failure_detail()).collect();
+    let causes: Vec<_> = diagnosis.into_iter().chain(node.failure_detail()).collect();
     let content = html! {
         @if let Some(problem) = &problem { p { b { (problem) } } }
-        @for cause in &causes { p lang="en" { (visible(cause)) } }
+        (alarm::lists(cx.lang, node.status()))
+        @for cause in &causes { div { (server_text(cx.lang, cause, "与该节点通信失败")) } }
     };
-    html! { @if problem.is_some() || !causes.is_empty() { (notice(node_state::tone(state).max(Tone::Warning), content)) } }
+    html! { @if problem.is_some() || has_alarms || !causes.is_empty() { (notice(condition::tone(state).max(Tone::Warning), content)) } }
 }
 
 fn number(number: u64) -> Markup {

@@ -5,55 +5,11 @@ use web::health::{Condition, Health};
 use web::views::DiskSpace;
 
 use crate::group::Node;
-use crate::ui::widgets::{Tone, badge, bar, or_unknown};
+use crate::ui::widgets::{Tone, bar, or_unknown};
 use crate::ui::{Lang, format};
 
 /// A disk that is at least this full is highlighted.
 const DISK_WARNING_PERCENT: u64 = 80;
-
-pub fn tone(state: Condition) -> Tone {
-    match state {
-        Condition::Leader => Tone::Good,
-        Condition::Follower | Condition::Learner => Tone::Plain,
-        Condition::Draining
-        | Condition::Leaving
-        | Condition::PartialCopy
-        | Condition::NotAdded
-        | Condition::Removed
-        | Condition::CatchingUp
-        | Condition::Fenced
-        | Condition::Leaderless
-        | Condition::Unknown => Tone::Warning,
-        Condition::DiskFull
-        | Condition::CutOff
-        | Condition::Halted
-        | Condition::Down
-        | Condition::Unresponsive => Tone::Bad,
-    }
-}
-
-pub fn state_badge(lang: Lang, state: Condition) -> Markup {
-    let label = match state {
-        Condition::Leader => lang.pick("leader", "主节点"),
-        Condition::Follower => lang.pick("follower", "从节点"),
-        Condition::Draining => lang.pick("draining", "排空中"),
-        Condition::Leaving => lang.pick("leaving", "退出中"),
-        Condition::Learner => lang.pick("learner", "学习者"),
-        Condition::NotAdded => lang.pick("not a member", "非成员"),
-        Condition::Removed => lang.pick("removed", "已移除"),
-        Condition::PartialCopy => lang.pick("partial copy", "副本不完整"),
-        Condition::DiskFull => lang.pick("disk full", "磁盘已满"),
-        Condition::Leaderless => lang.pick("no leader", "无主节点"),
-        Condition::CutOff => lang.pick("cut off", "已失联"),
-        Condition::CatchingUp => lang.pick("catching up", "追赶中"),
-        Condition::Fenced => lang.pick("fenced", "已隔离"),
-        Condition::Halted => lang.pick("halted", "已停止"),
-        Condition::Down => lang.pick("down", "已宕机"),
-        Condition::Unresponsive => lang.pick("not responding", "无响应"),
-        Condition::Unknown => lang.pick("unknown", "状态未知"),
-    };
-    badge(tone(state), label)
-}
 
 /// A sentence about what is wrong with a node, if anything is.
 pub fn problem(lang: Lang, node: &Node, state: Condition) -> Option<String> {
@@ -79,6 +35,9 @@ pub fn problem(lang: Lang, node: &Node, state: Condition) -> Option<String> {
             "{id} no longer belongs to the group, and can be stopped.",
             "{id} 已不属于该组，可以停机。"
         ),
+        Condition::Unlinked => {
+            tr!(lang, "{id} and another follower cannot reach each other.", "{id} 与另一个从节点无法互通。")
+        }
         Condition::PartialCopy => {
             tr!(lang, "{id} lacks old messages that the group retains.", "{id} 缺少该组仍保留的旧消息。")
         }

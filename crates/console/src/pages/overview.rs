@@ -4,11 +4,12 @@ use maud::{Markup, html};
 use web::health::Health;
 use web::views::Status;
 
-use super::{charts, member_change, node_state, verdict};
+use super::{attention, charts, member_change, node_state, verdict};
 use crate::context::Context;
 use crate::group::Node;
 use crate::group::terms::terms;
 use crate::page::{Page, PageError};
+use crate::ui::condition;
 use crate::ui::format;
 use crate::ui::widgets::{Tone, badge, facts, or_unknown, stats};
 
@@ -16,11 +17,12 @@ use crate::ui::widgets::{Tone, badge, facts, or_unknown, stats};
 const REFRESH_MS: u64 = 500;
 
 pub async fn page(cx: &Context) -> Result<Page, PageError> {
-    let group = cx.group().await;
+    let (attention, group) = (attention::render(cx).await, cx.group().await);
     let (health, terms) = (group.health(), terms(&group));
     let (title, verdict) = verdict::render(cx, &group, &health, &terms);
     let body = html! {
         (verdict)
+        (attention)
         (member_change::render(cx, &group, &health))
         div #nodes .cards { @for node in &group.nodes { (card(cx, &health, node)) } }
         (counts(cx, health.leader_status().or(group.statuses().find(|status| status.ready))))
@@ -58,10 +60,10 @@ fn card(cx: &Context, health: &Health<'_>, node: &Node) -> Markup {
     ];
     let member = health.peer(&node.id).and_then(|peer| peer.remoting.as_ref());
     html! {
-        section id={ "node-" (node.id) } class={ "card " (node_state::tone(state).class()) } {
+        section id={ "node-" (node.id) } class={ "card " (condition::tone(state).class()) } {
             header {
                 h2 { a href={ "nodes/" (node.id) } { (node.id) } }
-                (node_state::state_badge(lang, state))
+                (condition::state_badge(lang, state))
                 @if node.is_local { (badge(Tone::Plain, lang.pick("this console", "当前控制台"))) }
                 @if let Some(addr) = node.last_status.as_ref().map(|status| &status.remoting).or(member) {
                     span.muted.mono { (addr) }

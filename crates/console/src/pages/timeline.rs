@@ -1,13 +1,13 @@
 //! The timeline: the group's terms, each failover split into its phases, and the events of all nodes.
 
 use maud::{Markup, html};
-use web::views::Failover;
+use web::views::{ElectionCause, Failover};
 
-use super::events;
+use super::{event_text, events};
 use crate::context::Context;
 use crate::group::terms::{Term, terms};
 use crate::page::{Page, PageError};
-use crate::ui::widgets::{Tone, badge, empty, table};
+use crate::ui::widgets::{Tone, badge, empty, or_unknown, table};
 use crate::ui::{Lang, format};
 
 const REFRESH_MS: u64 = 2_000;
@@ -43,6 +43,7 @@ fn term_table(cx: &Context, terms: &[Term<'_>], current: Option<u64>) -> Markup 
     let columns = [
         lang.pick("Term", "任期"),
         lang.pick("Leader", "主节点"),
+        lang.pick("Cause", "原因"),
         lang.pick("Elected", "当选时间"),
         lang.pick(">Without a leader", ">无主时长"),
         lang.pick("Phases", "各阶段"),
@@ -92,6 +93,9 @@ fn row(cx: &Context, term: &Term<'_>, current: Option<u64>, longest_ms: u64) -> 
             td.nowrap {
                 @if let Some(from) = from { span.muted { (from) " → " } }
                 a href={ "nodes/" (term.leader) } { (term.leader) }
+            }
+            td.cause.nowrap title=[lang.pick(term.cause.map(ElectionCause::describe), None)] {
+                (or_unknown(lang, term.cause.map(|cause| event_text::cause(lang, cause))))
             }
             td { @if !term.is_start_exact { "≤ " } (cx.time(term.started_ms as i64)) }
             @match &term.failover {

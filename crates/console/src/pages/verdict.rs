@@ -1,18 +1,16 @@
 //! The verdict at the top of the overview: one sentence about the group, and a list of what is wrong.
 
-use std::collections::BTreeMap;
-
 use maud::{Markup, html};
 use protocol::perm;
-use web::health::{Condition, Health};
+use web::health::{AlarmKind, Condition, Health};
 use web::views::Status;
 
 use super::node_state;
 use crate::context::Context;
 use crate::group::Group;
 use crate::group::terms::Term;
-use crate::ui::widgets::{Tone, visible};
-use crate::ui::{Lang, format};
+use crate::ui::widgets::Tone;
+use crate::ui::{Lang, alarm, format};
 
 /// Returns the sentence, and the markup that contains it.
 pub fn render(cx: &Context, group: &Group, health: &Health<'_>, terms: &[Term<'_>]) -> (String, Markup) {
@@ -22,44 +20,38 @@ pub fn render(cx: &Context, group: &Group, health: &Health<'_>, terms: &[Term<'_
         .iter()
         .filter_map(|node| node_state::problem(lang, node, health.condition(&node.id)))
         .collect();
-    let alarms = alarms(group);
-    let rejection = health.leader_status().and_then(|status| rejection(lang, status));
+
+    let rejection =
+        health.leader_status().and_then(|status| rejection(lang, status)).or_else(|| wipe(lang, group));
     let since_ms = health.leader.and_then(|(_, number)| terms.iter().find(|term| term.number == number));
     let since_ms = since_ms.filter(|term| term.is_start_exact).map(|term| term.started_ms as i64);
     let (sentence, tone) = match health.leader {
         None => (leaderless(lang, health), Tone::Bad),
         Some((id, _)) => {
-            let tone = if problems.is_empty() && alarms.is_empty() { Tone::Good } else { Tone::Warning };
             let since = since_ms.map(|since_ms| format::short(since_ms, cx.now_ms));
-            let tone = if rejection.is_some() { Tone::Bad } else { tone };
-            (led(lang, id, since, rejection, health), tone)
+            (led(lang, id, since, rejection, health), alarm::tone(health.severity()))
         }
     };
     let markup = html! {
         section #verdict class={ "verdict " (tone.class()) } {
             h1 aria-live="polite" { (sentence) }
-            p.muted { (details(cx, group, health, since_ms)) }
+            p.muted { (alarm::severity_badge(lang, health.severity())) " " (details(cx, group, health, since_ms)) }
             @if !problems.is_empty() { ul { @for problem in &problems { li { (problem) } } } }
-            @if !alarms.is_empty() {
-                h2 { (lang.pick("Alarms", "告警")) }
-                ul { @for (alarm, nodes) in &alarms {
-                    li { span.muted { (nodes.join(", ")) ": " } span lang="en" { (visible(alarm)) } }
-                } }
-            }
+            (alarm::lists(lang, group.statuses()))
         }
     };
     (sentence, markup)
 }
 
-/// Each alarm, with the nodes that raise it.
-fn alarms(group: &Group) -> BTreeMap<&str, Vec<&str>> {
-    let mut alarms = BTreeMap::<_, Vec<_>>::new();
-    for status in group.statuses() {
-        for alarm in &status.alarms {
-            alarms.entry(alarm.as_str()).or_default().push(status.node.as_str());
-        }
-    }
-    alarms
+fn wipe(lang: Lang, group: &Group) -> Option<String> {
+    let is_wiped = group.statuses().any(|status| status.has_alarm(AlarmKind::WritePermWiped));
+    is_wiped.then(|| {
+        tr!(
+            lang,
+            "Producers are routed away, because of wipeWritePerm.",
+            "由于 wipeWritePerm，生产者不会被路由到该组。"
+        )
+    })
 }
 
 /// The reason that a leader turns clients away, which matters more than how many failures it survives.

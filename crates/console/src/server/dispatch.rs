@@ -17,10 +17,12 @@ use web::Caller;
 use web::host::Host;
 
 use super::layout::{self, SIGN_OUT};
+use super::session_peers::PEER_SESSION;
 use super::sign_in::{self, SIGN_IN, SignIn};
 use super::submissions::Submissions;
 use crate::context::{BACK, Context, Shared, Visitor};
 use crate::group::Monitor;
+use crate::group::digest::Digests;
 use crate::page::{Download, Page, PageError};
 use crate::params::Params;
 use crate::routes::{Handler, Route, route_for};
@@ -60,8 +62,14 @@ impl Console {
     pub fn new(host: Arc<dyn Host>, platform: Platform) -> Self {
         let monitor = Monitor::new(Arc::clone(&host), Arc::clone(&platform.clock));
         Self {
-            sign_in: SignIn::new(&*host),
-            shared: Arc::new(Shared { host, monitor, signer: Signer::new(&*platform.rng), platform }),
+            sign_in: SignIn::new(Arc::clone(&host)),
+            shared: Arc::new(Shared {
+                host,
+                monitor,
+                digests: Digests::default(),
+                signer: Signer::new(&*platform.rng),
+                platform,
+            }),
             submissions: RefCell::default(),
             form_hasher: RandomState::new(),
             queries: Semaphore::new(QUERIES_MAX),
@@ -70,13 +78,21 @@ impl Console {
 
     pub async fn respond(&self, incoming: Incoming) -> Response {
         let path = incoming.parts.uri.path().strip_prefix("/ui/").unwrap_or_default();
+        if path == PEER_SESSION && incoming.parts.method == Method::POST {
+            let now_ms = self.shared.platform.clock.wall_ms();
+            return self.sign_in.sessions.serve(&incoming.parts, incoming.caller.addr, now_ms).await;
+        }
         let route = route_for(path);
         // This comes first, because a node that catches up may learn that it has to ask for a user.
         let behind_reason = match route {
             None | Some(Route::Health(_)) => None,
             Some(_) => self.wait_until_caught_up().await,
         };
-        let cx = self.context(&incoming, path);
+        let shows_no_data = match route {
+            Some(Route::Health(_)) => self.shared.host.behind_reason().is_some(),
+            _ => behind_reason.is_some() || path == SIGN_OUT,
+        };
+        let cx = self.context(&incoming, path, shows_no_data).await;
         let result = self.serve(&cx, &incoming, route, behind_reason).await;
         cx.close().await;
         let mut response = result.unwrap_or_else(|error| match cx.param(BACK) {
@@ -101,7 +117,12 @@ impl Console {
         }
     }
 
-    fn context(&self, Incoming { parts, form, caller }: &Incoming, path: &str) -> Context {
+    async fn context(
+        &self,
+        Incoming { parts, form, caller }: &Incoming,
+        path: &str,
+        shows_no_data: bool,
+    ) -> Context {
         let (host, now_ms) = (&*self.shared.host, self.shared.platform.clock.wall_ms());
         let query = parts.uri.query().unwrap_or_default().as_bytes();
         let params = Params::parse(if parts.method == Method::POST { form } else { query });
@@ -112,7 +133,12 @@ impl Console {
             addr: caller.addr,
             is_local: is_loopback && host.trusts_loopback() && !is_proxied,
             requires_user,
-            user: requires_user.then(|| self.sign_in.user(host, &parts.headers, *caller, now_ms)).flatten(),
+            user: if requires_user {
+                self.sign_in.user(&parts.headers, *caller, shows_no_data, now_ms).await
+            } else {
+                None
+            },
+            authority: parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).map(str::to_owned),
         };
         let lang = Lang::negotiate(params.get("lang"), &parts.headers);
         Context::new(Arc::clone(&self.shared), lang, path.to_owned(), params, visitor)
@@ -128,7 +154,7 @@ impl Console {
         let (lang, caller, is_post) = (cx.lang, incoming.caller, incoming.parts.method == Method::POST);
         if is_post && cx.path == SIGN_IN {
             self.verify_token(cx, "")?;
-            return Ok(self.sign_in.start(cx, caller, &*self.shared.platform.rng));
+            return Ok(self.sign_in.start(cx, caller).await);
         }
         if cx.visitor.requires_user && cx.user().is_none() {
             let next = if is_post { String::new() } else { cx.url_with(&[]) };
@@ -139,7 +165,7 @@ impl Console {
                 lang,
                 "This node is not caught up with its group ({reason}), so it can neither check permissions nor \
                  show current data. The overview still works.",
-                "此节点尚未追上所在组的进度（{reason}），无法校验权限或显示最新数据。概览页面仍可使用。"
+                "此节点尚未追上所在组的进度，无法校验权限或显示最新数据。概览页面仍可使用。"
             )));
         }
         let user = cx.user().unwrap_or_default();
@@ -151,7 +177,8 @@ impl Console {
             (_, RESULT, false) => self.result(cx),
             (_, SIGN_IN, false) => Ok(document::see_other("./")),
             (_, SIGN_OUT, true) => {
-                self.verify_token(cx, user).map(|_| self.sign_in.end(&incoming.parts.headers))
+                self.verify_token(cx, user)?;
+                Ok(self.sign_in.end(cx, &incoming.parts.headers).await)
             }
             _ => Err(PageError::NotFound(tr!(lang, "The console has no such page.", "控制台没有这个页面。"))),
         }

@@ -6,6 +6,7 @@
 mod dispatch;
 mod layout;
 mod limits;
+mod session_peers;
 mod sessions;
 mod sign_in;
 mod submissions;

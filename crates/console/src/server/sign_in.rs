@@ -1,20 +1,19 @@
 //! Signing in and out, and recognizing a visitor's session.
 
-use std::cell::RefCell;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use maud::html;
-use platform::RngSource;
 use web::Caller;
 use web::host::{Host, Login};
 
 use super::layout;
-use super::sessions::Sessions;
+use super::session_peers::GroupSessions;
+use super::sessions::key_of;
 use crate::context::{Context, User};
 use crate::page::{Page, PageError};
-use crate::token;
 use crate::ui::widgets::{Tone, notice};
 use crate::ui::{cookies, document};
 
@@ -22,8 +21,8 @@ pub const SIGN_IN: &str = "sign-in";
 
 /// The sessions, and the cookie that names them.
 pub struct SignIn {
-    sessions: RefCell<Sessions>,
-    /// Browsers share cookies among all ports of a host, so the name includes the node's port.
+    pub sessions: GroupSessions,
+    /// Browsers share cookies among all ports of a host, so the name identifies the broker group.
     cookie: String,
 }
 
@@ -33,26 +32,36 @@ pub fn is_private(caller: Caller) -> bool {
 }
 
 impl SignIn {
-    pub fn new(host: &dyn Host) -> Self {
-        let port = host.status().remoting.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
-        Self { sessions: RefCell::default(), cookie: format!("trireme_session_{}", port.unwrap_or(0)) }
+    pub fn new(host: Arc<dyn Host>) -> Self {
+        let status = host.status();
+        // Two runs of `trireme up` differ only in their ports.
+        let port = host.settings().namesrv_addrs.iter().filter_map(|addr| addr.rsplit(':').next()).min();
+        let group = key_of(&format!("{}/{}/{}", status.cluster, status.group, port.unwrap_or_default()));
+        Self { sessions: GroupSessions::new(host), cookie: format!("trireme_session_{group:.8}") }
     }
 
-    /// The user of the request's session. The password is verified every time, so that changing it or
-    /// disabling the user takes effect immediately.
-    pub fn user(&self, host: &dyn Host, headers: &HeaderMap, caller: Caller, now_ms: u64) -> Option<User> {
-        let mut sessions = self.sessions.borrow_mut();
-        let (id, user) =
-            cookies(headers, &self.cookie).find_map(|id| Some((id, sessions.user(id, now_ms)?)))?;
-        if is_private(caller) && is_valid(host, &user, caller.addr) {
-            return Some(user);
+    fn key(&self, headers: &HeaderMap) -> Option<String> {
+        cookies(headers, &self.cookie).find(|id| !id.is_empty()).map(key_of)
+    }
+
+    /// The user of the request's session. A cookie that has crossed the network in the clear ends its session.
+    pub async fn user(
+        &self,
+        headers: &HeaderMap,
+        caller: Caller,
+        shows_no_data: bool,
+        now_ms: u64,
+    ) -> Option<User> {
+        let key = self.key(headers)?;
+        if is_private(caller) {
+            return self.sessions.user(&key, shows_no_data, now_ms).await;
         }
-        sessions.end(id);
+        self.sessions.end(&key, now_ms).await;
         None
     }
 
     /// Handles the sign-in form.
-    pub fn start(&self, cx: &Context, caller: Caller, rng: &dyn RngSource) -> Response {
+    pub async fn start(&self, cx: &Context, caller: Caller) -> Response {
         let field = |name| cx.params.all(name).next().unwrap_or_default().to_owned();
         let (user, next) =
             (User { name: field("user").trim().to_owned(), password: field("password") }, field("next"));
@@ -60,17 +69,28 @@ impl SignIn {
             return layout::respond(cx, &page(cx, caller, &next, true));
         }
         tracing::info!(target: "audit", user = user.name, client = %caller.addr, "signed in to the console");
-        let id = token::random_id(rng);
-        self.sessions.borrow_mut().start(id.clone(), user, cx.now_ms as u64);
+        let id = cx.random_id();
+        self.sessions.start(&key_of(&id), user, cx.now_ms as u64).await;
         // The prefix keeps the redirect on this server, whatever `next` contains.
         let response = document::see_other(&format!("./{next}"));
         self.with_cookie(response, &id, if caller.is_encrypted { "; Secure" } else { "" })
     }
 
     /// Handles the sign-out button.
-    pub fn end(&self, headers: &HeaderMap) -> Response {
-        cookies(headers, &self.cookie).for_each(|id| self.sessions.borrow_mut().end(id));
-        self.with_cookie(document::see_other("./"), "", "; Max-Age=0")
+    pub async fn end(&self, cx: &Context, headers: &HeaderMap) -> Response {
+        let mut response = document::see_other("./");
+        if let Some(key) = self.key(headers)
+            && !self.sessions.end(&key, cx.now_ms as u64).await
+        {
+            let message = tr!(
+                cx.lang,
+                "This browser is signed out, but most nodes did not respond, so a copy of its cookie may still work \
+             there. Changing the password ends all sessions.",
+                "此浏览器已退出登录，但多数节点没有响应，会话在这些节点上可能仍然有效。修改密码可以结束所有会话。"
+            );
+            response = layout::respond(cx, &PageError::OutcomeUnknown(message).into_page(cx.lang));
+        }
+        self.with_cookie(response, "", "; Max-Age=0")
     }
 
     /// The cookie has no `Path`, so it applies to the console's directory under any prefix.
@@ -96,7 +116,12 @@ pub fn page(cx: &Context, caller: Caller, next: &str, has_failed: bool) -> Page 
              machine. Open the same address with https://.",
             "此集群需要登录，而控制台只接受通过 TLS 或从节点本机发送的密码。请改用 https:// 打开同一地址。"
         );
-        return PageError::Forbidden(message).into_page(lang);
+        let page = PageError::Forbidden(message).into_page(lang);
+        let url = cx.visitor.authority.as_ref().map(|authority| format!("https://{authority}/ui/{next}"));
+        let label = lang.pick("Continue over HTTPS", "改用 HTTPS 继续");
+        let body =
+            html! { (page.body) @if let Some(url) = url { p { a.button.primary href=(url) { (label) } } } };
+        return Page { body, ..page };
     }
     let title = lang.pick("Sign in", "登录");
     let fields = html! {
@@ -123,7 +148,7 @@ pub fn page(cx: &Context, caller: Caller, next: &str, has_failed: bool) -> Page 
                 (notice(Tone::Warning, tr!(
                     lang,
                     "This node is not caught up ({reason}), so it may not know every user.",
-                    "此节点尚未追上进度（{reason}），因此可能缺少部分用户。"
+                    "此节点尚未追上进度，因此可能缺少部分用户。"
                 )))
             }
             (cx.post(SIGN_IN, fields))

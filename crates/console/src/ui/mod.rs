@@ -3,7 +3,9 @@
 #[macro_use]
 mod lang;
 
+pub mod alarm;
 pub mod chart;
+pub mod condition;
 pub mod document;
 pub mod format;
 pub mod widgets;

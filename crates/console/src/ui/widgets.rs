@@ -110,6 +110,17 @@ pub fn user_text(text: &str) -> Markup {
     html! { bdi { (visible(text)) } }
 }
 
+/// A text that a server wrote in English. A Chinese page shows `chinese`, with the original collapsed below it.
+pub fn server_text(lang: Lang, english: &str, chinese: &str) -> Markup {
+    match lang {
+        Lang::English => user_text(english),
+        Lang::Chinese => html! {
+            (user_text(chinese)) " "
+            details.original { summary { "英文原文" } div lang="en" { (user_text(english)) } }
+        },
+    }
+}
+
 /// Replaces control characters other than tabs and line breaks, and bidirectional overrides, with escapes
 /// such as `\u{202e}`.
 pub fn visible(text: &str) -> String {

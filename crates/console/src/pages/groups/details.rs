@@ -1,18 +1,20 @@
 //! One consumer group: its lag by topic and queue, its members and its settings.
 
 use maud::{Markup, Render, html};
-use protocol::ResponseCode;
-use protocol::command::catalog::{DescribeGroup, GroupDetails};
+use protocol::command::catalog::GroupDetails;
 
-use super::{members, parts, reset};
-use crate::context::{Context, NODE};
+use super::query::describe;
+use super::{edit, members, parts, reset};
+use crate::context::Context;
 use crate::page::{Page, PageError};
-use crate::pages::listing::{self, LIMIT, REFRESH_MS, yes_or_no};
+use crate::pages::listing::{self, REFRESH_MS, yes_or_no};
+use crate::pages::owners::Owners;
 use crate::ui::widgets::{self, Tone, badge, notice, panel, user_text};
 use crate::ui::{Lang, format};
 
 pub async fn page(cx: &Context, name: &str) -> Result<Page, PageError> {
     let (group, lang) = (describe(cx, name).await?, cx.lang);
+    let owners = Owners::ask(cx, &group).await;
     let body = html! {
         div.heading {
             h1 { span.muted { (lang.pick("Group", "消费者组")) } " " (user_text(name)) }
@@ -22,32 +24,16 @@ pub async fn page(cx: &Context, name: &str) -> Result<Page, PageError> {
         div.stack { (warnings(lang, &group)) (totals(lang, &group)) }
         (panel(lang.pick("Topics", "主题"), topics(cx, &group)))
         (panel(lang.pick("Members", "成员"), members::section(cx, &group)))
-        @if group.queue_count > 0 { (panel(lang.pick("Queues", "队列"), queues(cx, &group))) }
+        @if group.queue_count > 0 { (panel(lang.pick("Queues", "队列"), queues(cx, &group, &owners))) }
         div.columns {
             (panel(lang.pick("Settings", "配置"), settings(lang, &group)))
             (panel(lang.pick("Reset offsets", "重置位点"), reset::form(cx, &group)))
+            (panel(lang.pick("Change", "修改"), edit::change_form(cx, &group.config)))
+            (panel(lang.pick("Delete", "删除"), edit::delete_form(cx, name)))
         }
         (listing::rates_note(lang, &group.silent_nodes))
     };
     Ok(Page::new(name, body).live(REFRESH_MS))
-}
-
-async fn describe(cx: &Context, name: &str) -> Result<GroupDetails, PageError> {
-    let query = DescribeGroup {
-        group: name.to_owned(),
-        topic_start: listing::start(cx, "topics")?,
-        queue_start: listing::start(cx, "queues")?,
-        member_start: listing::start(cx, "members")?,
-        limit: LIMIT,
-    };
-    cx.admin().describe_group_at(NODE, &query).await.map_err(|error| match error.code() {
-        Some(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST) => PageError::NotFound(tr!(
-            cx.lang,
-            "The consumer group {name} does not exist.",
-            "消费者组 {name} 不存在。"
-        )),
-        _ => error.into(),
-    })
 }
 
 fn warnings(lang: Lang, group: &GroupDetails) -> Markup {
@@ -125,13 +111,14 @@ fn topics(cx: &Context, group: &GroupDetails) -> Markup {
     }
 }
 
-fn queues(cx: &Context, group: &GroupDetails) -> Markup {
+fn queues(cx: &Context, group: &GroupDetails, owners: &Owners) -> Markup {
     let (lang, pops) = (cx.lang, group.summary.lag.in_flight > 0);
     let rows = html! {
         @for queue in &group.queues {
             tr {
                 td.name { (user_text(&queue.topic)) }
                 th.num scope="row" { (queue.queue_id) }
+                td.name.owner { (owners.render(lang, &queue.topic, queue.queue_id)) }
                 (listing::lag_cells(lang, queue.lag, group.queue_lag_max))
                 @if pops { td.num { (format::count(queue.lag.in_flight)) } }
                 td.num { (queue.consumer_offset.map_or_else(listing::dash, |offset| format::count(offset).render())) }
@@ -139,12 +126,13 @@ fn queues(cx: &Context, group: &GroupDetails) -> Markup {
             }
         }
     };
-    let mut columns = lang.pick(["Topic", ">Queue"], ["主题", ">队列"]).to_vec();
+    let mut columns = lang.pick(["Topic", ">Queue", "Owner"], ["主题", ">队列", "所属成员"]).to_vec();
     columns.extend(listing::lag_columns(lang));
     columns.extend(pops.then_some(lang.pick(">In flight", ">未确认")));
     columns.extend(lang.pick([">Consumer offset", ">Max offset"], [">消费位点", ">最大位点"]));
     html! {
         (widgets::table(lang.pick("Queues", "队列"), &columns, rows))
+        (owners.silent_note(lang))
         (cx.pager_of("queues", group.queue_count as usize))
     }
 }
@@ -155,14 +143,14 @@ fn settings(lang: Lang, group: &GroupDetails) -> Markup {
         (lang.pick("May consume", "允许消费"), yes_or_no(lang, config.consume_enable)),
         (lang.pick("May broadcast", "允许广播"), yes_or_no(lang, config.consume_broadcast_enable)),
         // An orderly listener does not set this, so a plain "in order: no" would mislead.
-        ("consumeMessageOrderly", html! { (config.consume_message_orderly) }),
+        ("consumeMessageOrderly", html! { code { (config.consume_message_orderly) } }),
         (lang.pick("Maximum retries", "最大重试次数"), format::count(config.retry_max_times).render()),
         (lang.pick("Retry queues", "重试队列数"), format::count(config.retry_queue_nums).render()),
     ];
     let consume_type = group.consume_type.as_deref().map(|name| match name {
-        "CONSUME_PASSIVELY" => "push",
-        "CONSUME_ACTIVELY" => "pull",
-        "CONSUME_POP" => "pop",
+        "CONSUME_PASSIVELY" => lang.pick("push", "推送"),
+        "CONSUME_ACTIVELY" => lang.pick("pull", "拉取"),
+        "CONSUME_POP" => lang.pick("pop", "Pop"),
         other => other,
     });
     rows.extend(consume_type.map(|name| (lang.pick("Consumer type", "消费方式"), user_text(name))));

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use protocol::command::catalog::{GroupPage, GroupSummary, ListGroups};
 
-use super::parts;
+use super::{edit, parts};
 use crate::context::{Context, NODE};
 use crate::page::{Page, PageError};
 use crate::pages::listing::{self, LIMIT, REFRESH_MS};
@@ -30,6 +30,7 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
             (listing::tabs(cx, "sort", &[("", lang.pick("By name", "按名称")), ("lag", lang.pick("By lag", "按堆积"))]))
             (listing::search(cx, lang.pick("Group name", "消费者组名称"), controls))
         }
+        details.panel { summary { (lang.pick("Create a group", "创建消费者组")) } (edit::create_form(cx)) }
         div.panel {
             @if list.total > 0 { (table(cx, &list)) }
             @else if query.filter.is_some() { (listing::no_match(cx)) }

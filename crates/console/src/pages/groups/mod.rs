@@ -1,9 +1,11 @@
 //! The pages about consumer groups: the list, one group, and resetting its offsets.
 
 mod details;
+pub mod edit;
 mod list;
 mod members;
 mod parts;
+mod query;
 pub mod reset;
 
 use crate::context::Context;

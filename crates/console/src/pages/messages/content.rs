@@ -72,9 +72,10 @@ pub enum Preview {
 impl Preview {
     pub fn of(message: &StoredMessage) -> Self {
         match message::decompress(&message.stored_body, message.head.sys_flag, PREVIEW_BYTES_MAX) {
-            Ok(body) => {
-                text_prefix(&body, 4 * PREVIEW_CHARS + 4).map_or(Self::Binary, |text| Self::Text(clip(text)))
-            }
+            Ok(body) => text_prefix(&body, 4 * PREVIEW_CHARS + 4)
+                .map(clip)
+                .or_else(|| gbk_prefix(&body, 4 * PREVIEW_CHARS + 4).as_deref().map(clip))
+                .map_or(Self::Binary, Self::Text),
             Err(_) => Self::Compressed,
         }
     }
@@ -83,8 +84,11 @@ impl Preview {
 /// Whether a property or the body contains `text`.
 pub fn contains(message: &StoredMessage, text: &str) -> bool {
     let in_body = |body: &[u8]| body.utf8_chunks().any(|chunk| chunk.valid().contains(text));
+    let in_gbk = |body: &[u8]| {
+        str::from_utf8(body).is_err() && gbk_prefix(body, body.len()).is_some_and(|body| body.contains(text))
+    };
     message.head.properties.iter().any(|(name, value)| name.contains(text) || value.contains(text))
-        || message.body().is_ok_and(|body| in_body(&body))
+        || message.body().is_ok_and(|body| in_body(&body) || in_gbk(&body))
 }
 
 /// At most `bytes_max` of a body, cut between characters; `None` if that part is not text.
@@ -99,17 +103,33 @@ fn text_prefix(body: &[u8], bytes_max: usize) -> Option<&str> {
     (!text.contains('\0')).then_some(text)
 }
 
+/// Like [`text_prefix`], for the default charset of Java on Chinese Windows. Most pairs of bytes are valid GBK, so
+/// control characters are taken as a sign of binary data.
+fn gbk_prefix(body: &[u8], bytes_max: usize) -> Option<String> {
+    let decode = |len| {
+        encoding_rs::GBK.decode_without_bom_handling_and_without_replacement(body.get(..len).unwrap_or(body))
+    };
+    let text = decode(bytes_max).or_else(|| (body.len() > bytes_max).then(|| decode(bytes_max - 1))?)?;
+    text.chars()
+        .all(|character| !character.is_control() || character.is_ascii_whitespace())
+        .then(|| text.into_owned())
+}
+
 /// How a body is shown.
 #[derive(Debug, PartialEq, Eq)]
 pub enum BodyFormat {
     Text,
     Json,
+    Gbk,
     Hex,
 }
 
 /// Renders the first [`SHOWN_BYTES_MAX`] of a body.
 pub fn render(body: &[u8]) -> (BodyFormat, String) {
-    let Some(text) = text_prefix(body, SHOWN_BYTES_MAX) else { return (BodyFormat::Hex, hex_dump(body)) };
+    let Some(text) = text_prefix(body, SHOWN_BYTES_MAX) else {
+        return gbk_prefix(body, SHOWN_BYTES_MAX)
+            .map_or_else(|| (BodyFormat::Hex, hex_dump(body)), |text| (BodyFormat::Gbk, text));
+    };
     let is_json =
         text.trim_start().starts_with(['{', '[']) && serde_json::from_str::<serde_json::Value>(text).is_ok();
     if is_json { (BodyFormat::Json, indent_json(text)) } else { (BodyFormat::Text, text.to_owned()) }

@@ -89,6 +89,7 @@ fn body_panel(cx: &Context, message: &StoredMessage) -> Markup {
     let kind = match body_format {
         BodyFormat::Text => lang.pick("text", "文本"),
         BodyFormat::Json => "JSON",
+        BodyFormat::Gbk => lang.pick("text in GBK", "GBK 文本"),
         BodyFormat::Hex => lang.pick("binary", "二进制"),
     };
     let (title, shown) = (lang.pick("Body", "消息体"), format::bytes(SHOWN_BYTES_MAX as u64));
@@ -99,7 +100,7 @@ fn body_panel(cx: &Context, message: &StoredMessage) -> Markup {
                 (notice(Tone::Warning, tr!(
                     lang,
                     "These are the stored bytes, because the body cannot be decompressed: {error}",
-                    "消息体无法解压，以下是存储的原始字节：{error}"
+                    "消息体无法解压，以下是存储的原始字节。"
                 )))
             }
             @if body.len() > SHOWN_BYTES_MAX {

@@ -11,7 +11,7 @@ use super::content::{self, Preview, ReadAccess, clip};
 use crate::context::{Context, NODE, PAGE_SIZE};
 use crate::page::{PageError, describe};
 use crate::ui::format;
-use crate::ui::widgets::{Tone, notice, user_text};
+use crate::ui::widgets::{Tone, notice, server_text, user_text};
 
 /// The most queues that one list merges.
 const QUEUES_MAX: i32 = 256;
@@ -244,7 +244,7 @@ impl Listing {
             @if let Some(topic) = &self.denied_topic { (denial(cx, topic)) }
             @if let Some((count, reason)) = &self.unreadable {
                 (notice(Tone::Warning, html! {
-                    (tr!(cx.lang, "Messages that could not be read: {count}. ", "有 {count} 条消息无法读取。")) (user_text(reason))
+                    (tr!(cx.lang, "Messages that could not be read: {count}. ", "有 {count} 条消息无法读取。")) (server_text(cx.lang, reason, ""))
                 }))
             }
         }

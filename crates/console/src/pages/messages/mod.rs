@@ -3,6 +3,8 @@
 mod content;
 pub mod detail;
 pub mod listing;
+pub mod send;
+pub mod tail;
 
 use client::{BrowseOrder, StoredMessage, TimeRange};
 use maud::{Markup, html};
@@ -46,12 +48,17 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
             Some(key) => by_key(cx, topic, key).await,
             None => browse(cx, topic).await,
         },
-        (None, None) => Ok(html! {}),
+        (None, None) => match cx.param("key") {
+            Some(key) => by_key_anywhere(cx, key).await,
+            None => Ok(html! {}),
+        },
     };
     // The listing is the slowest request of this page, and is of little use once there is a topic.
     let topics = if topic.is_some() && results.is_ok() { Vec::new() } else { suggestions(cx).await };
     let results = match results {
-        Ok(_) if topic.is_none() && cx.param("id").is_none() => choose_topic(cx, &topics),
+        Ok(_) if topic.is_none() && cx.param("id").is_none() && cx.param("key").is_none() => {
+            choose_topic(cx, &topics)
+        }
         Ok(results) => results,
         // Keep the form, so that the visitor can correct it.
         Err(error) => {
@@ -63,7 +70,8 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let body = html! {
         div.heading {
             h1 { (title) }
-            @if let Some(topic) = topic { a href=(format::url("topics", &[("name", topic)])) { (user_text(topic)) } }
+            @if let Some(topic) = topic { a href=(format::url("topics", &[("name", topic)])) { (user_text(topic)) }
+                div.toolbar { (buttons(cx, topic)) } }
         }
         (form(cx, &topics))
         section.panel aria-label=(cx.lang.pick("Results", "结果")) { (results) }
@@ -204,6 +212,42 @@ async fn by_key(cx: &Context, topic: &str, key: &str) -> Result<Markup, PageErro
         }
         (cx.command(&["queryMsgByKey", "-t", topic, "-k", key]))
     })
+}
+
+async fn by_key_anywhere(cx: &Context, key: &str) -> Result<Markup, PageError> {
+    if cx.user().is_none() {
+        // Even a hit reveals a key. For a user, each message is checked below.
+        cx.may_read("")?;
+    }
+    if ["q", "from", "to", "queue", "offset"].iter().any(|name| cx.param(name).is_some()) {
+        return Err(PageError::Invalid(tr!(
+            cx.lang,
+            "To narrow a search by key, enter a topic.",
+            "如需缩小按 Key 查询的范围，请输入主题。"
+        )));
+    }
+    let (mut messages, is_complete) =
+        locate(cx, WhyRequest { key: Some(key.to_owned()), ..WhyRequest::default() }).await?;
+    let mut access = ReadAccess::new(cx);
+    messages.retain(|message| access.allows(message));
+    if messages.is_empty() {
+        return Ok(not_found(cx, "key", is_complete));
+    }
+    messages.sort_by_key(|message| message.head.commitlog_offset);
+    let note = tr!(
+        cx.lang,
+        "Without a topic, at most {LOCATED_MAX} messages are shown.",
+        "未指定主题时，最多显示 {LOCATED_MAX} 条消息。"
+    );
+    Ok(html! { (table(cx, &Listing::of(cx, &messages))) p.muted { (note) } })
+}
+
+/// Links to a topic's live tail, and to the form that sends to it.
+pub fn buttons(cx: &Context, topic: &str) -> Markup {
+    html! {
+        a.button href=(format::url("messages/tail", &[("topic", topic)])) { (cx.lang.pick("Live tail", "实时跟踪")) }
+        a.button href=(format::url("messages/send", &[("topic", topic)])) { (cx.lang.pick("Send a message", "发送消息")) }
+    }
 }
 
 async fn browse(cx: &Context, topic: &str) -> Result<Markup, PageError> {

@@ -10,9 +10,9 @@ use protocol::route::TopicConfig;
 use protocol::{names, perm};
 
 use super::details;
-use super::parts::{self, MESSAGE_TYPE, MESSAGE_TYPES, QUEUES_MAX};
+use super::parts::{self, MESSAGE_TYPE, MESSAGE_TYPES, QUEUES_MAX, done};
 use crate::context::{Context, NODE};
-use crate::page::{Page, PageError, describe};
+use crate::page::{Page, PageError, error_text};
 use crate::pages::listing::{self, before_change, refusal};
 use crate::ui::format;
 use crate::ui::widgets::{Tone, notice, visible};
@@ -130,11 +130,6 @@ pub async fn delete(cx: &Context) -> Result<Page, PageError> {
     Ok(listing::done(lang.pick("Topic deleted", "主题已删除"), content, next))
 }
 
-fn done(cx: &Context, title: &str, content: Markup, topic: &str) -> Page {
-    let url = format::url("topics", &[("name", topic)]);
-    listing::done(title, content, (&url, cx.lang.pick("Open the topic", "查看主题")))
-}
-
 /// Applies the fields of [`parts::fields`] to `config`.
 fn with_form(cx: &Context, config: TopicConfig) -> Result<TopicConfig, PageError> {
     let queues = |name| {
@@ -166,15 +161,15 @@ async fn at_name_servers(cx: &Context, step: impl Future<Output = Result<Markup,
     }
     let reason = match tokio::time::timeout(NAMESRV_TIMEOUT, step).await {
         Ok(Ok(remark)) => return remark,
-        Ok(Err(error)) => visible(&describe(&error)),
-        Err(_) => tr!(cx.lang, "no response", "无响应"),
+        Ok(Err(error)) => error_text(cx.lang, &error),
+        Err(_) => html! { (cx.lang.pick("No response.", "没有响应。")) },
     };
     let text = tr!(
         cx.lang,
-        "Not every name server was updated ({reason}). Run the command below to finish.",
-        "部分 NameServer 未能更新（{reason}）。请运行下面的命令完成操作。"
+        "Not every name server was updated. Run the command below to finish.",
+        "部分 NameServer 未能更新。请运行下面的命令完成操作。"
     );
-    notice(Tone::Warning, text)
+    notice(Tone::Warning, html! { p { (text) } (reason) })
 }
 
 /// Removes a topic from the name servers, unless other broker groups still host it.

@@ -6,10 +6,11 @@ use protocol::command::catalog::{DescribeTopic, TopicDetails, TopicKind};
 use protocol::perm;
 use protocol::route::TopicConfig;
 
-use super::parts;
+use super::{limits, parts};
 use crate::context::{Context, NODE};
 use crate::page::{Page, PageError};
 use crate::pages::listing::{self, LIMIT, REFRESH_MS};
+use crate::pages::messages;
 use crate::ui::format;
 use crate::ui::widgets::{self, Tone, badge, panel, user_text};
 
@@ -34,6 +35,7 @@ pub async fn page(cx: &Context, name: &str) -> Result<Page, PageError> {
             (parts::kind_badge(lang, topic.summary.kind))
             div.toolbar {
                 a.button href=(format::url("messages", &[("topic", name)])) { (lang.pick("Browse messages", "浏览消息")) }
+                (messages::buttons(cx, name))
             }
         }
         div.stack {
@@ -44,6 +46,7 @@ pub async fn page(cx: &Context, name: &str) -> Result<Page, PageError> {
         (panel(lang.pick("Queues", "队列"), queues(cx, &topic)))
         (panel(lang.pick("Settings", "配置"), settings(cx, &topic.config)))
         @if topic.summary.kind != TopicKind::System {
+            (panel(lang.pick("Retention and quota", "保留策略与配额"), limits::render(cx, &topic.config)))
             div.columns {
                 (panel(lang.pick("Change", "修改"), change_form(cx, &topic.config)))
                 (panel(lang.pick("Delete", "删除"), delete_form(cx, &topic)))

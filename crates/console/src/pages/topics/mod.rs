@@ -2,6 +2,7 @@
 
 pub mod actions;
 mod details;
+pub mod limits;
 mod list;
 mod parts;
 

@@ -6,6 +6,7 @@ use protocol::perm;
 use protocol::route::TopicConfig;
 
 use crate::context::Context;
+use crate::page::Page;
 use crate::pages::listing;
 use crate::ui::widgets::{self, Tone, badge, or_unknown};
 use crate::ui::{Lang, format};
@@ -114,4 +115,10 @@ pub fn unread_queues_warning(lang: Lang, config: &TopicConfig) -> Markup {
             )))
         }
     }
+}
+
+/// The result of an action, with a link to its topic.
+pub fn done(cx: &Context, title: &str, content: Markup, topic: &str) -> Page {
+    let url = format::url("topics", &[("name", topic)]);
+    listing::done(title, content, (&url, cx.lang.pick("Open the topic", "查看主题")))
 }

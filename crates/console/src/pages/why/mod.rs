@@ -1,6 +1,7 @@
 //! The `why` page: what happened to a message in each consumer group.
 
 mod chinese;
+mod extras;
 
 use axum::http::StatusCode;
 use client::why;
@@ -10,6 +11,7 @@ use protocol::command::why::{
     WhyResponse,
 };
 
+use self::extras::Extras;
 use crate::context::{Context, NODE};
 use crate::page::{Page, PageError};
 use crate::ui::Lang;
@@ -27,7 +29,10 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
     }
     let mut status = StatusCode::OK;
     let result = match request.subject() {
-        Ok(_) => results(cx, &request, &cx.admin().why_at(NODE, &request).await?),
+        Ok(_) => {
+            let response = cx.admin().why_at(NODE, &request).await?;
+            results(cx, &request, &response, &Extras::collect(cx, &response).await)
+        }
         Err(_) if request.id.is_none() && request.key.is_none() => introduction(lang),
         Err(error) => {
             status = StatusCode::BAD_REQUEST;
@@ -98,7 +103,7 @@ fn invalid(lang: Lang, error: WhyRequestError) -> String {
     }
 }
 
-fn results(cx: &Context, request: &WhyRequest, response: &WhyResponse) -> Markup {
+fn results(cx: &Context, request: &WhyRequest, response: &WhyResponse, extras: &Extras) -> Markup {
     let lang = cx.lang;
     let mut arguments = vec!["why"];
     arguments.extend(request.id.as_deref());
@@ -108,9 +113,10 @@ fn results(cx: &Context, request: &WhyRequest, response: &WhyResponse) -> Markup
     let gaps = response.gaps.iter().map(|gap| lang.pick(why::describe_gap(*gap), chinese::gap(*gap)));
     let losses = response.losses.iter().map(|loss| lang.pick(why::describe_loss(loss), chinese::loss(loss)));
     html! {
+        (extras.partial_notice(lang))
         @for note in gaps.chain(losses) { (notice(Tone::Warning, sentence(lang, &note))) }
         @if response.messages.is_empty() { section.panel { (not_found(cx, response)) } }
-        @for message in &response.messages { (message_panel(cx, message)) }
+        @for message in &response.messages { (message_panel(cx, extras, message)) }
         (command(&arguments))
     }
 }
@@ -133,7 +139,7 @@ fn not_found(cx: &Context, response: &WhyResponse) -> Markup {
     empty(&title, hint)
 }
 
-fn message_panel(cx: &Context, message: &MessageAnswer) -> Markup {
+fn message_panel(cx: &Context, extras: &Extras, message: &MessageAnswer) -> Markup {
     let (lang, time) = (cx.lang, |ms| time_text(cx, ms));
     let (label, detail) = match lang {
         Lang::English => why::describe_state(&message.state, &time),
@@ -165,19 +171,19 @@ fn message_panel(cx: &Context, message: &MessageAnswer) -> Markup {
             h2.mono.why-id { (user_text(&message.msg_id)) }
             (facts(&rows))
             (next_step(why::next_for_state(message)))
-            (groups(cx, message))
+            (groups(cx, extras, message))
         }
     }
 }
 
-fn groups(cx: &Context, message: &MessageAnswer) -> Markup {
+fn groups(cx: &Context, extras: &Extras, message: &MessageAnswer) -> Markup {
     let (lang, omitted) = (cx.lang, format::count(message.groups_omitted));
     let columns =
         [lang.pick("Consumer group", "消费者组"), lang.pick("Answer", "结论"), lang.pick("Details", "详情")];
     html! {
         @if !message.groups.is_empty() {
             (table(lang.pick("Consumer groups", "消费者组"), &columns, html! {
-                @for answer in &message.groups { (group_row(cx, message, answer)) }
+                @for answer in &message.groups { (group_row(cx, extras, message, answer)) }
             }))
         } @else if matches!(message.state, MessageState::Stored { .. }) {
             p.muted { (lang.pick(
@@ -191,7 +197,7 @@ fn groups(cx: &Context, message: &MessageAnswer) -> Markup {
     }
 }
 
-fn group_row(cx: &Context, message: &MessageAnswer, answer: &GroupAnswer) -> Markup {
+fn group_row(cx: &Context, extras: &Extras, message: &MessageAnswer, answer: &GroupAnswer) -> Markup {
     let (lang, time) = (cx.lang, |ms| time_text(cx, ms));
     let (label, detail) = match lang {
         Lang::English => why::describe_answer(answer, &time),
@@ -203,12 +209,19 @@ fn group_row(cx: &Context, message: &MessageAnswer, answer: &GroupAnswer) -> Mar
                 @if answer.verdict == Verdict::NoSuchGroup { (user_text(&answer.group)) }
                 @else { a href=(url("groups", &[("name", &answer.group)])) { (user_text(&answer.group)) } }
             }
-            td { (badge(verdict_tone(&answer.verdict), label)) }
+            td {
+                @if extras.is_partial() && matches!(answer.verdict, Verdict::Passed { .. } | Verdict::Acknowledged { .. }) {
+                    (badge(Tone::Plain, &tr!(lang, "{label} (partial)", "{label}（不完整）")))
+                } @else {
+                    (badge(verdict_tone(&answer.verdict), label))
+                }
+            }
             td.prose {
                 (sentence(lang, &detail))
                 @if matches!(answer.verdict, Verdict::DeadLetter { .. }) {
                     " " a href=(url("dlq", &[("group", &answer.group)])) { (lang.pick("Show the dead letters", "查看死信")) }
                 }
+                (extras.owner(lang, message, answer))
                 (next_step(why::next_for_answer(message, answer)))
             }
         }
