@@ -102,7 +102,12 @@ fn links(plan: &Plan) -> Vec<String> {
         }
     }
     if plan.has_consoles {
-        lines.push("\nBrowse topics, consumer groups and messages in any node's console:".to_owned());
+        if let Some(url) = plan.live_console_url() {
+            lines.push("\nBrowse topics, consumer groups and messages, whichever node is down:".to_owned());
+            lines.extend([format!("  {url}"), "That link leads to one of the nodes' consoles:".to_owned()]);
+        } else {
+            lines.push("\nBrowse topics, consumer groups and messages in any node's console:".to_owned());
+        }
         lines.extend(
             plan.nodes.iter().filter_map(|node| Some(format!("  {}", plan.console_url(node, None)?))),
         );
@@ -213,6 +218,7 @@ mod tests {
             "kill -9 4194304",
             "whichever node fails:\n  127.0.0.1:8081\n",
             "  http://127.0.0.1:30907/\n",
+            "  http://127.0.0.1:30907/ui/\n",
             "  http://127.0.0.1:30933/ui/\n",
         ] {
             assert!(text.contains(part), "{part} is missing in {text}");

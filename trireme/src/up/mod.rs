@@ -36,6 +36,9 @@ use plan::Plan;
 use signals::StopSignals;
 use supervisor::Supervisor;
 
+/// A segment file is this much longer than `mappedFileSizeCommitLog`.
+const SEGMENT_TRAILER_BYTES: u64 = 4_096;
+
 /// Runs the cluster until a signal stops it.
 pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
     let platform = Platform::os();
@@ -64,7 +67,10 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
             .with_context(|| format!("cannot create the directory {}", dir.display()))?;
         let _lock = lock(disk, &dir)?;
         let node_count = members::count(disk, &dir, args.nodes.as_deref())?;
-        let (mut plan, notices) = Plan::new(args, &dir, &exe, node_count)?;
+        let (mut plan, mut notices) = Plan::new(args, &dir, &exe, node_count)?;
+        if let Some(bytes) = stored_segment_bytes(disk, &plan) {
+            (plan, notices) = Plan::with_segment_bytes(args, &dir, &exe, node_count, bytes)?;
+        }
         for notice in settings::summarize(&notices) {
             console::line(&format!("note: {notice}"));
         }
@@ -82,6 +88,19 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
         plan.demo_url = demo.as_ref().map(|demo| demo.url.clone());
         Supervisor::new(platform.clone(), plan, !args.no_restart, control).run(stop).await
     })
+}
+
+/// The size of the segments that the nodes already have. A crash may have left one of them short.
+fn stored_segment_bytes(disk: &dyn Disk, plan: &Plan) -> Option<u64> {
+    let paths = plan.nodes.iter().flat_map(|node| disk.list(&node.segments_dir).unwrap_or_default());
+    let segments = paths.filter(|path| {
+        path.file_name().is_some_and(|name| name.as_encoded_bytes().iter().all(u8::is_ascii_digit))
+    });
+    segments
+        .filter_map(|path| disk.open(&path, OpenMode::Read).ok()?.len().ok())
+        .max()?
+        .checked_sub(SEGMENT_TRAILER_BYTES)
+        .filter(|bytes| *bytes > 0)
 }
 
 /// Starts the demo page, if there is to be one. The group runs without it if that fails.

@@ -150,8 +150,19 @@ impl Plan {
         exe: &Path,
         node_count: u16,
     ) -> anyhow::Result<(Self, Vec<Notice>)> {
+        Self::with_segment_bytes(args, dir, exe, node_count, conf::SEGMENT_BYTES)
+    }
+
+    /// Like [`Self::new`], with the segment size that applies unless `--set` overrides it.
+    pub(crate) fn with_segment_bytes(
+        args: &UpArgs,
+        dir: &Path,
+        exe: &Path,
+        node_count: u16,
+        segment_bytes: u64,
+    ) -> anyhow::Result<(Self, Vec<Notice>)> {
         let hosts = Hosts::new(args, || machine::detect().local_ip)?;
-        let layout = Layout { args, dir, exe, hosts: &hosts, node_count };
+        let layout = Layout { args, dir, exe, hosts: &hosts, node_count, segment_bytes };
         let (namesrv_addr, namesrv_http) = (layout.local(NAMESRV_PORT), layout.local(NAMESRV_HTTP_PORT));
         let (_, config) = layout.node(0, false)?;
         let direct_reason = direct_mode_reason(&config, &args.set).filter(|_| !args.direct);
@@ -204,6 +215,12 @@ impl Plan {
         self.has_consoles.then(|| format!("{scheme}://{addr}/ui/"))
     }
 
+    /// The link that leads to the console of a live node. The demo's server provides it, without the demo's secret.
+    pub(crate) fn live_console_url(&self) -> Option<String> {
+        let (addr, _) = self.demo_url.as_ref()?.strip_prefix("http://")?.split_once('/')?;
+        self.has_consoles.then(|| format!("http://{addr}/ui/"))
+    }
+
     /// The ports that gRPC clients connect to: the proxy's, or else those of the nodes.
     pub(crate) fn grpc_ports(&self) -> Vec<u16> {
         match self.proxy.as_ref().and_then(|proxy| proxy.grpc) {
@@ -232,6 +249,7 @@ struct Layout<'a> {
     dir: &'a Path,
     exe: &'a Path,
     hosts: &'a Hosts,
+    segment_bytes: u64,
     node_count: u16,
 }
 
@@ -289,6 +307,7 @@ impl Layout<'_> {
             (0..self.node_count).map(|index| format!("n{index}-{}", self.peer(index))).collect();
         let mut base_conf =
             conf::broker(&id, hosts.bind, &registered, http, &store, namesrv, &peers.join(";"));
+        base_conf += &conf::segment_size(self.segment_bytes);
         // Only this machine can connect, and it can make the same changes with `trireme admin`.
         base_conf.extend(hosts.bind.is_loopback().then_some(conf::WRITABLE_CONSOLE));
         let proxy_source = has_proxy.then(|| machine::source_address(hosts.local));

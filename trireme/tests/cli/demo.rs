@@ -147,7 +147,7 @@ async fn the_page_kills_pauses_and_restarts_nodes_and_nothing_is_lost() {
 
     let first = demo.wait_for_text("survives 1 failure").await.leader().to_owned();
     demo.click(&first, "kill");
-    let second = demo.wait_for_text("one more failure would stop the group").await.leader().to_owned();
+    let second = demo.wait_for_text("survives no more failures").await.leader().to_owned();
     assert_ne!(first, second);
     demo.click(&second, "pause");
     demo.wait_for_text("No quorum: 2 of 3 nodes are unavailable").await;

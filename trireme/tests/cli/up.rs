@@ -127,6 +127,19 @@ async fn a_live_group_address_of_an_earlier_run_is_reported() {
 }
 
 #[tokio::test]
+async fn a_directory_keeps_its_segment_size() {
+    let (program, dir) = (Path::new(TRIREME), Arc::new(tempfile::tempdir().unwrap()));
+    let first =
+        Group::start_with(program, &dir, &["--nodes", "1", "--set", "mappedFileSizeCommitLog=16777216"]);
+    let offset = first.port_offset;
+    first.stop();
+    let second = Group::start_at(program, &dir, &[], offset).expect("a start without the setting");
+    create_topic(&second).await;
+    let conf = std::fs::read_to_string(dir.path().join("data/conf/broker-n0.conf")).unwrap();
+    assert!(conf.contains("mappedFileSizeCommitLog = 16777216\n"), "{conf}");
+}
+
+#[tokio::test]
 async fn direct_puts_the_leader_into_routes() {
     let group = start(&["--direct", "--nodes", "1"]);
     create_topic(&group).await;

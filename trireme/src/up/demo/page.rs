@@ -5,10 +5,10 @@ use axum::response::Response;
 use console::tr;
 use console::ui::document::Document;
 use console::ui::widgets::{self, Tone};
-use console::ui::{Lang, format};
+use console::ui::{Lang, alarm, condition, format};
 use maud::{Markup, html};
 
-use super::group::{self, Condition, NodeView, Verdict};
+use super::group::{self, NodeView, Verdict};
 use super::ledger::{Demand, UNATTENDED_MAX};
 use super::results::{self, Results};
 use crate::up::control::{Action, ProcessState};
@@ -40,6 +40,7 @@ impl Page<'_> {
                     (results.chart(lang, plan))
                 }
             }
+            div.stack.problems { (alarm::lists(lang, self.nodes.iter().flat_map(|node| &node.status))) }
             div.columns { (results.faults(lang, plan)) (results::method(lang)) }
         };
         let consoles =
@@ -106,7 +107,10 @@ impl Page<'_> {
     fn describe(&self, verdict: Verdict) -> (Tone, String, String) {
         let (lang, total) = (self.lang, self.nodes.len());
         match verdict {
-            Verdict::Led { leader, spare } => self.describe_led(self.name(leader), spare),
+            Verdict::Led { leader, spare } => {
+                let (sentence, hint) = self.describe_led(self.name(leader), spare);
+                (alarm::tone(group::health(self.nodes).severity()), sentence, hint)
+            }
             Verdict::OtherMembers => (
                 Tone::Plain,
                 tr!(lang, "The group's members were changed", "该组的成员已变更"),
@@ -145,11 +149,18 @@ impl Page<'_> {
         }
     }
 
-    fn describe_led(&self, leader: &str, spare: usize) -> (Tone, String, String) {
+    fn describe_led(&self, leader: &str, spare: Option<usize>) -> (String, String) {
         let lang = self.lang;
         match spare {
-            0 if self.nodes.len() == 1 => (
-                Tone::Plain,
+            None => (
+                tr!(lang, "{leader} leads; a node's state is unknown", "{leader} 是主节点；有节点状态未知"),
+                tr!(
+                    lang,
+                    "It was replicating a moment ago, but does not respond.",
+                    "该节点刚才还在复制日志，但现在没有响应。"
+                ),
+            ),
+            Some(0) if self.nodes.len() == 1 => (
                 tr!(
                     lang,
                     "{leader} leads alone, with no node to take over",
@@ -161,12 +172,11 @@ impl Page<'_> {
                     "要观察故障切换，请用三个节点运行 trireme up。"
                 ),
             ),
-            0 => (
-                Tone::Warning,
+            Some(0) => (
                 tr!(
                     lang,
-                    "{leader} leads; one more failure would stop the group",
-                    "{leader} 是主节点；再有节点故障，服务就会中断"
+                    "{leader} leads; the group survives no more failures",
+                    "{leader} 是主节点；无法再承受任何节点故障"
                 ),
                 tr!(
                     lang,
@@ -174,8 +184,7 @@ impl Page<'_> {
                     "多数节点足以继续服务。节点恢复后会自动追上。"
                 ),
             ),
-            _ => (
-                Tone::Good,
+            Some(spare) => (
                 if spare == 1 {
                     tr!(
                         lang,
@@ -211,7 +220,11 @@ impl Page<'_> {
 
     fn card(&self, index: usize, node: &NodeView) -> Markup {
         let (lang, name, state) = (self.lang, self.name(index), node.process.state);
-        let (tone, condition) = condition_label(lang, node.condition);
+        let judged = group::health(self.nodes).condition(name);
+        let (tone, label) = match process_label(lang, state) {
+            Some((tone, text)) => (tone, widgets::badge(tone, text)),
+            None => (condition::tone(judged), condition::state_badge(lang, judged)),
+        };
         let actions = [
             if state == ProcessState::Down { Action::Start } else { Action::Kill },
             if state == ProcessState::Paused { Action::Resume } else { Action::Pause },
@@ -228,8 +241,8 @@ impl Page<'_> {
             section id=(name) class={ "card " (tone.class()) } {
                 header {
                     h2 { (name) }
-                    (widgets::badge(tone, condition))
-                    @if let Some(url) = self.console_url(index).filter(|_| node.status.is_some()) {
+                    (label)
+                    @if let Some(url) = self.console_url(index).filter(|_| node.status.is_ok()) {
                         a href=(url) { (lang.pick("Console", "控制台")) span.hidden-label { " " (name) } }
                     }
                 }
@@ -254,16 +267,16 @@ impl Page<'_> {
                     "Sending was paused after {limit} without a click, to save disk space.",
                     "已有 {limit}无人操作，为节省磁盘空间，发送已暂停。"
                 ))),
-                (Demand::Wanted, Some(problem)) if problem.is_denied => (problem_notice(&tr!(
+                (Demand::Wanted, Some(problem)) if problem.is_denied => (problem_notice(lang, &tr!(
                     lang,
                     "The demo cannot send, because access control is enforced and it has no user. The buttons still work.",
                     "访问控制已开启，而演示程序没有用户身份，因此无法发送。按钮仍然可用。"
                 ), &problem.message)),
                 (Demand::Wanted, Some(problem)) if has_leader => {
-                    (problem_notice(&tr!(lang, "Sends are failing.", "发送失败。"), &problem.message))
+                    (problem_notice(lang, &tr!(lang, "Sends are failing.", "发送失败。"), &problem.message))
                 }
                 _ => @if let Some(problem) = results.read_problem.as_ref().filter(|_| has_leader) {
-                    (problem_notice(&tr!(lang, "Messages cannot be read back at the moment.", "暂时无法读回消息。"), &problem.message))
+                    (problem_notice(lang, &tr!(lang, "Messages cannot be read back at the moment.", "暂时无法读回消息。"), &problem.message))
                 }
             }
             @if results.counts.skipped > 0 {
@@ -277,8 +290,11 @@ impl Page<'_> {
     }
 }
 
-fn problem_notice(summary: &str, error: &str) -> Markup {
-    widgets::notice(Tone::Warning, html! { p { (summary) } p.mono { (error) } })
+fn problem_notice(lang: Lang, summary: &str, error: &str) -> Markup {
+    widgets::notice(
+        Tone::Warning,
+        html! { p { (summary) } div.mono { (widgets::server_text(lang, error, "")) } },
+    )
 }
 
 fn document(lang: Lang, main: Markup) -> Document<'static> {
@@ -306,19 +322,13 @@ pub(super) fn error(lang: Lang, status: StatusCode, text: &str, path: &str) -> R
     Document { base: &base, ..document(lang, main) }.respond(status)
 }
 
-fn condition_label(lang: Lang, condition: Condition) -> (Tone, &'static str) {
-    match condition {
-        Condition::Leader => (Tone::Good, lang.pick("leader", "主节点")),
-        Condition::Follower => (Tone::Plain, lang.pick("follower", "从节点")),
-        Condition::Electing => (Tone::Warning, lang.pick("no leader", "无主节点")),
-        Condition::CatchingUp => (Tone::Warning, lang.pick("catching up", "正在追赶")),
-        Condition::Fenced => (Tone::Warning, lang.pick("not voting yet", "暂不投票")),
-        Condition::Removed => (Tone::Warning, lang.pick("removed", "已移除")),
-        Condition::Halted => (Tone::Bad, lang.pick("halted", "已停机")),
-        Condition::Unresponsive => (Tone::Warning, lang.pick("not responding", "无响应")),
-        Condition::Paused => (Tone::Warning, lang.pick("paused", "已暂停")),
-        Condition::Stopping => (Tone::Warning, lang.pick("stopping", "正在停止")),
-        Condition::Down => (Tone::Bad, lang.pick("down", "已停止")),
+/// What the supervisor has done to a process that is not running.
+fn process_label(lang: Lang, state: ProcessState) -> Option<(Tone, &'static str)> {
+    match state {
+        ProcessState::Running => None,
+        ProcessState::Paused => Some((Tone::Warning, lang.pick("paused", "已暂停"))),
+        ProcessState::Stopping => Some((Tone::Warning, lang.pick("stopping", "正在停止"))),
+        ProcessState::Down => Some((Tone::Bad, lang.pick("down", "已停止"))),
     }
 }
 
@@ -344,19 +354,21 @@ fn detail(lang: Lang, node: &NodeView) -> String {
             tr!(lang, "Stays down until you start it", "在你启动它之前保持停止")
         };
     };
-    match &node.status {
-        Some(status) if status.disk_full => tr!(lang, "pid {pid} · the disk is full", "pid {pid} · 磁盘已满"),
+    match node.status.as_ref().ok() {
+        Some(status) if status.is_own_disk_full() => {
+            tr!(lang, "pid {pid} · the disk is full", "进程 {pid} · 磁盘已满")
+        }
         Some(status) => {
             let (term, index) = (status.term, format::count(status.last_log_index));
             tr!(
                 lang,
                 "pid {pid} · term {term} · log index {index}",
-                "pid {pid} · 任期 {term} · 日志索引 {index}"
+                "进程 {pid} · 任期 {term} · 日志索引 {index}"
             )
         }
-        None if node.condition == Condition::Paused => {
-            tr!(lang, "pid {pid} · frozen, with its sockets open", "pid {pid} · 已冻结，连接仍然打开")
+        None if node.process.state == ProcessState::Paused => {
+            tr!(lang, "pid {pid} · frozen, with its sockets open", "进程 {pid} · 已冻结，连接仍然打开")
         }
-        None => format!("pid {pid}"),
+        None => tr!(lang, "pid {pid}", "进程 {pid}"),
     }
 }

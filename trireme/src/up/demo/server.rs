@@ -1,4 +1,4 @@
-//! The demo's HTTP server: the page, its assets, and the two forms.
+//! The demo's HTTP server: the page, its assets, the two forms, and the link to a live console.
 
 use std::sync::Arc;
 
@@ -53,10 +53,36 @@ impl Server {
         self.ledger.lock().on_visit(clock.monotonic());
         let nodes = group::observe(&self.platform.net, &self.plan, &self.controller.nodes()).await;
         let results = Results::of(&self.ledger.lock(), clock.monotonic(), clock.wall_ms());
-        // Nodes that listen on every address are reachable under the name that the browser used for this page.
-        let host = headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
-        let host = host.as_ref().map(Authority::host).filter(|_| self.plan.hosts.bind.is_unspecified());
+        let host = self.console_host(headers);
+        let host = host.as_ref().map(Authority::host);
         Page { lang, plan: &self.plan, nodes: &nodes, results: &results, token: &self.token, host }.respond()
+    }
+
+    /// Nodes that listen on every address are reachable under the name that the browser used for this server.
+    fn console_host(&self, headers: &HeaderMap) -> Option<Authority> {
+        let host = headers.get(header::HOST).filter(|_| self.plan.hosts.bind.is_unspecified())?;
+        Authority::try_from(host.as_bytes()).ok()
+    }
+
+    /// Redirects to `page` on the console of a live node. A relay would make every visitor look local to that node.
+    async fn console(&self, lang: Lang, headers: &HeaderMap, page: &str) -> Response {
+        let views = group::observe(&self.platform.net, &self.plan, &self.controller.nodes()).await;
+        let live = self
+            .plan
+            .nodes
+            .iter()
+            .zip(&views)
+            .filter_map(|(node, view)| Some((node, view.status.as_ref().ok()?)));
+        // A follower, because the leader is the node that people kill.
+        let best = live.min_by_key(|(_, status)| (!status.ready, status.is_ready_leader()));
+        let host = self.console_host(headers);
+        if let Some(url) =
+            best.and_then(|(node, _)| self.plan.console_url(node, host.as_ref().map(Authority::host)))
+        {
+            return document::see_other(&format!("{url}{page}"));
+        }
+        let text = tr!(lang, "No node is serving its console.\n", "当前没有节点提供控制台。\n");
+        document::protect((StatusCode::SERVICE_UNAVAILABLE, text).into_response())
     }
 
     /// Carries out a form. Returns `None` if it is malformed.
@@ -89,6 +115,10 @@ async fn handle(
 ) -> Response {
     let chosen = field(uri.query().unwrap_or_default().as_bytes(), "lang");
     let lang = Lang::negotiate(chosen.as_deref(), &headers);
+    if method == Method::GET && (uri.path() == "/ui" || uri.path().starts_with("/ui/")) {
+        let page = uri.path_and_query().and_then(|target| target.as_str().strip_prefix("/ui/"));
+        return server.console(lang, &headers, page.unwrap_or_default()).await;
+    }
     let root_and_path = uri.path().split_at_checked(server.root.len());
     let Some((_, path)) = root_and_path.filter(|(root, _)| is_same_secret(root, &server.root)) else {
         let text = tr!(lang, "Open the link that trireme up printed.\n", "请打开 trireme up 输出的链接。\n");
