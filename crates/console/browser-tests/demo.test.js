@@ -68,6 +68,16 @@ test("the demo works by keyboard, and a second tab in Chinese sees the quorum go
   await waitForText(page, "h1", HEALTHY);
 });
 
+test("a drained follower leaves no spare node, on the demo as on the console", async (t) => {
+  const [leader, follower] = await group.healthy();
+  const [demo, overview] = [await open(t, group.state.demo), await open(t, leader.url)];
+  await waitForText(demo, "h1", HEALTHY);
+  await group.admin("drain", follower.id);
+  await waitForText(demo, `#${follower.id}`, /draining/);
+  for (const page of [demo, overview]) await waitForText(page, "h1", /survives no more failures/);
+  await group.admin("drain", follower.id, "--off");
+});
+
 test("a double click on the demo acts once, even if the button changes in between", async (t) => {
   const page = await open(t, group.state.demo);
   await waitForText(page, "h1", HEALTHY);

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { assertSound, keyboardProblems, overflowProblems, waitForText } from "./support/browser.js";
+import { englishTexts } from "./support/english.js";
 import { start } from "./support/fixture.js";
 import { reverseProxy, serve } from "./support/servers.js";
 import { Shop } from "./support/shop.js";
@@ -15,6 +16,7 @@ const shop = await Shop.seed((language) => connect(leader, language));
 /** Each page, a text that shows that it has its content, and its status. */
 const PAGES = [
   ["", "RaftNode00"],
+  ["cluster", "RaftCluster"],
   ["timeline", leader.id],
   [`nodes/${leader.id}`, "transferLeader"],
   ["configuration?q=flush", "flushDiskType"],
@@ -26,10 +28,14 @@ const PAGES = [
   ["messages", "payments"],
   ["messages?topic=orders", "SKU-"],
   [`messages?topic=orders&id=${shop.order.id}`, shop.order.key],
+  [`messages?key=${shop.order.key}`, shop.order.id],
+  ["messages/tail?topic=orders", "SKU-"],
+  ["messages/send?topic=orders", "sendMessage"],
+  ["messages?topic=Missing", "Trireme", 404],
   ["why", "why"],
   [`why?key=${shop.order.key}`, "analytics"],
   ["dlq", "billing"],
-  ["dlq?group=billing", "EUR"],
+  ["dlq?group=billing", "order-48[^]*EUR"],
   ["clients", "@checkout"],
   ["usage", "orders"],
   ["access", "access"],
@@ -48,11 +54,14 @@ for (const [locale, colorScheme, width, otherWidth] of [
     for (const [path, content, status = 200] of PAGES) {
       await t.test(`/ui/${path} in ${locale}, ${colorScheme}`, async () => {
         page.problems.length = 0;
+        await shop.sendHeartbeats();
         await page.setViewportSize({ width, height: 900 });
         assert.equal((await page.goto(follower.url + path)).status(), status);
         await waitForText(page, "body", new RegExp(content));
         assert.equal(await page.getAttribute("html", "lang"), locale === "en-US" ? "en" : "zh-CN");
         await assertSound(page);
+        if (locale === "zh-CN") assert.deepEqual(await englishTexts(page), []);
+        else assert.notDeepEqual(await englishTexts(page), []);
         await page.setViewportSize({ width: otherWidth, height: 900 });
         await page.locator("details").evaluateAll((all) => all.forEach((details) => (details.open = true)));
         assert.deepEqual(await overflowProblems(page), []);

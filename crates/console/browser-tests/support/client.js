@@ -7,6 +7,7 @@ import { connect } from "node:net";
 import { TIMEOUT_MS } from "./wait.js";
 
 const CODES = { send: 10, pull: 11, commit: 15, createTopic: 17, heartbeat: 34, sendBack: 36, createGroup: 200 };
+const RUNNING_INFO_CODE = 307;
 const RESPONSE_FLAG = 1;
 /** The protocol's number for RocketMQ 5.3.1. */
 const VERSION = 475;
@@ -16,6 +17,8 @@ export class Client {
   #received = Buffer.alloc(0);
   #pending = new Map();
   #nextOpaque = 0;
+  /** The queues that it reports as its own. With `null`, it hangs instead. */
+  queues = [];
 
   /** Connects to a node or a proxy at `host:port`. `language` is what the client claims to be written in. */
   static async connect(addr, language = "JAVA") {
@@ -33,9 +36,24 @@ export class Client {
     while (bytes.length >= 4 && bytes.length >= 4 + bytes.readUInt32BE(0)) {
       const header = JSON.parse(bytes.subarray(8, 8 + bytes.readUIntBE(5, 3)));
       if (header.flag & RESPONSE_FLAG) this.#pending.get(header.opaque)?.(header);
+      else if (header.code === RUNNING_INFO_CODE && this.queues) this.#reportQueues(header.opaque);
       bytes = bytes.subarray(4 + bytes.readUInt32BE(0));
     }
     this.#received = bytes;
+  }
+
+  #reportQueues(opaque) {
+    // As in RocketMQ's JSON, the keys are objects.
+    const table = this.queues.map((queue) => `${JSON.stringify(queue)}:{}`);
+    const response = { code: 0, language: this.language, version: VERSION, opaque, flag: RESPONSE_FLAG };
+    this.#write(response, `{"mqTable":{${table.join(",")}}}`);
+  }
+
+  #write(command, body) {
+    const [header, content, lengths] = [Buffer.from(JSON.stringify(command)), Buffer.from(body), Buffer.alloc(8)];
+    lengths.writeUInt32BE(4 + header.length + content.length, 0);
+    lengths.writeUInt32BE(header.length, 4);
+    this.#socket.write(Buffer.concat([lengths, header, content]));
   }
 
   /** Sends a request, and returns the fields of its response. Throws unless the code is one of `expected`. */
@@ -43,10 +61,7 @@ export class Client {
     const opaque = this.#nextOpaque++;
     const extFields = Object.fromEntries(Object.entries(fields).map(([key, value]) => [key, String(value)]));
     const request = { code: CODES[name], language: this.language, version: VERSION, opaque, flag: 0, extFields };
-    const [header, content, lengths] = [Buffer.from(JSON.stringify(request)), Buffer.from(body), Buffer.alloc(8)];
-    lengths.writeUInt32BE(4 + header.length + content.length, 0);
-    lengths.writeUInt32BE(header.length, 4);
-    this.#socket.write(Buffer.concat([lengths, header, content]));
+    this.#write(request, body);
     const response = await new Promise((resolve) => {
       const timer = setTimeout(() => resolve({ remark: "timed out" }), TIMEOUT_MS).unref();
       this.#pending.set(opaque, (header) => resolve(header, clearTimeout(timer)));
