@@ -25,14 +25,22 @@ pub(crate) struct NameServers {
     current: AtomicUsize,
     /// For each one that failed its last request, the time until which it is tried last.
     avoided: Mutex<Vec<Option<Instant>>>,
-    /// The broker groups that responses have lacked, with their clusters.
-    pub(crate) omitted: Mutex<BTreeMap<String, String>>,
+    /// `None` until a route or a listing is requested.
+    pub(crate) coverage: Mutex<Option<Coverage>>,
+}
+
+/// What a client has asked the name servers, and what their responses have lacked.
+pub(crate) struct Coverage {
+    /// The topic, if all requests were for its route.
+    pub topic: Option<String>,
+    /// The missing broker groups, with their clusters.
+    pub omitted: BTreeMap<String, String>,
 }
 
 impl NameServers {
     pub(crate) fn new(addrs: Vec<String>, timeout: Duration, transport: Arc<Transport>) -> Self {
         let avoided = Mutex::new(vec![None; addrs.len()]);
-        Self { addrs, timeout, transport, current: AtomicUsize::new(0), avoided, omitted: Mutex::default() }
+        Self { addrs, timeout, transport, current: AtomicUsize::new(0), avoided, coverage: Mutex::default() }
     }
 
     /// The configured addresses.
@@ -48,7 +56,7 @@ impl NameServers {
                 Ok(response) => {
                     self.avoid(index, None);
                     self.current.store(index, Ordering::Relaxed);
-                    self.omitted.lock().extend(missing_groups(&response));
+                    self.record_coverage(request, &response);
                     return Ok(response);
                 }
                 Err(error) => {
@@ -62,6 +70,22 @@ impl NameServers {
             request: crate::transport::request_name(request.code),
             source: Box::new(last.ok_or(ClientError::NoNameServer)?),
         })
+    }
+
+    fn record_coverage(&self, request: &Command, response: &Command) {
+        if matches!(request.code, RequestCode::GET_KV_CONFIG | RequestCode::GET_KVLIST_BY_NAMESPACE) {
+            return;
+        }
+        let (topic, mut coverage) = (request.ext.get("topic"), self.coverage.lock());
+        let coverage = coverage
+            .get_or_insert_with(|| Coverage { topic: topic.map(str::to_owned), omitted: BTreeMap::new() });
+        coverage.topic.take_if(|known| Some(known.as_str()) != topic);
+        coverage.omitted.extend(missing_groups(response));
+    }
+
+    /// The position in [`Self::addrs`] of the one that responded last.
+    pub(crate) fn current(&self) -> usize {
+        self.current.load(Ordering::Relaxed)
     }
 
     /// The order in which to try them: starting at the current one, with recent failures last.

@@ -42,6 +42,11 @@ pub enum StartError {
     /// The KV config exists but cannot be read.
     #[error(transparent)]
     KvConfig(#[from] KvError),
+    /// The list of broker groups exists but cannot be read.
+    #[error(
+        "cannot load the list of broker groups; deleting its file only makes this name server forget dead groups"
+    )]
+    KnownGroups(#[source] KvError),
 }
 
 /// A running name server. Dropping it without [`shutdown`](Self::shutdown) stops it without waiting.
@@ -64,8 +69,12 @@ impl Namesrv {
         // Name servers on one machine, including RocketMQ's, share the default KV config. Only an operator may rewrite it.
         let known_path =
             config.kv_config_path.with_extension(format!("groups-{}.json", config.listen.port()));
-        let shared =
-            Arc::new(Shared::new(config, kv, KvConfig::open(platform.disk.clone(), &known_path)?, platform));
+        let shared = Arc::new(Shared::new(
+            config,
+            kv,
+            KvConfig::open(platform.disk.clone(), &known_path).map_err(StartError::KnownGroups)?,
+            platform,
+        ));
         let (stop, stopped) = watch::channel(false);
         let processor = Arc::new(Processor::new(shared.clone()));
         let remoting = ServerConfig { idle_timeout: config.idle_close, ..ServerConfig::default() };

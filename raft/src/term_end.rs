@@ -1,4 +1,4 @@
-//! What a node has seen of the end of a leader's term. It is only reported, and decides nothing.
+//! The evidence of how a leader's term ended. It is only reported, and decides nothing.
 
 use parking_lot::Mutex;
 

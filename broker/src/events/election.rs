@@ -1,5 +1,7 @@
 //! The cause of a leader change. The winner works it out and tells the other nodes, so that the record outlives it.
 
+use std::sync::Arc;
+
 use futures_util::future::join_all;
 use raft::{NodeId, TermEnd, View, node_name};
 use tracing::info;
@@ -9,21 +11,49 @@ use crate::node::Node;
 use crate::node::notice::{self, Notice};
 use crate::node::peer_call::PeerResponse;
 
-/// Reports the election that this node has just won. `previous` is the last leader that it saw, with its term.
-pub(super) fn report(node: &Node, view: &View, previous: Option<(NodeId, u64)>) {
+/// Remembers who leads.
+pub(super) fn observe(node: &Node, view: &View) {
+    let mut leaders = node.events.leaders.lock();
+    leaders.extend(view.leader.map(|leader| (view.term, leader)));
+    if leaders.len() > 2 {
+        leaders.pop_first();
+    }
+}
+
+/// Reports the election that this node has just won.
+pub(super) async fn report(node: Arc<Node>, term: u64) {
+    let (elected_ms, mut previous) = (node.now_ms(), predecessor(&node, term));
+    if previous.is_none() {
+        previous =
+            broadcast(&node, Notice::Inquiry { term }).await.into_iter().find_map(
+                |response| match response? {
+                    PeerResponse::Predecessor(json) => serde_json::from_str(&json).ok(),
+                    _ => None,
+                },
+            );
+    }
+    let (from, cause) = previous.unzip();
     let election = Election {
-        term: view.term,
+        term,
         leader: node_name(node.group.node_id()),
-        from: previous.map(|(leader, _)| node_name(leader)),
-        cause: previous.map_or(ElectionCause::Startup, |(leader, term)| cause(node, view, leader, term)),
-        elected_ms: node.now_ms(),
+        from: from.map(node_name),
+        cause: cause.unwrap_or(ElectionCause::Startup),
+        elected_ms,
     };
     info!(group = node.group.name(), "{election}");
     node.events.record_election(election.clone());
-    let (raft, notice) = (node.group.raft.clone(), Notice::Elected(election));
-    platform::spawn(async move {
-        join_all(raft.view().peers.iter().map(|peer| notice::send(&raft, peer.id, &notice))).await
-    });
+    broadcast(&node, Notice::Elected(election)).await;
+}
+
+async fn broadcast(node: &Node, notice: Notice) -> Vec<Option<PeerResponse>> {
+    let raft = &node.group.raft;
+    join_all(raft.view().peers.iter().map(|peer| notice::send(raft, peer.id, &notice))).await
+}
+
+/// The last leader that this node saw before `term`, and why it was lost.
+fn predecessor(node: &Node, term: u64) -> Option<(NodeId, ElectionCause)> {
+    let (&term, &leader) = node.events.leaders.lock().range(..term).next_back()?;
+    Some((leader, cause(node, &node.group.raft.view(), leader, term)))
 }
 
 fn cause(node: &Node, view: &View, leader: NodeId, term: u64) -> ElectionCause {
@@ -42,6 +72,9 @@ fn cause(node: &Node, view: &View, leader: NodeId, term: u64) -> ElectionCause {
 pub(crate) fn handle_notice(node: &Node, json: &str) -> PeerResponse {
     match serde_json::from_str(json) {
         Ok(Notice::Handover { term, cause }) => *node.events.handover.lock() = Some((term, cause)),
+        Ok(Notice::Inquiry { term }) => {
+            return PeerResponse::Predecessor(serde_json::json!(predecessor(node, term)).to_string());
+        }
         Ok(Notice::Elected(election)) => node.events.record_election(election),
         Err(error) => return PeerResponse::Failed(error.to_string()),
     }

@@ -31,7 +31,7 @@ type EventDraft = (&'static str, String, Value);
 pub(crate) async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let mut views = node.group.raft.views();
     let (mut before, mut was_ready) = (View::default(), false);
-    let (mut failover_timer, mut last_leader) = (FailoverTimer::default(), None);
+    let mut failover_timer = FailoverTimer::default();
     let (mut conditions, mut was_caught_up) = (Conditions::default(), false);
     loop {
         let view = views.borrow_and_update().clone();
@@ -45,9 +45,9 @@ pub(crate) async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
         }
         if view.is_leader() && !(before.is_leader() && before.term == view.term) {
             node.stats.elections_won.fetch_add(1, Ordering::Relaxed);
-            election::report(&node, &view, last_leader);
+            platform::spawn(election::report(Arc::clone(&node), view.term));
         }
-        last_leader = view.leader.map(|leader| (leader, view.term)).or(last_leader);
+        election::observe(&node, &view);
         let ready = [was_ready, is_ready];
         if let Some(takeover) =
             failover_timer.observe(node.group.node_id(), &before, &view, ready, node.monotonic())

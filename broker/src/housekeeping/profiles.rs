@@ -14,6 +14,7 @@ use tracing::{info, warn};
 
 use crate::config::safety::{self, SafetySettings};
 use crate::node::Node;
+use crate::node::events::peers;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::node::services::profiles::Profile;
 use crate::node::submit::Ticket;
@@ -63,6 +64,7 @@ pub fn own(node: &Node) -> Profile {
     let [log_disk, queue_disk] =
         [&storage.commitlog, &storage.root].map(|dir| DiskUsage::of(&*node.platform.disk, dir));
     let archive_bytes = node.group.tables().archive().file_bytes();
+    let unreachable = peers::unreachable(&node.group.raft.view());
     let name_servers = node.config.network.namesrv_addrs.iter().enumerate();
     Profile {
         settings: SafetySettings::of(&node.config),
@@ -77,6 +79,7 @@ pub fn own(node: &Node) -> Profile {
             .filter(|(index, _)| node.registrar.is_registered(*index))
             .map(|(_, addr)| addr.clone())
             .collect(),
+        unreachable,
         last_lock: node.services.lock_clock.last(),
         wall_ms: node.now_ms(),
         clock_skew_ms: 0,

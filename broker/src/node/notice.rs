@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use store::codec;
 use web::views::{Election, ElectionCause};
 
-use crate::node::peer_call::PeerRequest;
+use crate::node::peer_call::{PeerRequest, PeerResponse};
 
 /// An older build would log each notice as an error.
 const NOTICES_SINCE: u16 = 10;
@@ -24,19 +24,18 @@ pub enum Notice {
         term: u64,
         cause: ElectionCause,
     },
+    /// The winner of `term` has only just started, and asks how the previous leader was lost.
+    Inquiry {
+        term: u64,
+    },
     Elected(Election),
 }
 
-/// Sends a notice, and waits briefly for its arrival.
-pub async fn send(raft: &raft::Node, to: NodeId, notice: &Notice) {
-    let is_supported =
-        raft.view().peers.iter().any(|peer| peer.id == to && peer.feature_level >= NOTICES_SINCE);
-    if is_supported
-        && let Ok(request) = codec::encode(&PeerRequest::Notice(serde_json::json!(notice).to_string()))
-    {
-        // Without the notice, the peer merely reports less.
-        let _ = raft.call_peer(to, Bytes::from(request), RESPONSE_TIMEOUT).await;
-    }
+/// Sends a notice, and waits briefly for the response.
+pub async fn send(raft: &raft::Node, to: NodeId, notice: &Notice) -> Option<PeerResponse> {
+    raft.view().peers.iter().find(|peer| peer.id == to && peer.feature_level >= NOTICES_SINCE)?;
+    let request = codec::encode(&PeerRequest::Notice(serde_json::json!(notice).to_string())).ok()?;
+    codec::decode(&raft.call_peer(to, Bytes::from(request), RESPONSE_TIMEOUT).await.ok()?).ok()
 }
 
 /// Tells `target` the cause, and transfers leadership to it.

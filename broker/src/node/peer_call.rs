@@ -169,6 +169,8 @@ pub enum PeerResponse {
     NoRoom,
     /// Samples by node name, as JSON.
     Rates(String),
+    /// The previous leader and the cause of its loss, as JSON.
+    Predecessor(String),
 }
 
 impl Record for PeerResponse {

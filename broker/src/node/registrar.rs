@@ -37,6 +37,7 @@ pub struct Registrar {
     rivals: Mutex<BTreeMap<String, Rival>>,
     /// Whether one of `rivals` has the route. Sends read this without the lock.
     is_refused: AtomicBool,
+    has_registered: AtomicBool,
 }
 
 /// Another group with the same broker name.
@@ -72,6 +73,7 @@ impl Registrar {
             wiped_at: Mutex::default(),
             rivals: Mutex::default(),
             is_refused: AtomicBool::new(false),
+            has_registered: AtomicBool::new(false),
         }
     }
 
@@ -93,6 +95,7 @@ impl Registrar {
     /// milliseconds.
     pub fn record_result(&self, addr: &str, failure: Option<String>, now: (Duration, u64)) {
         let mut all = self.unregistered.lock();
+        self.has_registered.fetch_or(failure.is_none(), Ordering::Relaxed);
         match failure {
             None => drop(all.remove(addr)),
             Some(reason) => {
@@ -147,7 +150,9 @@ impl Registrar {
     /// restart would take.
     pub fn alarms(&self, now: Duration) -> Vec<String> {
         let all = self.unregistered.lock();
-        let overdue = all.iter().filter(|(_, missing)| now.saturating_sub(missing.since) >= ALARM_DELAY);
+        // A node that has failed everywhere since it started probably has the wrong namesrvAddr.
+        let delay = if self.has_registered.load(Ordering::Relaxed) { ALARM_DELAY } else { Duration::ZERO };
+        let overdue = all.iter().filter(|(_, missing)| now.saturating_sub(missing.since) >= delay);
         let describe = |(addr, missing): (&String, &Unregistered)| {
             let since = local_time::formatted(missing.since_ms);
             format!(
@@ -252,6 +257,9 @@ mod tests {
     fn an_unreachable_name_server_raises_an_alarm() {
         let registrar = Registrar::new(1);
         let at = |seconds| (Duration::from_secs(seconds), 1_700_000_000_000 + seconds * 1_000);
+        registrar.record_result("ns:9876", Some("refused".into()), at(1));
+        assert_eq!(registrar.alarms(at(1).0).len(), 1, "it has never been registered");
+        registrar.record_result("ns:9876", None, at(2));
         for seconds in [5, 6, 14] {
             registrar.record_result("ns:9876", Some(format!("refused at {seconds}")), at(seconds));
             assert_eq!(registrar.alarms(Duration::from_secs(seconds)), [""; 0]);

@@ -7,15 +7,18 @@ mod catalog;
 mod dead_letter;
 mod group;
 mod message;
+mod missing;
 mod namesrv;
 mod offset;
 mod reach;
 mod topic;
 mod why;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use protocol::json::JsonError;
 use protocol::route::ClusterInfo;
 use protocol::signature::Credentials;
@@ -29,6 +32,7 @@ use crate::transport::invalid_response;
 pub use browse::{BrowseOrder, Browsed, Browser, MessagePlace, QueueRange};
 pub use dead_letter::{ResendOptions, Resent};
 pub use message::{IdError, TimeRange};
+pub use missing::KnownGroups;
 pub use offset::ResetTo;
 
 /// How often the name server is polled while a group has no leader.
@@ -61,8 +65,9 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// ```
 pub struct Admin {
     core: Arc<ClientCore>,
+    /// For each broker group that was probed, its group address if none of its nodes is reachable.
     /// `None` unless [`Admin::with_group_addresses`] was called.
-    detours: Option<reach::Detours>,
+    detours: Option<Mutex<BTreeMap<String, Option<String>>>>,
 }
 
 impl Admin {

@@ -1,4 +1,4 @@
-//! Broker groups that are out of reach: those whose nodes are all gone, and those that only their group address leads to.
+//! Broker groups that only their group address leads to, as from outside a container network.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,52 +8,21 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use protocol::command::route::LEADER_BROKER_ID;
+use protocol::names;
 use protocol::route::{BrokerData, ClusterInfo};
-use protocol::{Command, RequestCode, names};
 use tokio::time::timeout;
 
 use super::Admin;
-use crate::error::ClientError;
-use crate::namesrv::missing_groups;
 
 /// A server that takes longer counts as unreachable.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// For each broker group that was probed, its group address if none of its nodes is reachable.
-pub(super) type Detours = Mutex<BTreeMap<String, Option<String>>>;
-
 impl Admin {
-    /// Returns the broker groups, with their clusters, that have no registered node and were not retired. It asks
-    /// every name server, because a replaced one remembers none. Those that do not respond promptly are skipped.
-    pub async fn missing_groups(&self) -> BTreeMap<String, String> {
-        let ask = |addr| {
-            timeout(PROBE_TIMEOUT, self.call(addr, Command::request(RequestCode::GET_BROKER_CLUSTER_INFO)))
-        };
-        let responses = join_all(self.namesrv_addrs().iter().map(|addr| ask(addr))).await;
-        responses.iter().flatten().flatten().flat_map(missing_groups).collect()
-    }
-
-    /// Returns the missing broker groups, with their clusters, that this client's routes and listings have left out
-    /// since the last call. If there are any, the results since then are partial.
-    pub fn take_omitted_groups(&self) -> BTreeMap<String, String> {
-        std::mem::take(&mut *self.core.routes.namesrv().omitted.lock())
-    }
-
-    /// Makes the name server at `addr` forget a missing broker group.
-    ///
-    /// # Errors
-    /// Fails if a node of the group is registered there.
-    pub async fn retire_group_at(&self, addr: &str, broker_name: &str) -> Result<(), ClientError> {
-        self.call(addr, Command::request(RequestCode::RETIRE_BROKER_GROUP).with("brokerName", broker_name))
-            .await
-            .map(drop)
-    }
-
     /// Makes [`Admin::cluster_info`] list a broker group with the address in its topic routes, as its only node, if this
     /// client cannot connect to any of the real ones.
     #[must_use]
     pub fn with_group_addresses(self) -> Self {
-        Self { detours: Some(Detours::default()), ..self }
+        Self { detours: Some(Mutex::default()), ..self }
     }
 
     /// The broker groups that [`Admin::with_group_addresses`] has applied to, with their addresses.
@@ -76,7 +45,7 @@ impl Admin {
         }
     }
 
-    /// Returns the group's entry in [`Detours`], or `None` if it is to be probed again.
+    /// Returns the group's entry in `detours`, or `None` if it is to be probed again.
     async fn probe(&self, group: &BrokerData) -> Option<(String, Option<String>)> {
         let net = &self.config().platform.net;
         let mut attempts: FuturesUnordered<_> =

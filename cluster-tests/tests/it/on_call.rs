@@ -19,7 +19,7 @@ async fn output(command: &mut Command) -> (Option<i32>, String) {
 }
 
 async fn admin(cluster: &Cluster, args: &str) -> (Option<i32>, String) {
-    output(cluster.admin(&Vec::from_iter(args.split(' '))).current_dir(cluster.dir())).await
+    output(cluster.admin(&args.split(' ').collect::<Vec<_>>()).current_dir(cluster.dir())).await
 }
 
 /// Runs an admin command, which must exit with `code` and print `text`.

@@ -167,8 +167,8 @@ pub(crate) async fn execute(matches: &ArgMatches, is_classic: bool) -> anyhow::R
     };
     let context = Context::new(namesrv, timeout_ms, output)?;
     let report = commands::dispatch(name, flags, &context).await;
+    let is_partial = partial::warn(&context, flags.try_get_one("cluster").ok().flatten()).await;
     context.close().await;
-    let is_partial = partial::warn(&context, flags.try_get_one("cluster").ok().flatten());
     context.print(&report?)?;
     if is_partial { partial::check(name) } else { Ok(()) }
 }

@@ -1,7 +1,6 @@
 //! Says so when a command has left out a broker group whose nodes are all gone.
 
 use anyhow::ensure;
-use client::Admin;
 
 use crate::context::Context;
 use crate::terminal::{print_error, shell_quote};
@@ -15,14 +14,16 @@ const NEED_ALL_GROUPS: &str = "access cloneGroupOffset copyAcl copyUser createAc
 /// Describes a missing group, and what to do about it.
 pub(crate) fn describe(group: &str) -> String {
     format!(
-        "broker group {group} is missing: none of its nodes is registered. Start them, or run `retireGroup -b {}`",
+        "broker group {group} is missing: a name server lists none of its nodes. Start them, check their \
+         namesrvAddr, or run `retireGroup -b {}`",
         shell_quote(group)
     )
 }
 
 /// Warns of the groups of `cluster`, or of any, that were left out since the last call. Returns whether there are any.
-pub(crate) fn warn(context: &Context, cluster: Option<&String>) -> bool {
-    let mut omitted = context.started_admin().map(Admin::take_omitted_groups).unwrap_or_default();
+pub(crate) async fn warn(context: &Context, cluster: Option<&String>) -> bool {
+    let Some(admin) = context.started_admin() else { return false };
+    let mut omitted = admin.take_omitted_groups().await;
     omitted.retain(|_, known| cluster.is_none_or(|cluster| cluster == known));
     for group in omitted.keys() {
         print_error(&format!("warning: the result is partial, because {}", describe(group)));
@@ -30,7 +31,7 @@ pub(crate) fn warn(context: &Context, cluster: Option<&String>) -> bool {
     !omitted.is_empty()
 }
 
-/// Fails if `command` is no use without all groups.
+/// Fails if `command` needs all groups.
 pub(crate) fn check(command: &str) -> anyhow::Result<()> {
     ensure!(
         !NEED_ALL_GROUPS.split(' ').any(|name| name == command),

@@ -86,7 +86,11 @@ async fn serve(stream: DuplexStream, admin: Arc<Admin>, address: String, node: S
         Ok(response) => {
             (response.ext.get("status").and_then(|status| status.parse().ok()).unwrap_or(502), response.body)
         }
-        Err(error) => (502_u16, json!({"error": format!("{error:#}")}).to_string().into()),
+        // 421 tells the caller not to retry.
+        Err(error) => (
+            if line.starts_with("GET") { 502_u16 } else { 421 },
+            json!({"error": format!("{error:#}")}).to_string().into(),
+        ),
     };
     stream
         .write_all(format!("HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n", body.len()).as_bytes())

@@ -20,7 +20,6 @@ pub struct ProcessUsage {
 
 impl ProcessUsage {
     /// Takes a reading, in time proportional to the number of open files.
-    #[expect(clippy::disallowed_methods, reason = "the real process, also in a simulation")]
     pub fn read() -> Self {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let resident_kib = status

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::command::route::LEADER_BROKER_ID;
+use protocol::command::route::{LEADER_BROKER_ID, MISSING_GROUPS_FIELD};
 use protocol::{Command, JsonError, RequestCode as code, ResponseCode, json, names};
 use remoting::{Connection, Handler, Responder};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use settings::Endpoint;
 
 use crate::directory::Directory;
-use crate::upstream::NamesrvError;
+use crate::upstream::{NamesrvError, Upstream};
 
 #[derive(Debug, thiserror::Error)]
 enum RelayError {
@@ -72,13 +72,28 @@ async fn handle(directory: &Directory, request: &Command, host: &str) -> Result<
             Ok(worst.ok_or(NamesrvError::NotConfigured)??)
         }
         _ => {
-            let mut response = upstream.call_any(request).await?;
+            let mut response = if request.ext.contains(MISSING_GROUPS_FIELD) {
+                gather_missing(upstream, request).await?
+            } else {
+                upstream.call_any(request).await?
+            };
             if (request.code, response.code) == (code::GET_ROUTEINFO_BY_TOPIC, ResponseCode::SUCCESS) {
                 response.body = rewrite_route(directory, &response.body, host).await?;
             }
             Ok(response)
         }
     }
+}
+
+/// Returns one name server's response, with the missing groups of all. One that was replaced remembers none.
+async fn gather_missing(upstream: &Upstream, request: &Command) -> Result<Command, NamesrvError> {
+    let responses: Vec<_> =
+        upstream.call_all(request).await.into_iter().map(|(_, response)| response).collect();
+    let groups =
+        |response: &Command| serde_json::from_str::<Map<_, _>>(response.ext.get(MISSING_GROUPS_FIELD)?).ok();
+    let missing: Value = responses.iter().flatten().filter_map(groups).flatten().collect();
+    let response = responses.into_iter().min_by_key(Result::is_err).ok_or(NamesrvError::NotConfigured)??;
+    Ok(response.with(MISSING_GROUPS_FIELD, missing.to_string()))
 }
 
 /// Makes the proxy the only address of each group that it serves. Operates on the JSON tree to preserve

@@ -288,6 +288,9 @@ pub struct Status {
     /// The same alarms with their kinds. An older build has none; see [`Status::all_findings`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
+    /// The voters that it has failed to connect to for 2 s or longer.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreachable: Vec<String>,
     /// Space on the log's disk.
     pub disk: Option<DiskSpace>,
     /// The other nodes, as seen from this one.
@@ -474,7 +477,9 @@ impl Status {
     pub fn http_addrs(&self) -> impl Iterator<Item = (&str, &str)> {
         let peers = self.peers.iter().map(|peer| (&peer.id, &peer.http));
         let members = self.membership.iter().map(|member| (&member.id, &member.http));
-        peers.chain(members).filter_map(|(node, http)| Some((node.as_str(), http.as_deref()?)))
+        peers.chain(members).filter_map(|(node, http)| {
+            Some((node.as_str(), http.as_deref().filter(|http| !http.is_empty())?))
+        })
     }
 
     /// Whether the node is the leader and is ready to serve.

@@ -75,6 +75,7 @@ pub(super) fn build_status(node: &Node) -> Status {
         drained_in_ms: drain::time_remaining(node).map(|left| left.as_millis() as u64),
         alarms: findings.iter().map(|finding| finding.text.clone()).collect(),
         findings,
+        unreachable: peers::unreachable(&view).into_iter().map(node_name).collect(),
         disk: disk(node),
         peers: view.peers.iter().map(|peer_view| peer(node, &view, peer_view)).collect(),
         topics: count("topics"),

@@ -7,7 +7,7 @@
 pub(crate) mod failover;
 pub(crate) mod peers;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -47,6 +47,8 @@ pub struct Events {
     pub(crate) member_alarm: Mutex<Option<String>>,
     /// The latest election that this node has won or been told of.
     election: Mutex<Option<Election>>,
+    /// The last two leaders that this node has seen, by term.
+    pub(crate) leaders: Mutex<BTreeMap<u64, raft::NodeId>>,
     /// The latest term whose leader has announced a transfer to this node, and its cause.
     pub(crate) handover: Mutex<Option<(u64, ElectionCause)>>,
 }
@@ -87,6 +89,7 @@ impl Events {
             member_alarm: Mutex::default(),
             election: Mutex::default(),
             handover: Mutex::default(),
+            leaders: Mutex::default(),
         }
     }
 

@@ -105,6 +105,15 @@ pub(crate) async fn diagnose(net: &dyn Net, peer: &PeerView) -> String {
     }
 }
 
+/// The voters that this node cannot connect to.
+pub(crate) fn unreachable(view: &View) -> Vec<NodeId> {
+    view.peers
+        .iter()
+        .filter(|peer| peer.unreachable.is_some() && view.voters.contains(&peer.id))
+        .map(|peer| peer.id)
+        .collect()
+}
+
 /// The alarm for a peer that this node cannot connect to.
 pub(crate) fn link_alarm(peer: &PeerView) -> Option<String> {
     let (name, reason) = (node_name(peer.id), peer.unreachable.as_ref()?);

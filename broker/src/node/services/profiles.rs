@@ -36,6 +36,9 @@ pub struct Profile {
     pub headroom_end: Option<u64>,
     /// The name servers that have accepted it.
     pub registered_at: Vec<String>,
+    /// The voters that it cannot connect to.
+    #[serde(default)]
+    pub unreachable: Vec<NodeId>,
     pub last_lock: Option<LastLock>,
     pub wall_ms: u64,
     /// How far its wall clock is at least ahead of the reader's, or behind it if negative.

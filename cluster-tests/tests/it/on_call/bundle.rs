@@ -1,6 +1,7 @@
 //! `admin bundle` covers every node, and contains no secret and no message.
 
-use harness::ClusterOptions;
+use harness::{ClusterOptions, files};
+use platform::{Disk, OsDisk};
 use tokio::process::Command;
 
 use super::{expect, output, wait_for};
@@ -15,8 +16,8 @@ async fn a_bundle_has_every_node_but_no_secret_and_no_message() {
     let group = TestGroup::start_with(options).await;
     let cluster = &group.cluster;
     let config = cluster.dir().join(".config/trireme");
-    std::fs::create_dir_all(&config).unwrap();
-    std::fs::write(config.join("tools.yml"), "accessKey: root\nsecretKey: PRIVATE-root\n").unwrap();
+    OsDisk.create_dir_all(&config).unwrap();
+    files::write(&config.join("tools.yml"), "accessKey: root\nsecretKey: PRIVATE-root\n").unwrap();
     wait_for(cluster, "listUser -c RaftCluster", 0, "root").await;
     for args in [
         "createUser -c RaftCluster -u app -p PRIVATE-first",
@@ -48,6 +49,6 @@ async fn a_bundle_has_every_node_but_no_secret_and_no_message() {
 
     expect(cluster, "bundle -o all.tgz", 1, "exists").await;
     cluster.kill(2).await.unwrap();
-    expect(cluster, "bundle", 0, "from 2 of 3 nodes. It is partial").await;
+    expect(cluster, "bundle", 0, "16 files from 2 of 3 nodes. It is partial").await;
     group.cluster.finish().await.unwrap();
 }

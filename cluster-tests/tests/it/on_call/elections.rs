@@ -41,12 +41,21 @@ async fn each_way_to_lose_a_leader_is_told_apart() {
     for (term, cause) in terms {
         let listed = events.as_array().unwrap().iter().filter(|event| event["term"] == term);
         assert_eq!(
-            Vec::from_iter(listed.map(|event| &event["cause"])),
+            listed.map(|event| &event["cause"]).collect::<Vec<_>>(),
             [&serde_json::json!(cause)],
             "{events}"
         );
     }
     assert!(expect(cluster, "events", 0, "process exited").await.contains("the result is partial"));
+
+    // Without a majority until the restart, the old leader may win again, knowing nothing of its own crash.
+    let old = group.leader().await;
+    cluster.restart_with(old, "").await.unwrap();
+    let election = eventually("the cause", WAIT_TIMEOUT, async || {
+        cluster.query_leader(old, Consistency::Quorum).await.ok()?.election
+    })
+    .await;
+    assert_eq!((election.cause, election.from), (Crash, Some(node_name(old))));
     group.cluster.finish().await.unwrap();
 }
 

@@ -1,7 +1,7 @@
 //! Every tool gives the same judgment, and none calls a dead or closed group healthy.
 
 use client::Admin;
-use harness::{Cluster, ClusterOptions, ClusterView};
+use harness::{ClientProxyOptions, Cluster, ClusterOptions, ClusterView};
 use protocol::{Command, RequestCode, ResponseCode};
 
 use super::{expect, json, wait_for, wait_for_metric};
@@ -33,6 +33,19 @@ async fn a_dead_group_is_reported_across_a_name_server_restart_until_it_is_retir
     assert_eq!(expect(cluster, &format!("tail -e -t {TOPIC}"), 0, "").await, "", "it never had this topic");
     wait_for_metric(&cluster.namesrv_http_addr(), "rocketmq_namesrv_group_missing", 1).await;
 
+    // This name server has never seen the dead group, like one that was replaced.
+    other.start_namesrv().await.unwrap();
+    let both = format!("{};{}", other.namesrv_addr(), cluster.namesrv_addr());
+    cluster.restart_with(0, &format!("namesrvAddr={both}")).await.unwrap();
+    wait_for(cluster, &format!("health -n {}", other.namesrv_addr()), 0, "healthy").await;
+    let proxy = cluster.start_proxy(ClientProxyOptions::default().with("namesrvAddr", &both)).await.unwrap();
+    for namesrv in [both, proxy.namesrv_addr()] {
+        for args in ["health", "tail -e -t shared", "updateTopic -c RaftCluster -t new"] {
+            expect(cluster, &format!("{args} -n {namesrv}"), 1, MISSING).await;
+        }
+    }
+    proxy.stop().await.unwrap();
+
     for is_retired in [false, true] {
         cluster.kill_namesrv().await.unwrap();
         cluster.start_namesrv().await.unwrap();
@@ -53,11 +66,17 @@ async fn warnings_pass_the_gate_and_a_drained_follower_counts_the_same_everywher
     for (close, warning, open) in [
         ("wipeWritePerm -b RaftNode00", "routes no producers", "addWritePerm -b RaftNode00"),
         (&format!("{set} 2"), "turns consumers away", &format!("{set} 6")),
+        (
+            "updateBrokerConfig -c RaftCluster -k groupAddress -v 127.0.0.1:1",
+            "refuses connections",
+            "updateBrokerConfig -c RaftCluster -k groupAddress -v ",
+        ),
     ] {
         expect(cluster, close, 0, "").await;
         wait_for(cluster, "health", 1, warning).await;
         expect(cluster, "health --wait 10", 0, "safe to continue").await;
-        wait_for_metric(&http, "rocketmq_health", 1).await;
+        // No node can tell whether clients reach the address.
+        wait_for_metric(&http, "rocketmq_health", u64::from(!close.contains("groupAddress"))).await;
         expect(cluster, open, 0, "").await;
         wait_for(cluster, "health", 0, "healthy: 3 nodes").await;
     }
@@ -73,6 +92,22 @@ async fn warnings_pass_the_gate_and_a_drained_follower_counts_the_same_everywher
         wait_for_metric(&http, "rocketmq_raft_failures_survived", survived).await;
         wait_for_metric(&http, "rocketmq_health", if is_drained { 2 } else { 0 }).await;
     }
+
+    cluster.restart_with((leader + 1) % 3, "namesrvAddr=127.0.0.1:1").await.unwrap();
+    expect(cluster, "health --wait 3", 1, "name server").await;
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn followers_that_cannot_reach_each_other_do_not_survive_their_leader() {
+    let group = TestGroup::start("unlinked").await;
+    let (cluster, leader) = (&group.cluster, group.wait_for_convergence().await);
+    let [one, other] = group.followers(leader);
+    cluster.cut_links(&[(one, other), (other, one)]).await.unwrap();
+    wait_for(cluster, "health --json", 1, "unlinked").await;
+    assert_eq!(json(cluster, "members").await["tolerance"], 0);
+    expect(cluster, &format!("drain n{leader}"), 1, "cannot reach another follower").await;
+    expect(cluster, &format!("drain n{one}"), 0, "").await;
     group.cluster.finish().await.unwrap();
 }
 

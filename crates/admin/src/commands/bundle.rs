@@ -61,11 +61,12 @@ impl AdminCommand for Bundle {
         ensure!(responding > 0, "no node responds: {}", verdict.problems.join("; "));
 
         let admin = Admin::new(context.config(), context.credentials());
-        let mut entries: Vec<_> = join_all(verdict.rows.iter().map(|row| collect(&admin, row)))
-            .await
-            .into_iter()
-            .flatten()
-            .collect();
+        let mut entries: Vec<_> =
+            join_all(verdict.rows.iter().map(|row| collect(&admin, row, &verdict.rows)))
+                .await
+                .into_iter()
+                .flatten()
+                .collect();
         // With -a, no name server is involved.
         for addr in context.started_admin().map_or(&[][..], Admin::namesrv_addrs) {
             let config = admin.namesrv_config_at(addr).await.map(|text| redact(&text));
@@ -100,13 +101,13 @@ impl AdminCommand for Bundle {
     }
 }
 
-async fn collect(admin: &Admin, row: &NodeRow) -> Vec<Entry> {
+async fn collect(admin: &Admin, row: &NodeRow, all: &[NodeRow]) -> Vec<Entry> {
     let Some(status) = &row.status else {
         return vec![(row.subject(), Err(anyhow!("{}", row.problems.join("; "))))];
     };
     // The address keeps apart the two processes of a moved node, and groups whose names differ only in punctuation.
     let dir = format!("{}/{}", file_name(&row.group), file_name(&format!("{}-{}", row.node, row.http)));
-    let fetch = async |route| {
+    let fetch = async |route: &str| {
         let response =
             web::client::get(&*admin.config().platform.net, &row.http, route, REQUEST_TIMEOUT).await?;
         ensure!(
@@ -122,13 +123,17 @@ async fn collect(admin: &Admin, row: &NodeRow) -> Vec<Entry> {
         admin.broker_config_at(&status.remoting)
     );
     let config = ("broker.conf", config.map(|text| redact(&text)).map_err(Into::into));
-    ROUTES
-        .map(|(name, _)| name)
-        .into_iter()
-        .zip(bodies)
-        .chain([config])
-        .map(|(name, body)| (format!("{dir}/{name}"), body))
-        .collect()
+    let entries = ROUTES.map(|(name, _)| name).into_iter().zip(bodies).chain([config]);
+    let mut entries: Vec<_> = entries.map(|(name, body)| (format!("{dir}/{name}"), body)).collect();
+    // Only the survivors have the last minutes of a node that has crashed.
+    for dead in all
+        .iter()
+        .filter(|other| other.group == row.group && other.status.is_none() && !other.node.is_empty())
+    {
+        let name = file_name(&dead.node);
+        entries.push((format!("{dir}/rates-of-{name}.json"), fetch(&format!("/rates?node={name}")).await));
+    }
+    entries
 }
 
 /// Removes the values of secret properties. Trireme lists none, but RocketMQ does.

@@ -83,7 +83,7 @@ fn to_files(context: &Context, all: &Map<String, Value>) -> anyhow::Result<Strin
     for (index, (client, info)) in (1..).zip(&responsive) {
         // The client chose its own id, so keep it from escaping the directory.
         let path = format!("{now_ms}/{}", client.replace(['/', '\\'], "_"));
-        file::write(context.disk(), Path::new(&path), &running_info::text(info))?;
+        file::write(context.disk(), Path::new(&path), running_info::text(info))?;
         let version = plain(&info["properties"]["PROP_CLIENT_VERSION"]);
         lines.push(printf(format, [&format!("{index}"), *client, &version, &path]));
     }

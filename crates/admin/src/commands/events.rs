@@ -95,7 +95,7 @@ async fn merge<'a>(context: &Context, rows: &'a [NodeRow]) -> anyhow::Result<Vec
         match result {
             Ok(own) => events.extend(own.into_iter().map(|event| (row, event))),
             Err(error) => {
-                print_error(&format!("warning: the result is partial, without {}: {error:#}", row.subject()))
+                print_error(&format!("warning: the result is partial, without {}: {error:#}", row.subject()));
             }
         }
     }

@@ -154,15 +154,6 @@ impl NodeSelector {
         self.http.iter().any(|given| given == addr)
     }
 
-    /// The selected groups that a name server reports as missing. The caller must report them.
-    pub(super) async fn missing_groups(&self, context: &Context) -> Vec<String> {
-        let Some(admin) = context.started_admin().filter(|_| self.http.is_empty()) else { return Vec::new() };
-        let mut missing = admin.take_omitted_groups();
-        missing.extend(admin.missing_groups().await);
-        missing.retain(|_, cluster| self.cluster.as_ref().is_none_or(|selected| selected == cluster));
-        missing.into_keys().collect()
-    }
-
     /// The selected cluster, if one was given.
     pub(super) fn cluster(&self) -> Option<&str> {
         self.cluster.as_deref()

@@ -36,6 +36,7 @@ mod query_msg;
 mod redeliver;
 mod reset_offset;
 mod retire_group;
+mod routing;
 mod running_info;
 mod scan;
 mod send_message;

@@ -22,8 +22,13 @@ impl AdminCommand for RetireGroup {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let (admin, group) = (context.admin().await?, &self.broker);
-        let was_missing = admin.missing_groups().await.contains_key(group);
-        // A proxy shows the view of one name server, but passes this on to all of them.
+        let all: Vec<_> = admin.known_groups(None).await.into_iter().flatten().collect();
+        ensure!(
+            all.iter().all(|known| !known.registered.contains_key(group)),
+            "broker group {group} is still registered; stop its nodes first"
+        );
+        let was_missing = all.iter().any(|known| known.missing.contains_key(group));
+        // RocketMQ's name server has nothing to forget.
         let retire = async |addr: &str| match admin.retire_group_at(addr, group).await {
             Err(error) if error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => Ok(()),
             result => Ok(result?),

@@ -6,6 +6,7 @@ use anyhow::bail;
 use serde_json::{Value, json};
 
 use super::leader::NodeSelector;
+use super::routing;
 use super::survey::{self, NodeRow};
 use crate::command::AdminCommand;
 use crate::context::Context;
@@ -140,12 +141,16 @@ impl Verdict {
     }
 
     async fn of(context: &Context, nodes: &NodeSelector, mut rows: Vec<NodeRow>) -> Self {
-        let (mut problems, warnings) =
-            (survey::problems(&rows), survey::with_subjects(&rows, |row| &row.warnings));
-        for group in nodes.missing_groups(context).await {
-            // If only some name servers miss it, its nodes report that.
+        let (missing, mut warnings) = match context.started_admin() {
+            Some(admin) => routing::check(admin, nodes.cluster(), &mut rows).await,
+            // With -a, no name server is involved.
+            None => Default::default(),
+        };
+        let mut problems = survey::problems(&rows);
+        warnings.extend(survey::with_subjects(&rows, |row| &row.warnings));
+        for group in missing {
+            problems.push(partial::describe(&group));
             if rows.iter().all(|row| row.group != group) {
-                problems.push(partial::describe(&group));
                 rows.push(NodeRow {
                     group,
                     problems: vec!["none of its nodes is registered".to_owned()],

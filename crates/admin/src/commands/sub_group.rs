@@ -129,7 +129,7 @@ async fn is_orderly(admin: &Admin, addrs: &[String], group: &str) -> anyhow::Res
             Ok(_) => {}
             // The user may create groups, but not list them.
             Err(error) if error.code() == Some(ResponseCode::NO_PERMISSION) => {
-                print_error(&format!("warning: cannot read the settings on {addr}; assuming -o false"))
+                print_error(&format!("warning: cannot read the settings on {addr}; assuming -o false"));
             }
             Err(error) => return Err(error.into()),
         }

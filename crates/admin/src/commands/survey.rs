@@ -195,7 +195,10 @@ pub(super) fn problems(rows: &[NodeRow]) -> Vec<String> {
     let leaderless = groups(rows).into_iter().filter(|group| judge(rows, group).leader.is_none());
     with_subjects(rows, |row| &row.problems)
         .into_iter()
-        .chain(leaderless.map(|group| format!("{group} has no leader")))
+        .chain(leaderless.map(|group| {
+            let is_seen = rows.iter().any(|row| row.group == group && row.status.is_some());
+            format!("{group} has no leader{}", if is_seen { "" } else { " that is reachable from here" })
+        }))
         .collect()
 }
 

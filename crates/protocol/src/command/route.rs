@@ -17,7 +17,8 @@ pub use grpc::{GRPC_FIELD, GrpcGroup, GrpcNode, GrpcRoute};
 pub use register::{RegisterBodyError, RegisterBrokerBody, TopicConfigWrapper};
 
 /// Trireme extension, in responses with a route, the clusters or a topic list: the broker groups that the answer lacks
-/// because all their nodes are gone. It is a JSON object that maps each name to its cluster.
+/// because all their nodes are gone. It is a JSON object that maps each name to its cluster. In a request, the field asks
+/// a proxy to gather them from all its name servers.
 pub const MISSING_GROUPS_FIELD: &str = "missingGroups";
 
 /// The broker id of a group's leader.

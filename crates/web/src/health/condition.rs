@@ -26,6 +26,8 @@ pub enum Condition {
     DiskFull,
     /// It lacks old messages that the group retains.
     PartialCopy,
+    /// It and another follower cannot reach each other, so they could not elect a leader together.
+    Unlinked,
     /// It has no leader: an election is running, or it cannot reach a majority.
     Leaderless,
     /// The others have a leader, which does not hear from this node.
@@ -54,6 +56,7 @@ impl Condition {
                     | Self::Leaving
                     | Self::DiskFull
                     | Self::PartialCopy
+                    | Self::Unlinked
                     | Self::Leaderless
                     | Self::CatchingUp
             )
@@ -76,6 +79,7 @@ impl Condition {
             Self::Removed => "was removed from the group",
             Self::DiskFull => "has a full disk",
             Self::PartialCopy => "lacks old messages that the group retains",
+            Self::Unlinked => "cannot reach another follower",
             Self::Leaderless => "has no leader",
             Self::CutOff => "is cut off from the leader",
             Self::CatchingUp => "is not caught up",

@@ -106,6 +106,12 @@ impl<'a> Health<'a> {
         self.leader_status()?.peers.iter().find(|peer| peer.id == id)
     }
 
+    fn cannot_reach(&self, from: &str, to: &str) -> bool {
+        find(&self.nodes, from)
+            .and_then(|node| node.status)
+            .is_some_and(|status| status.ready && status.unreachable.iter().any(|id| id == to))
+    }
+
     fn leads(&self, id: &str) -> bool {
         self.leader.is_some_and(|(leader, _)| leader == id)
     }
@@ -142,6 +148,7 @@ impl<'a> Health<'a> {
             Status { drained_in_ms: Some(_), .. } => Condition::Draining,
             _ if status.has_alarm(AlarmKind::PartialCopy) => Condition::PartialCopy,
             _ if self.leads(id) => Condition::Leader,
+            _ if status.unreachable.iter().any(|other| self.cannot_reach(other, id)) => Condition::Unlinked,
             _ => Condition::Follower,
         }
     }

@@ -5,6 +5,7 @@
 
 mod condition;
 mod group;
+mod node;
 
 pub use crate::views::{AlarmKind, Finding, Severity};
 pub use condition::{Condition, Quorum};

@@ -47,7 +47,7 @@ impl ElectionCause {
     /// Completes the sentence "n1 leads because …".
     pub fn describe(self) -> &'static str {
         match self {
-            Self::Startup => "it had seen no leader since it started",
+            Self::Startup => "the group was starting",
             Self::Crash => "the previous leader's process exited",
             Self::Silence => "the previous leader fell silent: it hung, lost power or was cut off",
             Self::QuorumLost => "the previous leader had lost its majority",

@@ -91,11 +91,13 @@ impl Tail {
         start: Start,
         selector: Selector,
     ) -> anyhow::Result<()> {
+        // Only this client can name a missing group that has the topic.
+        context.admin().await?.topic_route(&self.topic).await?;
         let new_queues_from_ms = start.new_queues_from_ms(context.now_ms());
         let filter = (self.tags.is_some() || self.sql.is_some()).then_some(&selector);
         let Position { ranges, notices } =
             start.resolve(context.admin().await?, consumer, &self.topic, filter).await?;
-        let is_partial = partial::warn(context, None);
+        let is_partial = partial::warn(context, None).await;
         for text in notices {
             terminal::print_error(&format!("tail: {text}"));
         }
