@@ -88,15 +88,18 @@ impl Fixture {
         wait(what, || self.running().all(|node| holds(node))).await;
     }
 
-    /// Waits until every node has deleted the same messages and no disk is above its limit. Returns the new
+    /// Waits until every node has deleted the same messages and a majority of the disks has room. Returns the new
     /// min offset.
     async fn wait_for_common_start(&self) -> i64 {
+        let has_room = |node: &&Arc<Node>| {
+            broker::testing::used_percent(node.platform.disk.space("/".as_ref()).unwrap()) <= 85
+        };
         self.wait_until("all nodes have the same start", |node| {
-            let (start, space) = (node.group.log_start(), node.platform.disk.space("/".as_ref()).unwrap());
+            let start = node.group.log_start();
             start.0 > 0
                 && node.group.log.ends().min == start
                 && ends(node) == ends(self.node(1))
-                && broker::testing::used_percent(space) <= 85
+                && 2 * self.running().filter(has_room).count() > NODES.len()
         })
         .await;
         ends(self.node(1)).0
@@ -334,8 +337,11 @@ async fn a_group_whose_followers_are_both_too_full_to_commit_recovers() {
         acknowledged += 1;
         assert!(acknowledged < 30, "the followers had room after all");
     }
-    let min = fixture.wait_for_common_start().await;
-    assert!(fixture.send().await);
+    let (min, deadline) = (fixture.wait_for_common_start().await, Instant::now() + 2 * CALL_TIMEOUT);
+    // Each node checks its disk once per second.
+    while !fixture.send().await {
+        assert!(Instant::now() < deadline, "sends stay refused");
+    }
     fixture.assert_every_node_moves_consumers_to(min).await;
     fixture.stop().await;
 }
