@@ -72,6 +72,7 @@ impl Relief {
         self.next = (node.monotonic() + SETTLE_TIME / 2, end.plus(segment_bytes / 8));
         let Some(reason) = shortage_reason(&node).await else {
             self.blocked_since = None;
+            node.group.reserve.pause_relocation(false);
             if node.live().storage.clean_forcibly && seems_above(&node, WARNING_PERCENT) {
                 return Ok(node.run_blocking(overfill::forestall).await?);
             }
@@ -162,9 +163,7 @@ async fn free_space(
     }
     // Relocating nearly the whole log, over and over, would gain nothing.
     let pending_percent = node.run_blocking(overfill::pending_percent).await?;
-    if urgency == Urgency::Short && pending_percent >= 85 {
-        return Ok(Progress::Stuck);
-    }
+    node.group.reserve.pause_relocation(urgency == Urgency::Short && pending_percent >= 85);
     let mut victims = match urgency {
         Urgency::Lossless if node.run_blocking(is_log_sparse).await? => BTreeSet::new(),
         Urgency::Lossless => return Ok(Progress::Waiting),

@@ -38,6 +38,7 @@ pub struct Reserve {
     wanted_start: AtomicU64,
     /// Like `wanted_start`, but for requests from a node that is low on space.
     urgent_start: AtomicU64,
+    is_relocation_paused: AtomicBool,
 }
 
 impl Reserve {
@@ -70,6 +71,11 @@ impl Reserve {
         self.urgent_start.fetch_max(start.0, Ordering::Relaxed);
     }
 
+    /// Holds back relocations until sends are rejected. Each one fills the disk further before it frees a segment.
+    pub fn pause_relocation(&self, is_paused: bool) {
+        self.is_relocation_paused.store(is_paused, Ordering::Relaxed);
+    }
+
     /// Whether any node is known to be low on space, given that the log starts at `log_start`.
     pub fn is_short(&self, log_start: CommitlogOffset) -> bool {
         self.check().is_short || self.urgent_start.load(Ordering::Relaxed) > log_start.0
@@ -79,7 +85,8 @@ impl Reserve {
     pub fn limits(&self, log_start: CommitlogOffset, segment_bytes: u64, is_full: bool) -> ReleaseLimits {
         let segments = 1 + if is_full { 0 } else { self.check().spare_segments };
         let affordable = (log_start.0 / segment_bytes).saturating_add(segments).saturating_mul(segment_bytes);
-        let wanted = affordable.min(self.wanted_start.load(Ordering::Relaxed));
+        let is_paused = !is_full && self.is_relocation_paused.load(Ordering::Relaxed);
+        let wanted = if is_paused { 0 } else { affordable.min(self.wanted_start.load(Ordering::Relaxed)) };
         ReleaseLimits {
             deliver_below: CommitlogOffset(if is_full { affordable } else { u64::MAX }),
             move_timers_below: CommitlogOffset(wanted),
@@ -118,6 +125,8 @@ mod tests {
         reserve.set_check(DiskCheck { is_short: false, spare_segments: 2, headroom_end: None });
         reserve.need_start(CommitlogOffset(300));
         assert_eq!(limits(false), [u64::MAX, 500, 500]);
+        reserve.pause_relocation(true);
+        assert_eq!(limits(false), [u64::MAX, 0, 0]);
         assert_eq!(limits(true), [300, 300, 300]);
     }
 }
