@@ -75,7 +75,11 @@ impl HttpServer {
 async fn groups(State(shared): State<Arc<Shared>>) -> Response {
     let now = shared.now();
     let groups: Vec<Value> = shared.table().groups().map(|group| view(group, now)).collect();
-    web::json(StatusCode::OK, &json!({ "groups": groups, "missing": shared.table().missing(None) }))
+    let (mut body, table) = (json!({ "groups": groups }), shared.table());
+    if !table.missing(None).is_empty() {
+        body["missing"] = json!(table.missing(None));
+    }
+    web::json(StatusCode::OK, &body)
 }
 
 async fn leader(State(shared): State<Arc<Shared>>, Path(name): Path<String>) -> Response {

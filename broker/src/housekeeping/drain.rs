@@ -21,7 +21,6 @@ use crate::housekeeping::conditions;
 use crate::housekeeping::step_down;
 use crate::housekeeping::watchdog::is_available;
 use crate::node::Node;
-use crate::node::events::peers;
 use crate::node::routes::ROUTE_REFRESH_TIMEOUT;
 use crate::node::standing::Standing;
 use crate::node::ticks::Ticks;
@@ -55,13 +54,11 @@ pub async fn quorum_risk(node: &Node) -> Option<String> {
     }
     let mut voters = conditions::poll(node, &view).await;
     voters.retain(|id, _| view.voters.is_empty() || view.voters.contains(id));
-    // Otherwise no node could be drained to repair a flaw that it shares with another.
-    let is_unlinked = peers::unreachable(&view).iter().any(|id| voters.get(id) == Some(&Condition::Unlinked));
-    let shared = [
-        is_unlinked.then_some(Condition::Unlinked),
-        (!node.group.is_full_copy()).then_some(Condition::PartialCopy),
-    ];
-    for condition in voters.values_mut().filter(|condition| shared.contains(&Some(**condition))) {
+    // Otherwise no node could be drained to repair a group of partial copies.
+    for condition in voters
+        .values_mut()
+        .filter(|condition| **condition == Condition::PartialCopy && !node.group.is_full_copy())
+    {
         *condition = Condition::Follower;
     }
     voters.insert(local_id, Condition::Draining);

@@ -123,7 +123,7 @@ impl RouteTable {
             return Err(RegisterError::SingleTopic { group: registration.group, id: registration.id });
         }
         let is_raft_group =
-            registration.version.state_version > 0 && names::first_name(&registration.group).is_none();
+            registration.group_id.is_some() && names::first_name(&registration.group).is_none();
         self.is_unsaved |= self.known.register(&registration.group, &registration.cluster, is_raft_group);
         let group =
             self.groups.entry(registration.group.clone()).or_insert_with(|| Group::new(&registration));

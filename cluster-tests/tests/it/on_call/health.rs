@@ -107,7 +107,6 @@ async fn followers_that_cannot_reach_each_other_do_not_survive_their_leader() {
     wait_for(cluster, "health --json", 1, "unlinked").await;
     assert_eq!(json(cluster, "members").await["tolerance"], 0);
     expect(cluster, &format!("drain n{leader}"), 1, "cannot reach another follower").await;
-    expect(cluster, &format!("drain n{one}"), 0, "").await;
     group.cluster.finish().await.unwrap();
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use serde_json::{Value, json};
+use web::health::AlarmKind;
 
 use super::leader::NodeSelector;
 use super::routing;
@@ -111,7 +112,7 @@ impl AdminCommand for Health {
                 }
                 last_problems = Some(problems);
             } else if problems.is_empty() {
-                return Ok(verdict.report());
+                return Ok(verdict.report_as(verdict.needs_only_edits()));
             } else if context.monotonic() >= deadline {
                 context.print(&verdict.report())?;
                 let count = problems.len();
@@ -165,7 +166,19 @@ impl Verdict {
         [&self.problems[..], &self.warnings].concat()
     }
 
+    /// Whether all warnings are about the nodes' files. Every change of members leaves those behind, and scripts expect the
+    /// `health --wait` after it to say "healthy".
+    fn needs_only_edits(&self) -> bool {
+        let findings =
+            self.rows.iter().filter_map(|row| row.status.as_ref()).flat_map(|status| &status.findings);
+        findings.filter(|finding| finding.kind == AlarmKind::Configuration).count() == self.warnings.len()
+    }
+
     pub(super) fn report(&self) -> Report {
+        self.report_as(self.wrong().is_empty())
+    }
+
+    fn report_as(&self, is_healthy: bool) -> Report {
         let Self { rows, problems, warnings } = self;
         let (mut groups, mut leaders) = (Vec::new(), Vec::new());
         for group in survey::groups(rows) {
@@ -180,15 +193,15 @@ impl Verdict {
         let count = rows.iter().filter(|row| !row.node.is_empty() || !row.http.is_empty()).count();
         let summary =
             format!("{count} {}; {}", if count == 1 { "node" } else { "nodes" }, leaders.join("; "));
-        let mut lines = vec![match (problems.is_empty(), warnings.is_empty()) {
+        let mut lines = vec![match (problems.is_empty(), is_healthy) {
             (true, true) => format!("healthy: {summary}"),
             (true, false) => format!("unhealthy, but safe to continue: {summary}"),
             (false, _) => "unhealthy:".to_owned(),
         }];
         lines.extend(problems.iter().cloned().chain(warnings.iter().map(|text| format!("warning: {text}"))));
-        let wrong = self.wrong();
+        let wrong = if is_healthy { Vec::new() } else { self.wrong() };
         let value = json!({
-            "healthy": wrong.is_empty(), "wrong": wrong, "nodes": count,
+            "healthy": is_healthy, "wrong": wrong, "nodes": count,
             "safe": problems.is_empty(), "warnings": warnings, "groups": groups,
         });
         Report::WithJson(Box::new(Report::Done(lines.join("\n  "))), value)
