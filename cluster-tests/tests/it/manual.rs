@@ -19,7 +19,8 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 /// The pages that follow `deploy.md`, in the order in which they run.
-const PAGES: [&str; 13] = [
+const PAGES: [&str; 14] = [
+    "health",
     "security",
     "troubleshooting",
     "upgrade",

@@ -41,7 +41,7 @@ impl AdminCommand for TopicRoute {
             ("writeQueueNums", "Write queues"),
             ("perm", "Permission"),
             ("topicSysFlag", "Flag"),
-            ("leader", "Address"),
+            ("leader", "Leader"),
             ("addressOf", "Address of"),
             ("others", "Other nodes"),
         ]);
