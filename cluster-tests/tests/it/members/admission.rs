@@ -97,7 +97,7 @@ async fn one_file_cannot_weaken_the_group_but_all_of_them_can() {
     for id in 0..2 {
         restart_with(&cluster, id, WEAK).await;
         wait_for_alarm(&cluster, id, "accessMode=off, but the group has accessMode=enforce").await;
-        admin(&cluster, "health --wait 60", 0, &["warning: n0: this node's file"]).await;
+        admin(&cluster, "health --wait 60", 0, &["warning: n0 of RaftNode00: this node's file"]).await;
     }
     let refusal = unsigned().await.unwrap_err().to_string();
     assert!(refusal.contains("16"), "{refusal}");
