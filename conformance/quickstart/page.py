@@ -20,6 +20,11 @@ class Section:
     files: dict[str, str]
     terminals: list[str]
 
+    @property
+    def topic(self) -> str:
+        """The topic that its programs use."""
+        return f"Hello{self.name.split()[0]}"
+
     def with_address(self, printed: str, actual: str) -> "Section":
         """A copy in which the address `actual` replaces the one that the page prints."""
         files = {name: text.replace(printed, actual) for name, text in self.files.items()}

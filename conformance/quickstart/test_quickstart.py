@@ -1,5 +1,8 @@
 """The programs of the quick starts, as the pages print them, across a leader kill."""
 
+import json
+import time
+
 import pytest
 from harness.sdks import rust
 from page import PAGES
@@ -48,6 +51,11 @@ def test_all_messages_arrive(new_cluster, page, section):
                 terminals[-1].wait_for("waiting for messages", 1, FIRST_MESSAGE_WITHIN_S)
         terminals[0].wait_for("received Hello", KILL_AFTER, FIRST_MESSAGE_WITHIN_S)
         group.kill_leader()
+        killed_at_ms = time.time() * 1000
         terminals[0].wait_for("received Hello", MESSAGES, ALL_WITHIN_S)
         for terminal in terminals[1:]:
             terminal.wait_for_end(ALL_WITHIN_S)
+        # A consumer that starts late prints everything at once, and its reader sees no failover.
+        stored = cluster.admin("tail", "-t", section.topic, "--from-beginning", "-e", "--json").splitlines()
+        late_ms = killed_at_ms - max(json.loads(line)["storeTimestampMs"] for line in stored)
+        assert late_ms < 0, f"the first {KILL_AFTER} messages appeared only {late_ms:.0f} ms after the last one was sent"
