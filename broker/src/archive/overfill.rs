@@ -7,7 +7,7 @@ use std::io;
 use crate::housekeeping::retention_pins::backlogs;
 use crate::node::Node;
 use crate::node::services::send::headroom::Block;
-use crate::usage::topics;
+use crate::usage::{held, topics};
 
 /// From this share of the log on, delayed messages count as the cause of a shortage.
 pub(super) const PENDING_PERCENT: u64 = 50;
@@ -37,27 +37,54 @@ pub(super) fn forestall(node: &Node) -> io::Result<()> {
 /// Lifts the blocks whose cause is gone. If relief `is_futile`, it also blocks the busiest topics that have a cause.
 /// Blocks on the disk.
 pub(super) fn review(node: &Node, is_futile: bool) -> io::Result<()> {
-    let mut suspects: Vec<_> = node.services.headroom.blocks().into_keys().collect();
+    let blocks = node.services.headroom.blocks();
+    let mut suspects: Vec<_> = blocks.keys().cloned().collect();
     suspects.extend(if is_futile { busiest_topics(node) } else { Vec::new() });
     if suspects.is_empty() {
         return Ok(());
     }
-    let (sizes, is_mostly_pending) = (topics::report(node, None)?, pending_percent(node)? >= PENDING_PERCENT);
-    let largest = sizes.first().map_or(0, |largest| largest.bytes);
-    let sizes: BTreeMap<_, _> = sizes.into_iter().map(|size| (size.name, size.bytes)).collect();
-    let blocks = suspects.into_iter().filter_map(|name| {
-        // Once a flood has stopped, any topic may be the busiest.
-        let bytes = *sizes.get(&name)?;
-        let is_large = bytes >= (largest / 4 * 3).max(node.group.log.segment_bytes());
-        let block = if is_large && node.group.tables().retention(&name).is_promised() {
-            Some(Block::All)
-        } else {
-            (is_mostly_pending && bytes >= largest / 4).then_some(Block::Delayed)
-        };
-        Some((name, block?))
-    });
-    node.services.headroom.set_blocks(blocks.collect());
+    let occupancy = Occupancy {
+        bytes: topics::report(node, None)?.into_iter().map(|size| (size.name, size.bytes)).collect(),
+        segment_bytes: node.group.log.segment_bytes(),
+        is_mostly_pending: pending_percent(node)? >= PENDING_PERCENT,
+    };
+    let blocks =
+        occupancy.blocks(suspects, &blocks, |name| node.group.tables().retention(name).is_promised());
+    node.services.headroom.set_blocks(blocks);
     Ok(())
+}
+
+/// The contents of the log and the archive.
+struct Occupancy {
+    /// By topic. Pending messages that could not be sampled in time are listed under their system topic.
+    bytes: BTreeMap<String, u64>,
+    segment_bytes: u64,
+    is_mostly_pending: bool,
+}
+
+impl Occupancy {
+    /// The blocks that the `suspects` deserve.
+    fn blocks(
+        &self,
+        suspects: Vec<String>,
+        current: &BTreeMap<String, Block>,
+        is_promised: impl Fn(&str) -> bool,
+    ) -> BTreeMap<String, Block> {
+        let bytes_of = |name: &str| self.bytes.get(name).copied().unwrap_or(0);
+        let largest = self.bytes.values().copied().max().unwrap_or(0);
+        let unattributed: u64 = held::TOPICS.into_iter().map(bytes_of).sum();
+        // Once a flood has stopped, any topic may be the busiest, so its size decides.
+        let block_of = |name: &str| {
+            if bytes_of(name) >= (largest / 4 * 3).max(self.segment_bytes) && is_promised(name) {
+                return Some(Block::All);
+            }
+            // Bytes of an unknown owner start no block, but they may be the cause of an existing one.
+            let is_blocked = current.get(name) == Some(&Block::Delayed);
+            let bytes = bytes_of(name) + if is_blocked { unattributed } else { 0 };
+            (self.is_mostly_pending && bytes >= (largest / 4).max(1)).then_some(Block::Delayed)
+        };
+        suspects.into_iter().filter_map(|name| block_of(&name).map(|block| (name, block))).collect()
+    }
 }
 
 /// Those that are sent at least half as fast as the busiest one.
@@ -68,4 +95,26 @@ fn busiest_topics(node: &Node) -> Vec<String> {
     }
     let highest = rates.values().copied().fold(0.0, f64::max);
     rates.into_iter().filter(|(_, rate)| 2.0 * rate >= highest).map(|(topic, _)| topic).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::names::TIMER_TOPIC;
+
+    use super::*;
+
+    #[test]
+    fn a_sample_that_timed_out_neither_lifts_a_block_nor_starts_one() {
+        let blocked = |owner: &str, is_mostly_pending| {
+            let bytes = [(owner.to_owned(), 900), ("quiet".to_owned(), 10)].into();
+            let current = [("flood".to_owned(), Block::Delayed)].into();
+            let occupancy = Occupancy { bytes, segment_bytes: 100, is_mostly_pending };
+            let blocks = occupancy.blocks(vec!["flood".into(), "quiet".into()], &current, |_| false);
+            Vec::from_iter(blocks.into_keys())
+        };
+        assert_eq!(blocked("flood", true), ["flood"]);
+        assert_eq!(blocked(TIMER_TOPIC, true), ["flood"]);
+        assert_eq!(blocked(TIMER_TOPIC, false), [""; 0]);
+        assert_eq!(blocked("another", true), [""; 0]);
+    }
 }

@@ -3,7 +3,7 @@
 //! `send/leader/meter.rs` applies the quotas and counts the sends. This module reports on them, and sets those of users.
 
 pub mod expiry;
-mod held;
+pub mod held;
 pub mod quotas;
 pub mod requests;
 pub mod topics;
