@@ -8,7 +8,7 @@ use settings::Endpoint;
 use tls::{ClientAuth, ClientSettings, Identity, Mode, ServerSettings};
 
 /// Smaller than RocketMQ's 1 GiB: each node allocates two of them in full, and this is often a laptop.
-pub(crate) const SEGMENT_BYTES: u64 = 256 << 20;
+const SEGMENT_BYTES: u64 = 256 << 20;
 
 /// The start of every property file that `up` writes. It is how `up` recognizes its own files.
 pub(crate) const HEADER: &str = "# Written by trireme up at each start";
@@ -57,6 +57,7 @@ pub(crate) fn broker(
          httpAddress = {bind}\n\
          httpPort = {http_port}\n\
          storePathRootDir = {store}\n\
+         mappedFileSizeCommitLog = {SEGMENT_BYTES}\n\
          enableDLegerCommitLog = true\n\
          dLegerPeers = {peers}\n\
          dLegerSelfId = {id}\n",
@@ -65,11 +66,6 @@ pub(crate) fn broker(
         http_port = http.port(),
         store = escape(&store.display().to_string()),
     )
-}
-
-/// The line that sets a node's segment size.
-pub(crate) fn segment_size(bytes: u64) -> String {
-    format!("mappedFileSizeCommitLog = {bytes}\n")
 }
 
 /// The lines that put the proxy at `address` into a node's routes. Its connections come from `source`.

@@ -68,8 +68,11 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
         let _lock = lock(disk, &dir)?;
         let node_count = members::count(disk, &dir, args.nodes.as_deref())?;
         let (mut plan, mut notices) = Plan::new(args, &dir, &exe, node_count)?;
-        if let Some(bytes) = stored_segment_bytes(disk, &plan) {
-            (plan, notices) = Plan::with_segment_bytes(args, &dir, &exe, node_count, bytes)?;
+        if let Some(bytes) = stored_segment_bytes(disk, &plan).filter(|bytes| *bytes != plan.segment.bytes) {
+            // Repeating the first start's setting keeps the property files as they are, which a full volume requires.
+            let mut args = args.clone();
+            args.set.insert(0, format!("mappedFileSizeCommitLog={bytes}"));
+            (plan, notices) = Plan::new(&args, &dir, &exe, node_count)?;
         }
         for notice in settings::summarize(&notices) {
             console::line(&format!("note: {notice}"));

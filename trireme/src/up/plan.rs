@@ -150,19 +150,8 @@ impl Plan {
         exe: &Path,
         node_count: u16,
     ) -> anyhow::Result<(Self, Vec<Notice>)> {
-        Self::with_segment_bytes(args, dir, exe, node_count, conf::SEGMENT_BYTES)
-    }
-
-    /// Like [`Self::new`], with the segment size that applies unless `--set` overrides it.
-    pub(crate) fn with_segment_bytes(
-        args: &UpArgs,
-        dir: &Path,
-        exe: &Path,
-        node_count: u16,
-        segment_bytes: u64,
-    ) -> anyhow::Result<(Self, Vec<Notice>)> {
         let hosts = Hosts::new(args, || machine::detect().local_ip)?;
-        let layout = Layout { args, dir, exe, hosts: &hosts, node_count, segment_bytes };
+        let layout = Layout { args, dir, exe, hosts: &hosts, node_count };
         let (namesrv_addr, namesrv_http) = (layout.local(NAMESRV_PORT), layout.local(NAMESRV_HTTP_PORT));
         let (_, config) = layout.node(0, false)?;
         let direct_reason = direct_mode_reason(&config, &args.set).filter(|_| !args.direct);
@@ -249,7 +238,6 @@ struct Layout<'a> {
     dir: &'a Path,
     exe: &'a Path,
     hosts: &'a Hosts,
-    segment_bytes: u64,
     node_count: u16,
 }
 
@@ -307,7 +295,6 @@ impl Layout<'_> {
             (0..self.node_count).map(|index| format!("n{index}-{}", self.peer(index))).collect();
         let mut base_conf =
             conf::broker(&id, hosts.bind, &registered, http, &store, namesrv, &peers.join(";"));
-        base_conf += &conf::segment_size(self.segment_bytes);
         // Only this machine can connect, and it can make the same changes with `trireme admin`.
         base_conf.extend(hosts.bind.is_loopback().then_some(conf::WRITABLE_CONSOLE));
         let proxy_source = has_proxy.then(|| machine::source_address(hosts.local));
