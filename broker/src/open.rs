@@ -321,6 +321,7 @@ fn open_store(
         keeps_leadership: AtomicBool::default(),
         last_request_ms: AtomicU64::default(),
         last_tick_ms: AtomicU64::default(),
+        last_stall_ms: AtomicU64::default(),
         trimmed_to: tokio::sync::Mutex::default(),
         purge_lock: tokio::sync::Mutex::default(),
         deleted_unread: DeletedUnread::default(),

@@ -7,6 +7,7 @@ use raft::{NodeId, TermEnd, View, node_name};
 use tracing::info;
 use web::views::{Election, ElectionCause};
 
+use crate::housekeeping::pause_detector::has_just_stalled;
 use crate::node::Node;
 use crate::node::notice::{self, Notice};
 use crate::node::peer_call::PeerResponse;
@@ -22,17 +23,8 @@ pub(super) fn observe(node: &Node, view: &View) {
 
 /// Reports the election that this node has just won.
 pub(super) async fn report(node: Arc<Node>, term: u64) {
-    let (elected_ms, mut previous) = (node.now_ms(), predecessor(&node, term));
-    if previous.is_none() {
-        previous =
-            broadcast(&node, Notice::Inquiry { term }).await.into_iter().find_map(
-                |response| match response? {
-                    PeerResponse::Predecessor(json) => serde_json::from_str(&json).ok(),
-                    _ => None,
-                },
-            );
-    }
-    let (from, cause) = previous.unzip();
+    let elected_ms = node.now_ms();
+    let (from, cause) = investigate(&node, term).await.unzip();
     let election = Election {
         term,
         leader: node_name(node.group.node_id()),
@@ -42,12 +34,33 @@ pub(super) async fn report(node: Arc<Node>, term: u64) {
     };
     info!(group = node.group.name(), "{election}");
     node.events.record_election(election.clone());
-    broadcast(&node, Notice::Elected(election)).await;
+    broadcast(&node, &Notice::Elected(election)).await;
 }
 
-async fn broadcast(node: &Node, notice: Notice) -> Vec<Option<PeerResponse>> {
+/// Like [`predecessor`], but asks the other nodes for what this one cannot know.
+async fn investigate(node: &Node, term: u64) -> Option<(NodeId, ElectionCause)> {
+    let inquiry = Notice::Inquiry { term };
+    let read = |response| match response? {
+        PeerResponse::Predecessor(json) => serde_json::from_str(&json).ok(),
+        _ => None,
+    };
+    let previous = match predecessor(node, term) {
+        None => broadcast(node, &inquiry).await.into_iter().find_map(read)?,
+        Some(previous) => previous,
+    };
+    // To followers that have hung, a healthy leader seems silent too.
+    if let (leader, ElectionCause::Silence) = previous {
+        let own_account = read(notice::send(&node.group.raft, leader, &inquiry).await);
+        return own_account
+            .filter(|account| *account == (leader, ElectionCause::QuorumLost))
+            .or(Some(previous));
+    }
+    Some(previous)
+}
+
+async fn broadcast(node: &Node, notice: &Notice) -> Vec<Option<PeerResponse>> {
     let raft = &node.group.raft;
-    join_all(raft.view().peers.iter().map(|peer| notice::send(raft, peer.id, &notice))).await
+    join_all(raft.view().peers.iter().map(|peer| notice::send(raft, peer.id, notice))).await
 }
 
 /// The last leader that this node saw before `term`, and why it was lost.
@@ -63,7 +76,9 @@ fn cause(node: &Node, view: &View, leader: NodeId, term: u64) -> ElectionCause {
         (Some(TermEnd::Exited), _) => ElectionCause::Crash,
         _ if view.is_leaving(leader) || !view.voters.contains(&leader) => ElectionCause::Members,
         (Some(TermEnd::Transferred), _) => ElectionCause::Transfer,
-        (None, _) if leader != node.group.node_id() => ElectionCause::Silence,
+        (None, _) if leader != node.group.node_id() || has_just_stalled(node, node.monotonic()) => {
+            ElectionCause::Silence
+        }
         (Some(TermEnd::SteppedDown) | None, _) => ElectionCause::QuorumLost,
     }
 }

@@ -24,7 +24,7 @@ pub enum Notice {
         term: u64,
         cause: ElectionCause,
     },
-    /// The winner of `term` has only just started, and asks how the previous leader was lost.
+    /// The winner of `term` asks how the previous leader was lost.
     Inquiry {
         term: u64,
     },

@@ -109,6 +109,8 @@ pub struct Services {
     pub last_request_ms: AtomicU64,
     /// Monotonic time of the pause detector's last tick, or 0 before the first one.
     pub last_tick_ms: AtomicU64,
+    /// Monotonic time of its last late tick, or 0 if there was none.
+    pub last_stall_ms: AtomicU64,
     /// The offset that the queues and the key index were last trimmed to. Locked during a trim.
     pub trimmed_to: tokio::sync::Mutex<CommitlogOffset>,
     /// Serializes purges of old segments.

@@ -1,8 +1,8 @@
 //! Every leader change has a cause, and both it and the old leader's samples outlive that node.
 
-use harness::{ClusterOptions, PeerNetwork, WAIT_TIMEOUT, eventually, node_name};
+use harness::{ClusterOptions, ClusterView, PeerNetwork, WAIT_TIMEOUT, eventually, node_name};
 use platform::TokioNet;
-use web::views::ElectionCause::{Crash, Drain, Operator, Shutdown, Silence};
+use web::views::ElectionCause::{Crash, Drain, Operator, QuorumLost, Shutdown, Silence};
 use web::views::{Consistency, Rates};
 
 use super::{expect, json};
@@ -57,6 +57,37 @@ async fn each_way_to_lose_a_leader_is_told_apart() {
     .await;
     assert_eq!((election.cause, election.from), (Crash, Some(node_name(old))));
     group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_leader_whose_followers_hang_is_not_called_silent() {
+    let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("quorum-lost") };
+    let group = TestGroup::start_exclusive(options).await;
+    let cluster = &group.cluster;
+    // The followers may hear from the old leader before they start an election.
+    for _ in 0..20 {
+        let old = cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
+        let term = cluster.status(old).await.unwrap().term;
+        for follower in group.followers(old) {
+            cluster.pause(follower).await.unwrap();
+        }
+        eventually("the loss of the quorum", WAIT_TIMEOUT, async || {
+            cluster.status(old).await.ok()?.quorum_ack_age_ms.is_none_or(|ms| ms > 2_000).then_some(())
+        })
+        .await;
+        cluster.heal().await.unwrap();
+        expect(cluster, "health --wait 20", 0, "").await;
+        let election = eventually("the cause", WAIT_TIMEOUT, async || {
+            cluster.query_leader(old, Consistency::Quorum).await.ok()?.election
+        })
+        .await;
+        if election.term > term {
+            assert_eq!((election.cause, election.from), (QuorumLost, Some(node_name(old))));
+            return group.cluster.finish().await.unwrap();
+        }
+    }
+    panic!("no round caused an election");
 }
 
 #[tokio::test]
