@@ -153,7 +153,19 @@ impl Alarms {
     }
 
     fn check_routes(&mut self, node: &Node) {
-        self.add(Kind::Unregistered, node.registrar.alarms(node.monotonic()));
+        for (namesrv, text) in node.registrar.failures(node.monotonic()) {
+            // If it accepts other members, the fault is this node's, and a rolling restart could spread it.
+            let accepts_others = node
+                .services
+                .profiles
+                .lock()
+                .latest
+                .values()
+                .any(|other| other.registered_at.contains(&namesrv));
+            let is_down = node.registrar.is_registered_anywhere() && !accepts_others;
+            self.add(if is_down { Kind::NameServerDown } else { Kind::Unregistered }, [text]);
+        }
+        self.add(Kind::Unregistered, node.registrar.rival_alarms());
         if let Some(address) = &node.live().network.group_address {
             for namesrv in node.registrar.ignoring_address() {
                 let text = format!(

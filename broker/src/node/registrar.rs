@@ -121,7 +121,8 @@ impl Registrar {
     pub fn is_failing_everywhere(&self, now: Duration) -> bool {
         let is_overdue = |missing: &Unregistered| now.saturating_sub(missing.since) >= ALARM_DELAY;
         let failing = self.unregistered.lock();
-        !self.is_registered_anywhere() && (self.completed.is_empty() || failing.values().any(is_overdue))
+        !self.is_registered_anywhere()
+            && (self.completed.is_empty() || (!failing.is_empty() && failing.values().all(is_overdue)))
     }
 
     /// Records whether the name server at `addr` has reported a rival.
@@ -146,27 +147,32 @@ impl Registrar {
         self.is_refused.load(Ordering::Relaxed) && !self.is_registered_anywhere()
     }
 
-    /// Returns an alarm for each rival, and for each name server at which registration has failed for longer than a
-    /// restart would take.
-    pub fn alarms(&self, now: Duration) -> Vec<String> {
+    /// Returns each name server at which registration has failed for longer than a restart would take, with an alarm.
+    pub fn failures(&self, now: Duration) -> Vec<(String, String)> {
         let all = self.unregistered.lock();
         // A node that has failed everywhere since it started probably has the wrong namesrvAddr.
         let delay = if self.has_registered.load(Ordering::Relaxed) { ALARM_DELAY } else { Duration::ZERO };
         let overdue = all.iter().filter(|(_, missing)| now.saturating_sub(missing.since) >= delay);
         let describe = |(addr, missing): (&String, &Unregistered)| {
             let since = local_time::formatted(missing.since_ms);
-            format!(
-                "this node has not been registered with name server {addr} since {since}: {}",
-                missing.reason
+            let reason = &missing.reason;
+            (
+                addr.clone(),
+                format!("this node has not been registered with name server {addr} since {since}: {reason}"),
             )
         };
-        let describe_rival = |(namesrv, Rival { addr, has_route, .. }): (&String, &Rival)| {
+        overdue.map(describe).collect()
+    }
+
+    /// Returns an alarm for each rival.
+    pub fn rival_alarms(&self) -> Vec<String> {
+        let describe = |(namesrv, Rival { addr, has_route, .. }): (&String, &Rival)| {
             let refused = if *has_route { "this" } else { "that" };
             format!(
                 "another group, at {addr}, has the same brokerName; name server {namesrv} refuses {refused} group"
             )
         };
-        overdue.map(describe).chain(self.rivals.lock().iter().map(describe_rival)).collect()
+        self.rivals.lock().iter().map(describe).collect()
     }
 
     /// Records whether the name server at `addr` supports `groupAddress`.
@@ -258,15 +264,23 @@ mod tests {
         let registrar = Registrar::new(1);
         let at = |seconds| (Duration::from_secs(seconds), 1_700_000_000_000 + seconds * 1_000);
         registrar.record_result("ns:9876", Some("refused".into()), at(1));
-        assert_eq!(registrar.alarms(at(1).0).len(), 1, "it has never been registered");
+        assert_eq!(registrar.failures(at(1).0).len(), 1, "it has never been registered");
         registrar.record_result("ns:9876", None, at(2));
         for seconds in [5, 6, 14] {
             registrar.record_result("ns:9876", Some(format!("refused at {seconds}")), at(seconds));
-            assert_eq!(registrar.alarms(Duration::from_secs(seconds)), [""; 0]);
+            assert_eq!(registrar.failures(Duration::from_secs(seconds)), []);
         }
-        let alarms = registrar.alarms(Duration::from_secs(15));
-        assert!(alarms[0].contains("ns:9876") && alarms[0].ends_with("refused at 14"), "{alarms:?}");
+        let (_, alarm) = &registrar.failures(Duration::from_secs(15))[0];
+        assert!(alarm.contains("ns:9876") && alarm.ends_with("refused at 14"), "{alarm}");
         registrar.record_result("ns:9876", None, at(16));
-        assert_eq!(registrar.alarms(Duration::from_secs(99)), [""; 0]);
+        assert_eq!(registrar.failures(Duration::from_secs(99)), []);
+    }
+
+    #[test]
+    fn the_last_name_server_gets_time_for_a_restart_too() {
+        let (registrar, seconds) = (Registrar::new(2), Duration::from_secs);
+        registrar.record_result("first:9876", Some("refused".into()), (seconds(0), 0));
+        registrar.record_result("last:9876", Some("refused".into()), (seconds(60), 0));
+        assert_eq!([61, 70].map(|now| registrar.is_failing_everywhere(seconds(now))), [false, true]);
     }
 }

@@ -34,6 +34,7 @@ pub use dead_letter::{ResendOptions, Resent};
 pub use message::{IdError, TimeRange};
 pub use missing::KnownGroups;
 pub use offset::ResetTo;
+pub use reach::DeadAddress;
 
 /// How often the name server is polled while a group has no leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);

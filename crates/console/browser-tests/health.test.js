@@ -105,3 +105,16 @@ test("another broker group is shown while it is healthy, degraded and missing", 
   await page.goto(follower.url);
   await waitForText(page, "#attention", /RaftNode01 missing/);
 });
+
+// This comes last, because the proxy stays down.
+test("a hung or dead proxy is a warning, as in admin health", async (t) => {
+  const [, follower] = await group.healthy();
+  const page = await open(t, follower.url);
+  await page.locator("#verdict.good").waitFor();
+  const { pid } = group.state.proxy;
+  process.kill(pid, "SIGSTOP");
+  await waitForText(page, "#verdict.warning", /clients are routed to RaftNode00 at \S+ which does not respond/);
+  process.kill(pid, "SIGKILL");
+  await waitForText(page, "#verdict.warning", /which refuses connections/);
+  await assertChinese(t, `${follower.url}cluster`, /RaftNode00\s+有警告[^]*该地址拒绝连接/);
+});

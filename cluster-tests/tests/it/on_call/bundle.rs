@@ -48,6 +48,13 @@ async fn a_bundle_has_every_node_but_no_secret_and_no_message() {
     }
 
     expect(cluster, "bundle -o all.tgz", 1, "exists").await;
+    expect(
+        cluster,
+        &format!("bundle -o direct.tgz -a {}", cluster.http_addr(0)),
+        0,
+        "no name server is asked",
+    )
+    .await;
     cluster.kill(2).await.unwrap();
     expect(cluster, "bundle", 0, "16 files from 2 of 3 nodes. It is partial").await;
     group.cluster.finish().await.unwrap();

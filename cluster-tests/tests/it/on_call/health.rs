@@ -1,8 +1,9 @@
 //! Every tool gives the same judgment, and none calls a dead or closed group healthy.
 
 use client::Admin;
-use harness::{ClientProxyOptions, Cluster, ClusterOptions, ClusterView};
+use harness::{ClientProxyOptions, Cluster, ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually};
 use protocol::{Command, RequestCode, ResponseCode};
+use web::health::AlarmKind;
 
 use super::{expect, json, wait_for, wait_for_metric};
 use crate::fixture::{TOPIC, TestGroup};
@@ -21,6 +22,12 @@ async fn a_dead_group_is_reported_across_a_name_server_restart_until_it_is_retir
     wait_for(cluster, "health", 0, "n0 leads other").await;
     expect(cluster, "updateTopic -c RaftCluster -t shared", 0, "").await;
     expect(cluster, "retireGroup -b other", 1, "still registered").await;
+    expect(cluster, "transferLeader", 1, "choose one with --group: RaftNode00, other").await;
+    expect(cluster, "transferLeader -g other", 1, "only one node").await;
+    expect(cluster, &format!("health -c nope -a {}", other.http_addr(0)), 1, "another cluster").await;
+    expect(cluster, "health -a 127.0.0.1:0", 1, "httpPort=0").await;
+    other.pause(0).await.unwrap();
+    expect(cluster, "leader", 0, "partial, because no node of other knows a leader").await;
 
     other.kill(0).await.unwrap();
     wait_for(cluster, "health", 1, MISSING).await;
@@ -63,14 +70,14 @@ async fn warnings_pass_the_gate_and_a_drained_follower_counts_the_same_everywher
     let cluster = &group.cluster;
     let leader = cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
     let (http, set) = (cluster.http_addr(leader), "updateBrokerConfig -c RaftCluster -k brokerPermission -v");
+    // Like a paused proxy, it accepts connections and does nothing with them.
+    let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let set_address = "updateBrokerConfig -c RaftCluster -k groupAddress -v ";
     for (close, warning, open) in [
         ("wipeWritePerm -b RaftNode00", "routes no producers", "addWritePerm -b RaftNode00"),
         (&format!("{set} 2"), "turns consumers away", &format!("{set} 6")),
-        (
-            "updateBrokerConfig -c RaftCluster -k groupAddress -v 127.0.0.1:1",
-            "refuses connections",
-            "updateBrokerConfig -c RaftCluster -k groupAddress -v ",
-        ),
+        (&format!("{set_address}127.0.0.1:1"), "refuses connections", set_address),
+        (&format!("{set_address}{}", hung.local_addr().unwrap()), "does not respond", set_address),
     ] {
         expect(cluster, close, 0, "").await;
         wait_for(cluster, "health", 1, warning).await;
@@ -95,6 +102,29 @@ async fn warnings_pass_the_gate_and_a_drained_follower_counts_the_same_everywher
 
     cluster.restart_with((leader + 1) % 3, "namesrvAddr=127.0.0.1:1").await.unwrap();
     expect(cluster, "health --wait 3", 1, "name server").await;
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn one_of_two_name_servers_being_down_does_not_block_the_gate() {
+    let group = TestGroup::start("spare-namesrv").await;
+    let (cluster, spare) = (&group.cluster, Cluster::prepare(ClusterOptions::new("spare")).await.unwrap());
+    spare.start_namesrv().await.unwrap();
+    let both = format!("namesrvAddr={};{}", cluster.namesrv_addr(), spare.namesrv_addr());
+    for id in 0..3 {
+        cluster.restart_with(id, &both).await.unwrap();
+        expect(cluster, "health --wait 20", 0, "").await;
+    }
+    spare.kill_namesrv().await.unwrap();
+    for id in 0..3 {
+        let has_alarm =
+            async || cluster.status(id).await.ok()?.has_alarm(AlarmKind::NameServerDown).then_some(());
+        eventually("the alarm", WAIT_TIMEOUT, has_alarm).await;
+    }
+    expect(cluster, "health --wait 10", 0, "safe to continue").await;
+    wait_for_metric(&cluster.http_addr(0), "rocketmq_health", 1).await;
+    spare.finish().await.unwrap();
     group.cluster.finish().await.unwrap();
 }
 

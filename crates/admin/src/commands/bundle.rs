@@ -67,7 +67,9 @@ impl AdminCommand for Bundle {
                 .into_iter()
                 .flatten()
                 .collect();
-        // With -a, no name server is involved.
+        if context.started_admin().is_none() {
+            entries.push(("namesrv".to_owned(), Err(anyhow!("with -a, no name server is asked"))));
+        }
         for addr in context.started_admin().map_or(&[][..], Admin::namesrv_addrs) {
             let config = admin.namesrv_config_at(addr).await.map(|text| redact(&text));
             entries.push((format!("namesrv/{}.conf", file_name(addr)), config.map_err(Into::into)));
@@ -87,7 +89,7 @@ impl AdminCommand for Bundle {
         let wrote = format!(
             "wrote {path} with {} files from {responding} of {} nodes",
             files.len(),
-            verdict.rows.len()
+            verdict.node_count()
         );
         let text = if gaps.is_empty() {
             wrote

@@ -1,10 +1,11 @@
 //! `leader` and `transferLeader`, and the helpers that find and query nodes over HTTP.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ::client::protocol::signature::HttpProof;
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use platform::Net;
 use serde_json::json;
 use web::client::{self, HttpError, HttpResponse};
@@ -13,6 +14,7 @@ use web::views::{self, Consistency, ErrorBody, Status, ViewError};
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::{Report, Table};
+use crate::terminal::print_error;
 
 /// The timeout for one HTTP request. `/leader` itself waits up to a second for a quorum.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -61,7 +63,7 @@ impl AdminCommand for Leader {
             ("error", "Error"),
             ("cause", "Cause"),
         ]);
-        let mut has_leader = false;
+        let mut has_leader = BTreeMap::<_, bool>::new();
         let nodes = self.nodes.find(context).await?;
         let query = move |net: Arc<dyn Net>, addr: String| async move {
             views::Leader::fetch(&*net, &addr, consistency, REQUEST_TIMEOUT).await
@@ -78,7 +80,7 @@ impl AdminCommand for Leader {
                     Err(error) => (None, None, None, None, Some(format!("{error:#}"))),
                 },
             };
-            has_leader |= leader.is_some() && error.is_none();
+            *has_leader.entry(group.clone()).or_default() |= leader.is_some() && error.is_none();
             table.push(vec![
                 json!(addr),
                 json!(group),
@@ -90,9 +92,14 @@ impl AdminCommand for Leader {
                 json!(cause),
             ]);
         }
-        if !has_leader {
+        if has_leader.values().all(|has_leader| !has_leader) {
             context.print(&Report::Table(table))?;
             bail!("no node knows a leader");
+        }
+        for (group, _) in has_leader.iter().filter(|(_, has_leader)| !**has_leader) {
+            print_error(&format!(
+                "warning: the result is partial, because no node of {group} knows a leader"
+            ));
         }
         Ok(Report::Table(table))
     }
@@ -106,6 +113,9 @@ pub(crate) struct TransferLeader {
     /// New leader, such as n2; by default, the node with the longest log
     #[arg(long = "to", value_name = "NODE")]
     to: Option<String>,
+    /// Broker group, if there are several
+    #[arg(short = 'g', long = "group", value_name = "GROUP", conflicts_with = "http")]
+    group: Option<String>,
 }
 
 impl AdminCommand for TransferLeader {
@@ -119,7 +129,7 @@ impl AdminCommand for TransferLeader {
             .as_ref()
             .map_or("/leader/transfer".to_owned(), |node| format!("/leader/transfer?to={node}"));
         let mut last_error = None;
-        for (addr, _) in self.nodes.find(context).await? {
+        for addr in self.members(context).await? {
             match post(context, &addr, &path, TRANSFER_TIMEOUT).await {
                 Ok(response) if response.is_ok() => {
                     let response = response.json();
@@ -132,12 +142,31 @@ impl AdminCommand for TransferLeader {
                         format!("transferred leadership from {from} to {leader}")
                     }));
                 }
-                Ok(response) if response.status == 409 => {} // not the leader; try the next node
+                // It is not the leader; try the next node.
+                Ok(response) if response.status == 409 && response.json().get("term").is_some() => {}
                 Ok(response) => last_error = Some(ErrorBody::from_response(&response).error),
                 Err(error) => last_error = Some(error.to_string()),
             }
         }
         bail!("{}", last_error.unwrap_or_else(|| "none of the nodes is the leader".to_owned()))
+    }
+}
+
+impl TransferLeader {
+    /// The HTTP addresses of the one group that is meant.
+    async fn members(&self, context: &Context) -> anyhow::Result<Vec<String>> {
+        let nodes = self.nodes.find(context).await?;
+        let groups: BTreeSet<_> = nodes.iter().map(|(_, group)| group.as_str()).collect();
+        let names = Vec::from_iter(groups.iter().copied()).join(", ");
+        match &self.group {
+            Some(group) => {
+                ensure!(groups.contains(group.as_str()), "unknown group {group:?}; known groups are {names}")
+            }
+            None => ensure!(groups.len() == 1, "there are several groups; choose one with --group: {names}"),
+        }
+        let members =
+            nodes.into_iter().filter(|(_, group)| self.group.as_ref().is_none_or(|chosen| chosen == group));
+        Ok(members.map(|(addr, _)| addr).collect())
     }
 }
 
@@ -227,15 +256,15 @@ where
     let tasks: Vec<_> = nodes
         .into_iter()
         .map(|(addr, group)| {
-            let task = tokio::spawn(query(net.clone(), addr.clone()));
+            let task = (!addr.ends_with(":0")).then(|| tokio::spawn(query(net.clone(), addr.clone())));
             (addr, group, task)
         })
         .collect();
     let mut responses = Vec::new();
     for (addr, group, task) in tasks {
-        let response = match task.await {
-            Ok(response) => response.map_err(anyhow::Error::from),
-            Err(error) => Err(error.into()),
+        let response = match task {
+            Some(task) => task.await.map_err(anyhow::Error::from).and_then(|response| Ok(response?)),
+            None => Err(anyhow!("its state is unknown, because httpPort=0 disables its HTTP API")),
         };
         responses.push((addr, group, response));
     }

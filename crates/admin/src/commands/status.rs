@@ -162,6 +162,11 @@ impl Verdict {
         Self { rows, problems, warnings }
     }
 
+    /// A missing group has a row, but its size is unknown.
+    pub(super) fn node_count(&self) -> usize {
+        self.rows.iter().filter(|row| !row.node.is_empty() || !row.http.is_empty()).count()
+    }
+
     fn wrong(&self) -> Vec<String> {
         [&self.problems[..], &self.warnings].concat()
     }
@@ -190,7 +195,7 @@ impl Verdict {
             leaders
                 .extend(health.leader.map(|(id, term)| format!("{id} leads {group} in term {term}{change}")));
         }
-        let count = rows.iter().filter(|row| !row.node.is_empty() || !row.http.is_empty()).count();
+        let count = self.node_count();
         let summary =
             format!("{count} {}; {}", if count == 1 { "node" } else { "nodes" }, leaders.join("; "));
         let mut lines = vec![match (problems.is_empty(), is_healthy) {

@@ -65,6 +65,11 @@ pub(super) async fn collect_rows(context: &Context, nodes: &NodeSelector) -> any
     for _ in 0..2 {
         responses.extend(query_status(context, mentioned(&responses)).await);
     }
+    // With -a, no name server has checked the cluster.
+    let mut clusters = responses.iter().filter_map(|(.., response)| Some(&response.as_ref().ok()?.cluster));
+    if let Some(other) = clusters.find(|other| nodes.cluster().is_some_and(|cluster| cluster != *other)) {
+        anyhow::bail!("these nodes belong to another cluster, {other}");
+    }
     Ok(rows(responses))
 }
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Admin, ClientConfig};
+use client::{Admin, ClientConfig, DeadAddress};
 use futures_util::future::{join, join_all};
 use protocol::route::BrokerData;
 use protocol::{Command, RequestCode, names};
 use tokio::time::timeout;
-use web::health::Failure;
+use web::health::{Failure, Severity};
 use web::views::Status;
 
 use super::snapshot::{Group, Node};
@@ -19,14 +19,28 @@ const NODE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A node's default HTTP port, relative to its client port.
 const HTTP_PORT_OFFSET: u16 = 2;
 
-/// The broker groups other than the hosting node's.
+/// The cluster as the name servers list it.
 pub struct Survey {
-    /// The registered ones, by name. One whose nodes all failed to respond has no nodes.
+    /// The registered groups other than the hosting node's, by name. One whose nodes all failed to respond has no nodes.
     pub groups: BTreeMap<String, Group>,
     /// Those that have no registered node, and were not retired.
     pub missing: Vec<String>,
     /// Whether a name server responded.
     pub is_listed: bool,
+    /// Those of any group, including the hosting node's.
+    pub dead_addresses: Vec<DeadAddress>,
+}
+
+impl Survey {
+    /// The group address of `name`, if it does not work.
+    pub fn dead_address(&self, name: &str) -> Option<&DeadAddress> {
+        self.dead_addresses.iter().find(|dead| dead.broker_name == name)
+    }
+
+    /// The worst problem of a group, including one that its nodes cannot see.
+    pub fn severity(&self, name: &str, group: &Group) -> Option<Severity> {
+        group.health().severity().max(self.dead_address(name).map(|_| Severity::Warning))
+    }
 }
 
 /// Its requests carry the node's address instead of the visitor's, so they are unsigned, and ask only for what
@@ -50,15 +64,20 @@ impl Surveyor {
     }
 
     pub async fn survey(self) -> Survey {
+        let (survey, dead_addresses) = join(self.observe_others(), self.admin.dead_group_addresses()).await;
+        self.admin.shutdown().await;
+        Survey { dead_addresses, ..survey }
+    }
+
+    async fn observe_others(&self) -> Survey {
         let (registered, mut missing) = self.list().await;
         let groups = registered
             .iter()
             .flatten()
             .map(async |data| (data.broker_name.clone(), self.observe(data).await));
         let groups: BTreeMap<_, _> = join_all(groups).await.into_iter().collect();
-        self.admin.shutdown().await;
         missing.retain(|name| !groups.contains_key(name));
-        Survey { groups, missing, is_listed: registered.is_some() }
+        Survey { groups, missing, is_listed: registered.is_some(), dead_addresses: Vec::new() }
     }
 
     /// The registered groups, if a name server responds, and the missing ones.

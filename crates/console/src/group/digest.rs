@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::cluster::{Survey, Surveyor};
 
-/// Longer than a collection takes, so that two never overlap.
+/// As long as a collection may take, so that they do not pile up.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const AGE_MAX: Duration = Duration::from_secs(15);
 const LIST_TIMEOUT: Duration = Duration::from_secs(3);

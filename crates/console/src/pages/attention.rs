@@ -5,27 +5,23 @@ use protocol::command::catalog::{GroupPage, GroupSummary};
 
 use super::cluster;
 use super::listing::{LAG_WARNING_MS, group_link};
-use crate::context::Context;
 use crate::group::cluster::Survey;
+use crate::group::digest::Digest;
 use crate::ui::widgets::{Tone, badge, panel, user_text};
 use crate::ui::{Lang, format};
 
 const GROUPS_MAX: usize = 8;
 
-/// Renders nothing if all is well, or if the node is behind and so cannot check permissions.
-pub async fn render(cx: &Context) -> Markup {
-    if cx.host().behind_reason().is_some() {
-        return html! {};
-    }
-    let lang = cx.lang;
-    let lines = match cx.digest().await {
+/// Renders nothing if all is well.
+pub fn render(lang: Lang, digest: Option<&Digest>) -> Markup {
+    let lines = match digest {
         Some(digest) => {
             [broker_groups(lang, &digest.cluster), consumer_groups(lang, digest.consumers.as_ref())].concat()
         }
         None => vec![
             lang.pick(
-                "Consumer groups and other broker groups are not checked yet.",
-                "尚未检查消费者组和其他 Broker 组。",
+                "The group address, consumer groups and other broker groups are not checked yet.",
+                "尚未检查组地址、消费者组和其他 Broker 组。",
             )
             .render(),
         ],
@@ -36,8 +32,9 @@ pub async fn render(cx: &Context) -> Markup {
 
 fn broker_groups(lang: Lang, survey: &Survey) -> Vec<Markup> {
     let missing = survey.missing.iter().map(|name| (name, cluster::missing_badge(lang)));
-    let unhealthy = survey.groups.iter().filter(|(_, group)| group.health().severity().is_some());
-    let troubled = missing.chain(unhealthy.map(|(name, group)| (name, cluster::health_badge(lang, group))));
+    let unhealthy = survey.groups.iter().filter(|(name, group)| survey.severity(name, group).is_some());
+    let troubled = missing
+        .chain(unhealthy.map(|(name, group)| (name, cluster::health_badge(lang, survey, name, group))));
     let kind = lang.pick("Broker group ", "Broker 组 ");
     let lines =
         troubled.map(|(name, label)| html! { (kind) a href="cluster" { (user_text(name)) } " " (label) });

@@ -17,12 +17,15 @@ use crate::ui::widgets::{Tone, badge, facts, or_unknown, stats};
 const REFRESH_MS: u64 = 500;
 
 pub async fn page(cx: &Context) -> Result<Page, PageError> {
-    let (attention, group) = (attention::render(cx).await, cx.group().await);
+    // A node that is behind cannot check permissions.
+    let is_caught_up = cx.host().behind_reason().is_none();
+    let digest = if is_caught_up { cx.digest().await } else { None };
+    let (group, survey) = (cx.group().await, digest.as_ref().map(|digest| &digest.cluster));
     let (health, terms) = (group.health(), terms(&group));
-    let (title, verdict) = verdict::render(cx, &group, &health, &terms);
+    let (title, verdict) = verdict::render(cx, &group, &health, &terms, survey);
     let body = html! {
         (verdict)
-        (attention)
+        @if is_caught_up { (attention::render(cx.lang, digest.as_deref())) }
         (member_change::render(cx, &group, &health))
         div #nodes .cards { @for node in &group.nodes { (card(cx, &health, node)) } }
         (counts(cx, health.leader_status().or(group.statuses().find(|status| status.ready))))

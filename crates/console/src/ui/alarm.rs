@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use client::DeadAddress;
 use maud::{Markup, html};
 use web::health::{AlarmKind, Severity};
 use web::views::Status;
@@ -54,6 +55,16 @@ pub fn lists<'a>(lang: Lang, statuses: impl IntoIterator<Item = &'a Status>) -> 
     }
 }
 
+/// The warning that a group's address does not work.
+pub fn dead_address(lang: Lang, dead: Option<&DeadAddress>) -> Markup {
+    let Some(dead) = dead else { return html! {} };
+    let fault = if dead.is_hung { "没有响应" } else { "拒绝连接" };
+    let chinese = format!("客户端被路由到 {}，但从此节点访问时该地址{fault}", dead.addr);
+    html! {
+        div.alarms.warning { ul { li { (server_text(lang, &dead.to_string(), &chinese)) } } }
+    }
+}
+
 fn chinese(kind: AlarmKind) -> &'static str {
     match kind {
         AlarmKind::Halted => "节点发生致命错误，或已停止应用日志，需要人工处理",
@@ -61,7 +72,7 @@ fn chinese(kind: AlarmKind) -> &'static str {
         AlarmKind::Fenced => "节点可能丢失了日志，追上进度之前不能投票",
         AlarmKind::NoLeader => "没有得到多数派确认的主节点",
         AlarmKind::Behind => "节点尚未追上进度，暂不为客户端提供服务",
-        AlarmKind::PeerDown => "无法联系到组内的其他节点",
+        AlarmKind::PeerDown => "无法联系到组内的某个节点",
         AlarmKind::NotAMember => "节点已被移除，或正在等待加入",
         AlarmKind::Draining => "节点即将停机或退出该组",
         AlarmKind::Damaged => "部分日志已损坏，正在等待修复",
@@ -79,6 +90,7 @@ fn chinese(kind: AlarmKind) -> &'static str {
         AlarmKind::DeletedUnread => "过期清理删除了尚未消费的消息",
         AlarmKind::Retention => "旧日志段无法删除或归档",
         AlarmKind::LostEntries => "部分日志在所有节点上均已损坏",
+        AlarmKind::NameServerDown => "有一个 NameServer 不可用，客户端仍可使用其余的 NameServer",
         AlarmKind::WritePermWiped => "NameServer 不再将生产者路由到该组，可用 addWritePerm 恢复",
         AlarmKind::BrokerPermission => "brokerPermission 禁止了生产或消费",
         AlarmKind::Members => "成员变更停滞或尚未完成",

@@ -64,6 +64,8 @@ pub enum AlarmKind {
     Retention,
     /// Part of the log is damaged on every node.
     LostEntries,
+    /// A name server accepts no member of the group, but another one does.
+    NameServerDown,
     /// A name server routes no producers to the group.
     WritePermWiped,
     /// `brokerPermission` turns producers or consumers away.
@@ -88,6 +90,7 @@ impl AlarmKind {
             | Self::DeletedUnread
             | Self::Retention
             | Self::LostEntries
+            | Self::NameServerDown
             | Self::WritePermWiped
             | Self::BrokerPermission
             | Self::Members
