@@ -74,6 +74,9 @@ test("a consumer group is created, changed and deleted", async (t) => {
   await submit(page, "groups?name=billing", "change-group", { "May consume": "no", Maximum: "3" }, /Group saved/);
   const [config] = await group.admin("getConsumerConfig", "-g", "billing");
   assert.deepEqual([config.consumeEnable, config.retryMaxTimes, config.consumeMessageOrderly], [false, 3, true]);
+  await group.admin("updateSubGroup", "-c", "RaftCluster", "-g", "billing", "-q", "3", "-a", "false");
+  await page.goto(`${follower.url}groups?name=billing`);
+  assert.match(await page.textContent("main"), /-g billing -s true -d false -o true -r 16 -q 3 -a false --plan/);
   await submit(page, "groups?name=billing", "delete-group", { Type: "other" }, /Nothing was changed/);
   await submit(page, "groups?name=billing", "delete-group", { Type: "billing" }, /Group deleted/);
   await assert.rejects(group.admin("getConsumerConfig", "-g", "billing"), /does not exist/);
@@ -88,6 +91,12 @@ test("edits of users and rules take effect on every node", async (t) => {
   const { page } = await signIn(t, follower, "admin");
   await submit(page, "access", "create-user", { Name: "clerk", Password: "clerk-password" }, /User created/);
   await submit(page, "user?name=clerk", "set-rule", { Resource: "Topic:orders", Get: true }, /Rule saved/);
+  await submit(page, "access", "create-user", { Name: "clerk", Password: "other" }, /Refused[^]*already exists/);
+  await submit(page, "user?name=clerk", "set-rule", { Resource: "Topic:*x", Pub: true }, /Invalid[^]*Topic:orders/);
+  const denial = { Decision: "Deny", Resource: "Topic:payments,Group:billing", Sub: true };
+  await submit(page, "user?name=admin", "set-rule", denial, /Rule saved/);
+  await page.getByRole("link", { name: "Open the user" }).click();
+  await waitForText(page, "main", /deny Sub Topic:payments\s+Remove\s+deny Sub Group:billing/);
   const clerk = await signIn(t, leader, "clerk");
   await submit(clerk.page, "messages/send?topic=orders", "send", { Body: "denied" }, /Not allowed/);
 
@@ -103,6 +112,36 @@ test("edits of users and rules take effect on every node", async (t) => {
   await submit(page, "user?name=clerk", "change-user", { "New password": "another-password" }, /User changed/);
   for (const node of group.nodes) await eventually("the revocation", async () => (await clerk.statusAt(node)) === 401);
   await submit(page, "user?name=clerk", "delete-user", { Type: "clerk" }, /User deleted/);
+});
+
+test("an idle session stays ended when its user is enabled again", async (t) => {
+  const user = ["-c", "RaftCluster", "-u", "guest"];
+  await group.admin("createUser", ...user, "-p", "guest-password");
+  const { page, statusAt } = await signIn(t, follower, "guest");
+  await page.close();
+  await group.admin("updateUser", ...user, "-s", "disable");
+  // Any request with the session would end it, so wait on something else.
+  const disabledAt = Date.now();
+  await eventually("a second of samples", async () => {
+    return (await group.get(follower, "/rates")).samples.some((sample) => sample.atMs > disabledAt + 1000);
+  });
+  await group.admin("updateUser", ...user, "-s", "enable");
+  assert.deepEqual(await Promise.all(group.nodes.map(statusAt)), [401, 401, 401]);
+});
+
+test("a send that loses the quorum shows its result instead of the sign-in page", async (t) => {
+  const [first, ...others] = await group.healthy();
+  const { page } = await signIn(t, first, "admin");
+  await page.goto(`${first.url}messages/send?topic=orders`);
+  await page.getByLabel("Body").fill("in doubt");
+  try {
+    for (const node of others) group.signal(node, "SIGSTOP");
+    await page.getByRole("button", { name: "Send", exact: true }).click();
+    // If the node notices the loss before the send, it does not send.
+    await waitForText(page, "h1", /may or may not have been made|Unavailable/);
+  } finally {
+    for (const node of others) group.signal(node, "SIGCONT");
+  }
 });
 
 test("a sign-in survives a failover and a restart, and a sign-out holds on every node", async (t) => {

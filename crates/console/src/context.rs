@@ -102,18 +102,21 @@ impl Context {
     }
 
     pub fn required(&self, name: &str) -> Result<&str, PageError> {
-        let missing =
-            || PageError::Invalid(tr!(self.lang, "The field \"{name}\" is required.", "必须填写“{name}”。"));
+        let label = self.lang.field(name);
+        let missing = || {
+            PageError::Invalid(tr!(self.lang, "The field \"{label}\" is required.", "必须填写“{label}”。"))
+        };
         self.param(name).ok_or_else(missing)
     }
 
     /// A numeric parameter; `None` if it is absent.
     pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, PageError> {
+        let label = self.lang.field(name);
         let invalid = |_| {
             PageError::Invalid(tr!(
                 self.lang,
-                "The field \"{name}\" is not a valid number.",
-                "“{name}”不是有效的数字。"
+                "The field \"{label}\" is not a valid number.",
+                "“{label}”不是有效的数字。"
             ))
         };
         self.param(name).map(|text| text.parse().map_err(invalid)).transpose()

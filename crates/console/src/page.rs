@@ -95,6 +95,7 @@ impl PageError {
             Self::Reported(error, code) => {
                 let chinese = match (&*error, code) {
                     (Self::Refused(_), None) => "该组目前的状态不允许此操作。",
+                    (Self::Refused(_), Some(_)) => "填写的值无效，或目前不允许此修改。请参照表单中的示例。",
                     (Self::OutcomeUnknown(_), _) => "没有得到明确的结果。请先确认当前状态，再决定是否重试。",
                     _ => chinese_for(code),
                 };

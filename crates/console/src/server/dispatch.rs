@@ -11,7 +11,7 @@ use axum::http::{Method, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use platform::Platform;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 use web::Caller;
 use web::host::Host;
@@ -39,6 +39,7 @@ const ACTION_TIMEOUT: Duration = Duration::from_secs(40);
 /// Long enough to sit out an election.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(1_500);
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 /// Headers that reveal a reverse proxy.
 const PROXY_HEADERS: [&str; 5] = ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip"];
 
@@ -56,6 +57,8 @@ pub struct Console {
     submissions: RefCell<Submissions>,
     form_hasher: RandomState,
     queries: Semaphore,
+    /// Signals that a request has ended, and so may have added a session.
+    served: Notify,
 }
 
 impl Console {
@@ -73,10 +76,17 @@ impl Console {
             submissions: RefCell::default(),
             form_hasher: RandomState::new(),
             queries: Semaphore::new(QUERIES_MAX),
+            served: Notify::new(),
         }
     }
 
     pub async fn respond(&self, incoming: Incoming) -> Response {
+        let response = self.route(incoming).await;
+        self.served.notify_one();
+        response
+    }
+
+    async fn route(&self, incoming: Incoming) -> Response {
         let path = incoming.parts.uri.path().strip_prefix("/ui/").unwrap_or_default();
         if path == PEER_SESSION && incoming.parts.method == Method::POST {
             let now_ms = self.shared.platform.clock.wall_ms();
@@ -88,9 +98,11 @@ impl Console {
             None | Some(Route::Health(_)) => None,
             Some(_) => self.wait_until_caught_up().await,
         };
-        let shows_no_data = match route {
-            Some(Route::Health(_)) => self.shared.host.behind_reason().is_some(),
-            _ => behind_reason.is_some() || path == SIGN_OUT,
+        // An action's result must stay visible if the node lost its quorum while it ran.
+        let shows_no_data = if matches!(route, Some(Route::Health(_))) || path == RESULT {
+            self.shared.host.behind_reason().is_some()
+        } else {
+            behind_reason.is_some() || path == SIGN_OUT
         };
         let cx = self.context(&incoming, path, shows_no_data).await;
         let result = self.serve(&cx, &incoming, route, behind_reason).await;
@@ -103,6 +115,16 @@ impl Console {
             response.headers_mut().append(header::SET_COOKIE, cx.lang.cookie());
         }
         response
+    }
+
+    /// Checks the sessions against the users, forever. It sleeps while there is no session and no request.
+    pub async fn watch_sessions(&self) {
+        loop {
+            if !self.sign_in.sessions.sweep(self.shared.platform.clock.wall_ms()) {
+                self.served.notified().await;
+            }
+            sleep(SWEEP_INTERVAL).await;
+        }
     }
 
     /// Returns the reason if the node is still behind at the deadline.

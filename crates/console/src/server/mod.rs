@@ -27,7 +27,7 @@ use tokio::task::{JoinSet, LocalSet};
 use web::Caller;
 use web::host::{Host, Mount};
 
-use crate::ui::document;
+use crate::ui::{Lang, document};
 use dispatch::{Console, Incoming};
 use limits::{Pacer, REQUESTS_MAX, Slot, Slots};
 
@@ -73,6 +73,8 @@ fn start(host: Arc<dyn Host>, platform: Platform) -> io::Result<Router> {
 
 async fn serve(console: Console, mut queue: mpsc::Receiver<Job>) {
     let (console, mut pacer, mut running) = (Rc::new(console), Pacer::new(), JoinSet::new());
+    let watcher = Rc::clone(&console);
+    running.spawn_local(async move { watcher.watch_sessions().await });
     while let Some(Job { incoming, respond, slot }) = queue.recv().await {
         while running.try_join_next().is_some() {}
         if respond.is_closed() {
@@ -94,15 +96,30 @@ async fn forward(
     request: Request,
 ) -> Response {
     let (parts, body) = request.into_parts();
+    let lang = Lang::negotiate(None, &parts.headers);
     let form = match tokio::time::timeout(FORM_TIMEOUT, axum::body::to_bytes(body, FORM_BYTES_MAX)).await {
         Ok(Ok(form)) => form,
         Ok(Err(_)) => {
-            return refusal(StatusCode::PAYLOAD_TOO_LARGE, "the form is truncated or exceeds 64 KiB");
+            return refusal(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                lang.pick(
+                    "the form is truncated or exceeds 64 KiB",
+                    "表单不完整，或编码后超过了 64 KiB（约 7000 个汉字）",
+                ),
+            );
         }
-        Err(_) => return refusal(StatusCode::REQUEST_TIMEOUT, "the form did not arrive within 10 s"),
+        Err(_) => {
+            return refusal(
+                StatusCode::REQUEST_TIMEOUT,
+                lang.pick("the form did not arrive within 10 s", "未能在 10 秒内收到表单"),
+            );
+        }
     };
     let Some(slot) = frontend.slots.acquire(caller.addr.ip()) else {
-        let refusal = refusal(StatusCode::TOO_MANY_REQUESTS, "the console is busy; try again in a moment");
+        let refusal = refusal(
+            StatusCode::TOO_MANY_REQUESTS,
+            lang.pick("the console is busy; try again in a moment", "控制台繁忙，请稍后重试"),
+        );
         return ([(header::RETRY_AFTER, "1"), (header::CONNECTION, "close")], refusal).into_response();
     };
     let (respond, response) = oneshot::channel();

@@ -84,6 +84,19 @@ impl GroupSessions {
         is_local || 1 + responses.iter().flatten().filter(|response| response.is_ok()).count() >= majority
     }
 
+    /// Ends the idle sessions whose password is no longer valid, so that undoing the change cannot revive them. Returns
+    /// whether there were any to check.
+    pub fn sweep(&self, now_ms: u64) -> bool {
+        let keys = self.local.borrow().open_keys(now_ms);
+        // A node that is behind may have older passwords than the sessions do.
+        if self.host.behind_reason().is_none() {
+            for key in &keys {
+                self.find(key, now_ms);
+            }
+        }
+        !keys.is_empty()
+    }
+
     /// This node's copy. It ends as soon as its password is no longer that of an enabled user.
     fn find(&self, key: &str, now_ms: u64) -> Option<Session> {
         let mut local = self.local.borrow_mut();

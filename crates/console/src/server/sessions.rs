@@ -78,6 +78,15 @@ impl Sessions {
         }
     }
 
+    /// The keys of the sessions that have neither ended nor expired.
+    pub fn open_keys(&self, now_ms: u64) -> Vec<String> {
+        let open = self
+            .0
+            .iter()
+            .filter(|(_, session)| session.standing != Standing::Ended && session.is_current(now_ms));
+        open.map(|(key, _)| key.clone()).collect()
+    }
+
     pub fn end(&mut self, key: &str) {
         if let Some(session) = self.0.get_mut(key) {
             session.standing = Standing::Ended;

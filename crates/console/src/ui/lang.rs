@@ -42,6 +42,27 @@ impl Lang {
         }
     }
 
+    /// How an error message refers to the form field `name`.
+    pub fn field(self, name: &str) -> &str {
+        let chinese = match name {
+            "body" => "消息体",
+            "group" => "消费者组",
+            "name" => "名称",
+            "node" => "节点",
+            "offset" => "起始位点",
+            "page" => "页码",
+            "password" => "密码",
+            "queue" => "队列",
+            "read" => "读队列数",
+            "resource" => "资源",
+            "retries" => "最大重试次数",
+            "topic" => "主题",
+            "write" => "写队列数",
+            other => other,
+        };
+        self.pick(name, chinese)
+    }
+
     /// The language tag.
     pub fn tag(self) -> &'static str {
         self.pick("en", "zh-CN")

@@ -20,7 +20,7 @@ fn fields(lang: Lang, config: &SubscriptionGroupConfig) -> Markup {
     html! {
         (flag(lang.pick("May consume", "允许消费"), "consume", config.consume_enable))
         (flag(lang.pick("May broadcast", "允许广播"), "broadcast", config.consume_broadcast_enable))
-        (flag(lang.pick("FIFO delivery", "顺序投递"), "orderly", config.consume_message_orderly))
+        (flag(lang.pick("FIFO (consumeMessageOrderly)", "顺序投递（consumeMessageOrderly）"), "orderly", config.consume_message_orderly))
         (form::original("retries", &config.retry_max_times.to_string()))
         label {
             (lang.pick("Maximum retries", "最大重试次数"))
@@ -45,25 +45,38 @@ pub(super) fn change_form(cx: &Context, config: &SubscriptionGroupConfig) -> Mar
         input type="hidden" name="name" value=(config.group_name);
         div.fields { (fields(cx.lang, config)) button { (cx.lang.pick("Save", "保存")) } }
     };
-    let (node, retries) = (cx.host().status().remoting, config.retry_max_times.to_string());
-    let [consume, broadcast] =
-        [config.consume_enable, config.consume_broadcast_enable].map(|flag| flag.to_string());
-    // The command resets the settings that it does not name, which the plan lists.
-    let arguments = [
-        "updateSubGroup",
-        "-b",
-        &node,
-        "-g",
-        &config.group_name,
-        "-s",
-        &consume,
-        "-d",
-        &broadcast,
-        "-r",
-        &retries,
-        "--plan",
-    ];
+    let (node, options) = (cx.host().status().remoting, options(config));
+    let mut arguments = vec!["updateSubGroup", "-b", &node, "-g", &config.group_name];
+    arguments.extend(options.iter().flat_map(|(option, value)| [*option, value]).chain(["--plan"]));
     html! { (cx.form("change-group", fields)) (cx.command(&arguments)) }
+}
+
+/// The options of `updateSubGroup` that keep the group as it is: the form's, and any other that the command would reset.
+fn options(config: &SubscriptionGroupConfig) -> Vec<(&'static str, String)> {
+    let others = |config: &SubscriptionGroupConfig| {
+        [
+            ("-m", config.consume_from_min_enable.to_string()),
+            ("-q", config.retry_queue_nums.to_string()),
+            ("-p", config.group_retry_policy.to_string()),
+            ("-i", config.broker_id.to_string()),
+            ("-w", config.which_broker_when_consume_slowly.to_string()),
+            ("-a", config.notify_consumer_ids_changed_enable.to_string()),
+        ]
+    };
+    let defaults = others(&SubscriptionGroupConfig {
+        consume_from_min_enable: false,
+        ..SubscriptionGroupConfig::default()
+    });
+    let in_form = [
+        ("-s", config.consume_enable.to_string()),
+        ("-d", config.consume_broadcast_enable.to_string()),
+        ("-o", config.consume_message_orderly.to_string()),
+        ("-r", config.retry_max_times.to_string()),
+    ];
+    in_form
+        .into_iter()
+        .chain(others(config).into_iter().filter(|option| !defaults.contains(option)))
+        .collect()
 }
 
 pub(super) fn delete_form(cx: &Context, name: &str) -> Markup {

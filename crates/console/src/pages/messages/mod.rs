@@ -156,6 +156,10 @@ fn not_found(cx: &Context, name: &str, is_complete: bool) -> Markup {
     let title = match (is_complete, name) {
         (false, _) => lang.pick("Not found, but the search was incomplete", "未找到，但搜索并不完整"),
         (true, "id") => lang.pick("No message with this id", "没有此 ID 的消息"),
+        (true, _) if cx.user().is_some() && cx.param("topic").is_none() => lang.pick(
+            "No message with this key in the topics that you may read",
+            "在你有权读取的主题中没有此 Key 的消息",
+        ),
         (true, _) => lang.pick("No message with this key", "没有此 Key 的消息"),
     };
     let why = format::url("why", &[(name, cx.param(name).unwrap_or_default())]);

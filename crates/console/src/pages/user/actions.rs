@@ -1,12 +1,13 @@
 //! The actions that edit users and their rules.
 
 use protocol::command::access::{AclInfo, DeleteAcl, PolicyEntryInfo, PolicyInfo, UserInfo};
-use protocol::{Command, RequestCode};
+use protocol::{Command, RequestCode, ResponseCode};
 
+use super::input;
 use crate::context::{Context, NODE};
 use crate::page::{Page, PageError};
 use crate::pages::form;
-use crate::pages::listing::{self, refusal};
+use crate::pages::listing::{self, before_change, refusal};
 use crate::ui::format;
 use crate::ui::widgets::{Tone, notice};
 
@@ -41,6 +42,21 @@ fn edited_user(cx: &Context) -> Result<UserInfo, PageError> {
 pub async fn create(cx: &Context) -> Result<Page, PageError> {
     authorize(cx)?;
     cx.required("password")?;
+    let name = input::user_name(cx.lang, cx.required("name")?)?;
+    // The broker would report this as a lack of permission. A visitor who may not look gets that report.
+    match cx.admin().user_at(NODE, name).await {
+        Ok(Some(_)) => {
+            return Err(PageError::Refused(tr!(
+                cx.lang,
+                "The user {name} already exists.",
+                "用户 {name} 已存在。"
+            )));
+        }
+        Err(error) if error.code() != Some(ResponseCode::NO_PERMISSION) => {
+            return Err(before_change(error.into()));
+        }
+        _ => {}
+    }
     cx.admin().create_user_at(NODE, &edited_user(cx)?).await.map_err(refusal)?;
     done(cx, cx.lang.pick("User created", "用户已创建"))
 }
@@ -66,15 +82,16 @@ pub async fn set_rule(cx: &Context) -> Result<Page, PageError> {
     if cx.param("actions").is_none() {
         return Err(PageError::Invalid(tr!(cx.lang, "Select at least one action.", "请至少选择一项操作。")));
     }
-    let sources =
-        cx.param("sources").unwrap_or_default().split([',', ' ']).filter(|source| !source.is_empty());
-    let entry = PolicyEntryInfo {
+    let (resources, sources) =
+        (input::resources(cx.lang, cx.required("resource")?)?, input::sources(cx.lang, cx.param("sources"))?);
+    let decision = cx.required("decision")?;
+    let entries = resources.into_iter().map(|resource| PolicyEntryInfo {
         actions: cx.params.all("actions").map(str::to_owned).collect(),
-        decision: Some(cx.required("decision")?.to_owned()),
-        resource: Some(cx.required("resource")?.to_owned()),
-        source_ips: sources.map(str::to_owned).collect(),
-    };
-    let policies = vec![PolicyInfo { entries: vec![entry], policy_type: None }];
+        decision: Some(decision.to_owned()),
+        resource: Some(resource),
+        source_ips: sources.clone(),
+    });
+    let policies = vec![PolicyInfo { entries: entries.collect(), policy_type: None }];
     cx.admin().set_acl_at(NODE, &AclInfo { subject: Some(subject(cx)?), policies }).await.map_err(refusal)?;
     done(cx, cx.lang.pick("Rule saved", "规则已保存"))
 }

@@ -1,6 +1,7 @@
 //! One user: their rules and account, with the forms that edit them.
 
 pub mod actions;
+mod input;
 
 use maud::{Markup, html};
 use protocol::command::access::{AclInfo, PolicyEntryInfo, UserInfo};

@@ -16,7 +16,7 @@ use crate::context::{Context, NODE};
 use crate::page::{Page, PageError};
 use crate::ui::Lang;
 use crate::ui::format::{self, url};
-use crate::ui::widgets::{Tone, badge, command, empty, facts, notice, or_unknown, table, user_text};
+use crate::ui::widgets::{Tone, badge, empty, facts, notice, or_unknown, table, user_text};
 
 /// Serves `why`, `why?id=` and `why?key=`, each with an optional `topic` and `group`.
 pub async fn page(cx: &Context) -> Result<Page, PageError> {
@@ -33,7 +33,7 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
             let response = cx.admin().why_at(NODE, &request).await?;
             results(cx, &request, &response, &Extras::collect(cx, &response).await)
         }
-        Err(_) if request.id.is_none() && request.key.is_none() => introduction(lang),
+        Err(_) if request.id.is_none() && request.key.is_none() => introduction(cx),
         Err(error) => {
             status = StatusCode::BAD_REQUEST;
             notice(Tone::Warning, invalid(lang, error))
@@ -68,14 +68,15 @@ fn form(cx: &Context) -> Markup {
     }
 }
 
-fn introduction(lang: Lang) -> Markup {
+fn introduction(cx: &Context) -> Markup {
+    let lang = cx.lang;
     let hint = lang.pick(
         "Enter the id from a send result, or a key. You get the message's state in every consumer group.",
         "输入发送结果中的消息 ID 或消息 Key，即可查看它在每个消费者组中的状态。",
     );
     html! {
         section.panel {
-            (empty(lang.pick("Look up a message", "查找消息"), html! { p { (hint) } (command(&["why", "ID"])) }))
+            (empty(lang.pick("Look up a message", "查找消息"), html! { p { (hint) } (cx.command(&["why", "ID"])) }))
         }
     }
 }
@@ -117,7 +118,7 @@ fn results(cx: &Context, request: &WhyRequest, response: &WhyResponse, extras: &
         @for note in gaps.chain(losses) { (notice(Tone::Warning, sentence(lang, &note))) }
         @if response.messages.is_empty() { section.panel { (not_found(cx, response)) } }
         @for message in &response.messages { (message_panel(cx, extras, message)) }
-        (command(&arguments))
+        (cx.command(&arguments))
     }
 }
 
@@ -170,7 +171,7 @@ fn message_panel(cx: &Context, extras: &Extras, message: &MessageAnswer) -> Mark
         section.panel {
             h2.mono.why-id { (user_text(&message.msg_id)) }
             (facts(&rows))
-            (next_step(why::next_for_state(message)))
+            (next_step(cx, why::next_for_state(message)))
             (groups(cx, extras, message))
         }
     }
@@ -222,14 +223,14 @@ fn group_row(cx: &Context, extras: &Extras, message: &MessageAnswer, answer: &Gr
                     " " a href=(url("dlq", &[("group", &answer.group)])) { (lang.pick("Show the dead letters", "查看死信")) }
                 }
                 (extras.owner(lang, message, answer))
-                (next_step(why::next_for_answer(message, answer)))
+                (next_step(cx, why::next_for_answer(message, answer)))
             }
         }
     }
 }
 
-fn next_step(arguments: Option<Vec<String>>) -> Markup {
-    html! { @if let Some(arguments) = arguments { (command(&arguments.iter().map(String::as_str).collect::<Vec<_>>())) } }
+fn next_step(cx: &Context, arguments: Option<Vec<String>>) -> Markup {
+    html! { @if let Some(arguments) = arguments { (cx.command(&arguments.iter().map(String::as_str).collect::<Vec<_>>())) } }
 }
 
 fn time_text(cx: &Context, at_ms: i64) -> String {
