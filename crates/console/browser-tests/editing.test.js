@@ -129,7 +129,7 @@ test("an idle session stays ended when its user is enabled again", async (t) => 
   assert.deepEqual(await Promise.all(group.nodes.map(statusAt)), [401, 401, 401]);
 });
 
-test("a send that loses the quorum shows its result instead of the sign-in page", async (t) => {
+test("a send that loses the quorum says what became of it", async (t) => {
   const [first, ...others] = await group.healthy();
   const { page } = await signIn(t, first, "admin");
   await page.goto(`${first.url}messages/send?topic=orders`);
@@ -138,7 +138,7 @@ test("a send that loses the quorum shows its result instead of the sign-in page"
     for (const node of others) group.signal(node, "SIGSTOP");
     await page.getByRole("button", { name: "Send", exact: true }).click();
     // If the node notices the loss before the send, it does not send.
-    await waitForText(page, "h1", /may or may not have been made|Unavailable/);
+    await waitForText(page, "main", /may or may not have been made|Unavailable|Nothing was changed/);
   } finally {
     for (const node of others) group.signal(node, "SIGCONT");
   }

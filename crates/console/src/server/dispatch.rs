@@ -18,7 +18,7 @@ use web::host::Host;
 
 use super::layout::{self, SIGN_OUT};
 use super::session_peers::PEER_SESSION;
-use super::sign_in::{self, SIGN_IN, SignIn};
+use super::sign_in::{self, Occasion, SIGN_IN, SignIn};
 use super::submissions::Submissions;
 use crate::context::{BACK, Context, Shared, Visitor};
 use crate::group::Monitor;
@@ -98,11 +98,10 @@ impl Console {
             None | Some(Route::Health(_)) => None,
             Some(_) => self.wait_until_caught_up().await,
         };
-        // An action's result must stay visible if the node lost its quorum while it ran.
-        let shows_no_data = if matches!(route, Some(Route::Health(_))) || path == RESULT {
-            self.shared.host.behind_reason().is_some()
-        } else {
-            behind_reason.is_some() || path == SIGN_OUT
+        let shows_no_data = match route {
+            Some(Route::Health(_)) => self.shared.host.behind_reason().is_some(),
+            // An action's result must stay visible if the node lost its quorum while it ran.
+            _ => behind_reason.is_some() || [SIGN_OUT, RESULT].contains(&path),
         };
         let cx = self.context(&incoming, path, shows_no_data).await;
         let result = self.serve(&cx, &incoming, route, behind_reason).await;
@@ -180,7 +179,8 @@ impl Console {
         }
         if cx.visitor.requires_user && cx.user().is_none() {
             let next = if is_post { String::new() } else { cx.url_with(&[]) };
-            return Ok(layout::respond(cx, &sign_in::page(cx, caller, &next, false)));
+            let occasion = if is_post { Occasion::Action } else { Occasion::Page };
+            return Ok(layout::respond(cx, &sign_in::page(cx, caller, &next, occasion)));
         }
         if let Some(reason) = behind_reason {
             return Err(PageError::Unavailable(tr!(

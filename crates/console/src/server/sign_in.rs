@@ -66,7 +66,7 @@ impl SignIn {
         let (user, next) =
             (User { name: field("user").trim().to_owned(), password: field("password") }, field("next"));
         if !is_private(caller) || !is_valid(cx.host(), &user, caller.addr) {
-            return layout::respond(cx, &page(cx, caller, &next, true));
+            return layout::respond(cx, &page(cx, caller, &next, Occasion::Failure));
         }
         tracing::info!(target: "audit", user = user.name, client = %caller.addr, "signed in to the console");
         let id = cx.random_id();
@@ -106,8 +106,17 @@ fn is_valid(host: &dyn Host, user: &User, from: SocketAddr) -> bool {
     host.authenticate(Login { name: &user.name, password: &user.password }, from).is_ok()
 }
 
+/// The request that has led to the sign-in form.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Occasion {
+    Page,
+    Action,
+    /// A failed sign-in.
+    Failure,
+}
+
 /// The sign-in form, which continues to the relative URL `next`.
-pub fn page(cx: &Context, caller: Caller, next: &str, has_failed: bool) -> Page {
+pub fn page(cx: &Context, caller: Caller, next: &str, occasion: Occasion) -> Page {
     let lang = cx.lang;
     if !is_private(caller) {
         let message = tr!(
@@ -141,7 +150,13 @@ pub fn page(cx: &Context, caller: Caller, next: &str, has_failed: bool) -> Page 
                  that user's permissions.",
                 "请使用 Broker 用户的用户名和密码（AccessKey 和 SecretKey）。控制台将以该用户的权限执行操作。",
             )) }
-            @if has_failed {
+            @if occasion == Occasion::Action {
+                (notice(Tone::Warning, lang.pick(
+                    "Nothing was changed: your session has ended, or most nodes did not confirm it.",
+                    "未做任何修改：会话已结束，或未能得到多数节点的确认。",
+                )))
+            }
+            @if occasion == Occasion::Failure {
                 (notice(Tone::Bad, lang.pick("Wrong user or password, or the user is disabled.", "用户名或密码错误，或该用户已被禁用。")))
             }
             @if let Some(reason) = cx.host().behind_reason() {
