@@ -57,5 +57,6 @@ async fn a_bundle_has_every_node_but_no_secret_and_no_message() {
     .await;
     cluster.kill(2).await.unwrap();
     expect(cluster, "bundle", 0, "16 files from 2 of 3 nodes. It is partial").await;
+    expect(cluster, "drain n2", 1, "n2 of RaftNode00 is not responding").await;
     group.cluster.finish().await.unwrap();
 }

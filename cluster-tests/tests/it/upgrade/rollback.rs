@@ -58,6 +58,8 @@ async fn go_up_and_down(old: PathBuf, level: u16) {
     cluster.start_node(absent).await.unwrap();
     assert_eq!(state(cluster).await, json!([level, true, false]));
     succeed(cluster, "updateKvConfig -s test -k kept -v yes").await;
+    let (_, _, warning) = admin(cluster, "events --kind election").await;
+    assert!(warning.contains("partial, because older builds"), "{warning}");
 
     // Release 0.1.0 has no proxy, so this build's serves throughout.
     let proxy = ClientProxyOptions { binary: Some(new.clone()), ..ClientProxyOptions::default() };

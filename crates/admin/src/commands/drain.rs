@@ -114,16 +114,19 @@ impl Drain {
     /// The HTTP address of the node, and its status.
     async fn find(&self, context: &Context) -> anyhow::Result<(String, Status)> {
         let (mut matches, mut known, mut unreachable) = (Vec::new(), Vec::new(), Vec::new());
+        let mut silent = None;
         // Learners and removed nodes are not registered with the name server.
         for row in collect_rows(context, &self.nodes).await? {
+            let is_meant =
+                row.node == self.node && self.group.as_ref().is_none_or(|group| *group == row.group);
             match row.status {
                 Some(status) => {
-                    let is_in_group = self.group.as_ref().is_none_or(|group| *group == status.group);
-                    if is_in_group && status.node == self.node {
+                    if is_meant {
                         matches.push((row.http, status.clone()));
                     }
                     known.push(format!("{} of {}", status.node, status.group));
                 }
+                None if is_meant => silent = Some(row),
                 None => {
                     let name = if row.http.is_empty() { row.node } else { row.http };
                     unreachable.push(format!("{name}: {}", row.problems.join(", ")));
@@ -137,6 +140,9 @@ impl Drain {
         match &matches[..] {
             [only] => Ok(only.clone()),
             [] => {
+                if let Some(row) = silent {
+                    bail!("{} is not responding: {}", row.subject(), row.problems.join(", "));
+                }
                 let unreachable = if unreachable.is_empty() {
                     String::new()
                 } else {

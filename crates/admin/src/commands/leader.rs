@@ -145,7 +145,8 @@ impl AdminCommand for TransferLeader {
                 // It is not the leader; try the next node.
                 Ok(response) if response.status == 409 && response.json().get("term").is_some() => {}
                 Ok(response) => last_error = Some(ErrorBody::from_response(&response).error),
-                Err(error) => last_error = Some(error.to_string()),
+                // The leader's refusal says more than another node's timeout.
+                Err(error) => last_error = last_error.or(Some(error.to_string())),
             }
         }
         bail!("{}", last_error.unwrap_or_else(|| "none of the nodes is the leader".to_owned()))
