@@ -158,10 +158,10 @@ impl TransferLeader {
     async fn members(&self, context: &Context) -> anyhow::Result<Vec<String>> {
         let nodes = self.nodes.find(context).await?;
         let groups: BTreeSet<_> = nodes.iter().map(|(_, group)| group.as_str()).collect();
-        let names = Vec::from_iter(groups.iter().copied()).join(", ");
+        let names = groups.iter().copied().collect::<Vec<_>>().join(", ");
         match &self.group {
             Some(group) => {
-                ensure!(groups.contains(group.as_str()), "unknown group {group:?}; known groups are {names}")
+                ensure!(groups.contains(group.as_str()), "unknown group {group:?}; known groups are {names}");
             }
             None => ensure!(groups.len() == 1, "there are several groups; choose one with --group: {names}"),
         }
