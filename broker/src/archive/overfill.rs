@@ -110,7 +110,7 @@ mod tests {
             let current = [("flood".to_owned(), Block::Delayed)].into();
             let occupancy = Occupancy { bytes, segment_bytes: 100, is_mostly_pending };
             let blocks = occupancy.blocks(vec!["flood".into(), "quiet".into()], &current, |_| false);
-            Vec::from_iter(blocks.into_keys())
+            blocks.into_keys().collect::<Vec<_>>()
         };
         assert_eq!(blocked("flood", true), ["flood"]);
         assert_eq!(blocked(TIMER_TOPIC, true), ["flood"]);
