@@ -140,7 +140,11 @@ fn parse_rules(policies: &[PolicyInfo]) -> Result<Vec<(PolicyType, ResourcePatte
             return Err(UserError::NoEntries);
         }
         for entry in &policy.entries {
-            let pattern = entry.resource.as_deref().ok_or(RuleError::Resource)?.parse()?;
+            let resource = entry.resource.as_deref().ok_or(RuleError::Resource)?;
+            let pattern = resource.parse()?;
+            if entry.is_void_denial() {
+                return Err(UserError::VoidDenial(resource.to_owned()));
+            }
             rules.push((policy_type(policy.policy_type.as_deref()), pattern, parse_rule(entry)?));
         }
     }

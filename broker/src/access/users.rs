@@ -49,6 +49,11 @@ pub enum UserError {
     NoEntries,
     #[error("The decision is null or illegal.")]
     InvalidDecision,
+    #[error(
+        "The resource {0:?} matches nothing, so denying it would protect nothing. Write one name or prefix per \
+         resource, such as Topic:orders or Topic:orders*."
+    )]
+    VoidDenial(String),
     #[error(transparent)]
     Rule(#[from] RuleError),
     #[error(transparent)]

@@ -116,6 +116,23 @@ async fn an_import_does_what_its_plan_says_and_widens_nothing() {
 }
 
 #[tokio::test]
+async fn a_deny_rule_that_matches_nothing_is_refused() {
+    let options = ClusterOptions { nodes: 1, ..ClusterOptions::new("void-denial") };
+    let (group, ..) = start_guarded(options, "observe").await;
+    let (cluster, addr) = (&group.cluster, group.leader_addr().await);
+    write_tools_yml(cluster, ROOT).await;
+    for (resource, decision, is_accepted) in
+        [("Topic:*x", "Deny", false), ("Group:a;Group:b", "deny", false), ("Topic:*x", "Allow", true)]
+    {
+        let args = ["createAcl", "-b", &addr, "-s", "User:app", "-a", "Pub", "-r", resource, "-d", decision];
+        let output = cluster.admin(&args).output().await.unwrap();
+        let is_explained = String::from_utf8_lossy(&output.stderr).contains("matches nothing");
+        assert_eq!((output.status.success(), is_explained), (is_accepted, !is_accepted), "{output:?}");
+    }
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn a_fix_undoes_no_deliberate_rule() {
     let (group, root, app) = start_guarded(ClusterOptions::new("access-fix"), "observe").await;

@@ -2,6 +2,7 @@
 
 use crate::command::header;
 use crate::json::body::json_body;
+use crate::names;
 
 header! {
     /// Requests 3001 to 3004: create, update, delete or get a user.
@@ -89,5 +90,27 @@ json_body! {
         /// The addresses and networks that the entry applies to. Empty means all.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         pub source_ips: Vec<String> => "sourceIps",
+    }
+}
+
+impl PolicyEntryInfo {
+    /// Whether it denies a resource that cannot exist, and so protects nothing. RocketMQ accepts such an entry.
+    pub fn is_void_denial(&self) -> bool {
+        self.decision.as_deref().is_some_and(|decision| decision.trim().eq_ignore_ascii_case("Deny"))
+            && self.resource.as_deref().is_some_and(|resource| !can_match(resource))
+    }
+}
+
+/// Whether the resource of an ACL entry, such as `Topic:orders*`, can match anything.
+pub fn can_match(resource: &str) -> bool {
+    let Some((kind, pattern)) = resource.split_once(':') else { return resource.trim() == "*" };
+    let pattern = pattern.trim();
+    let name = pattern.strip_suffix('*').unwrap_or(pattern);
+    match kind.trim().to_ascii_lowercase().as_str() {
+        "any" | "topic" | "group" | "cluster" | "namespace" if pattern == "*" => true,
+        "topic" => names::validate_topic(name).is_ok(),
+        "group" => names::validate_group(name).is_ok(),
+        "cluster" | "namespace" => !name.is_empty() && !name.contains('*'),
+        _ => false,
     }
 }

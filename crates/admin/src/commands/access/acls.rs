@@ -10,6 +10,7 @@ use crate::command::AdminCommand;
 use crate::commands::changes;
 use crate::context::{Context, Target};
 use crate::report::{Report, Table};
+use crate::terminal;
 
 /// Options of `createAcl` and `updateAcl`.
 #[derive(Debug, clap::Args)]
@@ -258,9 +259,21 @@ impl AdminCommand for CopyAcl {
             subjects.is_empty() || acl.subject.as_ref().is_some_and(|name| subjects.contains(name))
         });
         let mut lines = Vec::new();
-        for acl in acls {
+        for mut acl in acls {
+            let subject = acl.subject.clone().unwrap_or_default();
+            for policy in &mut acl.policies {
+                for entry in policy.entries.extract_if(.., |entry| entry.is_void_denial()) {
+                    let resource = entry.resource.unwrap_or_default();
+                    terminal::print_error(&format!(
+                        "warning: skipped the Deny rule of {subject} for {resource:?}, which matches nothing"
+                    ));
+                }
+            }
+            acl.policies.retain(|policy| !policy.entries.is_empty());
+            if acl.policies.is_empty() {
+                continue;
+            }
             admin.set_acl_at(to, &acl).await?;
-            let subject = acl.subject.unwrap_or_default();
             lines.push(format!("copy acl of {subject} from {from} to {to} success."));
         }
         Ok(Report::done(

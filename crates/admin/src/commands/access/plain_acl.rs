@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
-use client::protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo};
+use client::protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo, can_match};
 use client::protocol::names;
 
 use super::rules::rule_text;
@@ -225,6 +225,10 @@ impl AccountReader<'_> {
         let group = names::group_of_retry_topic(name)
             .filter(|group| kind == ResourceKind::Topic && !group.is_empty());
         let (kind, name) = group.map_or((kind, name), |group| (ResourceKind::Group, group));
+        if !can_match(&format!("{kind:?}:{name}")) {
+            self.note(&subject, "no topic or group can have this name");
+            return None;
+        }
         Some(Entry { kind, name: name.to_owned(), actions: self.actions(permission, &subject) })
     }
 
@@ -321,6 +325,7 @@ mod tests {
             ),
             ("admin: true, admin: false", "trace", ""),
             ("topicPerms: ['pay*=PUB']", "trace", "pay*=PUB"),
+            ("topicPerms: [a.b=DENY]", "trace", "a.b=DENY"),
             ("topicPerms: [t=pub]", "Deny All Topic:t, trace", "t=pub"),
             ("topicPerms: [t=PUB|DENY]", "Deny All Topic:t, trace", "t=PUB|DENY"),
             ("defaultGroupPerm: sub", "trace, Deny All Group:*", "defaultGroupPerm: sub"),

@@ -1,10 +1,8 @@
-//! Validates the fields of users and rules.
-//!
-//! Like RocketMQ, the broker accepts a resource that can match nothing, and a rule that denies it protects nothing.
+//! Validates the fields of users and rules. The broker checks them too, but explains only in English.
 
 use std::net::IpAddr;
 
-use protocol::names;
+use protocol::command::access::can_match;
 
 use crate::page::PageError;
 use crate::ui::Lang;
@@ -28,7 +26,7 @@ pub(super) fn resources(lang: Lang, text: &str) -> Result<Vec<String>, PageError
     match all
         .iter()
         .map(String::as_str)
-        .find(|resource| !is_resource(resource))
+        .find(|resource| !can_match(resource))
         .or(all.is_empty().then_some(text))
     {
         None => Ok(all),
@@ -55,18 +53,6 @@ pub(super) fn sources(lang: Lang, text: Option<&str>) -> Result<Vec<String>, Pag
 
 fn split(text: &str) -> Vec<String> {
     text.split([',', '，', ' ']).filter(|item| !item.is_empty()).map(str::to_owned).collect()
-}
-
-fn is_resource(text: &str) -> bool {
-    let Some((kind, pattern)) = text.split_once(':') else { return text == "*" };
-    let name = pattern.strip_suffix('*').unwrap_or(pattern);
-    match kind.to_ascii_lowercase().as_str() {
-        "topic" | "group" | "cluster" | "namespace" if pattern == "*" => true,
-        "topic" => names::validate_topic(name).is_ok(),
-        "group" => names::validate_group(name).is_ok(),
-        "cluster" | "namespace" => !name.is_empty() && !name.contains('*'),
-        _ => false,
-    }
 }
 
 fn is_source(text: &str) -> bool {
