@@ -314,6 +314,7 @@ fn open_store(
         dead_letter_claims: TermClaims::default(),
         recent_removals: RecentRemovals::default(),
         routes: Routes::default(),
+        address_alarm: Mutex::default(),
         grpc_addresses: GrpcAddresses::default(),
         route_cache: RouteCache::default(),
         second_name: SecondName::default(),

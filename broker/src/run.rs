@@ -28,9 +28,9 @@ use crate::frontend::{self, http};
 use crate::handlers;
 use crate::housekeeping::watchdog::{Watchdog, is_available, successor};
 use crate::housekeeping::{
-    access_changes, disk, drain, grpc_gossip, log_start, member_change, own_file, pause_detector, periodic,
-    profiles, queue_flush, rates, registration, repair, retention, scrub, second_name, shortage, step_down,
-    system_topics,
+    access_changes, address_probe, disk, drain, grpc_gossip, log_start, member_change, own_file,
+    pause_detector, periodic, profiles, queue_flush, rates, registration, repair, retention, scrub,
+    second_name, shortage, step_down, system_topics,
 };
 use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
@@ -128,6 +128,7 @@ async fn run_until_shutdown(
     tasks.spawn(platform::in_current_group(clients::sync::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(disk::watch(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(profiles::run(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(address_probe::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(own_file::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(shortage::refill(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(step_down::run(Arc::clone(&node), stopping.clone())));

@@ -11,6 +11,7 @@ use crate::archive;
 use crate::housekeeping::{drain, own_file, profiles, shortage};
 use crate::node::Node;
 use crate::node::events::peers;
+use crate::node::registrar::Reply;
 use crate::node::standing::{self, Standing};
 
 /// Returns the alarms with their kinds.
@@ -166,20 +167,10 @@ impl Alarms {
             self.add(if is_down { Kind::NameServerDown } else { Kind::Unregistered }, [text]);
         }
         self.add(Kind::Unregistered, node.registrar.rival_alarms());
-        if let Some(address) = &node.live().network.group_address {
-            for namesrv in node.registrar.ignoring_address() {
-                let text = format!(
-                    "groupAddress={address} has no effect at name server {namesrv}, which is RocketMQ's or an older \
-                     Trireme: replace it, or clear groupAddress and use trireme proxy"
-                );
-                self.add(Kind::Configuration, [text]);
-            }
+        for (namesrv, reply) in node.registrar.replies() {
+            self.check_reply(node, &namesrv, &reply);
         }
-        for namesrv in node.registrar.wiped_at() {
-            let undo = format!("trireme admin addWritePerm -b {}", node.group.name());
-            let text = format!("name server {namesrv} routes no producers to this group; `{undo}` ends that");
-            self.add(Kind::WritePermWiped, [text]);
-        }
+        self.add(Kind::GroupAddress, node.services.address_alarm.lock().as_ref());
         let bits = node.live().identity.permission as i32;
         let rejected = match (perm::is_writable(bits), perm::is_readable(bits)) {
             (true, true) => return,
@@ -191,6 +182,30 @@ impl Alarms {
             Kind::BrokerPermission,
             [format!("brokerPermission is {bits}, which turns {rejected} away")],
         );
+    }
+
+    fn check_reply(&mut self, node: &Node, namesrv: &str, reply: &Reply) {
+        let name = node.group.name();
+        if let Some(address) = node.live().network.group_address.as_ref().filter(|_| reply.ignores_address) {
+            let text = format!(
+                "groupAddress={address} has no effect at name server {namesrv}, which is RocketMQ's or an older \
+                 Trireme: replace it, or clear groupAddress and use trireme proxy"
+            );
+            self.add(Kind::Configuration, [text]);
+        }
+        if reply.is_wiped {
+            let undo = format!("trireme admin addWritePerm -b {name}");
+            let text = format!("name server {namesrv} routes no producers to this group; `{undo}` ends that");
+            self.add(Kind::WritePermWiped, [text]);
+        }
+        if let Some(id) = &reply.former_group_id {
+            let text = format!(
+                "this is not the {name} that name server {namesrv} knew (group id {id}), and it lacks that group's \
+                 messages, as after the loss of every store; restore the old stores or a backup, or accept the loss with \
+                 `trireme admin retireGroup -b {name}`"
+            );
+            self.add(Kind::Replaced, [text]);
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 //! | file | task |
 //! |---|---|
 //! | `access_changes.rs` | reauthorizes clients when users or permissions change |
+//! | `address_probe.rs` | checks that the group's address works |
 //! | `clock_watch.rs` | detects wall clock jumps |
 //! | `conditions.rs` | classifies the members for the judgment of health |
 //! | `disk.rs` | keeps a disk reserve for Raft's own writes and for releasing pins |
@@ -32,6 +33,7 @@
 //! | `watchdog.rs` | transfers leadership when the broker runtime hangs |
 
 pub mod access_changes;
+pub mod address_probe;
 pub mod backup_hold;
 pub mod clock_watch;
 pub mod conditions;

@@ -25,7 +25,7 @@ use tracing::{debug, info, warn};
 
 use crate::housekeeping::drain;
 use crate::node::Node;
-use crate::node::registrar::Rival;
+use crate::node::registrar::{Reply, Rival};
 use crate::node::standing::belongs_in_routes;
 use crate::state::data_version;
 
@@ -335,6 +335,8 @@ pub async fn register(
             Some(id) => request.with(RegisterBroker::GROUP_ID, format!("{:032x}", id.0)),
             None => request,
         };
+        let is_restored = group_id.is_some_and(raft::GroupId::is_restored);
+        let request = if is_restored { request.with(RegisterBroker::IS_RESTORED, true) } else { request };
         let request = match &member_addrs {
             Some(addrs) => request.with(RegisterBroker::MEMBER_ADDRS, addrs.join(";")),
             None => request,
@@ -349,13 +351,19 @@ pub async fn register(
                 reconnected: None,
             });
             node.registrar.record_rival(addr, rival);
-            node.registrar.record_wipe(addr, reply.ext.contains(RegisterBroker::WRITE_PERM_WIPED));
         }
         if reply.code != code::SUCCESS {
             let remark = reply.remark.unwrap_or_default();
             return Err(RegisterError::Rejected { code: reply.code, remark });
         }
-        node.registrar.record_address_support(addr, reply.ext.contains(RegisterBroker::GROUP_ADDRESS));
+        if !registration.is_second {
+            let reply = Reply {
+                ignores_address: !reply.ext.contains(RegisterBroker::GROUP_ADDRESS),
+                is_wiped: reply.ext.contains(RegisterBroker::WRITE_PERM_WIPED),
+                former_group_id: reply.ext.get(RegisterBroker::FORMER_GROUP_ID).map(str::to_owned),
+            };
+            node.registrar.record_reply(addr, reply);
+        }
     }
     debug!(
         namesrv = addr,

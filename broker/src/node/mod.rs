@@ -173,7 +173,7 @@ impl Node {
     /// Whether every name server that has responded advertises `groupAddress` instead of the individual
     /// nodes.
     pub fn is_behind_group_address(&self) -> bool {
-        self.live().network.group_address.is_some() && self.registrar.ignoring_address().is_empty()
+        self.live().network.group_address.is_some() && !self.registrar.is_address_ignored()
     }
 
     /// Whether consumers are redirected to followers. That requires routes that list the individual nodes.

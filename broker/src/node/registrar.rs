@@ -1,6 +1,6 @@
 //! Triggers name server registrations and tracks their results. `housekeeping/registration.rs` performs them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -29,15 +29,24 @@ pub struct Registrar {
     challenges: Mutex<HashMap<u64, String>>,
     /// The name servers at which registration is failing.
     unregistered: Mutex<BTreeMap<String, Unregistered>>,
-    /// Name servers that do not support `groupAddress`.
-    ignoring_address: Mutex<BTreeSet<String>>,
-    /// Name servers that have wiped the group's write permission.
-    wiped_at: Mutex<BTreeSet<String>>,
+    /// What each name server said when it last accepted this node.
+    replies: Mutex<BTreeMap<String, Reply>>,
     /// The other groups with this group's name, by name server.
     rivals: Mutex<BTreeMap<String, Rival>>,
     /// Whether one of `rivals` has the route. Sends read this without the lock.
     is_refused: AtomicBool,
     has_registered: AtomicBool,
+}
+
+/// What a name server says about the group in its response to a registration.
+#[derive(Clone, Debug)]
+pub struct Reply {
+    /// Whether it puts the nodes into topic routes even if the group has a `groupAddress`.
+    pub ignores_address: bool,
+    /// Whether it routes no producers to the group.
+    pub is_wiped: bool,
+    /// The id of an earlier group of the same name that was not retired.
+    pub former_group_id: Option<String>,
 }
 
 /// Another group with the same broker name.
@@ -69,8 +78,7 @@ impl Registrar {
             completed: (0..name_servers).map(|_| watch::Sender::new(0)).collect(),
             challenges: Mutex::default(),
             unregistered: Mutex::default(),
-            ignoring_address: Mutex::default(),
-            wiped_at: Mutex::default(),
+            replies: Mutex::default(),
             rivals: Mutex::default(),
             is_refused: AtomicBool::new(false),
             has_registered: AtomicBool::new(false),
@@ -175,31 +183,19 @@ impl Registrar {
         self.rivals.lock().iter().map(describe).collect()
     }
 
-    /// Records whether the name server at `addr` supports `groupAddress`.
-    pub fn record_address_support(&self, addr: &str, is_supported: bool) {
-        let mut ignoring = self.ignoring_address.lock();
-        if is_supported {
-            ignoring.remove(addr);
-        } else {
-            ignoring.insert(addr.to_owned());
-        }
+    /// Records the response of the name server at `addr` to an accepted registration.
+    pub fn record_reply(&self, addr: &str, reply: Reply) {
+        self.replies.lock().insert(addr.to_owned(), reply);
     }
 
-    /// The name servers that put the nodes into topic routes even if the group has a `groupAddress`.
-    pub fn ignoring_address(&self) -> Vec<String> {
-        self.ignoring_address.lock().iter().cloned().collect()
+    /// The latest replies, by name server.
+    pub fn replies(&self) -> BTreeMap<String, Reply> {
+        self.replies.lock().clone()
     }
 
-    /// Records whether the name server at `addr` has wiped the group's write permission.
-    pub fn record_wipe(&self, addr: &str, is_wiped: bool) {
-        let mut wiped_at = self.wiped_at.lock();
-        wiped_at.remove(addr);
-        wiped_at.extend(is_wiped.then(|| addr.to_owned()));
-    }
-
-    /// The name servers that route no producers to the group.
-    pub fn wiped_at(&self) -> BTreeSet<String> {
-        self.wiped_at.lock().clone()
+    /// Whether any name server ignores `groupAddress`.
+    pub fn is_address_ignored(&self) -> bool {
+        self.replies.lock().values().any(|reply| reply.ignores_address)
     }
 
     /// The handler for the name servers' own requests.
@@ -236,7 +232,7 @@ struct NamesrvHandler(Arc<watch::Sender<u64>>);
 
 impl Handler for NamesrvHandler {
     fn on_request(&self, _: &Arc<Connection>, request: Command, responder: Responder) {
-        let is_known = request.code == RequestCode::NOTIFY_WRITE_PERM_CHANGED;
+        let is_known = request.code == RequestCode::REQUEST_REGISTRATION;
         if is_known {
             self.0.send_modify(|requested| *requested += 1);
         }

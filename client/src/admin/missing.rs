@@ -84,10 +84,10 @@ impl Admin {
         omitted
     }
 
-    /// Makes the name server at `addr` forget a missing broker group.
+    /// Makes the name server at `addr` forget a missing broker group, or the predecessor of a registered one.
     ///
     /// # Errors
-    /// Fails if a node of the group is registered there.
+    /// Fails if a node of the group is registered there, and it has no predecessor.
     pub async fn retire_group_at(&self, addr: &str, broker_name: &str) -> Result<(), ClientError> {
         self.call(addr, Command::request(RequestCode::RETIRE_BROKER_GROUP).with("brokerName", broker_name))
             .await

@@ -34,7 +34,6 @@ pub use dead_letter::{ResendOptions, Resent};
 pub use message::{IdError, TimeRange};
 pub use missing::KnownGroups;
 pub use offset::ResetTo;
-pub use reach::DeadAddress;
 
 /// How often the name server is polled while a group has no leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -66,10 +65,12 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// ```
 pub struct Admin {
     core: Arc<ClientCore>,
-    /// For each broker group that was probed, its group address if none of its nodes is reachable.
     /// `None` unless [`Admin::with_group_addresses`] was called.
-    detours: Option<Mutex<BTreeMap<String, Option<String>>>>,
+    detours: Option<Arc<Mutex<Detours>>>,
 }
+
+/// For each broker group that was probed, its group address if none of its nodes is reachable.
+type Detours = BTreeMap<String, Option<String>>;
 
 impl Admin {
     /// Creates an admin client. The cluster does not need to be running.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol::Command;
-use protocol::code::request;
+use protocol::code::{request, response};
 use protocol::command::route::MISSING_GROUPS_FIELD;
 use serde_json::json;
 
@@ -45,14 +45,16 @@ pub(super) fn save_new_groups(shared: Arc<Shared>) {
 pub(super) fn retire(shared: &Shared, command: &Command) -> HandlerResult {
     let group = command.ext.required("brokerName")?;
     if !shared.table_mut().retire(group) {
-        return Err(RequestError::system(format!(
-            "broker group {group} is still registered; stop its nodes first"
-        )));
+        return Err(RequestError::new(
+            response::INVALID_PARAMETER,
+            format!("broker group {group} is still registered; stop its nodes first"),
+        ));
     }
-    shared
-        .save_known_groups()
-        .and_then(|()| shared.kv.delete(WRITE_PERM_WIPED, group))
-        .map_err(|error| kv_error(&error))?;
+    shared.save_known_groups().map_err(|error| kv_error(&error))?;
+    if !shared.table().is_wiped(group) {
+        shared.kv.delete(WRITE_PERM_WIPED, group).map_err(|error| kv_error(&error))?;
+    }
+    shared.notify_members(group);
     tracing::info!(group, "broker group retired");
     Ok(success(command))
 }

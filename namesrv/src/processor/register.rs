@@ -50,6 +50,7 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
         group_id(command)?,
         connection,
     );
+    registration.is_restored = command.ext.contains(RegisterBroker::IS_RESTORED);
     registration.member_addrs = command.ext.get(RegisterBroker::MEMBER_ADDRS).map(str::to_owned);
     let (group, addr, broker_id) = (registration.group.clone(), registration.addr.clone(), registration.id);
     let switches = shared.live.switches();
@@ -78,6 +79,9 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
     if address_field.is_some() && shared.table().is_wiped(&group) {
         response = response.with(RegisterBroker::WRITE_PERM_WIPED, true);
     }
+    if let Some(id) = shared.table().former_id(&group) {
+        response = response.with(RegisterBroker::FORMER_GROUP_ID, id);
+    }
     if let Some(rival) = registered.rival {
         response = response.with(RegisterBroker::RIVAL_ADDR, rival);
     }
@@ -104,6 +108,7 @@ fn registration(
         cluster: header.cluster_name,
         group: header.broker_name,
         group_id,
+        is_restored: false,
         member_addrs: None,
         id: header.broker_id,
         addr: header.broker_addr,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use platform::{Clock, Platform};
+use protocol::{Command, RequestCode};
 use remoting::{Connection, LogLimit};
 
 use super::auth::BrokerAuth;
@@ -14,6 +15,7 @@ use crate::kv_config::{KvConfig, KvError, WRITE_PERM_WIPED};
 use crate::route_table::{RemovedBroker, RouteTable};
 
 const KNOWN_GROUPS: &str = "KNOWN_GROUPS";
+const GROUP_IDS: &str = "GROUP_IDS";
 
 /// The route table, the KV config and the open connections.
 pub(crate) struct Shared {
@@ -34,9 +36,9 @@ pub(crate) struct Shared {
 impl Shared {
     pub fn new(config: &Config, kv: KvConfig, known_groups: KvConfig, platform: &Platform) -> Self {
         let wiped = kv.list(WRITE_PERM_WIPED).unwrap_or_default().into_keys();
-        let table = RwLock::new(
-            RouteTable::new(wiped).expecting(known_groups.list(KNOWN_GROUPS).unwrap_or_default()),
-        );
+        let [clusters, ids] =
+            [KNOWN_GROUPS, GROUP_IDS].map(|name| known_groups.list(name).unwrap_or_default());
+        let table = RwLock::new(RouteTable::new(wiped).expecting(clusters, ids));
         let auth = config.register_secret.clone().map(|secret| BrokerAuth::new(secret, platform));
         Self {
             table,
@@ -57,7 +59,22 @@ impl Shared {
 
     /// Writes the known groups if they differ from the file. Blocks on file I/O.
     pub fn save_known_groups(&self) -> Result<(), KvError> {
-        self.known_groups.replace(KNOWN_GROUPS, || self.table().known().clone())
+        self.known_groups.replace(KNOWN_GROUPS, || self.table().known().clone())?;
+        self.known_groups.replace(GROUP_IDS, || self.table().known_ids().clone())
+    }
+
+    /// Asks a group's nodes to register again, from which they learn its write permission and its predecessor.
+    pub fn notify_members(&self, group: &str) {
+        let connections: Vec<_> = {
+            let table = self.table();
+            let members = table.group(group).into_iter().flat_map(|group| group.members.values());
+            members.filter(|member| member.group_id.is_some()).map(|member| member.connection).collect()
+        };
+        for id in connections {
+            let Some(connection) = self.open_connections().get(&id).cloned() else { continue };
+            // If this fails, the node learns from its next regular registration.
+            let _ = connection.oneway(Command::request(RequestCode::REQUEST_REGISTRATION));
+        }
     }
 
     /// Locks the table for reading.

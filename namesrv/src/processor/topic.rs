@@ -1,11 +1,11 @@
 //! Handlers for topic lists (206, 224, 304, 311–313) and topic administration (205, 327, 216, 217).
 
+use protocol::Command;
 use protocol::command::route::{
     AddWritePermResponse, DeleteTopicInNamesrv, GetTopicsByCluster, RegisterTopic, WipeWritePermResponse,
     WritePerm,
 };
 use protocol::route::{TopicList, TopicRouteData};
-use protocol::{Command, RequestCode};
 
 use super::kv::kv_error;
 use super::result::{HandlerResult, RequestError, read, success};
@@ -25,7 +25,7 @@ pub(super) fn wipe_write_perm(shared: &Shared, command: &Command) -> HandlerResu
     }
     let count = shared.table_mut().wipe_write_perm(&header.broker_name);
     tracing::info!(group = header.broker_name, topics = count, "write permission wiped");
-    notify_members(shared, &header.broker_name);
+    shared.notify_members(&header.broker_name);
     Ok(success(command).with_header(&WipeWritePermResponse { wipe_topic_count: count as i32 }))
 }
 
@@ -35,22 +35,8 @@ pub(super) fn add_write_perm(shared: &Shared, command: &Command) -> HandlerResul
     shared.kv.delete(WRITE_PERM_WIPED, &header.broker_name).map_err(|error| kv_error(&error))?;
     let count = shared.table_mut().add_write_perm(&header.broker_name);
     tracing::info!(group = header.broker_name, topics = count, "write permission added");
-    notify_members(shared, &header.broker_name);
+    shared.notify_members(&header.broker_name);
     Ok(success(command).with_header(&AddWritePermResponse { add_topic_count: count as i32 }))
-}
-
-/// Asks a group's nodes to register again, from which they learn its write permission.
-fn notify_members(shared: &Shared, group: &str) {
-    let connections: Vec<_> = {
-        let table = shared.table();
-        let members = table.group(group).into_iter().flat_map(|group| group.members.values());
-        members.filter(|member| member.group_id.is_some()).map(|member| member.connection).collect()
-    };
-    for id in connections {
-        let Some(connection) = shared.open_connections().get(&id).cloned() else { continue };
-        // If this fails, the node learns from its next regular registration.
-        let _ = connection.oneway(Command::request(RequestCode::NOTIFY_WRITE_PERM_CHANGED));
-    }
 }
 
 pub(super) fn delete(shared: &Shared, command: &Command) -> HandlerResult {

@@ -1,6 +1,11 @@
-//! The Raft groups that have registered and were not retired, so that one whose nodes are all gone can be reported.
+//! The Raft groups that have registered and were not retired, so that one whose nodes or stores are all gone can be
+//! reported.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::names;
+
+use super::types::Registration;
 
 /// Far more than any cluster has. Without `registerSecret`, anyone can register names.
 const GROUPS_MAX: usize = 1_000;
@@ -10,24 +15,39 @@ const NAME_BYTES_MAX: usize = 255;
 #[derive(Debug, Default)]
 pub(super) struct KnownGroups {
     pub clusters: BTreeMap<String, String>,
+    /// The id of the first Raft group under each name, in hexadecimal. Only a restore or a retirement replaces it.
+    pub ids: BTreeMap<String, String>,
     /// The known groups without a member, each with its topics. They are unknown after a restart.
     missing: BTreeMap<String, Option<BTreeSet<String>>>,
 }
 
 impl KnownGroups {
-    /// Starts with these groups and their clusters, none of which has registered yet.
-    pub fn new(clusters: BTreeMap<String, String>) -> Self {
-        Self { missing: clusters.keys().map(|name| (name.clone(), None)).collect(), clusters }
+    /// Starts with these groups, none of which has registered yet.
+    pub fn new(clusters: BTreeMap<String, String>, ids: BTreeMap<String, String>) -> Self {
+        Self { missing: clusters.keys().map(|name| (name.clone(), None)).collect(), clusters, ids }
     }
 
-    /// Records a registration. RocketMQ's brokers and second names are not Raft groups. Returns whether
-    /// [`Self::clusters`] has changed.
-    pub fn register(&mut self, name: &str, cluster: &str, is_raft_group: bool) -> bool {
+    /// Records a registration. Returns whether [`Self::clusters`] or [`Self::ids`] has changed.
+    pub fn register(&mut self, new: &Registration) -> bool {
+        let Registration { group: name, cluster, .. } = new;
         self.missing.remove(name);
         let fits = self.clusters.len() < GROUPS_MAX && name.len().max(cluster.len()) <= NAME_BYTES_MAX;
-        is_raft_group
-            && fits
-            && self.clusters.insert(name.to_owned(), cluster.to_owned()).is_none_or(|old| old != cluster)
+        // RocketMQ's brokers and second names are not Raft groups.
+        let Some(id) = new.group_id.filter(|_| fits && names::first_name(name).is_none()) else {
+            return false;
+        };
+        let is_new = self.clusters.insert(name.clone(), cluster.clone()).is_none_or(|old| old != *cluster);
+        let is_successor =
+            !self.ids.contains_key(name) || (new.is_restored && self.former(name, id).is_some());
+        if is_successor {
+            self.ids.insert(name.clone(), format!("{id:032x}"));
+        }
+        is_new || is_successor
+    }
+
+    /// The id on record for `name`, if it is not `id`.
+    pub fn former(&self, name: &str, id: u128) -> Option<&str> {
+        self.ids.get(name).map(String::as_str).filter(|known| u128::from_str_radix(known, 16) != Ok(id))
     }
 
     /// Records that a group's last member is gone.
@@ -44,6 +64,7 @@ impl KnownGroups {
     pub fn retire(&mut self, name: &str) {
         self.missing.remove(name);
         self.clusters.remove(name);
+        self.ids.remove(name);
     }
 
     /// The missing groups with their clusters, or only those that may have `topic`.

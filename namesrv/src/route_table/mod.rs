@@ -55,10 +55,10 @@ impl RouteTable {
         Self { wiped: wiped.into_iter().collect(), ..Self::default() }
     }
 
-    /// Expects these groups, by name and cluster, to register.
+    /// Expects these groups, given by [`Self::known`] and [`Self::known_ids`], to register.
     #[must_use]
-    pub fn expecting(self, known: BTreeMap<String, String>) -> Self {
-        Self { known: KnownGroups::new(known), ..self }
+    pub fn expecting(self, clusters: BTreeMap<String, String>, ids: BTreeMap<String, String>) -> Self {
+        Self { known: KnownGroups::new(clusters, ids), ..self }
     }
 
     /// The groups that have registered and were not retired, with their clusters.
@@ -66,7 +66,21 @@ impl RouteTable {
         &self.known.clusters
     }
 
-    /// Whether a registration has changed [`Self::known`] since the last call.
+    /// The ids of the known groups.
+    pub fn known_ids(&self) -> &BTreeMap<String, String> {
+        &self.known.ids
+    }
+
+    /// The id of an earlier Raft group, if the one that is registered under `name` has replaced it.
+    pub fn former_id(&self, name: &str) -> Option<&str> {
+        self.known.former(name, self.current_id(name)?)
+    }
+
+    fn current_id(&self, name: &str) -> Option<u128> {
+        self.groups.get(name)?.members.values().find_map(|member| member.group_id)
+    }
+
+    /// Whether a registration has changed the known groups since the last call.
     pub fn take_unsaved(&mut self) -> bool {
         std::mem::take(&mut self.is_unsaved)
     }
@@ -76,8 +90,12 @@ impl RouteTable {
         self.known.missing(topic)
     }
 
-    /// Forgets a group. Returns false if it still has a member.
+    /// Forgets a group that is missing or was replaced. Returns false if it still has a member.
     pub fn retire(&mut self, name: &str) -> bool {
+        if let Some(id) = self.current_id(name).filter(|_| self.former_id(name).is_some()) {
+            self.known.ids.insert(name.to_owned(), format!("{id:032x}"));
+            return true;
+        }
         let is_gone = !self.groups.contains_key(name);
         if is_gone {
             self.known.retire(name);
@@ -122,9 +140,7 @@ impl RouteTable {
         if is_new_id && registration.topics.len() == 1 {
             return Err(RegisterError::SingleTopic { group: registration.group, id: registration.id });
         }
-        let is_raft_group =
-            registration.group_id.is_some() && names::first_name(&registration.group).is_none();
-        self.is_unsaved |= self.known.register(&registration.group, &registration.cluster, is_raft_group);
+        self.is_unsaved |= self.known.register(&registration);
         let group =
             self.groups.entry(registration.group.clone()).or_insert_with(|| Group::new(&registration));
         let version_before = group.remove_other_ids(&registration);

@@ -21,6 +21,7 @@ fn broker(id: i64, port: u16, version: DataVersion) -> Registration {
         cluster: "c".into(),
         group: "g".into(),
         group_id: None,
+        is_restored: false,
         member_addrs: None,
         id,
         addr: format!("h:{port}"),
@@ -518,4 +519,20 @@ fn a_leader_without_a_group_id_must_be_known_to_the_members() {
     table.register(Registration { group_id: Some(1), member_addrs, ..broker(0, 10, version(3, 1)) });
     assert!(matches!(table.register_err(broker(0, 30, version(9, 1))), RegisterError::OtherGroup { .. }));
     assert!(table.register(broker(0, 20, version(4, 1))).leader_change.is_some());
+}
+
+#[test]
+fn a_new_group_under_a_known_name_is_reported_unless_it_was_restored() {
+    let mut table = RouteTable::default();
+    let mut take_over = |id, is_restored| {
+        table.connection_closed(1);
+        let registration = Registration { group_id: Some(id), is_restored, ..broker(0, 1, version(1, 1)) };
+        table.register(registration, true, Duration::ZERO).unwrap();
+        table.former_id("g").map(|id| u128::from_str_radix(id, 16).unwrap())
+    };
+    let former = [(1, false), (2, false), (3, false), (1, false), (4, true), (2, false)]
+        .map(|(id, is_restored)| take_over(id, is_restored));
+    assert_eq!(former, [None, Some(1), Some(1), None, None, Some(4)]);
+    assert!(table.retire("g") && table.former_id("g").is_none());
+    assert!(!table.retire("g"), "the running group stays");
 }

@@ -22,6 +22,21 @@ use crate::NodeId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GroupId(pub u128);
 
+impl GroupId {
+    /// The lowest 32 bits in the id of a restored group, like the version bits of a UUID.
+    const RESTORED: u32 = u32::from_be_bytes(*b"REST");
+
+    /// Turns a random id into that of a restored group.
+    pub(crate) fn restored(self) -> Self {
+        Self(self.0 << 32 | u128::from(Self::RESTORED))
+    }
+
+    /// Whether the group was founded on a backup. Version 0.2 did not mark such groups.
+    pub fn is_restored(self) -> bool {
+        self.0 as u32 == Self::RESTORED
+    }
+}
+
 impl std::fmt::Display for GroupId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:032x}", self.0)

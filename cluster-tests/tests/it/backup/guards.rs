@@ -103,12 +103,11 @@ async fn a_restored_group_keeps_old_transactions_open_and_drops_the_old_address(
         let queue = harness::raw_client::Queue { topic: topic.into(), ..queue.clone() };
         halves.push(client.send_half(&addr, &queue, b"half".into(), topic, REQUEST_TIMEOUT).await.1.unwrap());
     }
-    let update = Command::request(RequestCode::UPDATE_BROKER_CONFIG)
-        .with_body("groupAddress=production.invalid:10911");
+    let update = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body("groupAddress=127.0.0.1:1");
     client.call_ok(&addr, update, REQUEST_TIMEOUT).await.unwrap();
     json(&cluster, &format!("to b -a {}", cluster.http_addr(0))).await;
     let kept = json(&cluster, "restore b --into trial --keep-group-address --plan").await;
-    assert_eq!(kept["properties"]["groupAddress"], "production.invalid:10911");
+    assert_eq!(kept["properties"]["groupAddress"], "127.0.0.1:1");
     assert_eq!(restore_in_place(&cluster).await["openTransactions"], 2);
     assert_no_start_with(&cluster, "storePathCommitLog=other-log").await;
     let split = "storePathCommitLog=split-log\nmappedFileSizeCommitLog=131072\nmaxMessageSize=4096";

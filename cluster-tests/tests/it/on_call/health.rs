@@ -65,6 +65,27 @@ async fn a_dead_group_is_reported_across_a_name_server_restart_until_it_is_retir
 }
 
 #[tokio::test]
+async fn a_group_that_lost_every_store_warns_until_the_old_one_is_retired() {
+    const REPLACED: &str = "is not the RaftNode00 that name server";
+    let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("replaced") }).await;
+    let cluster = &group.cluster;
+    cluster.kill(0).await.unwrap();
+    cluster.wipe(0).await.unwrap();
+    cluster.start_node(0).await.unwrap();
+    wait_for(cluster, "health", 1, REPLACED).await;
+    wait_for_metric(&cluster.http_addr(0), "rocketmq_health", 1).await;
+    for is_retired in [false, true] {
+        cluster.kill_namesrv().await.unwrap();
+        cluster.start_namesrv().await.unwrap();
+        cluster.restart_with(0, "").await.unwrap();
+        expect(cluster, "health --wait 20", 0, if is_retired { "healthy" } else { REPLACED }).await;
+        expect(cluster, "retireGroup -b RaftNode00", i32::from(is_retired), "RaftNode00").await;
+        wait_for(cluster, "health", 0, "healthy").await;
+    }
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
 async fn warnings_pass_the_gate_and_a_drained_follower_counts_the_same_everywhere() {
     let group = TestGroup::start_exclusive(ClusterOptions::new("one-judgment")).await;
     let cluster = &group.cluster;
@@ -82,8 +103,8 @@ async fn warnings_pass_the_gate_and_a_drained_follower_counts_the_same_everywher
         expect(cluster, close, 0, "").await;
         wait_for(cluster, "health", 1, warning).await;
         expect(cluster, "health --wait 10", 0, "safe to continue").await;
-        // No node can tell whether clients reach the address.
-        wait_for_metric(&http, "rocketmq_health", u64::from(!close.contains("groupAddress"))).await;
+        wait_for_metric(&http, "rocketmq_health", 1).await;
+        expect(cluster, &format!("health -a {http}"), 1, warning).await;
         expect(cluster, open, 0, "").await;
         wait_for(cluster, "health", 0, "healthy: 3 nodes").await;
     }

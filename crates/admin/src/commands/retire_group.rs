@@ -1,6 +1,7 @@
 //! `retireGroup`: makes the name servers forget a broker group that is gone for good.
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
+use client::Admin;
 use client::protocol::ResponseCode;
 
 use crate::command::AdminCommand;
@@ -23,10 +24,9 @@ impl AdminCommand for RetireGroup {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let (admin, group) = (context.admin().await?, &self.broker);
         let all: Vec<_> = admin.known_groups(None).await.into_iter().flatten().collect();
-        ensure!(
-            all.iter().all(|known| !known.registered.contains_key(group)),
-            "broker group {group} is still registered; stop its nodes first"
-        );
+        if all.iter().any(|known| known.registered.contains_key(group)) {
+            return retire_predecessor(admin, group).await;
+        }
         let was_missing = all.iter().any(|known| known.missing.contains_key(group));
         // RocketMQ's name server has nothing to forget.
         let retire = async |addr: &str| match admin.retire_group_at(addr, group).await {
@@ -39,4 +39,23 @@ impl AdminCommand for RetireGroup {
             "retired {group}; its stores are untouched, and it returns if a node is started"
         )))
     }
+}
+
+/// A name server at which `group` is registered refuses, unless it remembers an earlier group of that name.
+async fn retire_predecessor(admin: &Admin, group: &str) -> anyhow::Result<Report> {
+    let mut is_retired = false;
+    for (addr, known) in admin.namesrv_addrs().iter().zip(admin.known_groups(None).await) {
+        let known = known.with_context(|| format!("name server {addr} does not respond"))?;
+        if !known.registered.contains_key(group) {
+            continue;
+        }
+        match admin.retire_group_at(addr, group).await {
+            Ok(()) => is_retired = true,
+            Err(error) if error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => {}
+            Err(error) if error.code() == Some(ResponseCode::INVALID_PARAMETER) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    ensure!(is_retired, "broker group {group} is still registered; stop its nodes first");
+    Ok(Report::Done(format!("retired the earlier group named {group}; the running one now owns the name")))
 }

@@ -1,4 +1,4 @@
-//! The part of a cluster's health that no node can see: missing groups, and the addresses that clients are sent to.
+//! The part of a cluster's health that no node can see: which groups and nodes the name servers list.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +13,7 @@ pub(super) async fn check(
     cluster: Option<&str>,
     rows: &mut [NodeRow],
 ) -> (BTreeSet<String>, Vec<String>) {
-    let dead = if rows.is_empty() { Vec::new() } else { admin.dead_group_addresses().await };
-    let selected = dead.iter().filter(|dead| rows.iter().any(|row| row.group == dead.broker_name));
-    let mut warnings: Vec<_> = selected.map(ToString::to_string).collect();
+    let mut warnings = Vec::new();
     let (mut missing, all) = tokio::join!(admin.take_omitted_groups(), admin.known_groups(None));
     let known: BTreeMap<_, _> = all.iter().flatten().flat_map(|known| known.registered.clone()).collect();
     // A node's own alarm allows for a restart of the name server, which is longer than a step of a rolling restart.

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Admin, ClientConfig, DeadAddress};
+use client::{Admin, ClientConfig};
 use futures_util::future::{join, join_all};
 use protocol::route::BrokerData;
 use protocol::{Command, RequestCode, names};
 use tokio::time::timeout;
-use web::health::{Failure, Severity};
+use web::health::Failure;
 use web::views::Status;
 
 use super::snapshot::{Group, Node};
@@ -27,20 +27,6 @@ pub struct Survey {
     pub missing: Vec<String>,
     /// Whether a name server responded.
     pub is_listed: bool,
-    /// Those of any group, including the hosting node's.
-    pub dead_addresses: Vec<DeadAddress>,
-}
-
-impl Survey {
-    /// The group address of `name`, if it does not work.
-    pub fn dead_address(&self, name: &str) -> Option<&DeadAddress> {
-        self.dead_addresses.iter().find(|dead| dead.broker_name == name)
-    }
-
-    /// The worst problem of a group, including one that its nodes cannot see.
-    pub fn severity(&self, name: &str, group: &Group) -> Option<Severity> {
-        group.health().severity().max(self.dead_address(name).map(|_| Severity::Warning))
-    }
 }
 
 /// Its requests carry the node's address instead of the visitor's, so they are unsigned, and ask only for what
@@ -64,9 +50,9 @@ impl Surveyor {
     }
 
     pub async fn survey(self) -> Survey {
-        let (survey, dead_addresses) = join(self.observe_others(), self.admin.dead_group_addresses()).await;
+        let survey = self.observe_others().await;
         self.admin.shutdown().await;
-        Survey { dead_addresses, ..survey }
+        survey
     }
 
     async fn observe_others(&self) -> Survey {
@@ -77,7 +63,7 @@ impl Surveyor {
             .map(async |data| (data.broker_name.clone(), self.observe(data).await));
         let groups: BTreeMap<_, _> = join_all(groups).await.into_iter().collect();
         missing.retain(|name| !groups.contains_key(name));
-        Survey { groups, missing, is_listed: registered.is_some(), dead_addresses: Vec::new() }
+        Survey { groups, missing, is_listed: registered.is_some() }
     }
 
     /// The registered groups, if a name server responds, and the missing ones.

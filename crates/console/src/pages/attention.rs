@@ -20,8 +20,8 @@ pub fn render(lang: Lang, digest: Option<&Digest>) -> Markup {
         }
         None => vec![
             lang.pick(
-                "The group address, consumer groups and other broker groups are not checked yet.",
-                "尚未检查组地址、消费者组和其他 Broker 组。",
+                "Consumer groups and other broker groups are not checked yet.",
+                "尚未检查消费者组和其他 Broker 组。",
             )
             .render(),
         ],
@@ -32,9 +32,8 @@ pub fn render(lang: Lang, digest: Option<&Digest>) -> Markup {
 
 fn broker_groups(lang: Lang, survey: &Survey) -> Vec<Markup> {
     let missing = survey.missing.iter().map(|name| (name, cluster::missing_badge(lang)));
-    let unhealthy = survey.groups.iter().filter(|(name, group)| survey.severity(name, group).is_some());
-    let troubled = missing
-        .chain(unhealthy.map(|(name, group)| (name, cluster::health_badge(lang, survey, name, group))));
+    let unhealthy = survey.groups.iter().filter(|(_, group)| group.health().severity().is_some());
+    let troubled = missing.chain(unhealthy.map(|(name, group)| (name, cluster::health_badge(lang, group))));
     let kind = lang.pick("Broker group ", "Broker 组 ");
     let lines =
         troubled.map(|(name, label)| html! { (kind) a href="cluster" { (user_text(name)) } " " (label) });

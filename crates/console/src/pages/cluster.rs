@@ -5,7 +5,6 @@ use maud::{Markup, html};
 
 use crate::context::Context;
 use crate::group::Group;
-use crate::group::cluster::Survey;
 use crate::page::{Page, PageError};
 use crate::ui::widgets::{Tone, badge, facts, notice, or_unknown, user_text};
 use crate::ui::{Lang, alarm, condition, format};
@@ -20,8 +19,8 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
         @if !others.is_listed { (notice(Tone::Warning, unlisted(lang))) }
         div #broker-groups .columns {
             @for name in &others.missing { (missing_card(cx, name)) }
-            (card(lang, &others, &cx.host().status().group, &own))
-            @for (name, group) in &others.groups { (card(lang, &others, name, group)) }
+            (card(lang, &cx.host().status().group, &own))
+            @for (name, group) in &others.groups { (card(lang, name, group)) }
         }
         (cx.command(&["health"]))
     };
@@ -39,11 +38,11 @@ pub fn missing_badge(lang: Lang) -> Markup {
     badge(Tone::Bad, lang.pick("missing", "已消失"))
 }
 
-pub fn health_badge(lang: Lang, survey: &Survey, name: &str, group: &Group) -> Markup {
+pub fn health_badge(lang: Lang, group: &Group) -> Markup {
     if group.nodes.is_empty() {
         return badge(Tone::Bad, lang.pick("not responding", "无响应"));
     }
-    alarm::severity_badge(lang, survey.severity(name, group))
+    alarm::severity_badge(lang, group.health().severity())
 }
 
 fn missing_card(cx: &Context, name: &str) -> Markup {
@@ -59,7 +58,7 @@ fn missing_card(cx: &Context, name: &str) -> Markup {
     }
 }
 
-fn card(lang: Lang, survey: &Survey, name: &str, group: &Group) -> Markup {
+fn card(lang: Lang, name: &str, group: &Group) -> Markup {
     let health = group.health();
     let status = health.leader_status().or(group.statuses().next());
     let console = status.and_then(|status| group.node(&status.node)?.http.as_ref());
@@ -79,14 +78,13 @@ fn card(lang: Lang, survey: &Survey, name: &str, group: &Group) -> Markup {
         (lang.pick("Log size", "日志大小"), or_unknown(lang, log_bytes.map(format::bytes))),
     ];
     html! {
-        section class={ "card " (alarm::tone(survey.severity(name, group)).class()) } {
-            header { h2 { (user_text(name)) } (health_badge(lang, survey, name, group)) }
+        section class={ "card " (alarm::tone(health.severity()).class()) } {
+            header { h2 { (user_text(name)) } (health_badge(lang, group)) }
             @if status.is_some() { (facts(&rows)) }
             @if status.is_none() || group.statuses().count() < group.nodes.len() {
                 p.muted { (lang.pick("This is partial: not every node reported its status.", "信息不完整：有节点未报告状态。")) }
             }
             (alarm::lists(lang, group.statuses()))
-            (alarm::dead_address(lang, survey.dead_address(name)))
             @if group.local().is_some() {
                 p { a.button href="./" { (lang.pick("This console", "当前控制台")) } }
             } @else if let Some(addr) = console {

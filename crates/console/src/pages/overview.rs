@@ -20,9 +20,9 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
     // A node that is behind cannot check permissions.
     let is_caught_up = cx.host().behind_reason().is_none();
     let digest = if is_caught_up { cx.digest().await } else { None };
-    let (group, survey) = (cx.group().await, digest.as_ref().map(|digest| &digest.cluster));
+    let group = cx.group().await;
     let (health, terms) = (group.health(), terms(&group));
-    let (title, verdict) = verdict::render(cx, &group, &health, &terms, survey);
+    let (title, verdict) = verdict::render(cx, &group, &health, &terms);
     let body = html! {
         (verdict)
         @if is_caught_up { (attention::render(cx.lang, digest.as_deref())) }

@@ -8,21 +8,13 @@ use web::views::Status;
 use super::node_state;
 use crate::context::Context;
 use crate::group::Group;
-use crate::group::cluster::Survey;
 use crate::group::terms::Term;
 use crate::ui::widgets::Tone;
 use crate::ui::{Lang, alarm, format};
 
 /// Returns the sentence, and the markup that contains it.
-pub fn render(
-    cx: &Context,
-    group: &Group,
-    health: &Health<'_>,
-    terms: &[Term<'_>],
-    survey: Option<&Survey>,
-) -> (String, Markup) {
-    let (lang, name) = (cx.lang, group.local().map_or("", |status| &status.group));
-    let severity = survey.map_or_else(|| health.severity(), |survey| survey.severity(name, group));
+pub fn render(cx: &Context, group: &Group, health: &Health<'_>, terms: &[Term<'_>]) -> (String, Markup) {
+    let (lang, severity) = (cx.lang, health.severity());
     let problems: Vec<_> = group
         .nodes
         .iter()
@@ -46,7 +38,6 @@ pub fn render(
             p.muted { (alarm::severity_badge(lang, severity)) " " (details(cx, group, health, since_ms)) }
             @if !problems.is_empty() { ul { @for problem in &problems { li { (problem) } } } }
             (alarm::lists(lang, group.statuses()))
-            (alarm::dead_address(lang, survey.and_then(|survey| survey.dead_address(name))))
         }
     };
     (sentence, markup)

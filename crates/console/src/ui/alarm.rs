@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use client::DeadAddress;
 use maud::{Markup, html};
 use web::health::{AlarmKind, Severity};
 use web::views::Status;
@@ -55,16 +54,6 @@ pub fn lists<'a>(lang: Lang, statuses: impl IntoIterator<Item = &'a Status>) -> 
     }
 }
 
-/// The warning that a group's address does not work.
-pub fn dead_address(lang: Lang, dead: Option<&DeadAddress>) -> Markup {
-    let Some(dead) = dead else { return html! {} };
-    let fault = if dead.is_hung { "没有响应" } else { "拒绝连接" };
-    let chinese = format!("客户端被路由到 {}，但从此节点访问时该地址{fault}", dead.addr);
-    html! {
-        div.alarms.warning { ul { li { (server_text(lang, &dead.to_string(), &chinese)) } } }
-    }
-}
-
 fn chinese(kind: AlarmKind) -> &'static str {
     match kind {
         AlarmKind::Halted => "节点发生致命错误，或已停止应用日志，需要人工处理",
@@ -91,6 +80,10 @@ fn chinese(kind: AlarmKind) -> &'static str {
         AlarmKind::Retention => "旧日志段无法删除或归档",
         AlarmKind::LostEntries => "部分日志在所有节点上均已损坏",
         AlarmKind::NameServerDown => "有一个 NameServer 不可用，客户端仍可使用其余的 NameServer",
+        AlarmKind::Replaced => {
+            "该组取代了此前的同名 Broker 组，且不含其消息（例如所有存储均已丢失）；请恢复原存储或备份，或用 retireGroup 确认放弃"
+        }
+        AlarmKind::GroupAddress => "组地址不可用，请检查代理或负载均衡器",
         AlarmKind::WritePermWiped => "NameServer 不再将生产者路由到该组，可用 addWritePerm 恢复",
         AlarmKind::BrokerPermission => "brokerPermission 禁止了生产或消费",
         AlarmKind::Members => "成员变更停滞或尚未完成",

@@ -343,8 +343,8 @@ super::table::codes! {
     RELAY_HTTP_GET = 7160,
     /// To the name server. A Trireme extension.
     RETIRE_BROKER_GROUP = 7161,
-    /// From the name server to the broker. A Trireme extension.
-    NOTIFY_WRITE_PERM_CHANGED = 7162,
+    /// From the name server to the broker, which then registers again. A Trireme extension.
+    REQUEST_REGISTRATION = 7162,
     /// To the broker.
     POP_MESSAGE = 200_050,
     /// To the broker.

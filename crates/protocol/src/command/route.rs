@@ -207,6 +207,10 @@ impl RegisterBroker {
     pub const TOPICS_ARE_COMPLETE: &str = "topicsAreComplete";
     /// Trireme extension: the id of the broker's Raft group, in hexadecimal.
     pub const GROUP_ID: &str = "groupId";
+    /// Trireme extension: present if that group was restored from a backup.
+    pub const IS_RESTORED: &str = "isRestored";
+    /// Trireme extension, in the response: the id of an earlier group of the same name, until that one is retired.
+    pub const FORMER_GROUP_ID: &str = "formerGroupId";
     /// Trireme extension: the client addresses of that group's members, separated by `;`, if all are known.
     pub const MEMBER_ADDRS: &str = "memberAddrs";
     /// Trireme extension, in the response: the address of another group's broker that has or wants the same name.

@@ -68,6 +68,10 @@ pub enum AlarmKind {
     NameServerDown,
     /// A name server routes no producers to the group.
     WritePermWiped,
+    /// The group has taken the name of an earlier one, whose messages it lacks.
+    Replaced,
+    /// The proxy or load balancer at the group's address does not work.
+    GroupAddress,
     /// `brokerPermission` turns producers or consumers away.
     BrokerPermission,
     /// A change of members is stuck or half done.
@@ -92,6 +96,8 @@ impl AlarmKind {
             | Self::LostEntries
             | Self::NameServerDown
             | Self::WritePermWiped
+            | Self::Replaced
+            | Self::GroupAddress
             | Self::BrokerPermission
             | Self::Members
             | Self::Configuration => Severity::Warning,
