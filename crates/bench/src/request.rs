@@ -32,11 +32,14 @@ impl SendEncoder {
     pub fn new(options: &Options, run: u64, connection: u32) -> Self {
         let timer =
             options.delay.map(|seconds| format!("\u{2}{TIMER_DELAY_SEC}\u{1}{seconds}")).unwrap_or_default();
+        let (letters, size) = (b"abcdefghijklmnopqrstuvwxyz", options.load.size as usize);
+        let mut body = letters.repeat(size.div_ceil(letters.len()));
+        body.truncate(size);
         Self {
             timer_json: timer.replace('\u{1}', r"\u0001").replace('\u{2}', r"\u0002"),
             timer,
             topic: options.topic.clone(),
-            body: (0..options.load.size).map(|index| b'a' + (index % 26) as u8).collect(),
+            body,
             batch: options.batch,
             oneway: options.oneway,
             key: format!("{run:012X}{connection:04X}{:016X}", 0),

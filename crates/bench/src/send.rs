@@ -118,20 +118,34 @@ impl Sender {
         let (mut out, mut input) = (Vec::new(), BytesMut::new());
         while !self.is_over() {
             let next_due = self.write(&mut out, endpoint);
-            if !out.is_empty() {
-                let write = async {
-                    writer.write_all(&out).await?;
-                    writer.flush().await // TLS may hold the last bytes back
+            let mut unsent = &out[..];
+            while !unsent.is_empty() {
+                input.reserve(RESPONSE_BYTES);
+                // Responses must not wait behind a large write, or it would count toward their latency.
+                let step = async {
+                    tokio::select! {
+                        biased;
+                        read = reader.read_buf(&mut input) => read,
+                        written = writer.write_buf(&mut unsent) => written,
+                    }
                 };
-                timeout(RESPONSE_TIMEOUT, write).await.context("timed out writing to the broker")??;
-                out.clear();
+                let bytes =
+                    timeout(RESPONSE_TIMEOUT, step).await.context("timed out writing to the broker")??;
+                anyhow::ensure!(bytes > 0, "the connection was closed");
+                self.on_responses(&mut input)?;
             }
+            // TLS may hold the last bytes back.
+            timeout(RESPONSE_TIMEOUT, writer.flush()).await.context("timed out writing to the broker")??;
+            out.clear();
             if self.options.oneway {
                 self.free_slots = (0..self.options.load.in_flight).collect();
                 if let Some(due) = next_due {
                     tokio::time::sleep(due.saturating_sub(self.now())).await;
                 }
                 continue;
+            }
+            if next_due.is_none() && !self.free_slots.is_empty() {
+                continue; // more can be sent right away
             }
             let is_idle = self.free_slots.len() == self.started_at.len();
             let wait = match next_due {
@@ -148,10 +162,15 @@ impl Sender {
                 Err(_) if next_due.is_some() => continue,
                 Err(_) => anyhow::bail!("no response from {} for {RESPONSE_TIMEOUT:?}", endpoint.addr),
             }
-            let now = self.now();
-            while let Some(response) = frame::decode(&mut input)? {
-                self.on_response(&response, now);
-            }
+            self.on_responses(&mut input)?;
+        }
+        Ok(())
+    }
+
+    fn on_responses(&mut self, input: &mut BytesMut) -> anyhow::Result<()> {
+        let now = self.now();
+        while let Some(response) = frame::decode(input)? {
+            self.on_response(&response, now);
         }
         Ok(())
     }
@@ -211,5 +230,25 @@ impl Sender {
 
     fn record_gap(&mut self, now: Duration) {
         self.stats.longest_gap = self.stats.longest_gap.max(now.saturating_sub(self.last_response));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::cli::Cli;
+
+    #[tokio::test]
+    async fn large_sends_fill_the_window_without_any_response() {
+        let platform = Platform::os();
+        let listener = platform.net.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let options = Cli::parse_from(["bench", "--size=1000000", "--in-flight=4", "--duration=60"]).options;
+        let (target, phases) =
+            (Target::direct(&listener.local_addr().to_string()), Phases::from_now(&platform, &options.load));
+        tokio::spawn(Sender::new(0, &options, &target, &platform, &phases, &Progress::default()).run());
+        let mut broker = listener.accept().await.unwrap();
+        broker.reader.read_exact(&mut vec![0; 4_000_000]).await.unwrap();
     }
 }
