@@ -19,6 +19,7 @@ mod membership;
 mod network;
 mod node;
 mod observer;
+mod pauses;
 mod peer_handler;
 mod proposal;
 mod proposer;

@@ -190,6 +190,11 @@ impl Node {
         self.shared.proposer.set_capacity_end(end.map(|end| end.0));
     }
 
+    /// The longest time in the last minute or two for which the Raft thread was busy or not scheduled.
+    pub fn longest_pause(&self) -> Duration {
+        self.shared.pauses.longest()
+    }
+
     /// The maximum payload of a proposal in bytes.
     pub fn entry_bytes_max(&self) -> usize {
         self.shared.proposer.entry_bytes_max()

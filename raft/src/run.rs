@@ -73,6 +73,7 @@ pub(crate) fn run(
             let _ = started.send(Err(error)); // the caller is waiting for this
         }
         Ok((shared, running)) => {
+            runtime.spawn(Arc::clone(&shared.pauses).measure(shared.network.timer));
             let _ = started.send(Ok(shared)); // if the caller is gone, this closes the stop channel
             let RunningNode { raft, files, stop, writer, checkpointer } = running;
             let shutdown = runtime.block_on(run_until_stopped(&raft, &files, stop));
@@ -238,6 +239,7 @@ async fn start(
         node: config.node_id,
         raft: raft.clone(),
         network,
+        pauses: Arc::default(),
         changes,
         proposer,
         views,

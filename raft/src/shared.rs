@@ -12,6 +12,7 @@ use crate::error::ShutdownError;
 use crate::housekeeping::member_changes::MemberChanges;
 use crate::log::files::Files;
 use crate::network::Network;
+use crate::pauses::Pauses;
 use crate::proposer::Proposer;
 use crate::state::state_machine::{Halted, RaftHandle, SnapshotBoundary};
 use crate::view::View;
@@ -36,6 +37,8 @@ pub(crate) struct Shared {
     pub(crate) files: Weak<Files>,
     pub(crate) snapshot_boundary: SnapshotBoundary,
     pub(crate) halted: watch::Receiver<Option<Halted>>,
+    /// Measured only on a thread of its own.
+    pub(crate) pauses: Arc<Pauses>,
     pub(crate) local_addr: SocketAddr,
     pub(crate) stop: mpsc::UnboundedSender<Stop>,
     /// Becomes true once the node has released all of its resources.

@@ -59,6 +59,9 @@ pub(super) fn collect(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::
     collect_members(view, out)?;
     let help = "Elections won by this node.";
     out.counter("rocketmq_raft_elections", help, node.stats.elections_won.load(Ordering::Relaxed))?;
+    let help = "The longest pause of the Raft thread in the last one to two minutes.";
+    let pause_ms = node.group.raft.longest_pause().as_millis() as u64;
+    out.gauge("rocketmq_raft_longest_pause_milliseconds", help, pause_ms)?;
     let help = "Time for an append to the log to become durable.";
     let times = [(NO_LABELS, node.group.log.append_times())];
     out.histograms("rocketmq_raft_append_latency_milliseconds", help, 1_000, times)?;
