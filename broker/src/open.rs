@@ -304,6 +304,7 @@ fn open_store(
         write_rate: WriteRate::default(),
         held_pulls,
         throttle: Throttle::default(),
+        notices: Mutex::default(),
         pop_claims: QueueClaims::new(Arc::clone(&pops)),
         pop_waiters: pops,
         parked_receives,

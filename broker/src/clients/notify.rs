@@ -6,14 +6,16 @@ use tracing::debug;
 use crate::access::push::may_be_member;
 use crate::node::Node;
 
-/// Notifies this node's clients of `group` that its members or subscriptions have changed.
+/// Notifies this node's clients of `group` that its members or subscriptions have changed. In a large group, changes in
+/// quick succession share one notification.
 pub fn notify(node: &Node, group: &str) {
     let notifies =
         node.group.tables().group(group).is_none_or(|group| group.notify_consumer_ids_changed_enable);
-    if !notifies {
+    if !notifies || node.services.notices.lock().defer(group) {
         return;
     }
     let clients = node.clients().to_notify(group);
+    node.services.notices.lock().record(group, clients.len(), node.monotonic());
     let clients = clients.iter().filter(|client| may_be_member(node, client, group));
     for connection in clients.filter_map(|client| node.connection(client.endpoint.local()?)) {
         let notice =
@@ -21,5 +23,13 @@ pub fn notify(node: &Node, group: &str) {
         if let Err(error) = connection.oneway(notice) {
             debug!(group, peer = %connection.peer(), %error, "failed to notify a consumer");
         }
+    }
+}
+
+/// Sends the notifications that [`notify`] has put off, if their time has come.
+pub fn notify_deferred(node: &Node) {
+    let due = node.services.notices.lock().take_due(node.monotonic());
+    for group in due {
+        notify(node, &group);
     }
 }

@@ -16,7 +16,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
-use crate::clients::notify::notify;
+use crate::clients::notify::{notify, notify_deferred};
 use crate::node::Node;
 use crate::node::clients::wire::{REGISTRY_SINCE, SyncRequest, SyncResponse};
 use crate::node::peer_call::{PeerRequest, PeerResponse};
@@ -28,7 +28,7 @@ const POLL_HOLD: Duration = Duration::from_millis(400);
 /// A peer that takes longer to respond is considered down.
 const POLL_TIMEOUT: Duration = Duration::from_millis(1_500);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// How often orphans are expired and changes of members are picked up.
+/// How often orphans are expired, deferred notifications are sent, and changes of members are picked up.
 const TICK: Duration = Duration::from_millis(200);
 
 #[derive(Debug, thiserror::Error)]
@@ -84,6 +84,7 @@ pub async fn run(node: Arc<Node>, stopping: watch::Receiver<bool>) {
             info!(group, "dropped consumers that did not reconnect in time");
             notify(&node, &group);
         }
+        notify_deferred(&node);
     }
     tasks.shutdown().await;
 }

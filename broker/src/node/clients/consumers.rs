@@ -10,6 +10,7 @@ use std::sync::Arc;
 use protocol::command::heartbeat::{ConsumeFromWhere, ConsumeType, MessageModel};
 use protocol::subscription::SubscriptionData;
 
+use super::index::Index;
 use super::member_subscriptions::MemberSubscriptions;
 use super::{ClientInfo, ConnectionId, Departure, Endpoint, Member};
 
@@ -102,6 +103,8 @@ struct Group {
     consume_from_where: Option<ConsumeFromWhere>,
     subscriptions: BTreeMap<String, SubscriptionData>,
     members: BTreeMap<Endpoint, Member>,
+    /// The keys of `members`, by client id.
+    endpoints: Index<Endpoint>,
     /// For local entries in `members` that have sent a full heartbeat. Equal values are shared.
     member_subscriptions: BTreeMap<Endpoint, Arc<MemberSubscriptions>>,
     /// Keyed by client id. An orphan is never also in `members`.
@@ -116,6 +119,8 @@ pub struct ConsumerGroups {
     groups: BTreeMap<String, Group>,
     /// The groups that may have orphans.
     orphaned: BTreeSet<String>,
+    /// The names of the groups, by the topics that they subscribe to.
+    subscribers: Index<String>,
 }
 
 impl ConsumerGroups {
@@ -131,9 +136,15 @@ impl ConsumerGroups {
         now_ms: u64,
     ) -> GroupChange {
         let group = self.groups.entry(beat.group.to_owned()).or_default();
-        let mut change = group.update(beat, other_topics);
+        let mut change = group.update(beat, other_topics, &mut self.subscribers);
         let previous =
             group.members.insert(info.endpoint, Member { info: info.clone(), last_heartbeat_ms: now_ms });
+        if previous.as_ref().is_none_or(|previous| previous.info.client_id != info.client_id) {
+            if let Some(previous) = &previous {
+                group.endpoints.remove(&previous.info.client_id, &info.endpoint);
+            }
+            group.endpoints.insert(&info.client_id, info.endpoint);
+        }
         if let (Endpoint::Local(_), Some(subscriptions)) = (info.endpoint, beat.subscriptions) {
             group.set_member_subscriptions(info.endpoint, MemberSubscriptions::of(subscriptions));
         }
@@ -179,6 +190,7 @@ impl ConsumerGroups {
     ) -> bool {
         let Some(group) = self.groups.get_mut(name) else { return false };
         let Some(Member { info, .. }) = group.members.remove(&endpoint) else { return false };
+        group.endpoints.remove(&info.client_id, &endpoint);
         group.member_subscriptions.remove(&endpoint);
         let left_ms = group.left_elsewhere_ms.remove(&endpoint);
         let others: Vec<_> = group.endpoints_of(&info.client_id).collect();
@@ -199,6 +211,7 @@ impl ConsumerGroups {
             return false;
         }
         if group.is_empty() {
+            group.unsubscribe(name, |_| true, &mut self.subscribers);
             self.groups.remove(name);
         }
         true
@@ -208,7 +221,7 @@ impl ConsumerGroups {
     /// added.
     pub(super) fn adopt(&mut self, beat: &ConsumerHeartbeat<'_>, orphan: Orphan) -> bool {
         let group = self.groups.entry(beat.group.to_owned()).or_default();
-        group.update(beat, OtherTopics::Keep);
+        group.update(beat, OtherTopics::Keep, &mut self.subscribers);
         let client_id = &orphan.info.client_id;
         if group.orphans.contains_key(client_id) || group.endpoints_of(client_id).next().is_some() {
             return false;
@@ -238,6 +251,7 @@ impl ConsumerGroups {
                 changed.insert(name.clone());
             }
             if group.is_empty() {
+                group.unsubscribe(name, |_| true, &mut self.subscribers);
                 self.groups.remove(name);
             }
             after > 0
@@ -356,10 +370,7 @@ impl ConsumerGroups {
 
     /// The groups subscribed to `topic`.
     pub fn subscribed_to<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a str> {
-        self.groups
-            .iter()
-            .filter(move |(_, group)| group.subscriptions.contains_key(topic))
-            .map(|(name, _)| name.as_str())
+        self.subscribers.get(topic).map(String::as_str)
     }
 
     /// The names of all groups.
@@ -374,8 +385,21 @@ impl Group {
     }
 
     fn endpoints_of(&self, client_id: &str) -> impl Iterator<Item = Endpoint> {
-        let members = self.members.iter().filter(move |(_, member)| member.info.client_id == client_id);
-        members.map(|(endpoint, _)| *endpoint)
+        self.endpoints.get(client_id).copied()
+    }
+
+    /// Removes the subscriptions to the topics that `is_dropped` selects, and returns whether there were any.
+    fn unsubscribe(
+        &mut self,
+        name: &str,
+        is_dropped: impl Fn(&str) -> bool,
+        subscribers: &mut Index<String>,
+    ) -> bool {
+        let before = self.subscriptions.len();
+        for (topic, _) in self.subscriptions.extract_if(.., |topic, _| is_dropped(topic)) {
+            subscribers.remove(&topic, &name.to_owned());
+        }
+        self.subscriptions.len() != before
     }
 
     /// Iterates over the group's clients, without duplicates.
@@ -394,7 +418,12 @@ impl Group {
     }
 
     /// Applies the settings and subscriptions of a heartbeat.
-    fn update(&mut self, beat: &ConsumerHeartbeat<'_>, other_topics: OtherTopics) -> GroupChange {
+    fn update(
+        &mut self,
+        beat: &ConsumerHeartbeat<'_>,
+        other_topics: OtherTopics,
+        subscribers: &mut Index<String>,
+    ) -> GroupChange {
         let before = (self.consume_type, self.message_model, self.consume_from_where);
         self.consume_type = beat.consume_type.or(self.consume_type);
         self.message_model = beat.message_model.or(self.message_model);
@@ -406,6 +435,7 @@ impl Group {
             match self.subscriptions.get_mut(&new.topic) {
                 None => {
                     self.subscriptions.insert(new.topic.clone(), new.clone());
+                    subscribers.insert(&new.topic, beat.group.to_owned());
                     change.has_new_topics = true;
                 }
                 Some(current) if current.sub_version < new.sub_version => {
@@ -416,10 +446,9 @@ impl Group {
             }
         }
         if other_topics == OtherTopics::Drop {
-            let before = self.subscriptions.len();
             let topics: HashSet<&str> = subscriptions.iter().map(|new| new.topic.as_str()).collect();
-            self.subscriptions.retain(|topic, _| topics.contains(topic.as_str()));
-            change.has_new_topics |= self.subscriptions.len() != before;
+            change.has_new_topics |=
+                self.unsubscribe(beat.group, |topic| !topics.contains(topic), subscribers);
         }
         change
     }
@@ -477,6 +506,7 @@ mod tests {
         assert!(consumers.beat(&beat(&two), &info(1), 0), "one more topic");
         assert!(consumers.beat(&beat(&two[..1]), &info(1), 0), "one topic fewer");
         assert!(consumers.subscription("CG", "U").is_none());
+        assert_eq!(["T", "U"].map(|topic| consumers.subscribed_to(topic).count()), [1, 0]);
     }
 
     #[test]
@@ -521,7 +551,7 @@ mod tests {
         assert_eq!(consumers.client_ids("CG"), ["c1", "c2"]);
         assert!(consumers.leave(1));
         assert!(consumers.leave(2));
-        assert!(!consumers.is_online("CG"));
+        assert!(!consumers.is_online("CG") && consumers.subscribed_to("T").next().is_none());
         assert!(!consumers.leave(2));
     }
 }

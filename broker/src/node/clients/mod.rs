@@ -10,6 +10,7 @@
 
 mod addresses;
 mod consumers;
+mod index;
 mod journal;
 mod member_subscriptions;
 mod mirror;

@@ -8,6 +8,7 @@ pub mod access;
 pub mod archiver;
 pub mod backups;
 pub mod lag_cache;
+pub mod notices;
 pub mod pop;
 pub mod profiles;
 pub mod pull;
@@ -28,6 +29,7 @@ use self::access::denial_log::DenialLog;
 use self::archiver::Archiver;
 use self::backups::Backups;
 use self::lag_cache::LagCache;
+use self::notices::Notices;
 use self::pop::claims::QueueClaims;
 use self::pop::waiters::PopWaiters;
 use self::profiles::Profiles;
@@ -69,6 +71,8 @@ pub struct Services {
     pub held_pulls: Arc<HeldPulls>,
     /// Slows down pulls of old messages while sends keep the node busy.
     pub throttle: Throttle,
+    /// Paces the notifications of large consumer groups.
+    pub notices: Mutex<Notices>,
     /// The queues that a pop is reading.
     pub pop_claims: QueueClaims,
     /// Pops that are waiting for a message.
