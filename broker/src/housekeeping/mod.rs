@@ -20,7 +20,7 @@
 //! | `profiles.rs` | compares the voters' settings, disks and clocks |
 //! | `queue_flush.rs` | writes the consume queues and the key index to disk |
 //! | `rates.rs` | samples traffic, latency and consumer lag every second, and copies the peers' samples |
-//! | `registration.rs` | registers with the name servers |
+//! | `registration/` | registers with the name servers |
 //! | `relocate.rs` | copies half messages and popped messages out of expiring segments |
 //! | `repair.rs` | repairs damaged log entries from peers |
 //! | `retention.rs` | decides when segments are deleted |

@@ -121,13 +121,14 @@ async fn register_at(node: &Node, client: &Client, addr: &str, mut shutdown: wat
     let mut versions = node.services.second_name.versions();
     let mut wanted = node.registrar.requested.subscribe();
     let period = Duration::from_millis(node.config.network.register_period_ms);
-    let (mut was_registered, mut connection) = (true, None);
+    let (mut was_registered, mut connection, mut base) = (true, None, None);
     loop {
         let version = *versions.borrow_and_update();
         wanted.borrow_and_update();
         if let Some(version) = version {
             let registered =
-                registration::register(node, client, addr, &Registration::second(node, version)).await;
+                registration::register(node, client, addr, &Registration::second(node, version), &mut base)
+                    .await;
             if let Err(error) = registered.as_ref()
                 && was_registered
             {

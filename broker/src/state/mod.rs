@@ -75,6 +75,7 @@ pub use session_journal::{SESSION_BIT, SessionJournal, SessionWrites};
 pub use tables::{BYTES_MAX, Tables};
 pub use timers::TimersCompleted;
 pub use topic::{FilterType, TopicConfig};
+pub use topics::TopicSnapshot;
 pub use user::{Action, NamePattern, ResourceKind, ResourcePattern, Rule, RuleError, Rules, User};
 pub use user_attributes::SetUserAttributes;
 pub use users::SetUser;

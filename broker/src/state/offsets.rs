@@ -16,9 +16,22 @@ pub(super) type QueueOffsets = Table<String, GroupOffsets>;
 
 /// The offsets that consumer groups have committed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(from = "(QueueOffsets, Version)")]
 pub(super) struct ConsumerOffsets {
     pub(super) offsets: QueueOffsets,
     pub(super) version: Version,
+    /// The topic and the group of every entry in `offsets`.
+    #[serde(skip)]
+    by_topic: imbl::OrdSet<(String, String)>,
+}
+
+impl From<(QueueOffsets, Version)> for ConsumerOffsets {
+    fn from((offsets, version): (QueueOffsets, Version)) -> Self {
+        let pairs = offsets
+            .iter()
+            .flat_map(|(group, topics)| topics.keys().map(move |topic| (topic.clone(), group.clone())));
+        Self { by_topic: pairs.collect(), offsets, version }
+    }
 }
 
 impl Record for ConsumerOffsets {
@@ -33,15 +46,33 @@ impl Section for ConsumerOffsets {
     }
 
     fn drop_topic(&mut self, topic: &str) {
-        drop_topic(&mut self.offsets, topic);
+        let groups: Vec<_> = self.groups_of(topic).map(str::to_owned).collect();
+        drop_topic(&mut self.offsets, topic, &groups);
+        for group in groups {
+            self.by_topic.remove(&(topic.to_owned(), group));
+        }
     }
 }
 
 impl ConsumerOffsets {
+    /// The groups with offsets on `topic`.
+    pub(super) fn groups_of<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a str> {
+        let pairs = self.by_topic.range((topic.to_owned(), String::new())..);
+        pairs.take_while(move |(other, _)| other == topic).map(|(_, group)| group.as_str())
+    }
+
+    pub(super) fn drop_group(&mut self, group: &str) {
+        for topic in self.offsets.remove(group).iter().flat_map(|topics| topics.keys()) {
+            self.by_topic.remove(&(topic.clone(), group.to_owned()));
+        }
+    }
+
     /// Stores `rows` and returns whether there were any.
     pub(super) fn set(&mut self, rows: &[OffsetRow], now_ms: u64) -> bool {
         for row in rows {
-            set(&mut self.offsets, row);
+            if set(&mut self.offsets, row) {
+                self.by_topic.insert((row.topic.clone(), row.group.clone()));
+            }
         }
         if !rows.is_empty() {
             self.version.bump(now_ms);
@@ -80,7 +111,9 @@ impl Section for PendingResets {
     }
 
     fn drop_topic(&mut self, topic: &str) {
-        drop_topic(&mut self.resets, topic);
+        let groups = self.resets.iter().filter(|(_, topics)| topics.contains_key(topic));
+        let groups: Vec<_> = groups.map(|(group, _)| group.clone()).collect();
+        drop_topic(&mut self.resets, topic, &groups);
     }
 }
 
@@ -115,13 +148,8 @@ fn bytes(table: &QueueOffsets) -> u64 {
     table.iter().map(group_bytes).sum()
 }
 
-fn drop_topic(table: &mut QueueOffsets, topic: &str) {
-    let groups: Vec<_> = table
-        .iter()
-        .filter(|(_, topics)| topics.contains_key(topic))
-        .map(|(group, _)| group.clone())
-        .collect();
-    for group in &groups {
+fn drop_topic(table: &mut QueueOffsets, topic: &str, groups: &[String]) {
+    for group in groups {
         let Some(topics) = table.get_mut(group) else { continue };
         topics.remove(topic);
         if topics.is_empty() {
@@ -130,19 +158,38 @@ fn drop_topic(table: &mut QueueOffsets, topic: &str) {
     }
 }
 
-fn set(table: &mut QueueOffsets, row: &OffsetRow) {
+/// Returns whether it is the group's first offset on the topic.
+fn set(table: &mut QueueOffsets, row: &OffsetRow) -> bool {
     // Try a lookup first, so that the names are cloned only for a new group or topic.
     if let Some(queues) = table.get_mut(&row.group).and_then(|topics| topics.get_mut(&row.topic)) {
         queues.insert(row.queue_id, row.queue_offset);
-        return;
+        return false;
     }
     let topics = table.entry(row.group.clone()).or_default();
     topics.entry(row.topic.clone()).or_default().insert(row.queue_id, row.queue_offset);
+    true
 }
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::state::tests::{filled, golden};
+
+    #[test]
+    fn the_index_by_topic_follows_every_change() {
+        let row = |(group, topic): (&str, &str)| OffsetRow {
+            group: group.into(),
+            topic: topic.into(),
+            queue_id: 0,
+            queue_offset: 1,
+        };
+        let mut table = ConsumerOffsets::default();
+        table.set(&[("a", "T"), ("b", "T"), ("c", "T"), ("a", "T2"), ("b", "S")].map(row), 0);
+        table.drop_group("b");
+        table.drop_topic("T2");
+        assert_eq!(table.groups_of("T").collect::<Vec<_>>(), ["a", "c"]);
+        assert_eq!(table, ConsumerOffsets::from((table.offsets.clone(), table.version)));
+    }
 
     #[test]
     fn encoding_is_stable() {

@@ -34,7 +34,7 @@ use super::retention::Retention;
 use super::returned_leases::ReturnedLeases;
 use super::section::{ENTRY_BYTES, Section, SectionSink, string_bytes, string_map_bytes};
 use super::timers::{TimerNotPending, Timers, TimersCompleted};
-use super::topics::Topics;
+use super::topics::{TopicSnapshot, Topics};
 use super::user_attributes::{SetUserAttributes, UserAttributes};
 use super::users::Users;
 use super::{
@@ -204,7 +204,7 @@ impl Tables {
     fn delete_group(&mut self, group: &str, clean_offsets: bool, now_ms: u64) -> bool {
         let changed = self.groups.remove(group, now_ms);
         if clean_offsets {
-            self.offsets.offsets.remove(group);
+            self.offsets.drop_group(group);
             self.resets.resets.remove(group);
         }
         self.forbidden.groups.remove(group);
@@ -266,6 +266,11 @@ impl Tables {
     /// All topics, by name.
     pub fn topics(&self) -> impl Iterator<Item = &TopicConfig> {
         self.topics.by_name.values()
+    }
+
+    /// Copies the topic table, in constant time.
+    pub fn topic_snapshot(&self) -> TopicSnapshot {
+        TopicSnapshot(self.topics.clone())
     }
 
     /// The version of the topic table.
@@ -346,11 +351,7 @@ impl Tables {
 
     /// The groups that have stored offsets on `topic`.
     pub fn groups_consuming<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a str> {
-        self.offsets
-            .offsets
-            .iter()
-            .filter(move |(_, topics)| topics.contains_key(topic))
-            .map(|(group, _)| group.as_str())
+        self.offsets.groups_of(topic)
     }
 
     /// Every stored offset as `topic@group` -> queue id -> offset, the layout of `consumerOffset.json`.

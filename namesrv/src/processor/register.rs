@@ -12,7 +12,7 @@ use protocol::route::{DataVersion, KvTable, TopicConfig};
 use super::result::{HandlerResult, RequestError, read, success};
 use super::shared::{Shared, log_removed};
 use crate::kv_config::ORDER_TOPIC_CONFIG;
-use crate::route_table::{Queues, RegisterError, RegisterOutcome, Registration};
+use crate::route_table::{LEADER_ID, Queues, RegisterError, RegisterOutcome, Registration};
 
 /// First byte of a zlib stream with the usual window. No JSON text starts with it.
 const ZLIB: u8 = 0x78;
@@ -50,6 +50,10 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
         group_id(command)?,
         connection,
     );
+    registration.deleted_topics = command
+        .ext
+        .get(RegisterBroker::INCREMENT)
+        .map(|names| names.split_terminator(';').map(str::to_owned).collect());
     registration.is_restored = command.ext.contains(RegisterBroker::IS_RESTORED);
     registration.member_addrs = command.ext.get(RegisterBroker::MEMBER_ADDRS).map(str::to_owned);
     let (group, addr, broker_id) = (registration.group.clone(), registration.addr.clone(), registration.id);
@@ -60,7 +64,9 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
     let registered = match result {
         Ok(registered) => registered,
         Err(error) => {
-            if let Some(suppressed) = shared.rejection_log.admit() {
+            // The leader then registers in full.
+            let is_routine = matches!(error, RegisterError::NoBase { .. });
+            if !is_routine && let Some(suppressed) = shared.rejection_log.admit() {
                 tracing::warn!(group, broker_id, addr, %error, suppressed, "registration rejected");
             }
             let rejection = RequestError::system(format!("register broker failed: {error}"));
@@ -78,6 +84,9 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
     }
     if address_field.is_some() && shared.table().is_wiped(&group) {
         response = response.with(RegisterBroker::WRITE_PERM_WIPED, true);
+    }
+    if address_field.is_some() && broker_id == LEADER_ID && !registered.is_stale {
+        response = response.with(RegisterBroker::INCREMENT, true);
     }
     if let Some(id) = shared.table().former_id(&group) {
         response = response.with(RegisterBroker::FORMER_GROUP_ID, id);
@@ -125,6 +134,7 @@ fn registration(
             .into_iter()
             .map(|(topic, config)| (topic, queues(&config)))
             .collect(),
+        deleted_topics: None,
         filter_servers: body.filter_server_list,
         connection,
     }

@@ -136,6 +136,11 @@ impl RouteTable {
                 addr: group.members.values().next().map(|member| member.addr.clone()).unwrap_or_default(),
             });
         }
+        if registration.deleted_topics.is_some()
+            && existing.is_none_or(|group| !group.is_base_of(&registration))
+        {
+            return Err(RegisterError::NoBase { group: registration.group });
+        }
         let is_new_id = existing.is_none_or(|group| !group.members.contains_key(&registration.id));
         if is_new_id && registration.topics.len() == 1 {
             return Err(RegisterError::SingleTopic { group: registration.group, id: registration.id });
@@ -154,6 +159,9 @@ impl RouteTable {
             ..RegisterOutcome::default()
         };
         group.insert(&registration, now);
+        if is_leader {
+            group.is_in_step = is_topic_source;
+        }
         if !is_leader {
             registered.master = group.members.get(&LEADER_ID).map(Master::from_member);
         }
@@ -177,7 +185,17 @@ impl RouteTable {
 
     fn merge_topics(&mut self, registration: &Registration, is_newer: bool, is_complete: bool) {
         let name = &registration.group;
-        if is_complete && registration.topics.len() > 1 {
+        if let Some(deleted) = &registration.deleted_topics {
+            for topic in deleted {
+                if self
+                    .topics
+                    .get_mut(topic)
+                    .is_some_and(|groups| groups.remove(name).is_some() && groups.is_empty())
+                {
+                    self.topics.remove(topic);
+                }
+            }
+        } else if is_complete && registration.topics.len() > 1 {
             let listed: BTreeSet<&str> =
                 registration.topics.iter().map(|(topic, _)| topic.as_str()).collect();
             self.remove_topics_of(name, |topic| !listed.contains(topic));
@@ -359,10 +377,18 @@ impl RouteTable {
     /// Makes a group's queues readable and writable, and returns its number of topics.
     pub fn add_write_perm(&mut self, group: &str) -> usize {
         self.wiped.remove(group);
+        self.require_full_registration(group);
         let second =
             if names::first_name(group).is_none() { names::second_name(group) } else { group.to_owned() };
         let count = self.change_perm(&second, |_| perm::WRITE);
         if second == group { count } else { self.change_perm(group, |_| perm::READ_WRITE) }
+    }
+
+    /// Records that someone other than its leader has changed a group's topics.
+    fn require_full_registration(&mut self, name: &str) {
+        if let Some(group) = self.groups.get_mut(name) {
+            group.is_in_step = false;
+        }
     }
 
     fn change_perm(&mut self, group: &str, change: impl Fn(i32) -> i32) -> usize {
@@ -373,6 +399,11 @@ impl RouteTable {
     /// Deletes a topic from one cluster, or from all.
     pub fn delete_topic(&mut self, topic: &str, cluster: Option<&str>) {
         let Some(queues) = self.topics.get_mut(topic) else { return };
+        for name in queues.keys() {
+            if let Some(group) = self.groups.get_mut(name) {
+                group.is_in_step = false;
+            }
+        }
         if let Some(cluster) = cluster {
             queues.retain(|name, _| self.groups.get(name).is_some_and(|group| group.cluster != cluster));
         } else {
@@ -392,6 +423,7 @@ impl RouteTable {
             if !self.groups.contains_key(&group) {
                 return;
             }
+            self.require_full_registration(&group);
             self.topics.entry(topic.to_owned()).or_default().insert(group, queues);
         }
     }

@@ -34,6 +34,7 @@ fn broker(id: i64, port: u16, version: DataVersion) -> Registration {
         timeout: None,
         version,
         topics: vec![("t1".into(), queues(READ_WRITE)), ("t2".into(), queues(READ_WRITE))],
+        deleted_topics: None,
         filter_servers: Vec::new(),
         connection: u64::from(port),
     }
@@ -535,4 +536,24 @@ fn a_new_group_under_a_known_name_is_reported_unless_it_was_restored() {
     assert_eq!(former, [None, Some(1), Some(1), None, None, Some(4)]);
     assert!(table.retire("g") && table.former_id("g").is_none());
     assert!(!table.retire("g"), "the running group stays");
+}
+
+#[test]
+fn an_increment_applies_only_on_top_of_the_same_leaders_registration() {
+    let increment = |term, counter| Registration {
+        deleted_topics: Some(vec!["t1".into()]),
+        ..with_topics(broker(0, 1, version(term, counter)), &[("t3", READ_WRITE), ("t4", READ_WRITE)])
+    };
+    let mut table = RouteTable::default();
+    let register = |table: &mut RouteTable, new| table.register(new, true, Duration::ZERO).is_ok();
+    assert!(!register(&mut table, increment(1, 1)), "the name server has restarted");
+    assert!(register(&mut table, broker(0, 1, version(1, 1))) && register(&mut table, increment(1, 2)));
+    assert_eq!(table.topics().map(|(topic, _)| topic).collect::<Vec<_>>(), ["t2", "t3", "t4"]);
+    assert!(!register(&mut table, increment(2, 3)), "another leader may have come in between");
+    assert!(!register(&mut table, Registration { connection: 9, ..increment(1, 3) }));
+    table.delete_topic("t1", None);
+    assert!(register(&mut table, increment(1, 3)), "it was already gone");
+    table.delete_topic("t2", None);
+    assert!(!register(&mut table, increment(1, 4)), "only a full registration brings it back");
+    table.check();
 }

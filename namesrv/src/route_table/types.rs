@@ -66,6 +66,8 @@ pub(crate) struct Registration {
     /// RocketMQ's.
     pub version: DataVersion,
     pub topics: Vec<(String, Queues)>,
+    /// Set if `topics` has only those that changed since the last registration, and lists the deleted ones.
+    pub deleted_topics: Option<Vec<String>>,
     pub filter_servers: Vec<String>,
     /// The connection that it arrived on.
     pub connection: u64,
@@ -117,6 +119,9 @@ pub(crate) enum RegisterError {
          single topic"
     )]
     SingleTopic { group: String, id: i64 },
+    /// An increment that does not follow a full registration of the same leader.
+    #[error("the topics of {group} must be registered in full")]
+    NoBase { group: String },
     /// The broker name belongs to another cluster, whose brokers this one would replace.
     #[error(
         "brokerName {group} is in use by cluster {known} at {addr}; choose another brokerName for cluster \
@@ -163,6 +168,8 @@ pub(crate) struct Group {
     /// The version of the last leader's registration, which outlives the leader's entry. `None` if there has
     /// been no leader.
     leader_version: Option<DataVersion>,
+    /// Whether the topics are still as the leader registered them, so that it may send only its changes.
+    pub(super) is_in_step: bool,
     /// When a leader was last heard from.
     pub(super) led_at: Duration,
     /// When a broker of another group was last refused, and its address.
@@ -209,6 +216,7 @@ impl Group {
             address: None,
             members: BTreeMap::new(),
             leader_version: None,
+            is_in_step: false,
             led_at: Duration::ZERO,
             rival: None,
         }
@@ -334,6 +342,17 @@ impl Group {
             self.members.values().find(|member| member.addr == new.addr).map(|member| member.version);
         self.members.retain(|id, member| *id == new.id || member.addr != new.addr);
         before
+    }
+
+    /// Returns whether `new` may be an increment: the same leader has registered before, in the same term.
+    pub(super) fn is_base_of(&self, new: &Registration) -> bool {
+        let is_same = |leader: &Member| {
+            (leader.connection, leader.version.state_version) == (new.connection, new.version.state_version)
+        };
+        self.is_in_step
+            && new.id == LEADER_ID
+            && self.leader().is_some_and(is_same)
+            && self.accepts_topics_of(new)
     }
 
     /// Returns whether `new` may set the group's topics. Call it before [`Self::insert`].

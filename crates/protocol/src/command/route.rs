@@ -207,6 +207,9 @@ impl RegisterBroker {
     pub const TOPICS_ARE_COMPLETE: &str = "topicsAreComplete";
     /// Trireme extension: the id of the broker's Raft group, in hexadecimal.
     pub const GROUP_ID: &str = "groupId";
+    /// Trireme extension: the body has only the topics that changed since the last registration on this connection. The
+    /// value lists the deleted ones, separated by `;`. A name server that supports this returns the field to a leader.
+    pub const INCREMENT: &str = "increment";
     /// Trireme extension: present if that group was restored from a backup.
     pub const IS_RESTORED: &str = "isRestored";
     /// Trireme extension, in the response: the id of an earlier group of the same name, until that one is retired.
