@@ -57,9 +57,6 @@ use crate::state::{LeaseRange, Tables};
 use crate::stats::Stats;
 use crate::stats::rpc_times::RpcTimes;
 
-/// Consume queues may use one in this many of the process's file descriptors.
-const QUEUE_FILES_DIVISOR: u64 = 16;
-
 /// The lock file that keeps a second process out of the store. It has the same name as in RocketMQ
 /// (`StorePathConfigHelper.getLockFile`).
 const LOCK_FILE: &str = "lock";
@@ -252,8 +249,7 @@ fn open_store(
     let Some(lock) = lock else {
         return Err(RunError::InUse { path: storage.root.display().to_string() });
     };
-    // If more queues are active than fit, each flush has to reopen their files.
-    let open_files_max = (platform::open_files_max() / QUEUE_FILES_DIVISOR).clamp(256, 16_384) as usize;
+    let open_files_max = platform::FileBudget::of_this_process().queues;
     let options =
         QueueOptions { units_per_file: storage.units_per_file, open_files_max, ..QueueOptions::default() };
     let queues = Queues::open(Arc::clone(disk), &storage.consume_queues, options)

@@ -89,12 +89,14 @@ fn propose(node: &Node, term: u64, send: &SendPayload) -> Started {
 
 async fn finish(node: &Arc<Node>, send: SendPayload, started: Started) -> Result<SendAck, SendError> {
     let timeout = Duration::from_millis(node.live().storage.sync_flush_timeout_ms);
-    match started.map_err(propose::to_send_error)? {
+    match started.map_err(|error| propose::to_send_error(node, error))? {
         (Some(SendPlan::Store(staged)), Some(proposed)) => {
             let committed = tokio::time::timeout(timeout, proposed.committed(node)).await;
             let timed_out =
                 |_| SendError::Unknown(format!("the message did not reach a quorum within {timeout:?}"));
-            Ok(staged.commit(node, &mut committed.map_err(timed_out)?.map_err(propose::to_send_error)?))
+            let mut committed =
+                committed.map_err(timed_out)?.map_err(|error| propose::to_send_error(node, error))?;
+            Ok(staged.commit(node, &mut committed))
         }
         (Some(SendPlan::Reject(rejection)), _) => Err(rejection.into()),
         (Some(SendPlan::Duplicate(duplicate)), _) => {

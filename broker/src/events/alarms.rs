@@ -88,7 +88,9 @@ impl Alarms {
         };
         self.add(Kind::Damaged, describe(damage.len() - lost, "this node and not yet repaired"));
         self.add(Kind::LostEntries, describe(lost, "every node and cannot be served"));
-        if node.group.is_own_disk_full() {
+        if let Some(cause) = node.group.growth_error() {
+            self.add(Kind::DiskFull, [format!("{cause}; rejecting sends")]);
+        } else if node.group.is_own_disk_full() {
             let root = &node.config.storage.root;
             let free = node.platform.disk.space(root).map_or_else(
                 |error| error.to_string(),

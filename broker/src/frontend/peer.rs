@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use platform::Spawner;
 use raft::{Candidate, NodeId, PeerHandler};
+use remoting::Reply;
 use store::CommitlogOffset;
 use store::codec::{self, Record};
 use tokio::sync::oneshot;
@@ -19,6 +20,7 @@ use crate::archive::transfer;
 use crate::clients::{push, sync};
 use crate::events::election;
 use crate::frontend::dispatch::unsupported;
+use crate::frontend::peer_replies::PeerReplies;
 use crate::housekeeping::pause_detector;
 use crate::housekeeping::{backup_hold, grpc_gossip, profiles, rates, repair, retention, second_name};
 use crate::node::Node;
@@ -40,6 +42,7 @@ pub struct PeerService {
     node: OnceLock<(Weak<Node>, HandlerTable)>,
     /// Receives the sends that peers forward.
     sends: ForwardedSends,
+    replies: Arc<PeerReplies>,
     /// The broker's runtime. Calls arrive on the Raft thread, and everything except sends moves here
     /// immediately.
     spawner: Spawner,
@@ -48,7 +51,7 @@ pub struct PeerService {
 impl PeerService {
     /// Creates a service that responds with `NotLeader` until [`PeerService::attach`] is called.
     pub fn new(spawner: Spawner) -> Self {
-        Self { node: OnceLock::new(), sends: ForwardedSends::default(), spawner }
+        Self { node: OnceLock::new(), sends: ForwardedSends::default(), replies: Arc::default(), spawner }
     }
 
     /// Starts serving calls with `node` and `table`.
@@ -72,10 +75,16 @@ impl PeerHandler for PeerService {
         if codec::kind_of(&request) == Some(FrameHeader::KIND) {
             return self.sends.accept(&node, from, request);
         }
-        let task = self.spawner.spawn(handle_call(node, table, from, request));
+        let replies = Arc::clone(&self.replies);
+        // The response is encoded there too, since it can be many megabytes.
+        let task = self.spawner.spawn(async move {
+            match handle_call(node, table, from, request).await {
+                Answer::Call(response) => response.to_bytes(),
+                Answer::Client(reply) => replies.encode(from, reply).await,
+            }
+        });
         Box::pin(async move {
-            let response = task.await.unwrap_or_else(|error| PeerResponse::Failed(error.to_string()));
-            response.to_bytes()
+            task.await.unwrap_or_else(|error| PeerResponse::Failed(error.to_string()).to_bytes())
         })
     }
 
@@ -103,10 +112,16 @@ impl PeerHandler for PeerService {
     }
 }
 
-async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request: Bytes) -> PeerResponse {
-    match codec::decode::<PeerRequest>(&request) {
+enum Answer {
+    Call(PeerResponse),
+    /// The reply to a forwarded request.
+    Client(Reply),
+}
+
+async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request: Bytes) -> Answer {
+    Answer::Call(match codec::decode::<PeerRequest>(&request) {
         Ok(PeerRequest::Forward { client, frame }) => {
-            execute_forwarded(&node, table, client, Ticket::default(), &frame).await
+            return execute_forwarded(&node, table, client, Ticket::default(), &frame).await;
         }
         // The request may have sat in a socket buffer while this node was paused, and been retried at another
         // leader since.
@@ -116,11 +131,11 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
             PeerResponse::NotLeader
         }
         Ok(PeerRequest::ForwardInTerm { term, client, frame }) => {
-            execute_forwarded(&node, table, client, Ticket::in_term(term), &frame).await
+            return execute_forwarded(&node, table, client, Ticket::in_term(term), &frame).await;
         }
         Ok(PeerRequest::ForwardSequenced { term, sequence, client, frame }) => {
             let ticket = Ticket { term: Some(term), sequence: Some(sequence) };
-            execute_forwarded(&node, table, client, ticket, &frame).await
+            return execute_forwarded(&node, table, client, ticket, &frame).await;
         }
         Ok(PeerRequest::Propose(change)) => propose(&node, change).await,
         Ok(PeerRequest::ConfirmLeader) => confirm(&node).await,
@@ -167,7 +182,7 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
             warn!(from, %error, "failed to decode a call from a peer");
             PeerResponse::Failed(format!("{}: {error}", raft::Cause::UnknownCall))
         }
-    }
+    })
 }
 
 /// Accepts the second name unless this node is draining or lagging, in which case the leader picks another
@@ -196,11 +211,12 @@ async fn execute_forwarded(
     client: SocketAddr,
     ticket: Ticket,
     frame: &[u8],
-) -> PeerResponse {
+) -> Answer {
+    let failed = |reason: &str| Answer::Call(PeerResponse::Failed(reason.to_owned()));
     let request = match protocol::frame::decode(&mut BytesMut::from(frame)) {
         Ok(Some(request)) => request,
-        Ok(None) => return PeerResponse::Failed("the forwarded frame is truncated".into()),
-        Err(error) => return PeerResponse::Failed(error.to_string()),
+        Ok(None) => return failed("the forwarded frame is truncated"),
+        Err(error) => return failed(&error.to_string()),
     };
     let oneway = request.is_oneway();
     let (sender, reply) = oneshot::channel();
@@ -214,23 +230,9 @@ async fn execute_forwarded(
         None => sink.send(unsupported(&request)),
     }
     if oneway {
-        return PeerResponse::Accepted;
+        return Answer::Call(PeerResponse::Accepted);
     }
-    let Ok(reply) = reply.await else {
-        return PeerResponse::Failed("the leader sent no reply".into());
-    };
-    let mut command = reply.head;
-    if !reply.chunks.is_empty() {
-        let mut body = BytesMut::from(&command.body[..]);
-        for chunk in &reply.chunks {
-            body.extend_from_slice(chunk);
-        }
-        command.body = body.freeze();
-    }
-    match command.encode() {
-        Ok(frame) => PeerResponse::Frame(frame),
-        Err(error) => PeerResponse::Failed(error.to_string()),
-    }
+    reply.await.map_or_else(|_| failed("the leader sent no reply"), Answer::Client)
 }
 
 async fn propose(node: &Node, change: Change) -> PeerResponse {

@@ -219,6 +219,18 @@ impl Group {
             || self.index.is_backlog_full()
     }
 
+    /// Why the store cannot grow although its disk has room, such as a lack of file descriptors.
+    pub fn growth_error(&self) -> Option<String> {
+        let is_backlog_full = self.queues.is_backlog_full() || self.index.is_backlog_full();
+        let has_room = !self.reserve.is_reached.load(Ordering::Relaxed);
+        let segment =
+            self.log.allocation_error().map(|error| format!("failed to create a log segment: {error}"));
+        segment.or_else(|| {
+            let error = (is_backlog_full && has_room).then(|| self.backlog().error)??;
+            Some(format!("failed to write the consume queues or the key index: {error}"))
+        })
+    }
+
     /// The store time of the first message in the log. `None` if there is none or it cannot be read.
     pub fn earliest_store_time(&self) -> Option<i64> {
         // Blank entries and commands may come first. Give up if there are too many to scan quickly.

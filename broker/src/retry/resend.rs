@@ -103,7 +103,7 @@ pub async fn store(node: &Node, request: &Request, batch: Batch) -> Result<Vec<L
         return Err(Rejection::new(code::NO_PERMISSION, remark).into());
     }
     if node.group.is_disk_full() {
-        return Err(propose::disk_full().into());
+        return Err(propose::disk_full(node).into());
     }
     let has_new_topics = !batch.new_topics.is_empty();
     let proposal = Proposal::units(batch.units, batch.count);

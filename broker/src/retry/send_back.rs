@@ -53,7 +53,7 @@ pub async fn store_retry(
     }
     // A retry is a new message, so it must not use the space reserved for freeing the disk.
     if node.group.is_disk_full() {
-        return Err(propose::disk_full().into());
+        return Err(propose::disk_full(node).into());
     }
     let offset = header.offset;
     let record = {
@@ -108,7 +108,7 @@ pub async fn dead_letter_proposal(
 ) -> Result<(Proposal, bool), SendError> {
     check_broker_writable(node)?;
     if node.group.is_disk_full() {
-        return Err(propose::disk_full().into());
+        return Err(propose::disk_full(node).into());
     }
     let header = SendBackRequest { delay_level: -1, ..SendBackRequest::default() };
     let letter = RetryMessage::build(node, record, &header, &GroupConfig::new(group), attempts)?;

@@ -24,6 +24,7 @@ mod forward;
 mod full_disk;
 mod group_address;
 mod group_size;
+mod growth;
 mod grpc;
 mod hang;
 mod haproxy;

@@ -7,6 +7,7 @@
 mod aligned_timer;
 mod clock;
 mod disk;
+mod file_budget;
 mod histogram;
 mod memory;
 pub mod mutants;
@@ -27,6 +28,7 @@ use std::sync::Arc;
 pub use aligned_timer::AlignedTimer;
 pub use clock::{Clock, ManualClock, OsClock};
 pub use disk::{Disk, DiskFile, DiskLock, FileIdentity, OpenMode, OsDisk, Space};
+pub use file_budget::{FileBudget, open_files_max};
 pub use histogram::{Histogram, HistogramSnapshot};
 pub use memory::memory_bytes;
 pub use net::{Connection, Listener, Net, ResettingNet, TokioNet};
@@ -37,11 +39,6 @@ pub use sink::Sink;
 pub use task_group::{Spawner, TaskGroup, in_current_group, random_seed, spawn};
 pub use tasks::{JobSender, Tasks, Worker};
 pub use work::Work;
-
-/// The process's limit on open file descriptors.
-pub fn open_files_max() -> u64 {
-    rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
-}
 
 /// The five platform services, passed to every component that needs them. Cloning is cheap.
 #[derive(Clone)]

@@ -101,8 +101,12 @@ impl Config {
                     range.as_ref().map_or("none".into(), |range| format!("{}-{}", range.start(), range.end()))
                 },
             ),
-            buffered_bytes_max: reader.integer("maxBufferedBytes", 256 << 20, 32 << 20..=1 << 40, "bytes")
-                as usize,
+            buffered_bytes_max: reader.integer(
+                "maxBufferedBytes",
+                (platform::memory_bytes() / 8).clamp(32 << 20, 256 << 20),
+                32 << 20..=1 << 40,
+                "bytes",
+            ) as usize,
             idle_close: Duration::from_secs(reader.integer(
                 "serverChannelMaxIdleTimeSeconds",
                 120,

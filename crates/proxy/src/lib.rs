@@ -122,6 +122,7 @@ async fn run_until_shutdown(
         });
     }
     tasks.spawn(tls.watch_files());
+    tasks.spawn(Arc::clone(&directory.memory).evict_stalled());
     tasks.spawn(Arc::clone(&directory).follow());
     info!(%bind, namesrv_port, http_port, "proxy started");
     if let Some(line) = directory.config.started_line {

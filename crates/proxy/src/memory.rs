@@ -1,17 +1,23 @@
 //! The limit on responses that wait for slow clients.
 //!
 //! Each connection buffers little, because the proxy stops reading from the leader while a client's write
-//! queue is full. But one response can be large, and there can be many connections. When the total exceeds
-//! the limit, the client with the largest share is disconnected.
+//! queue is full. But one response can be large, and there can be many connections. Large responses therefore wait
+//! at the leader until there is memory for them, and a client that holds some without reading is disconnected once others
+//! may need it. If small ones take the total beyond the limit, so is the client with the largest share.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use remoting::{Connection, LogLimit};
 use tracing::warn;
+
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// A client has stalled if it has read no whole response during this many sweeps.
+const STALLED_SWEEPS: u32 = 3;
 
 /// The unwritten response bodies of all clients.
 pub(crate) struct ResponseMemory {
@@ -28,6 +34,8 @@ pub(crate) struct MemoryShare {
     client: Weak<Connection>,
     id: u64,
     bytes: AtomicUsize,
+    /// The sweeps that have found unread responses, since the client last finished one.
+    idle_sweeps: AtomicU32,
 }
 
 /// A body that is counted until it has been written.
@@ -52,19 +60,48 @@ impl ResponseMemory {
 
     pub fn share(self: &Arc<Self>, client: &Arc<Connection>) -> Arc<MemoryShare> {
         let (id, bytes) = (client.id(), AtomicUsize::new(0));
-        let share =
-            Arc::new(MemoryShare { memory: Arc::clone(self), client: Arc::downgrade(client), id, bytes });
+        let share = Arc::new(MemoryShare {
+            memory: Arc::clone(self),
+            client: Arc::downgrade(client),
+            id,
+            bytes,
+            idle_sweeps: AtomicU32::new(0),
+        });
         self.lock().insert(id, Arc::downgrade(&share));
         share
     }
 
+    /// Dropping a share takes the lock, so callers work on a copy.
+    fn all_shares(&self) -> Vec<Arc<MemoryShare>> {
+        self.lock().values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Disconnects the clients that have stalled while more than half of the memory is in use.
+    pub async fn evict_stalled(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            if self.bytes() <= self.limit / 2 {
+                continue;
+            }
+            for share in self.all_shares().iter().filter(|share| share.bytes.load(Ordering::Relaxed) > 0) {
+                if share.idle_sweeps.fetch_add(1, Ordering::Relaxed) + 1 >= STALLED_SWEEPS {
+                    self.evict(share);
+                }
+            }
+        }
+    }
+
     fn evict_largest(&self) {
-        // Dropping a share takes the lock, so collect the shares first.
-        let shares: Vec<_> = self.lock().values().filter_map(Weak::upgrade).collect();
-        let clients = shares
-            .iter()
-            .filter_map(|share| Some((share.bytes.load(Ordering::Relaxed), share.client.upgrade()?)));
-        let Some((bytes, client)) = clients.max_by_key(|(bytes, _)| *bytes) else { return };
+        if let Some(share) = self.all_shares().iter().max_by_key(|share| share.bytes.load(Ordering::Relaxed))
+        {
+            self.evict(share);
+        }
+    }
+
+    fn evict(&self, share: &MemoryShare) {
+        let (Some(client), bytes) = (share.client.upgrade(), share.bytes.load(Ordering::Relaxed)) else {
+            return;
+        };
         // If the connection is already closed, its memory is about to be freed.
         if client.is_closed() {
             return;
@@ -72,7 +109,7 @@ impl ResponseMemory {
         client.close();
         self.evictions.fetch_add(1, Ordering::Relaxed);
         if let Some(suppressed) = self.log_limit.admit() {
-            warn!(client = %client.peer(), bytes, suppressed, "unread responses exceed maxBufferedBytes; disconnected the slowest client");
+            warn!(client = %client.peer(), bytes, suppressed, "unread responses fill maxBufferedBytes; disconnected a slow client");
         }
     }
 }
@@ -102,6 +139,7 @@ impl AsRef<[u8]> for CountedBody {
 
 impl Drop for CountedBody {
     fn drop(&mut self) {
+        self.share.idle_sweeps.store(0, Ordering::Relaxed);
         self.share.bytes.fetch_sub(self.body.len(), Ordering::Relaxed);
         self.share.memory.total.fetch_sub(self.body.len(), Ordering::Relaxed);
     }

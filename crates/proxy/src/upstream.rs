@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use platform::{Listener, Net, Platform};
 use protocol::{Command, RequestCode, ResponseCode};
-use remoting::{CallError, Client, ClientConfig, Connection, Handler, LogLimit};
+use remoting::{CallError, Client, ClientConfig, Connection, Handler, LogLimit, SharedLimits};
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
@@ -24,6 +24,8 @@ pub(crate) struct Upstream {
     net: Arc<dyn Net>,
     pub tls: Option<Arc<tls::Client>>,
     client: Client,
+    /// The memory for large responses, from the first byte that a node sends until the client has the last.
+    responses: Arc<SharedLimits>,
     namesrv_addrs: Vec<String>,
     /// Index of the name server that responded most recently.
     preferred: AtomicUsize,
@@ -54,6 +56,7 @@ impl Upstream {
             net,
             tls,
             client,
+            responses: Arc::new(SharedLimits::new(usize::MAX, config.buffered_bytes_max)),
             namesrv_addrs: config.namesrv_addrs.clone(),
             preferred: AtomicUsize::new(0),
             log_limit: LogLimit::default(),
@@ -70,7 +73,7 @@ impl Upstream {
     ) -> io::Result<OwnedConnection> {
         let client = on_behalf_of.map(|client| (client.peer(), client.local()));
         let socket = timeout(CONNECT_TIMEOUT, self.dial(addr, client, self.tls.as_ref())).await??;
-        Ok(OwnedConnection(self.client.adopt(socket, handler)))
+        Ok(OwnedConnection(self.client.adopt(socket, handler, &self.responses)))
     }
 
     /// Like [`Self::connect`], but without framing or a timeout. `on_behalf_of` is the peer and the local address

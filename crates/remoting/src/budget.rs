@@ -15,7 +15,7 @@ pub(crate) struct Budget {
     requests: AtomicUsize,
     bytes_max: usize,
     requests_max: usize,
-    /// While this is set, new requests do not count against the shared limit; see `probation.rs`.
+    /// While this is set, new requests do not count against the shared limit; see [`SharedLimits::probation`].
     pub is_on_probation: AtomicBool,
     /// The limits shared by all connections.
     shared: Arc<SharedLimits>,

@@ -95,9 +95,14 @@ impl Client {
     }
 
     /// Runs a connection that the caller has established, with its own handler. The client's other calls do
-    /// not use it.
-    pub fn adopt(&self, socket: platform::Connection, handler: Arc<dyn Handler>) -> Arc<Connection> {
-        self.inner.registry.start(socket, handler, self.inner.config.limits(&self.inner.shared), None)
+    /// not use it, and its frames count against `shared`.
+    pub fn adopt(
+        &self,
+        socket: platform::Connection,
+        handler: Arc<dyn Handler>,
+        shared: &Arc<SharedLimits>,
+    ) -> Arc<Connection> {
+        self.inner.registry.start(socket, handler, self.inner.config.limits(shared), None)
     }
 
     /// Closes the connection to `addr`, if there is one. The next call reconnects.

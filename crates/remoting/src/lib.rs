@@ -21,7 +21,7 @@ mod local;
 mod log_limit;
 mod outbox;
 mod pending;
-mod probation;
+mod pool;
 mod read;
 mod registry;
 mod reply;

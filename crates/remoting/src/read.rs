@@ -13,13 +13,12 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use crate::budget::Permit;
 use crate::connection::Connection;
 use crate::log_limit::LogLimit;
-use crate::probation::{FREE_BYTES, Holding};
+use crate::pool::Holding;
 use crate::reply::{Handler, Responder};
-use crate::shared::SharedLimits;
+use crate::shared::{READ_BYTES, Reservation, SharedLimits};
 
-/// The read buffer size of a busy connection. Bodies are slices of this buffer, so it should be neither tiny
-/// nor huge.
-const READ_BYTES: usize = 64 << 10;
+/// A connection on probation may hold this much without being counted.
+const FREE_BYTES: usize = 16 << 10;
 /// The buffer is replaced when its spare capacity falls below this.
 const SPARE_BYTES_MIN: usize = 4 << 10;
 /// First byte of a TLS handshake record. A frame cannot start with it: its length would be over 16 MiB.
@@ -101,10 +100,19 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
             }
             let before = buf.len();
             match frame::decode(&mut buf) {
-                Ok(Some(command)) => {
+                Ok(Some(mut command)) => {
                     idle.frame_started = None;
+                    if reservation.bytes > 0 && command.is_response() && handler.relays_to().is_some() {
+                        let bytes = std::mem::take(&mut reservation.bytes);
+                        command.body = Reservation::attach(&connection.limits.shared, bytes, command.body);
+                    }
+                    let frame_bytes = before - buf.len();
+                    batch.push(command, frame_bytes);
                     reservation.release();
-                    batch.push(command, before - buf.len());
+                    if frame_bytes > READ_BYTES {
+                        // Otherwise the rest of the buffer would keep the frame's memory alive, even while idle.
+                        buf = BytesMut::from(&buf[..]);
+                    }
                 }
                 Ok(None) => break,
                 Err(error) => {
@@ -131,7 +139,11 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
             let last_read = idle.last_read;
             idle.frame_started.get_or_insert(last_read);
         }
-        reserve_buffer(&mut buf, read_bytes);
+        if reservation.bytes > 0 {
+            buf.reserve(reservation.bytes.saturating_sub(buf.len()));
+        } else {
+            reserve_buffer(&mut buf, read_bytes);
+        }
         let read = tokio::select! {
            biased;
             () = connection.lifecycle.reader_woken() => continue, // the inner loop rechecks the state
@@ -150,11 +162,7 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
 }
 
 /// Records how much a connection on probation holds.
-fn charge_probation<'a>(
-    connection: &'a Arc<Connection>,
-    holding: &mut Option<Holding<'a>>,
-    buf: &mut BytesMut,
-) {
+fn charge_probation(connection: &Arc<Connection>, holding: &mut Option<Holding>, buf: &mut BytesMut) {
     let bytes = if connection.is_on_probation() { buf.len() + connection.budget.bytes() } else { 0 };
     if bytes <= FREE_BYTES {
         if holding.take().is_some() {
@@ -300,7 +308,7 @@ impl ReadBatch<'_> {
     }
 }
 
-/// Reserves buffer space for the next read. A long frame grows the buffer in proportion to what has arrived,
+/// Reserves buffer space for the next read. A long frame without a reservation grows the buffer in proportion to what has arrived,
 /// not to its claimed length. Short frames share one allocation until it is used up.
 ///
 /// `read_bytes` is the size of recent reads, so that a similar burst fits in one read while a quiet

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use crate::budget::Permit;
 use crate::connection::Connection;
 use crate::outbox::Frame;
+use crate::shared::READ_BYTES;
 
 /// Handles the requests that a server or client receives.
 pub trait Handler: Send + Sync + 'static {
@@ -38,7 +39,7 @@ pub trait Handler: Send + Sync + 'static {
     }
 
     /// The connection to which this handler relays its input. Reading pauses while that connection's write
-    /// queue is full.
+    /// queue is full, and a large response counts against the shared limits until its body is dropped.
     fn relays_to(&self) -> Option<&Connection> {
         None
     }
@@ -160,6 +161,18 @@ impl Responder {
             return None;
         }
         self.mark_as_response(&mut reply.head);
+        // Chunks are not counted, because they are usually parts of a mapped file.
+        if reply.head.body.len() > READ_BYTES {
+            let connection = Arc::downgrade(&self.connection);
+            let evict = move || {
+                if let Some(connection) = connection.upgrade().filter(|connection| !connection.is_closed()) {
+                    tracing::warn!(peer = %connection.peer(), "too many unread responses; disconnected the slowest client");
+                    connection.close();
+                }
+            };
+            let body = std::mem::take(&mut reply.head.body);
+            reply.head.body = self.connection.limits.shared.count_response(body, evict);
+        }
         let frame = Frame::encode(&reply.head, reply.chunks)
             .or_else(|error| Frame::encode(&self.to_error_response(reply.head, &error), Vec::new()));
         let Ok(mut frame) = frame else {

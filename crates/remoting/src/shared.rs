@@ -7,16 +7,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-use crate::probation::Probation;
+use crate::pool::Pool;
 
-/// The fraction of the open file limit that clients may use. The rest is for segments, queues, peers and
-/// HTTP.
-const FILES_FOR_CLIENTS: (u64, u64) = (1, 2);
 /// Requests may use one eighth of the available memory, clamped to `MEMORY_BYTES`.
 const MEMORY_DIVISOR: u64 = 8;
 const MEMORY_BYTES: std::ops::RangeInclusive<u64> = (64 << 20)..=(512 << 20);
+/// The size of a busy connection's read buffer. A frame or a body that is larger counts against the limits by itself.
+pub(crate) const READ_BYTES: usize = 64 << 10;
 /// The largest reservation that may use the memory that is kept free of large frames.
 const SMALL_BYTES_MAX: usize = 16 << 10;
 
@@ -31,7 +31,11 @@ pub struct SharedLimits {
     large_bytes_max: usize,
     /// Notified when a release may have unblocked a waiter.
     freed: Notify,
-    pub(crate) probation: Probation,
+    /// The requests of connections that have yet to present valid credentials. A signature covers the whole frame, so
+    /// such a connection may send a large one. Its bytes count as they arrive.
+    pub(crate) probation: Arc<Pool>,
+    /// The large bodies of responses that their clients have not read yet.
+    unread: Arc<Pool>,
 }
 
 impl SharedLimits {
@@ -50,17 +54,16 @@ impl SharedLimits {
             bytes_max,
             large_bytes_max: bytes_max - bytes_max / 4,
             freed: Notify::new(),
-            probation: Probation::default(),
+            probation: Arc::default(),
+            unread: Arc::default(),
         }
     }
 
     /// Derives the limits from the available memory and the open file limit.
     pub fn for_this_process() -> Self {
-        let (part, of) = FILES_FOR_CLIENTS;
-        let connections = platform::open_files_max() / of * part;
         let bytes =
             (platform::memory_bytes() / MEMORY_DIVISOR).clamp(*MEMORY_BYTES.start(), *MEMORY_BYTES.end());
-        Self::new(connections.max(1) as usize, bytes as usize)
+        Self::new(platform::FileBudget::of_this_process().clients, bytes as usize)
     }
 
     /// Acquires a slot for one more connection, if there is one.
@@ -98,6 +101,14 @@ impl SharedLimits {
     /// besides the limit.
     pub fn share_bytes(&self) -> usize {
         (self.bytes_max / 4).max(2 * protocol::frame::FRAME_BYTES_MAX)
+    }
+
+    /// Counts the body of a response until it is dropped. Responses get as much memory as requests, besides theirs. Beyond
+    /// that, `evict` is called for the oldest ones.
+    pub(crate) fn count_response(&self, body: Bytes, evict: impl FnOnce() + Send + 'static) -> Bytes {
+        let holding = self.unread.enter(Box::new(evict));
+        holding.resize(body.len(), self.bytes_max.max(self.share_bytes()));
+        Bytes::from_owner(Held { body, _share: holding })
     }
 
     /// The bytes that requests hold now.
@@ -144,6 +155,25 @@ pub struct Reservation {
     bytes: usize,
 }
 
+impl Reservation {
+    /// Takes over `bytes` that were already acquired, and keeps them until `body` is dropped.
+    pub(crate) fn attach(limits: &Arc<SharedLimits>, bytes: usize, body: Bytes) -> Bytes {
+        Bytes::from_owner(Held { body, _share: Self { limits: Arc::clone(limits), bytes } })
+    }
+}
+
+/// A body, and its share of some limit.
+struct Held<T> {
+    body: Bytes,
+    _share: T,
+}
+
+impl<T> AsRef<[u8]> for Held<T> {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}
+
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.limits.release(self.bytes);
@@ -166,6 +196,19 @@ mod tests {
         drop(held);
         assert!(waiting.now_or_never().is_some());
         assert_eq!(shared.used_bytes(), 0);
+    }
+
+    #[test]
+    fn unread_responses_beyond_the_limit_evict_the_oldest() {
+        let (shared, body) = (SharedLimits::new(1, 40 << 20), Bytes::from(vec![0; 16 << 20]));
+        let (evict, evicted) = std::sync::mpsc::channel();
+        let respond = |number| {
+            let evict = evict.clone();
+            shared.count_response(body.clone(), move || evict.send(number).unwrap())
+        };
+        drop(respond(0));
+        let _unread = [1, 2, 3].map(respond);
+        assert_eq!(evicted.try_iter().collect::<Vec<_>>(), [1]);
     }
 
     #[test]

@@ -13,11 +13,10 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use platform::FileBudget;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
-/// The maximum number of open connections. Each takes a file descriptor away from clients.
-pub(crate) const CONNECTIONS_MAX: usize = 256;
 /// How long a connection may be idle, take to send one request, or leave a response unread.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -42,7 +41,7 @@ impl Connections {
         let slot = Arc::new(Mutex::new(Slot { socket, waker: Waker::noop().clone() }));
         self.0.retain(|(_, slot)| slot.strong_count() > 0);
         self.0.push((ip, Arc::downgrade(&slot)));
-        if self.0.len() > CONNECTIONS_MAX {
+        if self.0.len() > FileBudget::of_this_process().http {
             self.evict();
         }
         LimitedConnection { slot, deadline: Box::pin(tokio::time::sleep(TIMEOUT)), is_in_request: false }
@@ -57,7 +56,7 @@ impl Connections {
         let oldest = self.0.iter().enumerate().min_by_key(|(_, (ip, _))| Reverse(counts.get(ip)));
         let Some((index, _)) = oldest else { return };
         let (ip, slot) = self.0.remove(index);
-        tracing::debug!(%ip, CONNECTIONS_MAX, "too many HTTP connections; closing one");
+        tracing::debug!(%ip, "too many HTTP connections; closing one");
         if let Some(slot) = slot.upgrade() {
             let mut slot = slot.lock();
             slot.socket = None;
@@ -166,7 +165,7 @@ mod tests {
     async fn the_oldest_connection_of_the_busiest_address_is_evicted() {
         let mut connections = Connections::default();
         let mut open = vec![connect(&mut connections, 1)];
-        open.extend((1..CONNECTIONS_MAX).map(|_| connect(&mut connections, 2)));
+        open.extend((1..FileBudget::of_this_process().http).map(|_| connect(&mut connections, 2)));
         // A connection that has ended frees its place.
         open.pop();
         open.extend([3, 3, 2].map(|host| connect(&mut connections, host)));

@@ -122,7 +122,7 @@ mod tests {
         let router = Router::new().route("/", get(|| async { "here" }));
         let served = tokio::spawn(serve(listener, router, stopped));
         let mut idle = Vec::new();
-        for _ in 0..connection::CONNECTIONS_MAX {
+        for _ in 0..platform::FileBudget::of_this_process().http {
             idle.push(TokioNet.connect(&addr).await.unwrap());
         }
         let mut socket = TokioNet.connect(&addr).await.unwrap();

@@ -33,8 +33,6 @@ use crate::{NodeId, node_name};
 
 /// Timeout for each step of an inbound handshake.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of open connections, including unauthenticated ones.
-const CONNECTIONS_MAX: usize = 1024;
 /// Maximum number of concurrent calls per connection. Reading pauses at the limit.
 const CALLS_MAX: usize = 256;
 /// Maximum number of append requests per connection that are queued for openraft.
@@ -64,7 +62,7 @@ pub(crate) async fn serve(
 ) {
     let responder = Arc::new(Responder { raft, network: Arc::clone(&network), reader, monitor });
     let server = Arc::new(Server { network, responder, checkpoints, handler });
-    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(platform::FileBudget::of_this_process().peers));
     loop {
         let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
         match listener.accept().await {

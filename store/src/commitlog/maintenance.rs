@@ -221,6 +221,11 @@ fn finish_purge(shared: &Shared, purged: &PurgeTask) {
 /// Creates the segment at `base` and puts it in the slot. On failure, returns the base.
 fn prepare(shared: &Shared, next: &NextSegment, base: u64) -> Result<(), u64> {
     let created = create_segment(shared, base);
+    let is_full = |error: &&io::Error| {
+        matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    };
+    *shared.allocation_error.lock() =
+        created.as_ref().err().filter(|error| !is_full(error)).map(ToString::to_string);
     if let Err(error) = &created
         && shared.set_has_space(false)
     {

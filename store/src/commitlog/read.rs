@@ -161,6 +161,11 @@ impl LogReader {
         Some(state.tail().segment.limit() - state.appended)
     }
 
+    /// Why the next segment cannot be created, if the cause is not a full disk.
+    pub fn allocation_error(&self) -> Option<String> {
+        self.shared.allocation_error.lock().clone()
+    }
+
     /// Like [`Self::remaining_capacity`], for a log that is about to grow to `end`. If that takes more segments than are
     /// allocated, it counts those that fit on the disk.
     pub fn capacity_toward(&self, end: CommitlogOffset) -> Option<u64> {

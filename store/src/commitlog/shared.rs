@@ -43,6 +43,8 @@ pub(super) struct Shared {
     has_failed: AtomicBool,
     /// The next segment could not be created, so only the rest of the active one is available.
     pub(super) is_out_of_space: AtomicBool,
+    /// Why the last attempt to create a segment failed, unless the disk was full.
+    pub(super) allocation_error: Mutex<Option<String>>,
     /// The base of the segment that was preallocated last.
     pub(super) prepared_base: AtomicU64,
     /// The log end that the last check of the capacity has counted on.
@@ -111,6 +113,7 @@ impl Shared {
             prepared_base: AtomicU64::new(0),
             granted_end: AtomicU64::new(0),
             is_out_of_space: AtomicBool::new(false),
+            allocation_error: Mutex::default(),
             files: Mutex::new(()),
             last_stored_ms: Mutex::default(),
             damage: Mutex::default(),

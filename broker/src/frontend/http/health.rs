@@ -69,8 +69,10 @@ pub async fn readyz(State(node): State<Arc<Node>>, RawQuery(query): RawQuery) ->
         // If the rest of the group cannot take sends either, consumers must still be able to reach the backlog.
         let is_dispensable = || conditions::last_known(&node, &view).is_dependable();
         let disk_full = || {
-            (node.group.is_own_disk_full() && is_dispensable())
-                .then(|| "the disk is full; rejecting sends".to_owned())
+            (node.group.is_own_disk_full() && is_dispensable()).then(|| {
+                node.group.growth_error().unwrap_or_else(|| "the disk is full".to_owned())
+                    + "; rejecting sends"
+            })
         };
         let draining =
             || drain::time_redirecting(&node).map(|_| "draining; moving clients to drainAddress".to_owned());

@@ -27,6 +27,8 @@ use crate::send::wire::{FrameHeader, FrameResponse, SendOutcome};
 /// Maximum number of frames in flight. Sends that arrive while the window is full are batched into the next
 /// frame.
 const FRAMES_IN_FLIGHT_MAX: usize = 8;
+/// No further frame is sent while this much is in flight. The leader's memory for requests does not cover these.
+const IN_FLIGHT_BYTES_MAX: usize = 6 << 20;
 /// Target size of a frame on the wire.
 const FRAME_BYTES: usize = 256 << 10;
 /// Target size of a frame's messages in the log. A frame becomes one proposal, so this is further capped at
@@ -88,6 +90,11 @@ pub async fn run(node: Arc<Node>) {
 }
 
 impl ForwardStream {
+    fn has_room(&self) -> bool {
+        let parts = self.frames.iter().take(self.in_flight).flat_map(|frame| &frame.contents.bytes);
+        self.in_flight < FRAMES_IN_FLIGHT_MAX && parts.map(Bytes::len).sum::<usize>() < IN_FLIGHT_BYTES_MAX
+    }
+
     fn send(&mut self, node: &Arc<Node>, results_tx: &mpsc::UnboundedSender<CallResult>) {
         let LeaderLocation::Remote(leader) = LeaderLocation::current(&node.group) else { return };
         let sequencer = &node.services.sequencer;
@@ -97,7 +104,7 @@ impl ForwardStream {
             *self = Self { term: leader.term, ..Self::default() };
         }
         let stored_bytes_max = FRAME_STORED_BYTES.min(node.group.raft.entry_bytes_max() / 2);
-        while !self.is_broken && self.in_flight < FRAMES_IN_FLIGHT_MAX {
+        while !self.is_broken && self.has_room() {
             let resolved_below = {
                 let mut state = sequencer.lock();
                 if state.term() != leader.term {

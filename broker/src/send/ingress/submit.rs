@@ -137,7 +137,9 @@ fn submit_local(
             Ok(None) => return Ok(()),
             Err(ProposeError::Overloaded) => return Err((staged, WaitReason::Overloaded)),
             Err(error) => {
-                let Some(rejection) = to_rejection(&error) else { return Err((staged, WaitReason::Closed)) };
+                let Some(rejection) = to_rejection(node, &error) else {
+                    return Err((staged, WaitReason::Closed));
+                };
                 drop(state);
                 for send in staged {
                     send.reject(node, rejection.clone());

@@ -185,7 +185,7 @@ async fn propose_all(
                 tokio::time::sleep(CAPACITY_POLL_INTERVAL).await;
                 continue;
             }
-            Err(error) => to_rejection(&error)?,
+            Err(error) => to_rejection(node, &error)?,
         };
         return Some((sends.iter().map(|_| SendPlan::Reject(rejection.clone())).collect(), None));
     }

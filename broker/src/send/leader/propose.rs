@@ -87,7 +87,7 @@ impl ProposalBuilder {
     fn add(&mut self, node: &Node, term: u64, send: &SendPayload) -> Result<SendPlan, Rejection> {
         let is_full = node.group.is_disk_full();
         if is_full && !meter::overdraw(node, send) {
-            return Err(disk_full());
+            return Err(disk_full(node));
         }
         if node.registrar.has_lost_name() {
             let remark = "the name servers route this brokerName to another group, so no consumer would get the message";
@@ -270,9 +270,9 @@ impl StagedSend {
 
 /// Converts a proposal error that is final. Returns `None` if another leader may accept the proposal, or if
 /// its outcome is unknown.
-pub fn to_rejection(error: &ProposeError) -> Option<Rejection> {
+pub fn to_rejection(node: &Node, error: &ProposeError) -> Option<Rejection> {
     Some(match error {
-        ProposeError::NoSpace { .. } => disk_full(),
+        ProposeError::NoSpace { .. } => disk_full(node),
         ProposeError::Overloaded => overloaded(),
         ProposeError::TooLarge { .. } => Rejection::new(code::MESSAGE_ILLEGAL, error.to_string()),
         // A member that does not support effects joined after the check.
@@ -297,7 +297,7 @@ pub async fn to_rejection_in_term(node: &Node, term: u64, error: &ProposeError) 
         {
             Some(out_of_order())
         }
-        error => to_rejection(error),
+        error => to_rejection(node, error),
     }
 }
 
@@ -312,12 +312,12 @@ pub async fn await_commit(
     let timeout = Duration::from_millis(node.live().storage.sync_flush_timeout_ms);
     let outcome = tokio::time::timeout(timeout, proposed).await;
     let timed_out = |_| SendError::Unknown(format!("the message did not reach a quorum within {timeout:?}"));
-    outcome.map_err(timed_out)?.map_err(to_send_error)
+    outcome.map_err(timed_out)?.map_err(|error| to_send_error(node, error))
 }
 
 /// Converts the error of a send's proposal.
-pub fn to_send_error(error: ProposeError) -> SendError {
-    match (to_rejection(&error), error) {
+pub fn to_send_error(node: &Node, error: ProposeError) -> SendError {
+    match (to_rejection(node, &error), error) {
         (Some(rejection), _) => SendError::Rejected(rejection),
         (None, ProposeError::NotLeader { .. }) => SendError::NotLeader,
         (None, error) => SendError::Unknown(error.to_string()),
@@ -330,8 +330,11 @@ pub fn overloaded() -> Rejection {
     Rejection::new(code::SYSTEM_BUSY, remark)
 }
 
-/// The rejection for when the group has no disk space for new messages.
-pub fn disk_full() -> Rejection {
+/// The rejection for when the group cannot store new messages.
+pub fn disk_full(node: &Node) -> Rejection {
+    if let Some(cause) = node.group.growth_error() {
+        return Rejection::new(code::SERVICE_NOT_AVAILABLE, format!("service not available now: {cause}"));
+    }
     let remark = "the disk is full: service not available now, maybe disk full, store path has no room left";
     Rejection::new(code::SERVICE_NOT_AVAILABLE, remark)
 }

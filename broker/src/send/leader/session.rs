@@ -146,7 +146,7 @@ impl SessionSends {
             Ok(proposed) => proposed,
             Err(ProposeError::Overloaded) => return Err(sends),
             Err(error) => {
-                match to_rejection(&error).filter(|_| !is_out_of_service(&error)) {
+                match to_rejection(node, &error).filter(|_| !is_out_of_service(&error)) {
                     Some(rejection) => reject_all(node, sends, &rejection),
                     None => self.abort(),
                 }
@@ -184,7 +184,8 @@ impl SessionSends {
                     .map(|(send, staged)| send.into_ack(&node, &staged.commit(&node, &mut committed))),
             ),
             Ok(Err(error)) => {
-                let Some(rejection) = to_rejection(&error).filter(|_| !is_out_of_service(&error)) else {
+                let Some(rejection) = to_rejection(&node, &error).filter(|_| !is_out_of_service(&error))
+                else {
                     return self.abort();
                 };
                 for (send, staged) in sends {

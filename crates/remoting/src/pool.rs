@@ -1,22 +1,17 @@
-//! The memory of connections that have yet to present valid credentials.
-//!
-//! A signature covers the whole frame, so such a connection may send a large one. Its bytes count as they arrive, apart
-//! from everyone else's. Nobody waits for this memory, since its holders need never finish. Those who have held it
-//! longest are disconnected instead.
+//! Memory that nobody can wait for, because its holders need never release it. When it runs out, those who have held it
+//! longest are disconnected.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// A connection may hold this much without being counted.
-pub(crate) const FREE_BYTES: usize = 16 << 10;
-
-/// Closes a connection, unless its probation has ended.
+/// Closes a connection.
 type Evict = Box<dyn FnOnce() + Send>;
 
-/// The connections that hold more than [`FREE_BYTES`].
+/// The holders of one kind of memory.
 #[derive(Default)]
-pub(crate) struct Probation(Mutex<Holders>);
+pub(crate) struct Pool(Mutex<Holders>);
 
 #[derive(Default)]
 struct Holders {
@@ -26,29 +21,29 @@ struct Holders {
     bytes: usize,
 }
 
-impl std::fmt::Debug for Probation {
+impl std::fmt::Debug for Pool {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Probation").field(&self.0.lock().bytes).finish()
+        f.debug_tuple("Pool").field(&self.0.lock().bytes).finish()
     }
 }
 
-impl Probation {
-    pub fn enter(&self, evict: Evict) -> Holding<'_> {
+impl Pool {
+    pub fn enter(self: &Arc<Self>, evict: Evict) -> Holding {
         let mut holders = self.0.lock();
         holders.last_ticket += 1;
         let ticket = holders.last_ticket;
         holders.by_ticket.insert(ticket, (0, evict));
-        Holding { pool: self, ticket }
+        Holding { pool: Arc::clone(self), ticket }
     }
 }
 
-/// One connection's share, until it is dropped.
-pub(crate) struct Holding<'a> {
-    pool: &'a Probation,
+/// One share, until it is dropped.
+pub(crate) struct Holding {
+    pool: Arc<Pool>,
     ticket: u64,
 }
 
-impl Holding<'_> {
+impl Holding {
     /// Sets the share to `bytes`, and evicts holders until all shares add up to `total_max` at most.
     pub fn resize(&self, bytes: usize, total_max: usize) {
         let mut holders = self.pool.0.lock();
@@ -69,7 +64,7 @@ impl Holding<'_> {
     }
 }
 
-impl Drop for Holding<'_> {
+impl Drop for Holding {
     fn drop(&mut self) {
         let mut holders = self.pool.0.lock();
         holders.bytes -= holders.by_ticket.remove(&self.ticket).map_or(0, |(bytes, _)| bytes);
