@@ -109,6 +109,14 @@ fn first_read(node: &Arc<Node>, pull: HeldPull) -> Step {
 /// Reads the pull's queue from its current position.
 pub fn read(node: &Arc<Node>, pull: HeldPull, attempt: Attempt) -> Step {
     let header = &pull.context.header;
+    let is_disabled =
+        || node.group.tables().group(&header.consumer_group).is_some_and(|group| !group.consume_enable);
+    if attempt != Attempt::First
+        && is_disabled()
+        && let Err(invalid) = check(node, header)
+    {
+        return fail(node, pull.context, PullError::Invalid(invalid));
+    }
     // Get the term before reading, so that the data is at least as new as the term.
     let term = node.group.serving_term();
     match plan(&node.group, &header.topic, header.queue_id, pull.next) {

@@ -227,6 +227,22 @@ async fn a_held_pull_is_woken_only_by_a_matching_message() {
 }
 
 #[tokio::test]
+async fn a_held_pull_delivers_nothing_once_its_group_is_disabled() {
+    let node = Node::start("").await;
+    let peer = node.connect().await;
+    peer.create_topic("T", 1, 6).await;
+    peer.pull("CG", "T", 0, 0).await; // creates the group
+    let mut held =
+        Box::pin(peer.connection.call(pull("CG", "T", 0, 0, WITH_SUBSCRIPTION | SUSPEND, 25_000), DEADLINE));
+    assert!(step(&mut held).await.is_none());
+    let disable = Command::request(code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP);
+    peer.ok(disable.with_body(r#"{"groupName":"CG","consumeEnable":false}"#)).await;
+    peer.send("T", 0, "", "too late").await;
+    assert_eq!(held.await.unwrap().code, ResponseCode::NO_PERMISSION);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_held_pull_times_out() {
     let node = Node::start("").await;
     let peer = node.connect().await;
