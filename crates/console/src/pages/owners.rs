@@ -51,6 +51,7 @@ impl Owners {
         let queue = MessageQueue { topic: topic.to_owned(), broker_name: self.broker_name.clone(), queue_id };
         let note = match (self.reported.of(&queue), self.reported.silent()) {
             _ if self.is_shared => lang.pick("all members", "所有成员"),
+            ([], _) if self.reported.is_shared() => lang.pick("all members", "所有成员"),
             ([], []) if self.has_asked_all => lang.pick("unclaimed", "无成员认领"),
             ([], [silent]) if self.has_asked_all => {
                 let label = badge(Tone::Warning, lang.pick("not answering", "无应答"));

@@ -394,6 +394,7 @@ json_body! {
 pub struct QueueOwners {
     claims: std::collections::BTreeMap<MessageQueue, Vec<String>>,
     silent: Vec<String>,
+    is_shared: bool,
 }
 
 impl QueueOwners {
@@ -403,6 +404,7 @@ impl QueueOwners {
             self.silent.push(client_id.to_owned());
             return;
         };
+        self.is_shared |= info.pointer("/properties/protocol").is_some_and(|protocol| protocol == "gRPC");
         let queues = info.get("mqTable").and_then(serde_json::Value::as_object).into_iter().flatten();
         for queue in queues.filter_map(|(queue, _)| crate::json::from_slice(queue.as_bytes()).ok()) {
             self.claims.entry(queue).or_default().push(client_id.to_owned());
@@ -414,8 +416,27 @@ impl QueueOwners {
         self.claims.get(queue).map_or(&[], Vec::as_slice)
     }
 
+    /// Whether a member uses gRPC, and so receives from the queues without claiming any.
+    pub fn is_shared(&self) -> bool {
+        self.is_shared
+    }
+
     /// The members that did not respond, and may own the queues that nobody claims.
     pub fn silent(&self) -> &[String] {
         &self.silent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_grpc_member_shares_the_queues_that_it_does_not_claim() {
+        let mut owners = QueueOwners::default();
+        owners.add("remoting", Some(br#"{"mqTable":{},"properties":{}}"#));
+        assert!(!owners.is_shared());
+        owners.add("grpc", Some(br#"{"mqTable":{},"properties":{"protocol":"gRPC"}}"#));
+        assert!(owners.is_shared());
     }
 }
