@@ -13,7 +13,10 @@ use crate::config::AccessMode;
 use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::submit::{SubmitError, Ticket, submit_effect};
-use crate::state::{ResourcePattern, Rule, RuleError, Rules, SetUser, SetUserAttributes, Tables, User};
+use crate::state::{
+    NamePattern, ResourceKind, ResourcePattern, Rule, RuleError, Rules, SetUser, SetUserAttributes, Tables,
+    User,
+};
 
 /// The reason a change to a user failed. The messages match RocketMQ's where it has one.
 #[derive(Debug, thiserror::Error)]
@@ -51,9 +54,13 @@ pub enum UserError {
     InvalidDecision,
     #[error(
         "The resource {0:?} matches nothing, so denying it would protect nothing. Write one name or prefix per \
-         resource, such as Topic:orders or Topic:orders*."
+         resource, such as Topic:orders or Topic:orders*. For a group's retries, deny the group."
     )]
     VoidDenial(String),
+    #[error(
+        "The resource {resource} does not cover this cluster, {cluster}, so denying it would protect nothing."
+    )]
+    OtherCluster { resource: String, cluster: String },
     #[error(transparent)]
     Rule(#[from] RuleError),
     #[error(transparent)]
@@ -179,6 +186,16 @@ pub async fn set_rules(
     let existing = find_user(node, name).ok_or_else(|| UserError::NoSubject(name.to_owned()))?;
     let mut user = User::clone(&existing);
     for (policy_type, pattern, rule) in rules {
+        let cluster = &node.config.identity.cluster;
+        let is_other_cluster = match &pattern.name {
+            _ if pattern.kind != ResourceKind::Cluster => false,
+            NamePattern::All => false,
+            NamePattern::Prefix(prefix) => !cluster.starts_with(prefix),
+            NamePattern::Literal(name) => name != cluster,
+        };
+        if is_other_cluster && !rule.is_allowed {
+            return Err(UserError::OtherCluster { resource: pattern.to_string(), cluster: cluster.clone() });
+        }
         rules_of(&mut user, policy_type).insert(pattern, rule);
     }
     if user == *existing {

@@ -68,6 +68,9 @@ impl IpRange {
         let bits = match (self.ip, ip.to_canonical()) {
             (IpAddr::V4(ours), IpAddr::V4(theirs)) => (ours.to_bits() ^ theirs.to_bits()).leading_zeros(),
             (IpAddr::V6(ours), IpAddr::V6(theirs)) => (ours.to_bits() ^ theirs.to_bits()).leading_zeros(),
+            (IpAddr::V6(ours), IpAddr::V4(theirs)) if ours.to_ipv4_mapped().is_some() => {
+                (ours.to_bits() ^ theirs.to_ipv6_mapped().to_bits()).leading_zeros()
+            }
             _ => return false,
         };
         bits >= self.prefix_bits.map_or(if self.ip.is_ipv4() { 32 } else { 128 }, u32::from)
@@ -244,6 +247,15 @@ impl fmt::Display for IpRange {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mapped_address_covers_its_ipv4_form() {
+        let covers = |range: &str| range.parse::<IpRange>().unwrap().contains([10, 0, 0, 7].into());
+        assert_eq!(
+            ["::ffff:10.0.0.7", "::ffff:10.0.0.0/104", "::ffff:10.0.0.8", "::/0"].map(covers),
+            [true, true, false, false]
+        );
+    }
 
     #[test]
     fn patterns_round_trip() {

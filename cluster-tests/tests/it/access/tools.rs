@@ -121,12 +121,18 @@ async fn a_deny_rule_that_matches_nothing_is_refused() {
     let (group, ..) = start_guarded(options, "observe").await;
     let (cluster, addr) = (&group.cluster, group.leader_addr().await);
     write_tools_yml(cluster, ROOT).await;
+    let void = ["Topic:*x", "Group:a;Group:b", "Topic:%RETRY%g", "Namespace:*", "Cluster:Other"];
+    let accepted = [
+        ("Topic:*x", "Allow", true),
+        ("Topic:prod.eu_REPLY_TOPIC", "Deny", true),
+        ("Cluster:Raft*", "Deny", true),
+    ];
     for (resource, decision, is_accepted) in
-        [("Topic:*x", "Deny", false), ("Group:a;Group:b", "deny", false), ("Topic:*x", "Allow", true)]
+        void.map(|resource| (resource, "deny", false)).into_iter().chain(accepted)
     {
         let args = ["createAcl", "-b", &addr, "-s", "User:app", "-a", "Pub", "-r", resource, "-d", decision];
         let output = cluster.admin(&args).output().await.unwrap();
-        let is_explained = String::from_utf8_lossy(&output.stderr).contains("matches nothing");
+        let is_explained = String::from_utf8_lossy(&output.stderr).contains("would protect nothing");
         assert_eq!((output.status.success(), is_explained), (is_accepted, !is_accepted), "{output:?}");
     }
     group.cluster.finish().await.unwrap();

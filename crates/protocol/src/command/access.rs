@@ -106,11 +106,13 @@ pub fn can_match(resource: &str) -> bool {
     let Some((kind, pattern)) = resource.split_once(':') else { return resource.trim() == "*" };
     let pattern = pattern.trim();
     let name = pattern.strip_suffix('*').unwrap_or(pattern);
+    // A group's retries are authorized as the group. The topics that are named after a cluster may have its dots.
+    let is_name =
+        !name.starts_with(names::RETRY_PREFIX) && names::validate_group(&name.replace('.', "_")).is_ok();
     match kind.trim().to_ascii_lowercase().as_str() {
-        "any" | "topic" | "group" | "cluster" | "namespace" if pattern == "*" => true,
-        "topic" => names::validate_topic(name).is_ok(),
-        "group" => names::validate_group(name).is_ok(),
-        "cluster" | "namespace" => !name.is_empty() && !name.contains('*'),
+        "any" | "topic" | "group" | "cluster" if pattern == "*" => true,
+        "topic" | "group" => is_name,
+        "cluster" => !name.is_empty() && !name.contains('*'),
         _ => false,
     }
 }

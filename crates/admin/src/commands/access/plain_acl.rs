@@ -325,7 +325,7 @@ mod tests {
             ),
             ("admin: true, admin: false", "trace", ""),
             ("topicPerms: ['pay*=PUB']", "trace", "pay*=PUB"),
-            ("topicPerms: [a.b=DENY]", "trace", "a.b=DENY"),
+            ("topicPerms: [a/b=DENY]", "trace", "a/b=DENY"),
             ("topicPerms: [t=pub]", "Deny All Topic:t, trace", "t=pub"),
             ("topicPerms: [t=PUB|DENY]", "Deny All Topic:t, trace", "t=PUB|DENY"),
             ("defaultGroupPerm: sub", "trace, Deny All Group:*", "defaultGroupPerm: sub"),
