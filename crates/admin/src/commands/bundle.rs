@@ -83,7 +83,11 @@ impl AdminCommand for Bundle {
         }
         let summary = json!({"collectedAt": now.to_string(), "tool": env!("CARGO_PKG_VERSION"), "health": verdict.report().to_value(), "missing": gaps});
         files.insert("summary.json".to_owned(), format!("{summary:#}\n").into());
-        file::write(context.disk(), &path, pack(&root, &files, now.as_second() as u64)?)?;
+        file::write(context.disk(), &path, pack(&root, &files, now.as_second() as u64)?).inspect_err(
+            |_| {
+                let _ = context.disk().remove_file(&path); // it may not have been created
+            },
+        )?;
 
         let path = path.display().to_string();
         let wrote = format!(
