@@ -10,7 +10,6 @@ fn single(name: &str) -> ClusterOptions {
     ClusterOptions { nodes: 1, ..ClusterOptions::new(name) }
 }
 
-#[expect(clippy::disallowed_methods, reason = "reads a kernel pseudo-file")]
 fn anonymous_mib(pid: i32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();

@@ -396,9 +396,10 @@ impl Group {
         subscribers: &mut Index<String>,
     ) -> bool {
         let before = self.subscriptions.len();
-        for (topic, _) in self.subscriptions.extract_if(.., |topic, _| is_dropped(topic)) {
-            subscribers.remove(&topic, &name.to_owned());
+        for topic in self.subscriptions.keys().filter(|topic| is_dropped(topic)) {
+            subscribers.remove(topic, &name.to_owned());
         }
+        self.subscriptions.retain(|topic, _| !is_dropped(topic));
         self.subscriptions.len() != before
     }
 

@@ -39,8 +39,10 @@ impl Notices {
 
     /// Ends the pauses that are over, and returns the groups that have changed during them.
     pub fn take_due(&mut self, now: Duration) -> Vec<String> {
-        let ended = self.0.extract_if(.., |_, pause| pause.end <= now);
-        ended.filter_map(|(group, pause)| pause.has_changed.then_some(group)).collect()
+        let due = self.0.iter().filter(|(_, pause)| pause.end <= now && pause.has_changed);
+        let due = due.map(|(group, _)| group.clone()).collect();
+        self.0.retain(|_, pause| now < pause.end);
+        due
     }
 }
 
