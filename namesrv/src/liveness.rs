@@ -7,7 +7,7 @@ use std::time::Duration;
 use platform::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::processor::{Shared, log_removed};
+use crate::processor::{Shared, log_removed, save_new_groups};
 
 /// Every `period`, removes expired brokers from the routes and closes their connections, until stopped.
 pub(crate) async fn watch(shared: Arc<Shared>, period: Duration, mut stopped: watch::Receiver<bool>) {
@@ -21,7 +21,8 @@ pub(crate) async fn watch(shared: Arc<Shared>, period: Duration, mut stopped: wa
     }
 }
 
-fn scan(shared: &Shared) {
+fn scan(shared: &Arc<Shared>) {
+    save_new_groups(Arc::clone(shared));
     let expired = shared.table_mut().expire(shared.now());
     log_removed(&expired, "heartbeat timed out");
     for broker in expired {

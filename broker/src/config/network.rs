@@ -56,6 +56,8 @@ pub struct Network {
     /// `drainAddress`: another `host:port` of the load balancer, which routes show instead of `groupAddress`
     /// while this node drains. Default none.
     pub drain_address: Option<String>,
+    /// `probeGroupAddress` (extension): whether this node checks that those two addresses work. Default true.
+    pub probes_addresses: bool,
     /// `trustedProxies`: the addresses from which the client ports accept a PROXY header. Default none.
     pub trusted_proxies: TrustedProxies,
     /// The store host in stored messages and offset message ids: `brokerIP1` if it is an IP address, or else
@@ -122,6 +124,7 @@ impl Network {
             advertised_host,
             group_address: read_routed_address(reader, GROUP_ADDRESS),
             drain_address: read_routed_address(reader, "drainAddress"),
+            probes_addresses: reader.bool("probeGroupAddress", true),
             trusted_proxies: TrustedProxies::read(reader),
             ha_addr: Endpoint { host: ha_host, port: ha_port }.to_string(),
             register_period_ms: read_register_period(reader),

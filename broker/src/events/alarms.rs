@@ -169,10 +169,15 @@ impl Alarms {
             self.add(if is_down { Kind::NameServerDown } else { Kind::Unregistered }, [text]);
         }
         self.add(Kind::Unregistered, node.registrar.rival_alarms());
-        for (namesrv, reply) in node.registrar.replies() {
-            self.check_reply(node, &namesrv, &reply);
+        let replies = node.registrar.replies();
+        for (namesrv, reply) in &replies {
+            self.check_reply(node, namesrv, reply);
         }
-        self.add(Kind::GroupAddress, node.services.address_alarm.lock().as_ref());
+        self.add(Kind::Replaced, replies.iter().find_map(|(namesrv, reply)| replaced(node, namesrv, reply)));
+        self.add(Kind::WeakSecurity, node.lost_access_control());
+        for address in [&node.services.group_address_alarm, &node.services.drain_address_alarm] {
+            self.add(Kind::GroupAddress, address.lock().as_ref());
+        }
         let bits = node.live().identity.permission as i32;
         let rejected = match (perm::is_writable(bits), perm::is_readable(bits)) {
             (true, true) => return,
@@ -200,15 +205,16 @@ impl Alarms {
             let text = format!("name server {namesrv} routes no producers to this group; `{undo}` ends that");
             self.add(Kind::WritePermWiped, [text]);
         }
-        if let Some(id) = &reply.former_group_id {
-            let text = format!(
-                "this is not the {name} that name server {namesrv} knew (group id {id}), and it lacks that group's \
-                 messages, as after the loss of every store; restore the old stores or a backup, or accept the loss with \
-                 `trireme admin retireGroup -b {name}`"
-            );
-            self.add(Kind::Replaced, [text]);
-        }
     }
+}
+
+fn replaced(node: &Node, namesrv: &str, reply: &Reply) -> Option<String> {
+    let (name, id) = (node.group.name(), reply.former_group_id.as_ref()?);
+    Some(format!(
+        "this is not the {name} that name server {namesrv} knew (group id {id}), and it lacks that group's messages and \
+         users; accept the loss with `trireme admin retireGroup -b {name}`, or stop all clients, save the new messages, and \
+         go back to the old stores or a backup"
+    ))
 }
 
 /// Describes the absence of a leader, with the evidence that the last one is gone if there is any.

@@ -67,7 +67,7 @@ pub fn dispatch(
 
     while let Some(first) = requests.next() {
         // Consumers send heartbeats to every node, whichever one they read from.
-        if first.command.code != RequestCode::HEART_BEAT {
+        if !matches!(first.command.code, RequestCode::HEART_BEAT | RequestCode::PROBE_ADDRESS) {
             node.services.last_request_ms.store(authorizer.received_at.as_millis() as u64, Ordering::Relaxed);
         }
         if let Some(handler) = first.batch_handler() {
@@ -138,7 +138,14 @@ impl Authorizer<'_> {
         let request = RawRequest { call, ..RawRequest::new(command, origin, self.received_at) };
 
         let Some(spec) = spec else {
-            sink.send(unsupported(&request));
+            let mut response = unsupported(&request);
+            // It is an error all the same, because a proxy takes a success for proof of valid credentials.
+            if request.code == RequestCode::PROBE_ADDRESS
+                && let Some(id) = self.node.group.views.borrow().group_id
+            {
+                response = response.with(protocol::command::route::RegisterBroker::GROUP_ID, id.to_string());
+            }
+            sink.send(response);
             return None;
         };
         let (request, sink) = self.gate.admit(self.node, spec.permissions, request, sink)?;

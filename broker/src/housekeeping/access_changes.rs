@@ -21,6 +21,9 @@ pub async fn reauthorize_clients(node: Arc<Node>, mut access: watch::Receiver<u6
     report::update_coverage(&node);
     while access.changed().await.is_ok() {
         report::update_coverage(&node);
+        if node.group.is_ready() {
+            node.registrar.trigger(); // name servers remember the mode
+        }
         if node.live().access.mode == AccessMode::Enforce {
             for held in node.services.held_pulls.drain() {
                 pull::finish(&node, held);

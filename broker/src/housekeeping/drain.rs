@@ -90,9 +90,11 @@ pub fn time_remaining(node: &Node) -> Option<Duration> {
 }
 
 /// Returns how long this node has been draining, if it moves its clients with a `drainAddress`. The load
-/// balancer must not send it new connections during that time.
+/// balancer must not send it new connections during that time. An address that does not work is not used.
 pub fn time_redirecting(node: &Node) -> Option<Duration> {
-    let has_addresses = node.config.network.drain_address.is_some() && node.is_behind_group_address();
+    let has_addresses = node.config.network.drain_address.is_some()
+        && node.is_behind_group_address()
+        && node.services.drain_address_alarm.lock().is_none();
     node.services.routes.time_draining(node.monotonic()).filter(|_| has_addresses)
 }
 

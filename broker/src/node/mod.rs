@@ -47,7 +47,7 @@ use remoting::{Client, Connection};
 use sql92::Cache;
 use store::codec;
 
-use crate::config::{BrokerConfig, LiveConfig};
+use crate::config::{AccessMode, BrokerConfig, LiveConfig};
 use crate::node::clients::ConnectionId;
 use crate::node::events::Events;
 use crate::node::group::Group;
@@ -168,6 +168,14 @@ impl Node {
         }
         let about: PeerInfo = codec::decode(&self.group.raft.peer_metadata(id)?).ok()?;
         Some(about.remoting)
+    }
+
+    /// Why sends are rejected, if this group has replaced one that enforced access control, and does not itself.
+    pub fn lost_access_control(&self) -> Option<&'static str> {
+        (self.registrar.was_enforcing() && self.live().access.mode != AccessMode::Enforce).then_some(
+            "this group has replaced one that enforced access control, and lacks its users; it rejects sends until it \
+             enforces too, or `trireme admin retireGroup` accepts the loss",
+        )
     }
 
     /// Whether every name server that has responded advertises `groupAddress` instead of the individual

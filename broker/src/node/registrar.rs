@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use platform::watch;
 use protocol::{Command, RequestCode, ResponseCode};
 use remoting::{Connection, Handler, Responder};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::node::local_time;
 
@@ -35,6 +35,8 @@ pub struct Registrar {
     rivals: Mutex<BTreeMap<String, Rival>>,
     /// Whether one of `rivals` has the route. Sends read this without the lock.
     is_refused: AtomicBool,
+    /// Whether any of `replies` has `was_enforcing`. Sends read this without the lock.
+    was_enforcing: AtomicBool,
     has_registered: AtomicBool,
 }
 
@@ -47,6 +49,8 @@ pub struct Reply {
     pub is_wiped: bool,
     /// The id of an earlier group of the same name that was not retired.
     pub former_group_id: Option<String>,
+    /// Whether that group enforced access control.
+    pub was_enforcing: bool,
 }
 
 /// Another group with the same broker name.
@@ -81,6 +85,7 @@ impl Registrar {
             replies: Mutex::default(),
             rivals: Mutex::default(),
             is_refused: AtomicBool::new(false),
+            was_enforcing: AtomicBool::new(false),
             has_registered: AtomicBool::new(false),
         }
     }
@@ -185,7 +190,23 @@ impl Registrar {
 
     /// Records the response of the name server at `addr` to an accepted registration.
     pub fn record_reply(&self, addr: &str, reply: Reply) {
-        self.replies.lock().insert(addr.to_owned(), reply);
+        let mut replies = self.replies.lock();
+        if let Some(id) = &reply.former_group_id
+            && replies.get(addr).is_none_or(|earlier| earlier.former_group_id.is_none())
+        {
+            warn!(
+                namesrv = addr,
+                former_group_id = id,
+                "this group has replaced another of the same name, and lacks its messages"
+            );
+        }
+        replies.insert(addr.to_owned(), reply);
+        self.was_enforcing.store(replies.values().any(|reply| reply.was_enforcing), Ordering::Relaxed);
+    }
+
+    /// Whether this group has replaced one that enforced access control.
+    pub fn was_enforcing(&self) -> bool {
+        self.was_enforcing.load(Ordering::Relaxed)
     }
 
     /// The latest replies, by name server.

@@ -183,7 +183,7 @@ async fn permissions_apply_at_every_node_immediately() {
 }
 
 /// A group with the super user `root` and the user `app`, who may consume [`TOPIC`], in `mode`.
-async fn start_guarded(options: ClusterOptions, mode: &str) -> (TestGroup, Admin, Admin) {
+pub(crate) async fn start_guarded(options: ClusterOptions, mode: &str) -> (TestGroup, Admin, Admin) {
     let group = TestGroup::start_with(options).await;
     let cluster = &group.cluster;
     let addr = cluster.broker_addr(group.wait_for_convergence().await);

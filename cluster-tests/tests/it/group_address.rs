@@ -88,8 +88,10 @@ async fn routes_show_the_address_through_an_election_and_cluster_views_show_the_
 #[ignore = "slow"]
 async fn a_draining_node_routes_clients_to_its_drain_address_and_waits_for_them() {
     const DRAIN_ADDRESS: &str = "localhost:2";
-    let options =
-        ClusterOptions::new("redirect").with("groupAddress", ADDRESS).with("drainAddress", DRAIN_ADDRESS);
+    let options = ClusterOptions::new("redirect")
+        .with("groupAddress", ADDRESS)
+        .with("drainAddress", DRAIN_ADDRESS)
+        .with("probeGroupAddress", false);
     let group = TestGroup::start_with(options).await;
     let [node, _] = group.followers(group.wait_for_convergence().await);
     let cluster = &group.cluster;

@@ -113,8 +113,8 @@ test("a hung or dead proxy is a warning, as in admin health", async (t) => {
   await page.locator("#verdict.good").waitFor();
   const { pid } = group.state.proxy;
   process.kill(pid, "SIGSTOP");
-  await waitForText(page, "#verdict.warning", /clients are routed to \S+ which does not respond/);
+  await waitForText(page, "#verdict.warning", /groupAddress \S+ does not respond/);
   process.kill(pid, "SIGKILL");
-  await waitForText(page, "#verdict.warning", /which refuses connections/);
+  await waitForText(page, "#verdict.warning", /refuses connections/);
   await assertChinese(t, `${follower.url}cluster`, /RaftNode00\s+有警告[^]*组地址不可用/);
 });

@@ -1,6 +1,7 @@
 //! Reporting the broker groups whose nodes are all gone, and retiring them (7161).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use protocol::Command;
 use protocol::code::{request, response};
@@ -30,12 +31,17 @@ pub(super) fn mark_partial(shared: &Shared, command: &Command, response: Command
     }
 }
 
-/// Writes the known groups in the background, if a registration has added one.
-pub(super) fn save_new_groups(shared: Arc<Shared>) {
+/// Writes the known groups in the background, if they have changed or the last attempt failed.
+pub(crate) fn save_new_groups(shared: Arc<Shared>) {
     if shared.table_mut().take_unsaved() {
         tokio::task::spawn_blocking(move || {
             if let Err(error) = shared.save_known_groups() {
-                tracing::warn!(%error, "failed to save the list of broker groups; after a restart, a dead group may go unreported");
+                if !shared.has_failed_to_save.swap(true, Ordering::Relaxed) {
+                    tracing::warn!(%error, "failed to save the list of broker groups; retrying. After a restart, a dead group may go unreported");
+                }
+                shared.table_mut().mark_unsaved();
+            } else if shared.has_failed_to_save.swap(false, Ordering::Relaxed) {
+                tracing::info!("saved the list of broker groups");
             }
         });
     }

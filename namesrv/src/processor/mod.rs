@@ -17,6 +17,7 @@ use remoting::{Connection, Handler, Responder};
 
 use result::{HandlerResult, RequestError, success};
 
+pub(crate) use missing::save_new_groups;
 pub(crate) use shared::{Shared, log_removed};
 
 /// The remoting handler. Only requests that write the KV config leave the calling task.
@@ -43,7 +44,7 @@ impl Handler for Processor {
             }
             request::REGISTER_BROKER => {
                 responder.send(handle(&shared, connection, &request));
-                missing::save_new_groups(shared);
+                save_new_groups(shared);
             }
             _ => responder.send(handle(&shared, connection, &request)),
         }

@@ -54,12 +54,13 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
         .ext
         .get(RegisterBroker::INCREMENT)
         .map(|names| names.split_terminator(';').map(str::to_owned).collect());
-    registration.is_restored = command.ext.contains(RegisterBroker::IS_RESTORED);
+    registration.enforces_access = command.ext.contains(RegisterBroker::ENFORCES_ACCESS);
     registration.member_addrs = command.ext.get(RegisterBroker::MEMBER_ADDRS).map(str::to_owned);
     let (group, addr, broker_id) = (registration.group.clone(), registration.addr.clone(), registration.id);
     let switches = shared.live.switches();
     let is_complete = switches.delete_topic_with_broker_registration
         || command.ext.get(RegisterBroker::TOPICS_ARE_COMPLETE) == Some("true");
+    let had_rival = shared.table().has_rival(&group, shared.now());
     let result = shared.table_mut().register(registration, is_complete, shared.now());
     let registered = match result {
         Ok(registered) => registered,
@@ -71,6 +72,9 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
             }
             let rejection = RequestError::system(format!("register broker failed: {error}"));
             let RegisterError::OtherGroup { addr, .. } = error else { return Err(rejection) };
+            if !had_rival {
+                shared.notify_members(&group);
+            }
             return Ok(Command::response_to(command, rejection.code)
                 .with_remark(rejection.remark)
                 .with(RegisterBroker::RIVAL_ADDR, addr));
@@ -88,8 +92,11 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
     if address_field.is_some() && broker_id == LEADER_ID && !registered.is_stale {
         response = response.with(RegisterBroker::INCREMENT, true);
     }
-    if let Some(id) = shared.table().former_id(&group) {
-        response = response.with(RegisterBroker::FORMER_GROUP_ID, id);
+    if let Some(former) = shared.table().former(&group) {
+        response = response.with(RegisterBroker::FORMER_GROUP_ID, format!("{:032x}", former.id));
+        if former.enforces_access {
+            response = response.with(RegisterBroker::ENFORCES_ACCESS, true);
+        }
     }
     if let Some(rival) = registered.rival {
         response = response.with(RegisterBroker::RIVAL_ADDR, rival);
@@ -117,7 +124,7 @@ fn registration(
         cluster: header.cluster_name,
         group: header.broker_name,
         group_id,
-        is_restored: false,
+        enforces_access: false,
         member_addrs: None,
         id: header.broker_id,
         addr: header.broker_addr,

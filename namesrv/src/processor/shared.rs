@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -12,7 +13,7 @@ use remoting::{Connection, LogLimit};
 use super::auth::BrokerAuth;
 use crate::config::{Config, LiveConfig};
 use crate::kv_config::{KvConfig, KvError, WRITE_PERM_WIPED};
-use crate::route_table::{RemovedBroker, RouteTable};
+use crate::route_table::{Owner, RemovedBroker, RouteTable};
 
 const KNOWN_GROUPS: &str = "KNOWN_GROUPS";
 const GROUP_IDS: &str = "GROUP_IDS";
@@ -23,6 +24,7 @@ pub(crate) struct Shared {
     pub kv: KvConfig,
     /// The file of [`RouteTable::known`].
     known_groups: KvConfig,
+    pub(super) has_failed_to_save: AtomicBool,
     pub live: LiveConfig,
     clock: Arc<dyn Clock>,
     /// Open connections by id, so that an expired broker's connection can be closed.
@@ -38,12 +40,14 @@ impl Shared {
         let wiped = kv.list(WRITE_PERM_WIPED).unwrap_or_default().into_keys();
         let [clusters, ids] =
             [KNOWN_GROUPS, GROUP_IDS].map(|name| known_groups.list(name).unwrap_or_default());
-        let table = RwLock::new(RouteTable::new(wiped).expecting(clusters, ids));
+        let owners = ids.into_iter().filter_map(|(name, text)| Some((name, Owner::parse(&text)?)));
+        let table = RwLock::new(RouteTable::new(wiped).expecting(clusters, owners.collect()));
         let auth = config.register_secret.clone().map(|secret| BrokerAuth::new(secret, platform));
         Self {
             table,
             kv,
             known_groups,
+            has_failed_to_save: AtomicBool::new(false),
             live: LiveConfig::new(config),
             clock: platform.clock.clone(),
             connections: Mutex::default(),
@@ -60,10 +64,12 @@ impl Shared {
     /// Writes the known groups if they differ from the file. Blocks on file I/O.
     pub fn save_known_groups(&self) -> Result<(), KvError> {
         self.known_groups.replace(KNOWN_GROUPS, || self.table().known().clone())?;
-        self.known_groups.replace(GROUP_IDS, || self.table().known_ids().clone())
+        self.known_groups.replace(GROUP_IDS, || {
+            self.table().owners().iter().map(|(name, owner)| (name.clone(), owner.to_text())).collect()
+        })
     }
 
-    /// Asks a group's nodes to register again, from which they learn its write permission and its predecessor.
+    /// Asks a group's nodes to register again, from which they learn its write permission, its predecessor and its rival.
     pub fn notify_members(&self, group: &str) {
         let connections: Vec<_> = {
             let table = self.table();

@@ -5,29 +5,50 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::names;
 
-use super::types::Registration;
+use super::types::{LEADER_ID, Registration};
 
 /// Far more than any cluster has. Without `registerSecret`, anyone can register names.
 const GROUPS_MAX: usize = 1_000;
 const NAME_BYTES_MAX: usize = 255;
 
+/// What is remembered of the Raft group that has a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Owner {
+    pub id: u128,
+    pub enforces_access: bool,
+}
+
+const ENFORCING: &str = ";enforce";
+
+impl Owner {
+    /// Reads the format of [`Self::to_text`].
+    pub fn parse(text: &str) -> Option<Self> {
+        let id = u128::from_str_radix(text.trim_end_matches(ENFORCING), 16).ok()?;
+        Some(Self { id, enforces_access: text.ends_with(ENFORCING) })
+    }
+
+    pub fn to_text(self) -> String {
+        format!("{:032x}{}", self.id, if self.enforces_access { ENFORCING } else { "" })
+    }
+}
+
 /// The known groups by name.
 #[derive(Debug, Default)]
 pub(super) struct KnownGroups {
     pub clusters: BTreeMap<String, String>,
-    /// The id of the first Raft group under each name, in hexadecimal. Only a restore or a retirement replaces it.
-    pub ids: BTreeMap<String, String>,
+    /// The Raft group that has each name. Another one takes its place only if it was restored from it, or by retirement.
+    pub owners: BTreeMap<String, Owner>,
     /// The known groups without a member, each with its topics. They are unknown after a restart.
     missing: BTreeMap<String, Option<BTreeSet<String>>>,
 }
 
 impl KnownGroups {
     /// Starts with these groups, none of which has registered yet.
-    pub fn new(clusters: BTreeMap<String, String>, ids: BTreeMap<String, String>) -> Self {
-        Self { missing: clusters.keys().map(|name| (name.clone(), None)).collect(), clusters, ids }
+    pub fn new(clusters: BTreeMap<String, String>, owners: BTreeMap<String, Owner>) -> Self {
+        Self { missing: clusters.keys().map(|name| (name.clone(), None)).collect(), clusters, owners }
     }
 
-    /// Records a registration. Returns whether [`Self::clusters`] or [`Self::ids`] has changed.
+    /// Records a registration. Returns whether [`Self::clusters`] or [`Self::owners`] has changed.
     pub fn register(&mut self, new: &Registration) -> bool {
         let Registration { group: name, cluster, .. } = new;
         self.missing.remove(name);
@@ -37,17 +58,19 @@ impl KnownGroups {
             return false;
         };
         let is_new = self.clusters.insert(name.clone(), cluster.clone()).is_none_or(|old| old != *cluster);
-        let is_successor =
-            !self.ids.contains_key(name) || (new.is_restored && self.former(name, id).is_some());
-        if is_successor {
-            self.ids.insert(name.clone(), format!("{id:032x}"));
+        if self.former(name, id).is_some() {
+            return is_new;
         }
-        is_new || is_successor
+        // A follower may not have applied the latest setting.
+        let earlier = self.owners.get(name).filter(|_| new.id != LEADER_ID);
+        let owner =
+            Owner { id, enforces_access: earlier.map_or(new.enforces_access, |owner| owner.enforces_access) };
+        self.owners.insert(name.clone(), owner) != Some(owner) || is_new
     }
 
-    /// The id on record for `name`, if it is not `id`.
-    pub fn former(&self, name: &str, id: u128) -> Option<&str> {
-        self.ids.get(name).map(String::as_str).filter(|known| u128::from_str_radix(known, 16) != Ok(id))
+    /// The owner of `name`, unless the group `id` has its messages. A restore keeps the lower half of an id.
+    pub fn former(&self, name: &str, id: u128) -> Option<Owner> {
+        self.owners.get(name).copied().filter(|owner| owner.id as u64 != id as u64)
     }
 
     /// Records that a group's last member is gone.
@@ -64,7 +87,7 @@ impl KnownGroups {
     pub fn retire(&mut self, name: &str) {
         self.missing.remove(name);
         self.clusters.remove(name);
-        self.ids.remove(name);
+        self.owners.remove(name);
     }
 
     /// The missing groups with their clusters, or only those that may have `topic`.

@@ -27,6 +27,7 @@ use protocol::route::DataVersion;
 use protocol::{names, perm};
 
 use known::KnownGroups;
+pub(crate) use known::Owner;
 pub(crate) use types::{
     Group, LEADER_ID, Queues, RegisterError, RegisterOutcome, Registration, RemovedBroker,
 };
@@ -55,10 +56,10 @@ impl RouteTable {
         Self { wiped: wiped.into_iter().collect(), ..Self::default() }
     }
 
-    /// Expects these groups, given by [`Self::known`] and [`Self::known_ids`], to register.
+    /// Expects these groups, given by [`Self::known`] and [`Self::owners`], to register.
     #[must_use]
-    pub fn expecting(self, clusters: BTreeMap<String, String>, ids: BTreeMap<String, String>) -> Self {
-        Self { known: KnownGroups::new(clusters, ids), ..self }
+    pub fn expecting(self, clusters: BTreeMap<String, String>, owners: BTreeMap<String, Owner>) -> Self {
+        Self { known: KnownGroups::new(clusters, owners), ..self }
     }
 
     /// The groups that have registered and were not retired, with their clusters.
@@ -66,13 +67,13 @@ impl RouteTable {
         &self.known.clusters
     }
 
-    /// The ids of the known groups.
-    pub fn known_ids(&self) -> &BTreeMap<String, String> {
-        &self.known.ids
+    /// The Raft group behind each known name.
+    pub fn owners(&self) -> &BTreeMap<String, Owner> {
+        &self.known.owners
     }
 
-    /// The id of an earlier Raft group, if the one that is registered under `name` has replaced it.
-    pub fn former_id(&self, name: &str) -> Option<&str> {
+    /// An earlier Raft group, if the one that is registered under `name` has replaced it.
+    pub fn former(&self, name: &str) -> Option<Owner> {
         self.known.former(name, self.current_id(name)?)
     }
 
@@ -85,6 +86,16 @@ impl RouteTable {
         std::mem::take(&mut self.is_unsaved)
     }
 
+    /// Makes [`Self::take_unsaved`] return true again, after a failure to save.
+    pub fn mark_unsaved(&mut self) {
+        self.is_unsaved = true;
+    }
+
+    /// Whether another group has just been refused under this name.
+    pub fn has_rival(&self, name: &str, now: Duration) -> bool {
+        self.groups.get(name).is_some_and(|group| group.rival(now).is_some())
+    }
+
     /// The known groups without a member, or only those that may have `topic`.
     pub fn missing(&self, topic: Option<&str>) -> BTreeMap<&str, &str> {
         self.known.missing(topic)
@@ -92,8 +103,8 @@ impl RouteTable {
 
     /// Forgets a group that is missing or was replaced. Returns false if it still has a member.
     pub fn retire(&mut self, name: &str) -> bool {
-        if let Some(id) = self.current_id(name).filter(|_| self.former_id(name).is_some()) {
-            self.known.ids.insert(name.to_owned(), format!("{id:032x}"));
+        if let Some(id) = self.current_id(name).filter(|_| self.former(name).is_some()) {
+            self.known.owners.insert(name.to_owned(), Owner { id, enforces_access: false });
             return true;
         }
         let is_gone = !self.groups.contains_key(name);

@@ -21,7 +21,7 @@ fn broker(id: i64, port: u16, version: DataVersion) -> Registration {
         cluster: "c".into(),
         group: "g".into(),
         group_id: None,
-        is_restored: false,
+        enforces_access: false,
         member_addrs: None,
         id,
         addr: format!("h:{port}"),
@@ -525,16 +525,21 @@ fn a_leader_without_a_group_id_must_be_known_to_the_members() {
 #[test]
 fn a_new_group_under_a_known_name_is_reported_unless_it_was_restored() {
     let mut table = RouteTable::default();
-    let mut take_over = |id, is_restored| {
+    let mut take_over = |id, enforces_access| {
         table.connection_closed(1);
-        let registration = Registration { group_id: Some(id), is_restored, ..broker(0, 1, version(1, 1)) };
+        let registration =
+            Registration { group_id: Some(id), enforces_access, ..broker(0, 1, version(1, 1)) };
         table.register(registration, true, Duration::ZERO).unwrap();
-        table.former_id("g").map(|id| u128::from_str_radix(id, 16).unwrap())
+        table.former("g").map(|former| Owner::parse(&former.to_text()).unwrap())
     };
-    let former = [(1, false), (2, false), (3, false), (1, false), (4, true), (2, false)]
-        .map(|(id, is_restored)| take_over(id, is_restored));
-    assert_eq!(former, [None, Some(1), Some(1), None, None, Some(4)]);
-    assert!(table.retire("g") && table.former_id("g").is_none());
+    let (restored, unrelated) = (7 << 64 | 1, 7 << 64 | 2);
+    assert_eq!(take_over(1, true), None);
+    for id in [2, unrelated] {
+        assert_eq!(take_over(id, false), Some(Owner { id: 1, enforces_access: true }));
+    }
+    assert_eq!(take_over(restored, false), None);
+    assert_eq!(take_over(2, true), Some(Owner { id: restored, enforces_access: false }));
+    assert!(table.retire("g") && table.former("g").is_none());
     assert!(!table.retire("g"), "the running group stays");
 }
 

@@ -42,8 +42,8 @@ pub(crate) struct Registration {
     pub group: String,
     /// The id of its Raft group. `None` from RocketMQ, older builds, and nodes with an empty store.
     pub group_id: Option<u128>,
-    /// Whether that group was restored from a backup.
-    pub is_restored: bool,
+    /// Whether that group enforces access control.
+    pub enforces_access: bool,
     /// The client addresses of that group's members, separated by `;`, if it knows them all.
     pub member_addrs: Option<String>,
     /// The broker id; 0 for the leader.

@@ -53,7 +53,7 @@ pub(crate) fn found_if_restored(config: &NodeConfig, platform: &Platform) -> Res
         return Err(refuse(config, Refusal::Joining));
     }
     append_members(config, platform, last, term)?;
-    let group_id = GroupId(platform.rng.rng("group").random()).restored();
+    let group_id = GroupId(source).descendant(platform.rng.rng("group").random());
     write_founder(config, platform, group_id, term).map_err(dir_error(config))?;
     info!(
         %group_id, source = %GroupId(source), %last, term, members = node_names(config.members.keys()),

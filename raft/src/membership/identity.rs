@@ -23,17 +23,9 @@ use crate::NodeId;
 pub struct GroupId(pub u128);
 
 impl GroupId {
-    /// The lowest 32 bits in the id of a restored group, like the version bits of a UUID.
-    const RESTORED: u32 = u32::from_be_bytes(*b"REST");
-
-    /// Turns a random id into that of a restored group.
-    pub(crate) fn restored(self) -> Self {
-        Self(self.0 << 32 | u128::from(Self::RESTORED))
-    }
-
-    /// Whether the group was founded on a backup. Version 0.2 did not mark such groups.
-    pub fn is_restored(self) -> bool {
-        self.0 as u32 == Self::RESTORED
+    /// The id of a group that is restored from this one. It keeps the lower half, by which name servers recognize it.
+    pub(crate) fn descendant(self, random: u64) -> Self {
+        Self(u128::from(random) << 64 | u128::from(self.0 as u64))
     }
 }
 

@@ -13,6 +13,7 @@ use remoting::{CallError, Client, Connection};
 use tracing::{debug, warn};
 
 use super::topics::{Base, Part};
+use crate::config::AccessMode;
 use crate::housekeeping::drain;
 use crate::node::Node;
 use crate::node::registrar::{Reply, Rival};
@@ -165,6 +166,7 @@ async fn submit(
             ignores_address: !reply.ext.contains(RegisterBroker::GROUP_ADDRESS),
             is_wiped: reply.ext.contains(RegisterBroker::WRITE_PERM_WIPED),
             former_group_id: reply.ext.get(RegisterBroker::FORMER_GROUP_ID).map(str::to_owned),
+            was_enforcing: reply.ext.contains(RegisterBroker::ENFORCES_ACCESS),
         };
         node.registrar.record_reply(addr, reply);
     }
@@ -202,7 +204,7 @@ fn request(node: &Node, registration: &Registration, data_version: DataVersion, 
         (RegisterBroker::INCREMENT, part.deleted.map(|names| names.join(";"))),
         (RegisterBroker::DRAIN_ADDRESS, drain::redirect_address(node).map(String::from)),
         (RegisterBroker::GROUP_ID, group_id.map(|id| id.to_string())),
-        (RegisterBroker::IS_RESTORED, flag(group_id.is_some_and(raft::GroupId::is_restored))),
+        (RegisterBroker::ENFORCES_ACCESS, flag(node.live().access.mode == AccessMode::Enforce)),
         (RegisterBroker::MEMBER_ADDRS, member_addrs.map(|addrs| addrs.join(";"))),
     ];
     let request = Command::request_of_broker(RequestCode::REGISTER_BROKER)

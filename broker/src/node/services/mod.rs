@@ -93,8 +93,10 @@ pub struct Services {
     pub recent_removals: RecentRemovals,
     /// Which nodes clients may still have in their routes.
     pub routes: Routes,
-    /// Why the group's address does not work.
-    pub address_alarm: Mutex<Option<String>>,
+    /// Why `groupAddress` does not work.
+    pub group_address_alarm: Mutex<Option<String>>,
+    /// Why `drainAddress` does not work.
+    pub drain_address_alarm: Mutex<Option<String>>,
     /// The gRPC address of each member.
     pub grpc_addresses: GrpcAddresses,
     /// The name servers' routes, for gRPC clients.

@@ -89,6 +89,9 @@ impl ProposalBuilder {
         if is_full && !meter::overdraw(node, send) {
             return Err(disk_full(node));
         }
+        if let Some(remark) = node.lost_access_control() {
+            return Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, remark));
+        }
         if node.registrar.has_lost_name() {
             let remark = "the name servers route this brokerName to another group, so no consumer would get the message";
             return Err(Rejection::new(protocol::ResponseCode::SERVICE_NOT_AVAILABLE, remark));

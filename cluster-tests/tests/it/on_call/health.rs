@@ -86,19 +86,73 @@ async fn a_group_that_lost_every_store_warns_until_the_old_one_is_retired() {
 }
 
 #[tokio::test]
+async fn a_group_that_lost_its_access_control_with_its_stores_rejects_sends() {
+    let options = ClusterOptions { nodes: 1, ..ClusterOptions::new("replaced-open") };
+    let (group, ..) = crate::access::start_guarded(options, "enforce").await;
+    let cluster = &group.cluster;
+    let has_saved = async || {
+        let files = std::fs::read_dir(cluster.dir().join("namesrv")).ok()?.flatten();
+        files
+            .filter_map(|file| std::fs::read_to_string(file.path()).ok())
+            .find(|text| text.contains(";enforce"))
+    };
+    eventually("the name server to save the mode", WAIT_TIMEOUT, has_saved).await;
+    cluster.kill(0).await.unwrap();
+    cluster.wipe(0).await.unwrap();
+    cluster.start_node(0).await.unwrap();
+    wait_for(cluster, "health", 1, "replaced one that enforced").await;
+    expect(cluster, "updateTopic -c RaftCluster -t open", 0, "").await;
+    expect(cluster, "sendMessage -t open -p secret", 1, "replaced one that enforced").await;
+    expect(cluster, "retireGroup -b RaftNode00", 0, "").await;
+    wait_for(cluster, "sendMessage -t open -p public", 0, "").await;
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_address_must_lead_to_the_group_itself() {
+    let single = |name| ClusterOptions { nodes: 1, ..ClusterOptions::new(name) };
+    let group = TestGroup::start_with(single("probed").with("drainAddress", "127.0.0.1:1")).await;
+    let (cluster, other) = (&group.cluster, Cluster::start(single("probed-other")).await.unwrap());
+    // Like a paused proxy, it accepts connections and does nothing with them.
+    let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let proxy = cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    for (address, warning) in [
+        (hung.local_addr().unwrap().to_string(), "does not respond"),
+        (other.broker_addr(0), "leads to another broker group"),
+        (cluster.namesrv_addr(), "does not lead to a node of this group"),
+    ] {
+        expect(cluster, &format!("updateBrokerConfig -c RaftCluster -k groupAddress -v {address}"), 0, "")
+            .await;
+        wait_for(cluster, "health", 1, &format!("groupAddress {address} {warning}")).await;
+    }
+    expect(
+        cluster,
+        &format!("updateBrokerConfig -c RaftCluster -k groupAddress -v {}", proxy.broker_addr()),
+        0,
+        "",
+    )
+    .await;
+    let has_only_drain_alarm = async || {
+        let alarms = cluster.status(0).await.ok()?.alarms;
+        (alarms.len() == 1 && alarms[0].starts_with("drainAddress 127.0.0.1:1 refuses")).then_some(())
+    };
+    eventually("only the other address to fail", WAIT_TIMEOUT, has_only_drain_alarm).await;
+    other.finish().await.unwrap();
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
 async fn warnings_pass_the_gate_and_a_drained_follower_counts_the_same_everywhere() {
     let group = TestGroup::start_exclusive(ClusterOptions::new("one-judgment")).await;
     let cluster = &group.cluster;
     let leader = cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
     let (http, set) = (cluster.http_addr(leader), "updateBrokerConfig -c RaftCluster -k brokerPermission -v");
-    // Like a paused proxy, it accepts connections and does nothing with them.
-    let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let set_address = "updateBrokerConfig -c RaftCluster -k groupAddress -v ";
     for (close, warning, open) in [
         ("wipeWritePerm -b RaftNode00", "routes no producers", "addWritePerm -b RaftNode00"),
         (&format!("{set} 2"), "turns consumers away", &format!("{set} 6")),
         (&format!("{set_address}127.0.0.1:1"), "refuses connections", set_address),
-        (&format!("{set_address}{}", hung.local_addr().unwrap()), "does not respond", set_address),
     ] {
         expect(cluster, close, 0, "").await;
         wait_for(cluster, "health", 1, warning).await;

@@ -1,12 +1,15 @@
 //! `retireGroup`: makes the name servers forget a broker group that is gone for good.
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use client::Admin;
 use client::protocol::ResponseCode;
 
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::Report;
+
+/// What RocketMQ's name server and ours respond for a running group that has replaced none.
+const NO_PREDECESSOR: [i32; 2] = [ResponseCode::REQUEST_CODE_NOT_SUPPORTED, ResponseCode::INVALID_PARAMETER];
 
 /// Options of `retireGroup`.
 #[derive(Debug, clap::Args)]
@@ -43,19 +46,20 @@ impl AdminCommand for RetireGroup {
 
 /// A name server at which `group` is registered refuses, unless it remembers an earlier group of that name.
 async fn retire_predecessor(admin: &Admin, group: &str) -> anyhow::Result<Report> {
-    let mut is_retired = false;
+    let (mut is_retired, mut failures) = (false, Vec::new());
     for (addr, known) in admin.namesrv_addrs().iter().zip(admin.known_groups(None).await) {
-        let known = known.with_context(|| format!("name server {addr} does not respond"))?;
-        if !known.registered.contains_key(group) {
-            continue;
-        }
-        match admin.retire_group_at(addr, group).await {
-            Ok(()) => is_retired = true,
-            Err(error) if error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => {}
-            Err(error) if error.code() == Some(ResponseCode::INVALID_PARAMETER) => {}
-            Err(error) => return Err(error.into()),
+        match known {
+            None => failures.push(format!("name server {addr} does not respond")),
+            Some(known) if !known.registered.contains_key(group) => {}
+            Some(_) => match admin.retire_group_at(addr, group).await {
+                Ok(()) => is_retired = true,
+                Err(error) if error.code().is_some_and(|code| NO_PREDECESSOR.contains(&code)) => {}
+                Err(error) => failures.push(error.to_string()),
+            },
         }
     }
+    let done = if is_retired { "; the other name servers have retired the earlier group" } else { "" };
+    ensure!(failures.is_empty(), "{}{done}", failures.join("; "));
     ensure!(is_retired, "broker group {group} is still registered; stop its nodes first");
     Ok(Report::Done(format!("retired the earlier group named {group}; the running one now owns the name")))
 }

@@ -345,6 +345,8 @@ super::table::codes! {
     RETIRE_BROKER_GROUP = 7161,
     /// From the name server to the broker, which then registers again. A Trireme extension.
     REQUEST_REGISTRATION = 7162,
+    /// From a broker to its own group address. A Trireme extension.
+    PROBE_ADDRESS = 7163,
     /// To the broker.
     POP_MESSAGE = 200_050,
     /// To the broker.

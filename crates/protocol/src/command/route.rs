@@ -210,8 +210,9 @@ impl RegisterBroker {
     /// Trireme extension: the body has only the topics that changed since the last registration on this connection. The
     /// value lists the deleted ones, separated by `;`. A name server that supports this returns the field to a leader.
     pub const INCREMENT: &str = "increment";
-    /// Trireme extension: present if that group was restored from a backup.
-    pub const IS_RESTORED: &str = "isRestored";
+    /// Trireme extension: present if that group enforces access control. In the response: an earlier group of the same
+    /// name did.
+    pub const ENFORCES_ACCESS: &str = "enforcesAccess";
     /// Trireme extension, in the response: the id of an earlier group of the same name, until that one is retired.
     pub const FORMER_GROUP_ID: &str = "formerGroupId";
     /// Trireme extension: the client addresses of that group's members, separated by `;`, if all are known.
