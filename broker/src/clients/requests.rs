@@ -10,7 +10,7 @@ use protocol::command::admin::{
     ProducerTable, TopicGroupRequest,
 };
 use protocol::command::heartbeat::{
-    CheckClientConfig, ConsumerList, GetConsumerList, HeartbeatData, IS_SUB_CHANGE, IS_SUPPORT_HEART_BEAT_V2,
+    CheckClientConfig, GetConsumerList, HeartbeatData, IS_SUB_CHANGE, IS_SUPPORT_HEART_BEAT_V2,
 };
 use protocol::command::offset::{ConsumerStatus, ConsumerStatusBody};
 use protocol::signature::{ACCESS_KEY, SECURITY_TOKEN, SIGNATURE};
@@ -79,14 +79,12 @@ pub async fn consumer_list(node: Arc<Node>, request: Arc<Request>) -> HandlerRes
     {
         return Ok(reply.into());
     }
-    let consumer_id_list = node.clients().consumers.client_ids(&group);
-    if consumer_id_list.is_empty() {
-        return Err(RequestError::rejected(
-            code::SYSTEM_ERROR,
-            format!("no consumer for this group, {group}"),
-        ));
-    }
-    Ok(success(&request).with_body(ConsumerList { consumer_id_list }.to_bytes()).into())
+    let list = node.clients().consumers.member_list(&group);
+    let list = list.ok_or_else(|| {
+        RequestError::rejected(code::SYSTEM_ERROR, format!("no consumer for this group, {group}"))
+    })?;
+    // As a chunk, it does not count as memory that each response holds.
+    Ok(remoting::Reply { head: success(&request), chunks: vec![list] }.into())
 }
 
 /// Handles `CHECK_CLIENT_CONFIG`, which checks that the broker can evaluate a consumer's filter.

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use protocol::command::heartbeat::{ConsumeFromWhere, ConsumeType, MessageModel};
+use bytes::Bytes;
+use protocol::command::heartbeat::{ConsumeFromWhere, ConsumeType, ConsumerList, MessageModel};
 use protocol::subscription::SubscriptionData;
 
 use super::index::Index;
@@ -109,6 +110,8 @@ struct Group {
     member_subscriptions: BTreeMap<Endpoint, Arc<MemberSubscriptions>>,
     /// Keyed by client id. An orphan is never also in `members`.
     orphans: BTreeMap<String, Orphan>,
+    /// The encoded ids of `members` and `orphans`, until either changes.
+    member_list: Option<Bytes>,
     /// For entries in `members`: when the same client last left through another connection.
     left_elsewhere_ms: BTreeMap<Endpoint, u64>,
 }
@@ -144,6 +147,7 @@ impl ConsumerGroups {
                 group.endpoints.remove(&previous.info.client_id, &info.endpoint);
             }
             group.endpoints.insert(&info.client_id, info.endpoint);
+            group.member_list = None;
         }
         if let (Endpoint::Local(_), Some(subscriptions)) = (info.endpoint, beat.subscriptions) {
             group.set_member_subscriptions(info.endpoint, MemberSubscriptions::of(subscriptions));
@@ -191,6 +195,7 @@ impl ConsumerGroups {
         let Some(group) = self.groups.get_mut(name) else { return false };
         let Some(Member { info, .. }) = group.members.remove(&endpoint) else { return false };
         group.endpoints.remove(&info.client_id, &endpoint);
+        group.member_list = None;
         group.member_subscriptions.remove(&endpoint);
         let left_ms = group.left_elsewhere_ms.remove(&endpoint);
         let others: Vec<_> = group.endpoints_of(&info.client_id).collect();
@@ -227,6 +232,7 @@ impl ConsumerGroups {
             return false;
         }
         group.orphans.insert(client_id.clone(), orphan);
+        group.member_list = None;
         self.orphaned.insert(beat.group.to_owned());
         true
     }
@@ -248,6 +254,7 @@ impl ConsumerGroups {
             });
             let after = group.orphans.len();
             if after < before {
+                group.member_list = None;
                 changed.insert(name.clone());
             }
             if group.is_empty() {
@@ -330,9 +337,17 @@ impl ConsumerGroups {
     /// The sorted ids of the group's members, including orphans. Each appears once, however many connections
     /// it has.
     pub fn client_ids(&self, group: &str) -> Vec<String> {
-        let mut ids: Vec<_> = self.clients(group).map(|client| client.client_id.clone()).collect();
-        ids.sort();
-        ids
+        self.groups.get(group).map(Group::client_ids).unwrap_or_default()
+    }
+
+    /// [`Self::client_ids`] as the body of a response, which all members share. `None` if the group has no member.
+    pub fn member_list(&mut self, group: &str) -> Option<Bytes> {
+        let group = self.groups.get_mut(group).filter(|group| !group.is_empty())?;
+        let list = group
+            .member_list
+            .take()
+            .unwrap_or_else(|| ConsumerList { consumer_id_list: group.client_ids() }.to_bytes());
+        Some(group.member_list.insert(list).clone())
     }
 
     /// The id of the group's client on the local `connection`.
@@ -382,6 +397,13 @@ impl ConsumerGroups {
 impl Group {
     fn is_empty(&self) -> bool {
         self.members.is_empty() && self.orphans.is_empty()
+    }
+
+    fn client_ids(&self) -> Vec<String> {
+        let mut ids: Vec<_> = self.endpoints.names().chain(self.orphans.keys()).cloned().collect();
+        ids.sort();
+        ids.dedup();
+        ids
     }
 
     fn endpoints_of(&self, client_id: &str) -> impl Iterator<Item = Endpoint> {
@@ -542,6 +564,24 @@ mod tests {
         assert_eq!(consumers.view("CG").unwrap().clients.len(), 2);
         assert!(!consumers.leave(1), "it is still there");
         assert!(consumers.leave(3));
+    }
+
+    #[test]
+    fn the_member_list_follows_joins_departures_and_orphans() {
+        let mut consumers = ConsumerGroups::default();
+        let list = |consumers: &mut ConsumerGroups| {
+            ConsumerList::read(&consumers.member_list("CG").unwrap()).unwrap().consumer_id_list
+        };
+        consumers.beat(&beat(&[]), &info(1), 0);
+        assert_eq!(list(&mut consumers), ["c1"]);
+        consumers.beat(&beat(&[]), &info(2), 0);
+        assert_eq!(list(&mut consumers), ["c1", "c2"]);
+        consumers.adopt(&beat(&[]), Orphan { info: info(0), grace_end_ms: 5, extended_grace_end_ms: 5 });
+        assert_eq!(list(&mut consumers), ["c0", "c1", "c2"]);
+        consumers.leave(1);
+        assert_eq!(list(&mut consumers), ["c0", "c2"]);
+        consumers.expire(5, |_| BTreeSet::new());
+        assert_eq!(list(&mut consumers), ["c2"]);
     }
 
     #[test]

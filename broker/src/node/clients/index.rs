@@ -22,6 +22,10 @@ impl<V: Ord> Index<V> {
         }
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
     pub(super) fn get<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a V> + use<'a, V> {
         self.0.get(name).into_iter().flatten()
     }
