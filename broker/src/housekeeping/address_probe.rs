@@ -120,7 +120,10 @@ async fn follow(
         match result {
             Ok(()) if alarm.take().is_some() => info!(property, address, "the address works again"),
             Err(fault) if is_overdue => {
-                let text = format!("{property} {address} {fault}; check the proxy or load balancer");
+                let text = format!(
+                    "{property} {address} {fault}; check the proxy or load balancer, or set probeGroupAddress=false if only \
+                     clients can use it"
+                );
                 if alarm.replace(text).is_none() {
                     warn!(property, address, fault, "the address does not lead to this group");
                 }
