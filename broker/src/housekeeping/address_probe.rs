@@ -39,6 +39,23 @@ enum Transport {
     Neither,
 }
 
+/// What is wrong with an address.
+#[derive(Debug, thiserror::Error)]
+enum Fault {
+    #[error("refuses connections")]
+    Refused,
+    #[error("does not respond")]
+    Silent,
+    #[error("fails: {0}")]
+    Io(io::Error),
+    #[error("fails: {remark:?}")]
+    Rejected { remark: String },
+    #[error("leads to another broker group")]
+    OtherGroup,
+    #[error("does not lead to a node of this group")]
+    NotANode,
+}
+
 /// The probes of one address. Times are monotonic.
 struct History {
     address: String,
@@ -112,8 +129,7 @@ async fn follow(
             history.failing_since = None;
             continue;
         }
-        let result =
-            timeout(TIMEOUT, probe(node, history)).await.unwrap_or(Err("does not respond".to_owned()));
+        let result = timeout(TIMEOUT, probe(node, history)).await.unwrap_or(Err(Fault::Silent));
         let is_local = node.config.network.listen.ip().is_loopback();
         let is_overdue = history.record(result.is_ok(), is_local, node.monotonic());
         let (address, mut alarm) = (&history.address, alarm.lock());
@@ -125,7 +141,7 @@ async fn follow(
                      clients can use it"
                 );
                 if alarm.replace(text).is_none() {
-                    warn!(property, address, fault, "the address does not lead to this group");
+                    warn!(property, address, %fault, "the address does not lead to this group");
                 }
             }
             _ => {}
@@ -133,8 +149,7 @@ async fn follow(
     }
 }
 
-/// Returns what is wrong with the address.
-async fn probe(node: &Node, history: &mut History) -> Result<(), String> {
+async fn probe(node: &Node, history: &mut History) -> Result<(), Fault> {
     let first = history.transport;
     let mut result = exchange(node, &history.address, first).await;
     if result.as_ref().is_err_and(|error| {
@@ -152,10 +167,8 @@ async fn probe(node: &Node, history: &mut History) -> Result<(), String> {
             history.transport = Transport::Neither;
             Ok(())
         }
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            Err("refuses connections".to_owned())
-        }
-        Err(error) => Err(format!("fails: {error}")),
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Err(Fault::Refused),
+        Err(error) => Err(Fault::Io(error)),
     }
 }
 
@@ -188,16 +201,16 @@ async fn exchange(node: &Node, address: &str, transport: Transport) -> io::Resul
     Err(io::Error::other("it closed the connection without a response"))
 }
 
-fn judge(node: &Node, response: &Command) -> Result<(), String> {
+fn judge(node: &Node, response: &Command) -> Result<(), Fault> {
     let view = node.group.views.borrow();
     match response.ext.get(RegisterBroker::GROUP_ID) {
         Some(id) if view.group_id.is_some_and(|own| own.to_string() == id) => Ok(()),
-        Some(_) => Err("leads to another broker group".to_owned()),
+        Some(_) => Err(Fault::OtherGroup),
         None if response.code != ResponseCode::REQUEST_CODE_NOT_SUPPORTED => {
-            Err(format!("fails: {:?}", response.remark.as_deref().unwrap_or_default()))
+            Err(Fault::Rejected { remark: response.remark.clone().unwrap_or_default() })
         }
         None if view.group_feature_level < PROBES_SINCE => Ok(()),
-        None => Err("does not lead to a node of this group".to_owned()),
+        None => Err(Fault::NotANode),
     }
 }
 
