@@ -65,8 +65,8 @@ async fn a_leader_whose_followers_hang_is_not_called_silent() {
     let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("quorum-lost") };
     let group = TestGroup::start_exclusive(options).await;
     let cluster = &group.cluster;
-    // The followers may hear from the old leader before they start an election.
-    for _ in 0..20 {
+    // The followers may hear from the old leader before they start an election, and usually do.
+    for _ in 0..200 {
         let old = cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
         let term = cluster.status(old).await.unwrap().term;
         for follower in group.followers(old) {
