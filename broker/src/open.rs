@@ -46,6 +46,7 @@ use crate::node::services::route_cache::RouteCache;
 use crate::node::services::send::buckets::Buckets;
 use crate::node::services::send::headroom::Headroom;
 use crate::node::services::send::sequencer::Sequencer;
+use crate::node::services::takeover::Takeover;
 use crate::node::services::term_claims::TermClaims;
 use crate::node::services::timer::state::TimerState;
 use crate::node::verified_cache::VerifiedCache;
@@ -289,6 +290,10 @@ fn open_store(
             lock_clock: Arc::clone(&lock_clock),
         },
     );
+    let takeover = Takeover::default();
+    if matches!(raft::RestoreMark::read(&*platform.disk, &config.storage.commitlog), Ok(Some(_))) {
+        takeover.begin();
+    }
     let tls_client =
         config.tls_client.clone().map(|settings| tls::Client::new(settings, platform)).transpose()?;
     let services = Services {
@@ -307,6 +312,7 @@ fn open_store(
         forwarded_polls: tokio::sync::Semaphore::new(FORWARDED_POLLS_MAX),
         lock_clock,
         timers: TimerState::default(),
+        takeover,
         half_claims: TermClaims::default(),
         dead_letter_claims: TermClaims::default(),
         recent_removals: RecentRemovals::default(),

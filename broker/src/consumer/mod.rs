@@ -5,3 +5,4 @@ pub mod offset;
 pub mod progress;
 pub mod rates;
 pub mod requests;
+pub mod takeover;

@@ -19,7 +19,7 @@ use store::Boundary;
 
 use crate::consumer::offset::{self, ResetError, StoreOffsetError};
 use crate::consumer::progress::{self, CloneError};
-use crate::consumer::rates;
+use crate::consumer::{rates, takeover};
 use crate::locks;
 use crate::node::Node;
 use crate::request::execute::{LeaderQuery, query_leader};
@@ -72,7 +72,9 @@ pub async fn update_offset(node: Arc<Node>, request: Arc<Request>) -> HandlerRes
         );
     }
     if request.is_oneway() {
-        offset::buffer(&node, header)?;
+        if takeover::accepts_commit(&node, key, header.commit_offset).await {
+            offset::buffer(&node, header)?;
+        }
         return Err(RequestError::NoResponse);
     }
     offset::store(&node, header)?.await?;

@@ -200,6 +200,13 @@ impl Alarms {
             );
             self.add(Kind::Configuration, [text]);
         }
+        if reply.is_unsaved {
+            let text = format!(
+                "name server {namesrv} fails to save its list of broker groups, so after a restart it may not report a \
+                 missing one; see its log"
+            );
+            self.add(Kind::NameServerDown, [text]);
+        }
         if reply.is_wiped {
             let undo = format!("trireme admin addWritePerm -b {name}");
             let text = format!("name server {namesrv} routes no producers to this group; `{undo}` ends that");
@@ -212,7 +219,7 @@ fn replaced(node: &Node, namesrv: &str, reply: &Reply) -> Option<String> {
     let (name, id) = (node.group.name(), reply.former_group_id.as_ref()?);
     Some(format!(
         "this is not the {name} that name server {namesrv} knew (group id {id}), and it lacks that group's messages and \
-         users; accept the loss with `trireme admin retireGroup -b {name}`, or stop all clients, save the new messages, and \
+         users; accept the loss with `trireme admin retireGroup -b {name}`, or stop the producers, save the new messages, and \
          go back to the old stores or a backup"
     ))
 }

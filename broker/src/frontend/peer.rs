@@ -18,8 +18,9 @@ use tracing::warn;
 use crate::admin::members;
 use crate::archive::transfer;
 use crate::clients::{push, sync};
-use crate::events::election;
+use crate::events::{alarms, election};
 use crate::frontend::dispatch::unsupported;
+use crate::frontend::http::status::build_status;
 use crate::frontend::peer_replies::PeerReplies;
 use crate::housekeeping::pause_detector;
 use crate::housekeeping::{backup_hold, grpc_gossip, profiles, rates, repair, retention, second_name};
@@ -27,6 +28,7 @@ use crate::node::Node;
 use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
+use crate::node::services::profiles::Profile;
 use crate::node::submit::{self, LocalSubmitError, SubmitError, Ticket};
 use crate::request::execute::execute;
 use crate::request::{HandlerTable, Request, ResponseSink};
@@ -169,7 +171,12 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         Ok(PeerRequest::Notice(json)) => election::handle_notice(&node, &json),
         Ok(PeerRequest::Rates { since_ms }) => rates::handle_peer_request(&node, since_ms),
         Ok(PeerRequest::Profile) => {
-            PeerResponse::Profile(serde_json::json!(profiles::own(&node)).to_string())
+            let findings = alarms::findings(&node, &node.group.raft.view());
+            let severity = findings.iter().map(|finding| finding.severity).max();
+            PeerResponse::Profile(serde_json::json!(Profile { severity, ..profiles::own(&node) }).to_string())
+        }
+        Ok(PeerRequest::HttpStatus) => {
+            PeerResponse::HttpStatus(serde_json::json!(build_status(&node)).to_string())
         }
         Ok(PeerRequest::Status) => {
             let uptime = node.services.peer_status.uncorrected(node.monotonic());

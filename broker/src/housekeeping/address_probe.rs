@@ -28,6 +28,8 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const ALARM_DELAY: Duration = Duration::from_secs(3);
 /// The nodes of a group at this feature level all answer probes.
 const PROBES_SINCE: u16 = 10;
+/// How often to check whether an address still demands a client certificate. Its server logs each failed handshake.
+const RENEGOTIATE_INTERVAL: Duration = Duration::from_secs(600);
 const RESPONSE_BYTES_MAX: usize = 4 << 10;
 
 /// What the server at an address accepts. Only trying tells.
@@ -35,8 +37,10 @@ const RESPONSE_BYTES_MAX: usize = 4 << 10;
 enum Transport {
     Plaintext,
     Tls,
-    /// It wants a client certificate that this node lacks, so the probe only connects and closes.
-    Neither,
+    /// It wants a client certificate that this node lacks, so the probe only connects and closes until then.
+    Neither {
+        until: Duration,
+    },
 }
 
 /// What is wrong with an address.
@@ -150,6 +154,9 @@ async fn follow(
 }
 
 async fn probe(node: &Node, history: &mut History) -> Result<(), Fault> {
+    if matches!(history.transport, Transport::Neither { until } if node.monotonic() >= until) {
+        history.transport = Transport::Tls;
+    }
     let first = history.transport;
     let mut result = exchange(node, &history.address, first).await;
     if result.as_ref().is_err_and(|error| {
@@ -164,7 +171,7 @@ async fn probe(node: &Node, history: &mut History) -> Result<(), Fault> {
     match result {
         Ok(response) => response.map_or(Ok(()), |response| judge(node, &response)),
         Err(error) if tls::is_certificate_required(&error) => {
-            history.transport = Transport::Neither;
+            history.transport = Transport::Neither { until: node.monotonic() + RENEGOTIATE_INTERVAL };
             Ok(())
         }
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Err(Fault::Refused),
@@ -182,7 +189,7 @@ async fn exchange(node: &Node, address: &str, transport: Transport) -> io::Resul
             .map_err(io::Error::other)?;
     }
     let Connection { mut reader, mut writer, .. } = net.connect(address).await?;
-    if transport == Transport::Neither {
+    if matches!(transport, Transport::Neither { .. }) {
         writer.shutdown().await?;
         let _ = tokio::io::copy(&mut reader, &mut tokio::io::sink()).await; // a reset shows that it runs, too
         return Ok(None);

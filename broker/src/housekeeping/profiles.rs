@@ -80,6 +80,8 @@ pub fn own(node: &Node) -> Profile {
             .map(|(_, addr)| addr.clone())
             .collect(),
         unreachable,
+        severity: None,
+        is_taking_over: node.is_taking_over(),
         last_lock: node.services.lock_clock.last(),
         wall_ms: node.now_ms(),
         clock_skew_ms: 0,
@@ -94,6 +96,9 @@ pub async fn survey(node: &Node) -> BTreeMap<NodeId, Profile> {
     let mut profiles: BTreeMap<_, _> = responses.into_iter().flatten().collect();
     for lock in profiles.values().filter_map(|profile| profile.last_lock) {
         node.services.lock_clock.learn(lock);
+    }
+    if profiles.values().any(|profile| profile.is_taking_over) {
+        node.services.takeover.join();
     }
     node.services.profiles.lock().latest.clone_from(&profiles);
     profiles.insert(node.group.node_id(), own(node));

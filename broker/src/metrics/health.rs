@@ -23,7 +23,8 @@ pub(super) fn collect(node: &Node, view: &View, out: &mut Families<'_>) -> fmt::
             .or_default() += 1;
     }
     out.gauges("rocketmq_alarms_by_kind", "Active alarms by kind.", counts)?;
-    let level = match quorum.severity_with(&findings) {
+    let of_peers = node.services.profiles.lock().latest.values().filter_map(|profile| profile.severity).max();
+    let level = match quorum.severity_with(&findings).max(of_peers) {
         None => 0,
         Some(Severity::Warning) => 1,
         Some(Severity::Unsafe) => 2,

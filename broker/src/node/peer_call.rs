@@ -84,6 +84,8 @@ pub enum PeerRequest {
     /// Requests the called node's samples after this time or, without one, all that it has of any node. Its build must
     /// support feature level 10.
     Rates { since_ms: Option<u64> },
+    /// Requests the called node's `/status`. Its build must support feature level 10.
+    HttpStatus,
 }
 
 /// A node's request to advance the log start.
@@ -171,6 +173,8 @@ pub enum PeerResponse {
     Rates(String),
     /// The previous leader and the cause of its loss, as JSON.
     Predecessor(String),
+    /// The body of `/status`.
+    HttpStatus(String),
 }
 
 impl Record for PeerResponse {

@@ -38,10 +38,13 @@ pub struct Registrar {
     /// Whether any of `replies` has `was_enforcing`. Sends read this without the lock.
     was_enforcing: AtomicBool,
     has_registered: AtomicBool,
+    /// Whether any of `replies` is `is_informed`. Sends read this without the lock.
+    is_informed: AtomicBool,
 }
 
 /// What a name server says about the group in its response to a registration.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the fields of a response")]
 pub struct Reply {
     /// Whether it puts the nodes into topic routes even if the group has a `groupAddress`.
     pub ignores_address: bool,
@@ -51,6 +54,10 @@ pub struct Reply {
     pub former_group_id: Option<String>,
     /// Whether that group enforced access control.
     pub was_enforcing: bool,
+    /// Whether the registration had this group's id, without which the name server cannot tell it from an earlier one.
+    pub is_informed: bool,
+    /// Whether it fails to save the groups that it knows.
+    pub is_unsaved: bool,
 }
 
 /// Another group with the same broker name.
@@ -87,6 +94,7 @@ impl Registrar {
             is_refused: AtomicBool::new(false),
             was_enforcing: AtomicBool::new(false),
             has_registered: AtomicBool::new(false),
+            is_informed: AtomicBool::new(false),
         }
     }
 
@@ -202,6 +210,17 @@ impl Registrar {
         }
         replies.insert(addr.to_owned(), reply);
         self.was_enforcing.store(replies.values().any(|reply| reply.was_enforcing), Ordering::Relaxed);
+        self.is_informed.store(replies.values().any(|reply| reply.is_informed), Ordering::Release);
+    }
+
+    /// Whether a name server has said if this group has replaced another, or there is none to ask.
+    pub fn is_informed(&self) -> bool {
+        self.is_informed.load(Ordering::Acquire) || self.completed.is_empty()
+    }
+
+    /// Whether the latest registration has failed at every name server.
+    pub fn is_down_everywhere(&self) -> bool {
+        self.completed.iter().all(|completed| *completed.borrow() == u64::MAX)
     }
 
     /// Whether this group has replaced one that enforced access control.

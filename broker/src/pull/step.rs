@@ -11,6 +11,7 @@ use protocol::{Language, ResponseCode as code};
 use tracing::warn;
 
 use crate::clients::{sync, view};
+use crate::consumer::takeover::{self, Verdict};
 use crate::node::Node;
 use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
@@ -100,8 +101,21 @@ fn first_read(node: &Arc<Node>, pull: HeldPull) -> Step {
             None => fail(node, pull.context, PullError::NeedsLeader),
         };
     }
-    store_offset(node, header);
     let key = (header.consumer_group.as_str(), header.topic.as_str(), header.queue_id);
+    let has_progress = header.sys_flag & sys_flag::COMMIT_OFFSET != 0 && header.commit_offset > 0;
+    match (takeover::check_pull(node, key, header.queue_offset, has_progress), node.group.serving_term()) {
+        (Verdict::Proceed, _) => {}
+        (Verdict::Rewind(next), Some(_)) => return move_to(node, pull, next),
+        (Verdict::Rewind(_), None) => return fail(node, pull.context, PullError::NeedsLeader),
+        (Verdict::Unknown, _) => {
+            let node = Arc::clone(node);
+            return Step::Wait(Box::pin(async move {
+                takeover::wait_for_report(&node).await;
+                first_read(&node, pull)
+            }));
+        }
+    }
+    store_offset(node, header);
     node.clients().pull_offsets.put(key, header.queue_offset);
     read(node, pull, Attempt::First)
 }
@@ -280,6 +294,12 @@ async fn deliver_reset(node: Arc<Node>, pull: HeldPull, term: u64) -> Step {
     {
         return fail(&node, pull.context, PullError::TakeReset(error));
     }
+    move_to(&node, pull, next)
+}
+
+/// Tells the consumer to continue at the queue offset `next`.
+fn move_to(node: &Node, pull: HeldPull, next: i64) -> Step {
+    let header = &pull.context.header;
     let (min, max) = node.group.queue_ends(&header.topic, header.queue_id);
     let (status, requested) = (ReadStatus::OffsetReset, header.queue_offset);
     let result = ReadResult { status, requested, next, min, max, messages: MessageBatch::default() };

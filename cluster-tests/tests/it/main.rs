@@ -47,6 +47,7 @@ mod raw_peer;
 mod restart;
 mod restore;
 mod second_name;
+mod takeover;
 mod tls;
 mod transfer;
 mod upgrade;

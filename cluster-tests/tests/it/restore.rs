@@ -130,6 +130,7 @@ async fn check_restore(cluster: &Cluster, id: usize, dir: &Path, moment: &Moment
         assert_eq!(digest(cluster, member, moment.log_index).await["digest"], moment.digest["digest"]);
     }
     let addr = cluster.broker_addr(leader);
+    assert_eq!(crate::takeover::resume_at(&addr, moment.queue_end).await, Some(moment.queue_end - 1));
     let stored = client.query_offset(&addr, &queue, REQUEST_TIMEOUT).await.unwrap();
     let page = client.pull(&addr, &queue, stored, 32, REQUEST_TIMEOUT).await.unwrap();
     assert_eq!((stored, page.messages.len()), (moment.queue_end - 1, 1 + cluster.size()));

@@ -165,6 +165,14 @@ impl RawClient {
         self.client.call(addr, sign(self.user.as_ref(), request), timeout).await
     }
 
+    /// Sends a request that has no response.
+    ///
+    /// # Errors
+    /// If it cannot be queued on a connection.
+    pub async fn oneway(&self, addr: &str, request: Command) -> Result<(), CallError> {
+        self.client.oneway(addr, sign(self.user.as_ref(), request)).await
+    }
+
     /// Sends a request that must succeed.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::Router;
@@ -49,6 +50,9 @@ pub trait Host: Send + Sync + 'static {
 
     /// The node's `/status`.
     fn status(&self) -> Status;
+
+    /// The `/status` of the member named `id`, if it responds over the peer protocol within half a second.
+    fn peer_status<'a>(&'a self, id: &'a str) -> Pin<Box<dyn Future<Output = Option<Status>> + Send + 'a>>;
 
     /// The node's `/events`, from sequence number `since`.
     fn events(&self, since: u64) -> Vec<Event>;

@@ -35,13 +35,21 @@ pub(super) fn mark_partial(shared: &Shared, command: &Command, response: Command
 pub(crate) fn save_new_groups(shared: Arc<Shared>) {
     if shared.table_mut().take_unsaved() {
         tokio::task::spawn_blocking(move || {
-            if let Err(error) = shared.save_known_groups() {
-                if !shared.has_failed_to_save.swap(true, Ordering::Relaxed) {
-                    tracing::warn!(%error, "failed to save the list of broker groups; retrying. After a restart, a dead group may go unreported");
-                }
+            let result = shared.save_known_groups();
+            if result.is_err() {
                 shared.table_mut().mark_unsaved();
-            } else if shared.has_failed_to_save.swap(false, Ordering::Relaxed) {
-                tracing::info!("saved the list of broker groups");
+            }
+            if shared.has_failed_to_save.swap(result.is_err(), Ordering::Relaxed) == result.is_err() {
+                return;
+            }
+            match result {
+                Ok(()) => tracing::info!("saved the list of broker groups"),
+                Err(error) => tracing::warn!(%error, "failed to save the list of broker groups; retrying"),
+            }
+            // The nodes raise the alarm.
+            let groups: Vec<_> = shared.table().known().keys().cloned().collect();
+            for group in groups {
+                shared.notify_members(&group);
             }
         });
     }

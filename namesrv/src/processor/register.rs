@@ -1,5 +1,6 @@
 //! Handlers for broker registration (103), unregistration (104) and heartbeats (322, 904).
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use protocol::Command;
@@ -97,6 +98,12 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
         if former.enforces_access {
             response = response.with(RegisterBroker::ENFORCES_ACCESS, true);
         }
+    }
+    if address_field.is_some() && shared.table().was_taken_over(&group, shared.now()) {
+        response = response.with(RegisterBroker::TAKEN_OVER, true);
+    }
+    if address_field.is_some() && shared.has_failed_to_save.load(Ordering::Relaxed) {
+        response = response.with(RegisterBroker::GROUPS_UNSAVED, true);
     }
     if let Some(rival) = registered.rival {
         response = response.with(RegisterBroker::RIVAL_ADDR, rival);

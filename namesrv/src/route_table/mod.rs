@@ -8,7 +8,8 @@
 //!   term outlives the leader's entry.
 //! - An implausibly high term is rejected, and a term without a leader is forgotten after 30 s, so that one
 //!   bad registration cannot lock out the real leader.
-//! - A broker of another Raft group is rejected while a member of the current one is registered.
+//! - A broker of another Raft group is rejected while a member of the current one is registered. A restored copy that
+//!   has run beside the current group is rejected until that group is retired.
 //! - A follower updates the group's topics only while there is no leader, and never with older data.
 //!
 //! A RocketMQ broker always has state version 0, and is treated as RocketMQ's own name server would treat it.
@@ -73,8 +74,13 @@ impl RouteTable {
     }
 
     /// An earlier Raft group, if the one that is registered under `name` has replaced it.
-    pub fn former(&self, name: &str) -> Option<Owner> {
+    pub fn former(&self, name: &str) -> Option<&Owner> {
         self.known.former(name, self.current_id(name)?)
+    }
+
+    /// Whether another Raft group had this name a short while ago.
+    pub fn was_taken_over(&self, name: &str, now: Duration) -> bool {
+        self.known.was_taken_over(name, now)
     }
 
     fn current_id(&self, name: &str) -> Option<u128> {
@@ -104,13 +110,14 @@ impl RouteTable {
     /// Forgets a group that is missing or was replaced. Returns false if it still has a member.
     pub fn retire(&mut self, name: &str) -> bool {
         if let Some(id) = self.current_id(name).filter(|_| self.former(name).is_some()) {
-            self.known.owners.insert(name.to_owned(), Owner { id, enforces_access: false });
+            self.known.hand_over(name, id);
             return true;
         }
         let is_gone = !self.groups.contains_key(name);
         if is_gone {
             self.known.retire(name);
             self.wiped.remove(name);
+            self.refusals.retain(|(_, refused), _| refused != name);
         }
         is_gone
     }
@@ -156,7 +163,8 @@ impl RouteTable {
         if is_new_id && registration.topics.len() == 1 {
             return Err(RegisterError::SingleTopic { group: registration.group, id: registration.id });
         }
-        self.is_unsaved |= self.known.register(&registration);
+        let rival_id = existing.and_then(|group| group.rival(now)?.group_id);
+        self.is_unsaved |= self.known.register(&registration, rival_id, now);
         let group =
             self.groups.entry(registration.group.clone()).or_insert_with(|| Group::new(&registration));
         let version_before = group.remove_other_ids(&registration);
@@ -166,7 +174,7 @@ impl RouteTable {
         let mut registered = RegisterOutcome {
             is_new: group.members.get(&registration.id).is_none_or(|member| member.addr != registration.addr),
             leader_change: group.leader_change(&registration),
-            rival: group.rival(now),
+            rival: group.rival(now).map(|rival| rival.addr.clone()),
             ..RegisterOutcome::default()
         };
         group.insert(&registration, now);
@@ -182,15 +190,21 @@ impl RouteTable {
         Ok(registered)
     }
 
-    /// Refuses a broker whose name belongs to another Raft group, or did so just before that group's members left.
+    /// Refuses a broker whose name belongs to another Raft group, even if that group's members have left.
     fn check_name(&mut self, new: &Registration, now: Duration) -> Result<(), RegisterError> {
         let (key, mut group) = ((new.connection, new.group.clone()), self.groups.get_mut(&new.group));
         let is_vacant = group.as_ref().is_none_or(|group| !group.has_id());
         let earlier = self.refusals.remove(&key).filter(|earlier| is_vacant && now < earlier.until);
         let current = group.as_mut().and_then(|group| group.check_group_id(new, now));
-        let Some(reservation) = current.or(earlier) else { return Ok(()) };
-        let (known, addr) = (reservation.group_id, reservation.addr.clone());
-        self.refusals.insert(key, reservation);
+        let (known, addr) = if let Some(reservation) = current.or(earlier) {
+            let owner = (reservation.group_id, reservation.addr.clone());
+            self.refusals.insert(key, reservation);
+            owner
+        } else if let Some(original) = new.group_id.and_then(|id| self.known.original(&new.group, id)) {
+            (original, "an unknown address".to_owned())
+        } else {
+            return Ok(());
+        };
         Err(RegisterError::OtherGroup { group: new.group.clone(), known, addr })
     }
 

@@ -530,17 +530,48 @@ fn a_new_group_under_a_known_name_is_reported_unless_it_was_restored() {
         let registration =
             Registration { group_id: Some(id), enforces_access, ..broker(0, 1, version(1, 1)) };
         table.register(registration, true, Duration::ZERO).unwrap();
-        table.former("g").map(|former| Owner::parse(&former.to_text()).unwrap())
+        let former = Owner::parse(&table.former("g")?.to_text()).unwrap();
+        assert_eq!(former.last_id, id);
+        Some((former.id, former.enforces_access))
     };
     let (restored, unrelated) = (7 << 64 | 1, 7 << 64 | 2);
     assert_eq!(take_over(1, true), None);
     for id in [2, unrelated] {
-        assert_eq!(take_over(id, false), Some(Owner { id: 1, enforces_access: true }));
+        assert_eq!(take_over(id, false), Some((1, true)));
     }
     assert_eq!(take_over(restored, false), None);
-    assert_eq!(take_over(2, true), Some(Owner { id: restored, enforces_access: false }));
+    assert_eq!(take_over(2, true), Some((restored, false)));
     assert!(table.retire("g") && table.former("g").is_none());
     assert!(!table.retire("g"), "the running group stays");
+}
+
+#[test]
+fn a_copy_that_ran_beside_its_original_needs_a_retirement() {
+    let (original, trial, replacement) = (1, 7 << 64 | 1, 8 << 64 | 1);
+    let register = |table: &mut RouteTable, id, connection, seconds| {
+        let registration = Registration { group_id: Some(id), ..broker(0, connection, version(1, 1)) };
+        table.register(registration, true, Duration::from_secs(seconds)).is_ok()
+    };
+    let mut table = RouteTable::default();
+    assert!(register(&mut table, original, 1, 0) && !register(&mut table, trial, 2, 0));
+    assert!(register(&mut table, original, 1, 1) && !table.was_taken_over("g", Duration::from_secs(1)));
+
+    let saved =
+        table.owners().iter().map(|(name, owner)| (name.clone(), Owner::parse(&owner.to_text()).unwrap()));
+    let mut table = RouteTable::default().expecting(table.known().clone(), saved.collect());
+    assert!(!register(&mut table, trial, 3, 1_000), "neither a restart nor time helps");
+    assert!(register(&mut table, original, 1, 1_000));
+    // The original has lost power, so its registration outlasts it.
+    assert!(!register(&mut table, replacement, 4, 1_001));
+    table.expire(Duration::from_secs(2_000));
+    assert!(register(&mut table, replacement, 4, 2_000));
+    let was_taken_over =
+        |table: &RouteTable, seconds| table.was_taken_over("g", Duration::from_secs(seconds));
+    assert!(was_taken_over(&table, 2_001) && !was_taken_over(&table, 3_000));
+
+    table.connection_closed(4);
+    assert!(!register(&mut table, trial, 3, 3_000) && table.retire("g"));
+    assert!(register(&mut table, trial, 3, 3_000) && was_taken_over(&table, 3_000));
 }
 
 #[test]

@@ -131,7 +131,7 @@ pub(crate) enum RegisterError {
     /// The broker name belongs to another Raft group, which has other messages.
     #[error(
         "brokerName {group} is in use by another group, with the id {known:032x}, at {addr}; give this group its own \
-         name servers, or stop all nodes of that one and restart this one"
+         name servers, or stop all nodes of that one and run `trireme admin retireGroup -b {group}`"
     )]
     OtherGroup { group: String, known: u128, addr: String },
     /// The group cannot have held this many elections.
@@ -172,8 +172,15 @@ pub(crate) struct Group {
     pub(super) is_in_step: bool,
     /// When a leader was last heard from.
     pub(super) led_at: Duration,
-    /// When a broker of another group was last refused, and its address.
-    rival: Option<(Duration, String)>,
+    rival: Option<Rival>,
+}
+
+/// The broker of another Raft group that was refused last.
+#[derive(Debug)]
+pub(super) struct Rival {
+    pub group_id: Option<u128>,
+    pub addr: String,
+    refused_at: Duration,
 }
 
 /// The claim of a Raft group on its name. Against a refused broker, it outlasts a restart of all its members.
@@ -243,7 +250,7 @@ impl Group {
         };
         // It may have registered before its group had an id.
         self.members.retain(|_, member| member.group_id.is_some() || member.addr != new.addr);
-        self.rival = Some((now, new.addr.clone()));
+        self.rival = Some(Rival { group_id: new.group_id, addr: new.addr.clone(), refused_at: now });
         Some(reservation)
     }
 
@@ -253,9 +260,8 @@ impl Group {
     }
 
     /// See [`RegisterOutcome::rival`].
-    pub(super) fn rival(&self, now: Duration) -> Option<String> {
-        let (refused_at, addr) = self.rival.as_ref()?;
-        (now.saturating_sub(*refused_at) <= RIVAL_RETENTION).then(|| addr.clone())
+    pub(super) fn rival(&self, now: Duration) -> Option<&Rival> {
+        self.rival.as_ref().filter(|rival| now.saturating_sub(rival.refused_at) <= RIVAL_RETENTION)
     }
 
     /// Returns an error if the term of `new` is implausibly high.

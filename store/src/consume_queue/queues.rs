@@ -273,6 +273,11 @@ impl Queues {
         queues.map(|(queue_id, queue)| (*queue_id, queue.max().0)).filter(|(_, next)| *next > 0).collect()
     }
 
+    /// The newest store timestamp, or 0 if no message was ever stored.
+    pub fn last_store_timestamp_ms(&self) -> u64 {
+        self.last_store_timestamp_ms.load(Ordering::Relaxed)
+    }
+
     /// Records the store timestamp of a unit, whether or not it has a queue offset.
     pub fn record_store_timestamp(&self, store_timestamp_ms: u64) {
         self.last_store_timestamp_ms.fetch_max(store_timestamp_ms, Ordering::Relaxed);

@@ -56,6 +56,10 @@ impl Host for NodeHost {
         status::build_status(&self.node)
     }
 
+    fn peer_status<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Option<Status>> {
+        Box::pin(status::of_peer(&self.node, id))
+    }
+
     fn events(&self, since: u64) -> Vec<Event> {
         let events = self.node.events.since(since, usize::MAX).into_iter();
         events.filter_map(|event| serde_json::from_value(event).ok()).collect()

@@ -15,7 +15,7 @@ mod leader;
 mod log_filter;
 mod members;
 pub mod relay;
-mod status;
+pub mod status;
 
 use std::io;
 use std::sync::Arc;

@@ -6,14 +6,14 @@ use std::time::Duration;
 use protocol::ResponseCode as code;
 
 use super::host::ConsoleNet;
-use super::status::build_status;
+use super::status::{build_status, of_peer};
 use crate::node::Node;
 use crate::request::{HandlerResult, Request, RequestError, success};
 
 /// These show the same to every caller. Others may trust this node's address.
 const PATHS: [&str; 7] = ["/status", "/leader", "/members", "/events", "/rates", "/metrics", "/access"];
 /// Less than the tools wait, so that they learn the cause.
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2_500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2_100);
 
 /// Gets `path` from the member at `httpAddr`. Without that field, it returns this node's `/status`.
 pub async fn get(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
@@ -22,8 +22,16 @@ pub async fn get(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
         return Ok(success(&request).with_body(serde_json::json!(status).to_string()).into());
     };
     let path = request.ext.required("path")?;
-    if !status.http_addrs().any(|(_, known)| known == addr) {
+    let Some((id, _)) = status.http_addrs().find(|(_, known)| *known == addr) else {
         return Err(RequestError::rejected(code::INVALID_PARAMETER, "no member has this HTTP address"));
+    };
+    if path == "/status"
+        && let Some(status) = if id == status.node { Some(status.clone()) } else { of_peer(&node, id).await }
+    {
+        return Ok(success(&request)
+            .with("status", 200)
+            .with_body(serde_json::json!(status).to_string())
+            .into());
     }
     let (route, query) = path.split_once('?').unwrap_or((path, ""));
     if !PATHS.contains(&route)

@@ -1,6 +1,7 @@
 //! The `/status` endpoint.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -18,16 +19,19 @@ use crate::housekeeping::drain;
 use crate::node::Node;
 use crate::node::events::peers;
 use crate::node::events::peers::lag_entries;
-use crate::node::peer_call::PeerInfo;
+use crate::node::peer_call::{PeerInfo, PeerRequest, PeerResponse};
 use crate::node::standing;
 use crate::timer;
+
+const PEER_STATUS_SINCE: u16 = 10;
+const PEER_TIMEOUT: Duration = Duration::from_millis(400);
 
 pub async fn status(State(node): State<Arc<Node>>) -> Response {
     web::json(StatusCode::OK, &build_status(&node))
 }
 
 /// Collects what an operator needs first when diagnosing a node.
-pub(super) fn build_status(node: &Node) -> Status {
+pub fn build_status(node: &Node) -> Status {
     let view = node.group.raft.view();
     let tables = node.group.tables().sizes();
     let (halves, findings) = (half_messages(node), alarms::findings(node, &view));
@@ -98,6 +102,17 @@ pub(super) fn build_status(node: &Node) -> Status {
         remoting: node.config.network.advertised_addr(),
         grpc: node.services.grpc_addresses.of(node.group.node_id()),
     }
+}
+
+/// Asks the member named `id` for its status over the peer protocol. The nodes need not reach each other's HTTP ports.
+pub(super) async fn of_peer(node: &Node, id: &str) -> Option<Status> {
+    let view = node.group.raft.view();
+    let peer =
+        view.peers.iter().find(|peer| node_name(peer.id) == id && peer.feature_level >= PEER_STATUS_SINCE)?;
+    let request = codec::encode(&PeerRequest::HttpStatus).ok()?;
+    let response = node.group.raft.call_peer(peer.id, request.into(), PEER_TIMEOUT).await.ok()?;
+    let PeerResponse::HttpStatus(json) = codec::decode(&response).ok()? else { return None };
+    serde_json::from_str(&json).ok()
 }
 
 /// Returns the number of open half messages and the store time of the oldest.

@@ -147,7 +147,9 @@ async fn submit(
     version: DataVersion,
     part: Part,
 ) -> Result<bool, RegisterError> {
-    let reply = call(node, connection, request(node, registration, version, part)).await?;
+    let request = request(node, registration, version, part);
+    let is_informed = request.ext.contains(RegisterBroker::GROUP_ID);
+    let reply = call(node, connection, request).await?;
     let is_accepted = reply.code == code::SUCCESS;
     if !registration.is_second {
         let rival = reply.ext.get(RegisterBroker::RIVAL_ADDR).map(|addr| Rival {
@@ -162,11 +164,16 @@ async fn submit(
         return Err(RegisterError::Rejected { code: reply.code, remark: reply.remark.unwrap_or_default() });
     }
     if !registration.is_second {
+        if reply.ext.contains(RegisterBroker::TAKEN_OVER) {
+            node.services.takeover.begin();
+        }
         let reply = Reply {
             ignores_address: !reply.ext.contains(RegisterBroker::GROUP_ADDRESS),
             is_wiped: reply.ext.contains(RegisterBroker::WRITE_PERM_WIPED),
             former_group_id: reply.ext.get(RegisterBroker::FORMER_GROUP_ID).map(str::to_owned),
             was_enforcing: reply.ext.contains(RegisterBroker::ENFORCES_ACCESS),
+            is_informed,
+            is_unsaved: reply.ext.contains(RegisterBroker::GROUPS_UNSAVED),
         };
         node.registrar.record_reply(addr, reply);
     }

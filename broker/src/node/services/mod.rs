@@ -16,6 +16,7 @@ pub mod queue_sizes;
 pub mod recent_removals;
 pub mod route_cache;
 pub mod send;
+pub mod takeover;
 pub mod term_claims;
 pub mod timer;
 
@@ -42,6 +43,7 @@ use self::send::buckets::Buckets;
 use self::send::headroom::Headroom;
 use self::send::in_flight::InFlightKeys;
 use self::send::sequencer::Sequencer;
+use self::takeover::Takeover;
 use self::term_claims::TermClaims;
 use self::timer::state::TimerState;
 use crate::node::deleted_unread::DeletedUnread;
@@ -73,6 +75,8 @@ pub struct Services {
     pub throttle: Throttle,
     /// Paces the notifications of large consumer groups.
     pub notices: Mutex<Notices>,
+    /// Set if running consumers may have positions in another group's log.
+    pub takeover: Takeover,
     /// The queues that a pop is reading.
     pub pop_claims: QueueClaims,
     /// Pops that are waiting for a message.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use raft::NodeId;
 use serde::{Deserialize, Serialize};
 use store::backup::DiskUsage;
+use web::health::Severity;
 
 use crate::config::safety::SafetySettings;
 use crate::state::lock_clock::LastLock;
@@ -39,6 +40,12 @@ pub struct Profile {
     /// The voters that it cannot connect to.
     #[serde(default)]
     pub unreachable: Vec<NodeId>,
+    /// The worst of its alarms. Only the copy that it sends has this.
+    #[serde(default)]
+    pub severity: Option<Severity>,
+    /// See `consumer/takeover.rs`. Only one node knows of a restore at first.
+    #[serde(default)]
+    pub is_taking_over: bool,
     pub last_lock: Option<LastLock>,
     pub wall_ms: u64,
     /// How far its wall clock is at least ahead of the reader's, or behind it if negative.

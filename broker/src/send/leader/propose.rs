@@ -89,7 +89,7 @@ impl ProposalBuilder {
         if is_full && !meter::overdraw(node, send) {
             return Err(disk_full(node));
         }
-        if let Some(remark) = node.lost_access_control() {
+        if let Some(remark) = node.unconfirmed_access_control().or_else(|| node.lost_access_control()) {
             return Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, remark));
         }
         if node.registrar.has_lost_name() {

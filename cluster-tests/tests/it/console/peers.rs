@@ -24,6 +24,15 @@ async fn peers_that_enforce_tls_are_shown() {
 }
 
 #[tokio::test]
+async fn a_peer_whose_http_port_is_out_of_reach_still_counts() {
+    let _permit = permit().await;
+    let cluster = start(ClusterOptions::new("console-no-http"), ["", "", "httpPort=0"]).await;
+    let page = Browser::local(&cluster.http_addr(0)).wait_for("", HEALTHY).await;
+    page.assert(200, "cannot reach the HTTP port of n2");
+    cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
 #[ignore = "needs release 0.1.0"]
 async fn peers_of_release_0_1_are_shown() {
     let _permit = permit().await;

@@ -1,12 +1,15 @@
 //! Every tool gives the same judgment, and none calls a dead or closed group healthy.
 
 use client::Admin;
+use harness::raw_client::RawClient;
 use harness::{ClientProxyOptions, Cluster, ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually};
+use platform::{Disk, OsDisk};
 use protocol::{Command, RequestCode, ResponseCode};
 use web::health::AlarmKind;
 
 use super::{expect, json, wait_for, wait_for_metric};
-use crate::fixture::{TOPIC, TestGroup};
+use crate::console::browser::Browser;
+use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 #[tokio::test]
 async fn a_dead_group_is_reported_across_a_name_server_restart_until_it_is_retired() {
@@ -99,7 +102,14 @@ async fn a_group_that_lost_its_access_control_with_its_stores_rejects_sends() {
     eventually("the name server to save the mode", WAIT_TIMEOUT, has_saved).await;
     cluster.kill(0).await.unwrap();
     cluster.wipe(0).await.unwrap();
+    cluster.kill_namesrv().await.unwrap();
     cluster.start_node(0).await.unwrap();
+    let (addr, client) = (group.leader_addr().await, RawClient::new(GROUP));
+    client.create_topic(&addr, TOPIC, 1, REQUEST_TIMEOUT).await.unwrap();
+    let send = client.send_request(&TestGroup::queues()[0], b"secret".into(), "");
+    let error = client.call_ok(&addr, send, REQUEST_TIMEOUT).await.unwrap_err();
+    assert!(error.to_string().contains("until a name server confirms"), "{error}");
+    cluster.start_namesrv().await.unwrap();
     wait_for(cluster, "health", 1, "replaced one that enforced").await;
     expect(cluster, "updateTopic -c RaftCluster -t open", 0, "").await;
     expect(cluster, "sendMessage -t open -p secret", 1, "replaced one that enforced").await;
@@ -245,5 +255,40 @@ async fn a_node_relays_only_the_public_routes_of_its_own_group() {
         assert_eq!(relay(cluster.http_addr(1), path).await.code, ResponseCode::INVALID_PARAMETER, "{path}");
     }
     assert_eq!(relay(cluster.namesrv_http_addr(), "/metrics").await.code, ResponseCode::INVALID_PARAMETER);
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn one_nodes_alarm_shows_in_the_metric_of_every_node() {
+    let group = TestGroup::start("shared-alarm").await;
+    let cluster = &group.cluster;
+    let leader = group.leader().await;
+    let [follower, _] = group.followers(leader);
+    cluster.restart_with(follower, "namesrvAddr=127.0.0.1:1").await.unwrap();
+    wait_for(cluster, "health", 1, "has not been registered").await;
+    wait_for_metric(&cluster.http_addr(leader), "rocketmq_health", 2).await;
+    let page = Browser::local(&cluster.http_addr(leader)).wait_for("", "has not been registered").await;
+    page.assert(200, "2 of 3 nodes healthy");
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_name_server_that_cannot_save_its_groups_raises_a_warning() {
+    let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("unsaved") }).await;
+    let (cluster, dir) = (&group.cluster, group.cluster.dir().join("namesrv"));
+    eventually("the first save", WAIT_TIMEOUT, async || {
+        let is_saved = |text: String| text.contains("GROUP_IDS");
+        let mut files = std::fs::read_dir(&dir).ok()?.flatten().map(|file| file.path());
+        files.find(|path| {
+            path.extension() == Some("json".as_ref()) && std::fs::read_to_string(path).is_ok_and(is_saved)
+        })
+    })
+    .await;
+    std::fs::remove_dir_all(&dir).unwrap();
+    harness::files::write(&dir, "").unwrap();
+    cluster.restart_with(0, "brokerClusterName=Renamed").await.unwrap();
+    wait_for(cluster, "health", 1, "fails to save its list").await;
+    OsDisk.remove_file(&dir).unwrap();
+    wait_for(cluster, "health", 0, "healthy").await;
     group.cluster.finish().await.unwrap();
 }

@@ -26,11 +26,13 @@ impl AdminCommand for RetireGroup {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let (admin, group) = (context.admin().await?, &self.broker);
-        let all: Vec<_> = admin.known_groups(None).await.into_iter().flatten().collect();
-        if all.iter().any(|known| known.registered.contains_key(group)) {
-            return retire_predecessor(admin, group).await;
+        let all = admin.known_groups(None).await;
+        let is_registered: Vec<_> =
+            all.iter().map(|known| Some(known.as_ref()?.registered.contains_key(group))).collect();
+        if is_registered.contains(&Some(true)) {
+            return retire_predecessor(admin, group, is_registered).await;
         }
-        let was_missing = all.iter().any(|known| known.missing.contains_key(group));
+        let was_missing = all.iter().flatten().any(|known| known.missing.contains_key(group));
         // RocketMQ's name server has nothing to forget.
         let retire = async |addr: &str| match admin.retire_group_at(addr, group).await {
             Err(error) if error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => Ok(()),
@@ -45,13 +47,17 @@ impl AdminCommand for RetireGroup {
 }
 
 /// A name server at which `group` is registered refuses, unless it remembers an earlier group of that name.
-async fn retire_predecessor(admin: &Admin, group: &str) -> anyhow::Result<Report> {
+async fn retire_predecessor(
+    admin: &Admin,
+    group: &str,
+    is_registered: Vec<Option<bool>>,
+) -> anyhow::Result<Report> {
     let (mut is_retired, mut failures) = (false, Vec::new());
-    for (addr, known) in admin.namesrv_addrs().iter().zip(admin.known_groups(None).await) {
-        match known {
+    for (addr, is_registered) in admin.namesrv_addrs().iter().zip(is_registered) {
+        match is_registered {
             None => failures.push(format!("name server {addr} does not respond")),
-            Some(known) if !known.registered.contains_key(group) => {}
-            Some(_) => match admin.retire_group_at(addr, group).await {
+            Some(false) => {}
+            Some(true) => match admin.retire_group_at(addr, group).await {
                 Ok(()) => is_retired = true,
                 Err(error) if error.code().is_some_and(|code| NO_PREDECESSOR.contains(&code)) => {}
                 Err(error) => failures.push(error.to_string()),

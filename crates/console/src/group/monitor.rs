@@ -68,7 +68,7 @@ impl Monitor {
             let poll_ended = inner.poll_ended.notified();
             // A node that failed last time will probably fail again, so it is not waited for.
             let is_awaited =
-                |tracked: &Tracked| tracked.is_polling && !(has_fallback && tracked.node.failure.is_some());
+                |tracked: &Tracked| tracked.is_polling && !(has_fallback && tracked.node.is_http_unreachable);
             if !inner.nodes.lock().values().any(is_awaited) || timeout_at(deadline, poll_ended).await.is_err()
             {
                 let mut nodes: Vec<_> =
@@ -116,9 +116,15 @@ impl Inner {
     /// Polls one peer. It ends within twice the fetch timeout.
     async fn poll(self: Arc<Self>, id: String, addr: Option<String>, group: String) {
         let status = self.fetch_status(&id, addr.as_deref(), &group).await;
+        let has_http = status.is_ok();
+        let status = match status {
+            Err(failure) => self.host.peer_status(&id).await.ok_or(failure),
+            status => status,
+        };
         let due = self.update(&id, |tracked| {
+            tracked.node.is_http_unreachable = !has_http;
             tracked.set_status(status, self.clock.wall_ms());
-            let is_due = tracked.node.failure.is_none() && !is_within(tracked.history_at, HISTORY_AGE_MAX);
+            let is_due = has_http && !is_within(tracked.history_at, HISTORY_AGE_MAX);
             is_due.then(|| tracked.history_end())
         });
         if let (Some((since, since_ms)), Some(addr)) = (due.flatten(), addr) {

@@ -25,6 +25,8 @@ pub struct Node {
     pub seen_ms: Option<u64>,
     /// Why the latest request for its status failed.
     pub failure: Option<Failure>,
+    /// Whether its HTTP port failed to respond. It may still report its status to the hosting node, but not its events.
+    pub is_http_unreachable: bool,
     /// Oldest first.
     pub events: Arc<Vec<Event>>,
     /// Oldest first.

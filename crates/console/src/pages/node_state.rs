@@ -15,6 +15,11 @@ const DISK_WARNING_PERCENT: u64 = 80;
 pub fn problem(lang: Lang, node: &Node, state: Condition) -> Option<String> {
     let id = &node.id;
     Some(match state {
+        Condition::Leader | Condition::Follower if node.is_http_unreachable => tr!(
+            lang,
+            "This node cannot reach the HTTP port of {id}, so the console lacks its events and cannot control it.",
+            "此节点无法访问 {id} 的 HTTP 端口，因此控制台缺少其事件，也无法对其进行操作。"
+        ),
         Condition::Leader | Condition::Follower | Condition::Leaderless => return None,
         Condition::Draining => tr!(lang, "{id} is draining before a shutdown.", "{id} 正在排空，准备停机。"),
         Condition::Leaving => tr!(lang, "{id} is leaving the group.", "{id} 正在退出该组。"),

@@ -144,7 +144,7 @@ fn leaderless(lang: Lang, health: &Health<'_>) -> String {
 
 fn details(cx: &Context, group: &Group, health: &Health<'_>, since_ms: Option<i64>) -> String {
     let lang = cx.lang;
-    let (healthy, total) = (health.count(Condition::is_dependable), health.voters().len());
+    let (healthy, total) = (health.safe_count(), health.voters().len());
     let mut parts: Vec<_> =
         group.local().map(|status| format!("{} / {}", status.cluster, status.group)).into_iter().collect();
     parts.extend(health.leader.map(|(_, term)| tr!(lang, "term {term}", "任期 {term}")));

@@ -79,9 +79,9 @@ fn chinese(kind: AlarmKind) -> &'static str {
         AlarmKind::DeletedUnread => "过期清理删除了尚未消费的消息",
         AlarmKind::Retention => "旧日志段无法删除或归档",
         AlarmKind::LostEntries => "部分日志在所有节点上均已损坏",
-        AlarmKind::NameServerDown => "有一个 NameServer 不可用，客户端仍可使用其余的 NameServer",
+        AlarmKind::NameServerDown => "有一个 NameServer 不可用，或无法保存其 Broker 组列表",
         AlarmKind::Replaced => {
-            "该组取代了此前的同名 Broker 组，且不含其消息（例如所有存储均已丢失）；请用 retireGroup 确认放弃，或先停止所有客户端并保存新消息，再恢复原存储或备份"
+            "该组取代了此前的同名 Broker 组，且不含其消息（例如所有存储均已丢失）；请用 retireGroup 确认放弃，或先停止生产者并保存新消息，再恢复原存储或备份"
         }
         AlarmKind::GroupAddress => "组地址不可用，请检查代理或负载均衡器",
         AlarmKind::WritePermWiped => "NameServer 不再将生产者路由到该组，可用 addWritePerm 恢复",

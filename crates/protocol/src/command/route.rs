@@ -219,6 +219,13 @@ impl RegisterBroker {
     pub const MEMBER_ADDRS: &str = "memberAddrs";
     /// Trireme extension, in the response: the address of another group's broker that has or wants the same name.
     pub const RIVAL_ADDR: &str = "rivalAddr";
+    /// Trireme extension, in the response: present if another Raft group had this name within the last
+    /// [`TAKEOVER_PERIOD`](Self::TAKEOVER_PERIOD).
+    pub const TAKEN_OVER: &str = "takenOver";
+    /// How long the clients of one Raft group get to notice that another has taken over its name.
+    pub const TAKEOVER_PERIOD: std::time::Duration = std::time::Duration::from_secs(600);
+    /// Trireme extension, in the response: present while the name server fails to save the groups that it knows.
+    pub const GROUPS_UNSAVED: &str = "groupsUnsaved";
     /// Trireme extension, in the response: present while the name server has wiped the group's write permission.
     pub const WRITE_PERM_WIPED: &str = "writePermWiped";
     /// Trireme extension: the `host:port` that topic routes show instead of the group's nodes, or

@@ -179,6 +179,12 @@ impl<'a> Health<'a> {
         self.voters.iter().filter(|id| matches(self.condition(id))).count()
     }
 
+    /// The number of voters that give no reason to call the group unsafe.
+    pub fn safe_count(&self) -> usize {
+        let is_safe = |id: &str| self.findings(id).iter().all(|finding| finding.severity < Severity::Unsafe);
+        self.voters.iter().filter(|id| is_safe(id)).count()
+    }
+
     /// The voters, counted by condition.
     pub fn quorum(&self) -> Quorum {
         Quorum::of(self.voters.iter().map(|id| self.condition(id)))
