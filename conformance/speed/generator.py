@@ -11,6 +11,8 @@ from .model import BODY_BYTES, BenchmarkError, Load, Sample
 from .processes import child, finish
 
 WARMUP_S = 0.3
+# How far the producers of a pipeline may get ahead of its acknowledgments.
+BACKLOG = 1000
 
 
 def parse_report(report: dict[str, Any], load: Load) -> Sample:
@@ -28,7 +30,7 @@ def generate(command: Sequence[object], load: Load, seconds: float, brokers: Seq
              **variables: str) -> Sample:
     """Runs the load, and measures the CPU time of the given processes after its warm-up."""
     options = {"connections": load.connections, "in-flight": load.in_flight, "size": BODY_BYTES, "warmup": WARMUP_S, "duration": seconds,
-               "rate": load.rate, "readers": min(load.groups, 1), "groups": load.groups}
+               "rate": load.rate, "readers": min(load.groups, 1), "groups": load.groups, "ack": load.ack, "backlog": load.ack and BACKLOG}
     # Otherwise this run would pay for earlier writes and deletions.
     os.sync()
     with child([*command, *(f"--{name}={value}" for name, value in options.items() if value)], **variables) as process:

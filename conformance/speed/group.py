@@ -60,7 +60,7 @@ class TriremeGroup:
         self.links = self.start_relay() if setup.delay_ms else {}
         self.pids = [self.start_node(node) for node in self.nodes]
         servers.wait_for("the group to form", lambda: all(node.has_joined() for node in self.nodes))
-        self.create_topic()
+        self.create_topic(TOPIC)
 
     def start(self, servers: Servers, name: str, role: str, **properties: object) -> int:
         return servers.start(name, self.binary, role, "-c", servers.write_properties(name, {"bindAddress": HOST, **properties}))
@@ -89,11 +89,11 @@ class TriremeGroup:
             dLegerSelfId=node.name, dLegerPeers=";".join(f"{peer.name}-{HOST}:{port}" for peer, port in ports.items()),
             **({"peerSecret": self.secret} if self.setup.has_peer_tls else {}))
 
-    def create_topic(self) -> None:
+    def create_topic(self, topic: str) -> None:
         leader = self.servers.wait_for("a leader", self.leader)
-        run(self.builds.current, "admin", "updateTopic", "-n", self.namesrv, "-b", f"{HOST}:{leader.remoting}", "-t", TOPIC,
+        run(self.builds.current, "admin", "updateTopic", "-n", self.namesrv, "-b", f"{HOST}:{leader.remoting}", "-t", topic,
             ROCKETMQ_HOME=self.tools_home(uses_tls=False))
-        self.servers.wait_for("the topic's route", lambda: route(self.namesrv, TOPIC))
+        self.servers.wait_for("the topic's route", lambda: route(self.namesrv, topic))
 
     def tools_home(self, uses_tls: bool) -> str:
         """Writes a `tools.yml` that takes precedence over the user's, and returns its $ROCKETMQ_HOME."""
@@ -134,7 +134,10 @@ class TriremeGroup:
             case Route.FOLLOWER:
                 return self.bench(next(node.remoting for node in self.nodes if node != leader), load, seconds)
             case Route.GRPC:
-                return generate([GO_LOAD, "--protocol=grpc", "--topic", TOPIC, f"--addr={HOST}:{leader.grpc}"], load, seconds, self.pids)
+                # A new consumer group would start at the messages of earlier loads.
+                topic = f"{TOPIC}-{secrets.token_hex(4)}"
+                self.create_topic(topic)
+                return generate([GO_LOAD, "--protocol=grpc", "--topic", topic, f"--addr={HOST}:{leader.grpc}"], load, seconds, self.pids)
             case Route.PROXY:
                 with Servers(self.servers.directory) as proxy:
                     pid = self.start(proxy, "proxy", "proxy", namesrvAddr=self.namesrv, listenPort=0, httpPort=self.proxy_http_port,

@@ -18,6 +18,7 @@ class System(enum.StrEnum):
     OLD = "old build"
     BASELINE = "Baseline"
     NATS = "NATS JetStream"
+    ROCKETMQ = "RocketMQ"
 
 
 class Route(enum.StrEnum):
@@ -52,6 +53,8 @@ class Load:
     rate: int = 0
     groups: int = 0
     route: Route = Route.LEADER
+    # The `--ack` mode of the consumers, if they acknowledge.
+    ack: str = ""
     # Multiplies `--seconds`, for loads with few events.
     length: int = 1
 
@@ -77,7 +80,8 @@ class Case:
         if not load.connections:
             return "Idle"
         details = {
-            f"{load.groups} consumer group{'s' if load.groups > 1 else ''}": load.groups > 0,
+            f"{load.groups} consumer group{'s' if load.groups > 1 else ''}": load.groups > 0 and not load.ack,
+            "FIFO" if load.ack == "fifo" else load.ack: bool(load.ack),
             load.route: load.route is not Route.LEADER,
             "TLS between nodes": setup.has_peer_tls,
             f"{setup.delay_ms} ms each way": setup.delay_ms > 0,

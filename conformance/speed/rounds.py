@@ -11,6 +11,7 @@ from .group import TriremeGroup
 from .model import BenchmarkError, Case, Load, Sample, Setup, System
 from .nats import NatsCluster
 from .processes import Servers
+from .rocketmq import RocketMqGroup
 
 T = TypeVar("T")
 
@@ -35,6 +36,8 @@ def start(setup: Setup, servers: Servers, builds: Builds) -> Callable[[Load, flo
         return functools.partial(generate, [builds.current, "bench", "floor", "--json", "--dir", servers.directory])
     if setup.system is System.NATS:
         return NatsCluster(servers).measure
+    if setup.system is System.ROCKETMQ:
+        return RocketMqGroup(servers, builds).measure
     return TriremeGroup(servers, builds, setup).measure
 
 

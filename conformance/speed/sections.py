@@ -24,6 +24,10 @@ LATENCY = [via(route, load) for load in (TRICKLE, STEADY) for route in (Route.LE
 OVERHEAD = [case for load in SHAPES for case in (
     Case(load), via(Route.PROXY, load), via(Route.TLS, load), Case(load, Setup(has_peer_tls=True)), via(Route.GRPC, load))]
 DELAY = [Case(load, Setup(delay_ms=delay_ms)) for delay_ms in (1, 5) for load in SHAPES]
+PIPELINES = [Load(8, 32, rate=rate, groups=1, ack=ack) for rate in (0, STEADY.rate) for ack in ("pull", "pop", "fifo")]
+PIPELINE = [case for load in PIPELINES for case in (
+    Case(load), via(Route.PROXY, load), *([via(Route.GRPC, load), Case(load, Setup(System.NATS))] if load.ack == "pop" else []),
+    Case(load, Setup(System.ROCKETMQ)))]
 
 
 def throughput(results: Results) -> str:
@@ -62,6 +66,24 @@ def delay(results: Results) -> str:
     return median_table(results, DELAY, ("sends_per_s", "sends_p50_ms", "sends_p99_ms"))
 
 
+def pipeline(results: Results) -> str:
+    tables = []
+    for rate, metric in ((0, "reads_per_s"), (STEADY.rate, "reads_p99_ms")):
+        rows = []
+        for case in (case for case in PIPELINE if case.load.rate == rate):
+            load = dataclasses.replace(case.load, route=Route.LEADER)
+            nats, rocketmq = Case(dataclasses.replace(load, ack="pop"), Setup(System.NATS)), Case(load, Setup(System.ROCKETMQ))
+            name = case.title.partition(", ")[2]
+            rows.append([case.setup.system, "explicit acks" if case == nats else name,
+                         *(median(results, case, figure) for figure in ("reads_per_s", "reads_p50_ms", "reads_p99_ms", "cpu_us")),
+                         ratio(results, case, nats, metric), ratio(results, case, rocketmq, metric)])
+        compared = "p99" if rate else "Rate"
+        header = ["System", f"Consumer, at {rate:,} sends/s" if rate else "Consumer", "Acknowledged/s", "p50 (ms)", "p99 (ms)",
+                  METRICS["cpu_us"], f"{compared} / NATS", f"{compared} / RocketMQ"]
+        tables.append(table(header, sorted(rows, key=lambda row: row[0] != System.TRIREME), labels=2))
+    return "\n\n".join(tables)
+
+
 def compared_metrics(load: Load) -> Sequence[str]:
     if not load.connections:
         return "cpu_percent", "switches_per_s"
@@ -88,6 +110,7 @@ class Section:
 
 SECTIONS = {
     "throughput": Section(THROUGHPUT, throughput, "Send rate and p50. NATS has three replicas and `sync_interval: always`.", needs_go=True),
+    "pipeline": Section(PIPELINE, pipeline, "Latency runs from the send to the confirmed acknowledgment.", needs_go=True),
     "cost": Section(COST, cost, "Totals of the three broker processes. At 1 × 1, each message is a log entry of its own."),
     "latency": Section(LATENCY, latency, "Producers and consumers connect to the leader, unless a row says otherwise."),
     "overhead": Section(OVERHEAD, overhead, "Relative to plaintext remoting to the leader. gRPC, also in plaintext, has a different "

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 use protocol::signature::Credentials;
 
-/// The producer and consumer group of every run.
+/// The producer group, and the prefix of the consumer groups.
 pub(crate) const GROUP: &str = "trireme-bench";
 
 /// Benchmark a Trireme or RocketMQ broker
@@ -34,6 +34,8 @@ Examples:
   trireme bench --batch 32
   # with consumers that follow the end of the topic
   trireme bench --readers 2
+  # a whole pipeline: send, pop and acknowledge
+  trireme bench --readers 1 --ack pop --backlog 1000
   # read the stored messages from the start
   trireme bench --connections 0 --readers 1 --cold
   # compare with this machine's baseline, or measure only the baseline
@@ -128,12 +130,29 @@ pub(crate) struct Options {
     /// Start consumers at the oldest message instead of the end
     #[arg(long)]
     pub cold: bool,
+    /// Acknowledge what is read; a read then counts once its acknowledgment is confirmed
+    #[arg(long, value_name = "MODE", requires = "readers", conflicts_with = "cold")]
+    pub ack: Option<AckMode>,
+    /// Pause the sends while the consumers are this many messages behind
+    #[arg(long, value_name = "N", requires = "readers", value_parser = clap::value_parser!(u64).range(1..))]
+    pub backlog: Option<u64>,
     /// Then measure this machine's baseline, and compare
     #[arg(long)]
     pub floor: bool,
     /// Directory for the logs of --floor; put it on the broker's disk
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub dir: PathBuf,
+}
+
+/// How consumers receive and acknowledge, 32 messages at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum AckMode {
+    /// Pull, and commit the offset after each batch
+    Pull,
+    /// Pop, and acknowledge each message
+    Pop,
+    /// The same in order: a queue's next batch waits for the acknowledgments
+    Fifo,
 }
 
 impl Options {

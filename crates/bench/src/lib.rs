@@ -5,6 +5,7 @@
 //! task, which keeps its sends in flight and reads and writes many frames at a time. That matters on a small
 //! machine, where the generator shares its CPUs with the broker.
 
+mod ack;
 mod cli;
 mod cpu;
 mod floor;
@@ -91,6 +92,10 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
     let target = Target::find(options, &platform).await?;
     // Do this before the clock starts: it is slow with thousands of queues.
     let queues = read::queues(options, &target).await?;
+    let groups = ack::group_names(options, platform.clock.wall_ms());
+    if options.ack.is_some() {
+        ack::create_groups(options, &target, &groups).await?;
+    }
     let mut phases = Phases::from_now(&platform, &options.load);
     if options.load.connections == 0 && options.cold {
         phases.measure_from = phases.start; // no warm-up, since each message is read only once
@@ -102,8 +107,12 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
         senders.spawn(sender.run());
     }
     let mut readers = JoinSet::new();
-    for number in 0..options.readers * options.groups {
-        let reader = read::Reader::new(number, options, &target, &queues, &platform, &phases, &progress);
+    for (group, number) in
+        groups.iter().flat_map(|group| (0..options.readers).map(move |number| (group, number)))
+    {
+        let assigned =
+            queues.iter().skip(number as usize).step_by(options.readers as usize).cloned().collect();
+        let reader = read::Reader::new(group, assigned, options, &target, &platform, &phases, &progress);
         readers.spawn(reader.run());
     }
     let cpu_at_start = tokio::spawn(cpu::sample_at_start(platform.clone(), phases.clone()));
@@ -113,6 +122,11 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
     progress_task.abort();
     // A cold read can finish before the measurement would have started.
     let cpu = if cpu_at_start.is_finished() { cpu_at_start.await?.and_then(CpuUsage::since) } else { None };
+    if options.ack.is_some()
+        && let Err(error) = ack::delete_groups(&target, &groups).await
+    {
+        Sink::stderr().line(&format!("trireme bench: failed to delete the group {}: {error:#}", groups[0]));
+    }
     let mut report = Report::new(&options.load, sends, reads, cpu);
     if options.floor {
         let floor = floor::measure(&cli::Load { rate: None, ..options.load.clone() }, &options.dir).await?;

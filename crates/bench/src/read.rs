@@ -1,4 +1,4 @@
-//! A consumer connection. Like RocketMQ's push consumer, it keeps one pull in flight per queue.
+//! A consumer connection. Like RocketMQ's push consumer, it keeps one pull or pop in flight per queue.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use protocol::{Command, RequestCode, ResponseCode, frame};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use crate::cli::{GROUP, Options};
+use crate::ack::{self, PendingAcks, Received};
+use crate::cli::{AckMode, Options};
 use crate::send_time;
 use crate::stats::{Phases, Progress, Stats};
 use crate::target::Target;
@@ -47,6 +48,8 @@ pub(crate) struct Reader {
     group: String,
     target: Target,
     is_cold: bool,
+    ack_mode: Option<AckMode>,
+    pending: PendingAcks,
     /// How long after its send a message becomes due.
     delay: Duration,
     queues: Vec<QueueCursor>,
@@ -77,28 +80,25 @@ pub(crate) async fn queues(options: &Options, target: &Target) -> anyhow::Result
 }
 
 impl Reader {
-    /// Creates a reader for its share of `queues`. The readers of one group are numbered consecutively.
+    /// Creates a member of `group` that reads `queues`.
     pub fn new(
-        number: u32,
+        group: &str,
+        queues: Vec<QueueCursor>,
         options: &Options,
         target: &Target,
-        queues: &[QueueCursor],
         platform: &Platform,
         phases: &Phases,
         progress: &Progress,
     ) -> Self {
-        let assigned =
-            queues.iter().skip((number % options.readers) as usize).step_by(options.readers as usize);
         Self {
             topic: options.topic.clone(),
-            group: match number / options.readers {
-                0 => GROUP.to_owned(),
-                other => format!("{GROUP}-{other}"),
-            },
+            group: group.to_owned(),
+            ack_mode: options.ack,
+            pending: PendingAcks::default(),
             target: target.clone(),
             is_cold: options.cold,
             delay: Duration::from_secs(options.delay.unwrap_or(0).into()),
-            queues: assigned.cloned().collect(),
+            queues,
             platform: platform.clone(),
             phases: phases.clone(),
             progress: progress.clone(),
@@ -143,10 +143,12 @@ impl Reader {
         let Connection { mut reader, mut writer, .. } =
             connecting.context("timed out connecting")?.with_context(|| addr.to_owned())?;
         let (mut out, mut input) = (Vec::new(), BytesMut::new());
+        let unconfirmed = std::mem::take(&mut self.pending).message_count();
+        self.progress.abandoned(unconfirmed);
         let open = |queue: &QueueCursor| queue.addr == addr && !queue.is_done;
         for index in 0..self.queues.len() {
             if open(&self.queues[index]) {
-                self.pull(index).encode_to(&mut out)?;
+                self.fetch(index, &mut out)?;
             }
         }
         while !self.is_over() && self.queues.iter().any(open) {
@@ -162,44 +164,69 @@ impl Reader {
             }
             while let Some(response) = frame::decode(&mut input)? {
                 let index = response.opaque as usize;
-                if response.is_response() && index < self.queues.len() {
-                    self.on_response(index, &response)?;
+                if !response.is_response() {
+                    continue;
+                }
+                if index < self.queues.len() {
+                    self.on_response(index, &response, &mut out)?;
                     if !self.queues[index].is_done {
-                        self.pull(index).encode_to(&mut out)?;
+                        self.fetch(index, &mut out)?;
                     }
+                } else if let Some(messages) = self.pending.take(response.opaque) {
+                    self.on_ack_response(&response, &messages);
                 }
             }
         }
         Ok(())
     }
 
-    fn pull(&self, index: usize) -> Command {
-        let queue = &self.queues[index];
-        let (held, hold_ms) = if self.is_cold { (0, 0) } else { (SUSPEND, HOLD_MS) };
-        let mut request = Command::request(RequestCode::PULL_MESSAGE)
-            .with("consumerGroup", &self.group)
-            .with("topic", &self.topic)
-            .with("queueId", queue.queue)
-            .with("queueOffset", queue.offset)
-            .with("maxMsgNums", MESSAGES_MAX)
-            .with("sysFlag", SUBSCRIPTION | held)
-            .with("commitOffset", 0)
-            .with("suspendTimeoutMillis", hold_ms)
-            .with("subscription", "*")
-            .with("subVersion", 0)
-            .with("expressionType", "TAG");
+    fn is_popping(&self) -> bool {
+        matches!(self.ack_mode, Some(AckMode::Pop | AckMode::Fifo))
+    }
+
+    /// Appends a request about this reader's group and topic to `out`.
+    fn write(&self, request: Command, opaque: i32, out: &mut Vec<u8>) -> anyhow::Result<()> {
+        let mut request = request.with("consumerGroup", &self.group).with("topic", &self.topic);
         if let Some(user) = &self.user {
             request = user.sign(request);
         }
-        request.opaque = index as i32;
-        request
+        request.opaque = opaque;
+        Ok(request.encode_to(out)?)
     }
 
-    fn on_response(&mut self, index: usize, response: &Command) -> anyhow::Result<()> {
+    /// Appends the next pull or pop of a queue to `out`.
+    fn fetch(&self, index: usize, out: &mut Vec<u8>) -> anyhow::Result<()> {
+        let queue = &self.queues[index];
+        let (held, hold_ms) = if self.is_cold { (0, 0) } else { (SUSPEND, HOLD_MS) };
+        let count = if self.ack_mode.is_some() { ack::BATCH_MESSAGES } else { MESSAGES_MAX };
+        let request = if self.is_popping() {
+            Command::request(RequestCode::POP_MESSAGE)
+                .with("invisibleTime", ack::INVISIBLE_MS)
+                .with("pollTime", hold_ms)
+                .with("bornTime", self.platform.clock.wall_ms())
+                .with("initMode", 1)
+                .with("order", self.ack_mode == Some(AckMode::Fifo))
+                .with("expType", "TAG")
+                .with("exp", "*")
+        } else {
+            Command::request(RequestCode::PULL_MESSAGE)
+                .with("queueOffset", queue.offset)
+                .with("sysFlag", SUBSCRIPTION | held)
+                .with("commitOffset", 0)
+                .with("suspendTimeoutMillis", hold_ms)
+                .with("subscription", "*")
+                .with("subVersion", 0)
+                .with("expressionType", "TAG")
+        };
+        self.write(request.with("queueId", queue.queue).with("maxMsgNums", count), index as i32, out)
+    }
+
+    /// Handles the response to a pull or a pop, and appends the acknowledgments to `out`.
+    fn on_response(&mut self, index: usize, response: &Command, out: &mut Vec<u8>) -> anyhow::Result<()> {
         let next = response.ext.get("nextBeginOffset").and_then(|text| text.parse::<u64>().ok());
         match response.code {
             ResponseCode::SUCCESS => {}
-            ResponseCode::PULL_NOT_FOUND => {
+            ResponseCode::PULL_NOT_FOUND | ResponseCode::POLLING_TIMEOUT => {
                 self.queues[index].is_done = self.is_cold;
                 return Ok(());
             }
@@ -209,21 +236,51 @@ impl Reader {
             }
             code => anyhow::bail!("code {code}: {}", response.remark.as_deref().unwrap_or_default()),
         }
-        self.queues[index].offset = next.context("the response has no nextBeginOffset")?;
-        let (now, wall_ms) = (self.now(), self.platform.clock.wall_ms() as i64);
-        for unit in walk(&response.body) {
-            let message = parse(unit?)?;
-            self.progress.read(1);
-            if self.phases.is_measured(now) {
-                let age_ms = u64::try_from(wall_ms.saturating_sub(message.born_timestamp_ms)).unwrap_or(0);
-                let age = send_time::age(message.flag, Duration::from_millis(age_ms), now);
-                self.stats.record_success(age.saturating_sub(self.delay), 1, message.body.len() as u64);
+        let (queue_id, messages) = (self.queues[index].queue, walk(&response.body).map(|unit| parse(unit?)));
+        if self.is_popping() {
+            let mut handle = ack::shared_handle(response, queue_id)?;
+            for message in messages {
+                let message = message?;
+                let opaque = self.pending.add(vec![Received::of(&message)]);
+                self.write(ack::request(&mut handle, &message), opaque, out)?;
             }
+            return Ok(());
         }
-        if self.phases.is_measured(now) {
-            self.stats.longest_gap = self.stats.longest_gap.max(now.saturating_sub(self.last_response));
-            self.last_response = now;
+        let next = next.context("the response has no nextBeginOffset")?;
+        self.queues[index].offset = next;
+        let received =
+            messages.map(|message| Ok(Received::of(&message?))).collect::<anyhow::Result<Vec<_>>>()?;
+        if self.ack_mode.is_none() {
+            self.record(&received);
+            return Ok(());
         }
-        Ok(())
+        let commit = Command::request(RequestCode::UPDATE_CONSUMER_OFFSET);
+        let opaque = self.pending.add(received);
+        self.write(commit.with("queueId", queue_id).with("commitOffset", next), opaque, out)
+    }
+
+    fn on_ack_response(&mut self, response: &Command, messages: &[Received]) {
+        if response.code == ResponseCode::SUCCESS {
+            return self.record(messages);
+        }
+        let reason = format!("code {}: {}", response.code, response.remark.as_deref().unwrap_or_default());
+        self.stats.record_failure(&reason, messages.len() as u64);
+        self.progress.failed(messages.len() as u64);
+        self.progress.abandoned(messages.len() as u64);
+    }
+
+    fn record(&mut self, messages: &[Received]) {
+        let (now, wall_ms) = (self.now(), self.platform.clock.wall_ms() as i64);
+        self.progress.read(messages.len() as u64);
+        if !self.phases.is_measured(now) {
+            return;
+        }
+        for message in messages {
+            let age_ms = u64::try_from(wall_ms.saturating_sub(message.born_ms)).unwrap_or(0);
+            let age = send_time::age(message.flag, Duration::from_millis(age_ms), now);
+            self.stats.record_success(age.saturating_sub(self.delay), 1, message.body_bytes);
+        }
+        self.stats.longest_gap = self.stats.longest_gap.max(now.saturating_sub(self.last_response));
+        self.last_response = now;
     }
 }

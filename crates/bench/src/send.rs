@@ -19,6 +19,8 @@ use crate::target::{Endpoint, Target};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay between connection attempts.
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
+/// How often paused sends check whether the consumers have caught up.
+const BACKLOG_POLL_INTERVAL: Duration = Duration::from_micros(500);
 /// The approximate size of each socket write.
 const WRITE_BYTES: usize = 256 * 1024;
 /// Buffer space reserved for each pending response.
@@ -175,9 +177,12 @@ impl Sender {
         Ok(())
     }
 
-    /// Appends the sends that are due. With a fixed rate and a free slot, returns when the next one is due.
+    /// Appends the sends that are due. With a fixed rate and a free slot, or a full backlog, returns when the next one is due.
     fn write(&mut self, out: &mut Vec<u8>, endpoint: &Endpoint) -> Option<Duration> {
         let now = self.now();
+        if self.options.backlog.is_some_and(|max| self.progress.backlog(self.options.groups) >= max) {
+            return Some(now + BACKLOG_POLL_INTERVAL);
+        }
         let wall_ms = self.platform.clock.wall_ms();
         while out.len() < WRITE_BYTES {
             let slot = *self.free_slots.last()?;

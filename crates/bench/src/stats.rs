@@ -42,6 +42,7 @@ pub(crate) struct Progress(Arc<Counters>);
 struct Counters {
     sent: AtomicU64,
     read: AtomicU64,
+    abandoned: AtomicU64,
     failed: AtomicU64,
 }
 
@@ -52,6 +53,18 @@ impl Progress {
 
     pub fn read(&self, messages: u64) {
         self.0.read.fetch_add(messages, Ordering::Relaxed);
+    }
+
+    /// Counts messages whose acknowledgment has failed, so that they leave the backlog.
+    pub fn abandoned(&self, messages: u64) {
+        self.0.abandoned.fetch_add(messages, Ordering::Relaxed);
+    }
+
+    /// How many of the sent messages the average consumer group has yet to read.
+    pub fn backlog(&self, groups: u32) -> u64 {
+        let [sent, read, abandoned] =
+            [&self.0.sent, &self.0.read, &self.0.abandoned].map(|counter| counter.load(Ordering::Relaxed));
+        sent.saturating_sub((read + abandoned) / u64::from(groups))
     }
 
     pub fn failed(&self, messages: u64) {

@@ -76,3 +76,18 @@ fn an_unreachable_cluster_is_named_in_the_error() {
     let output = run(Path::new(TRIREME), &["bench", "-b", "10000", "-s", "10000"]);
     assert!(String::from_utf8_lossy(&output.stderr).contains("the limit is 16777216"), "{output:?}");
 }
+
+#[test]
+fn a_pipeline_keeps_its_backlog_and_leaves_no_group_behind() {
+    let group = Group::start();
+    for mode in ["pull", "pop", "fifo"] {
+        let report =
+            bench(&format!("bench -d 2 -c 1 -f 8 --readers 2 --ack {mode} --backlog 50"), &group.namesrv);
+        let [sent, read] = ["sends", "reads"].map(|part| report[part]["messages"].as_u64().unwrap());
+        assert!(read > 0 && sent.abs_diff(read) <= 50 + 2 * 8, "{mode}: {report}");
+        assert_eq!(report["reads"]["errors"], serde_json::json!({}), "{mode}");
+    }
+    let output = run(Path::new(TRIREME), &["admin", "topicList", "-c", "-n", &group.namesrv]);
+    let listed = String::from_utf8_lossy(&output.stdout);
+    assert!(listed.contains("TriremeBench") && !listed.contains("trireme-bench-"), "{listed}");
+}

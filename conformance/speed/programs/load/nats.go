@@ -8,6 +8,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -61,5 +62,45 @@ func connectNATS() (sender, error) {
 	return func(ctx context.Context, body []byte) error {
 		_, err := client.Publish(ctx, *topic, body, jetstream.WithRetryAttempts(0))
 		return err
+	}, nil
+}
+
+// subscribeNATS joins a durable pull consumer, which has as many replicas as the stream.
+func subscribeNATS(ctx context.Context) (consumer, error) {
+	client, err := dialJetStream()
+	if err != nil {
+		return nil, err
+	}
+	config := jetstream.ConsumerConfig{
+		Durable: "speed", DeliverPolicy: jetstream.DeliverNewPolicy, AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: -1,
+	}
+	// An earlier run's consumer would still get that run's last messages.
+	if err := client.DeleteConsumer(ctx, *topic, config.Durable); err != nil && !errors.Is(err, jetstream.ErrConsumerNotFound) {
+		return nil, err
+	}
+	durable, err := client.CreateConsumer(ctx, *topic, config)
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context, done func([]byte)) error {
+		messages, err := durable.Messages()
+		if err != nil {
+			return err
+		}
+		acks, ctx := errgroup.WithContext(ctx)
+		defer context.AfterFunc(ctx, messages.Stop)()
+		for {
+			message, err := messages.Next()
+			if err != nil {
+				return errors.Join(err, acks.Wait())
+			}
+			acks.Go(func() error {
+				err := message.DoubleAck(ctx)
+				if err == nil {
+					done(message.Data())
+				}
+				return err
+			})
+		}
 	}, nil
 }

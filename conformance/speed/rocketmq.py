@@ -1,0 +1,79 @@
+"""RocketMQ's own name server and a DLedger group of three brokers."""
+
+import contextlib
+import dataclasses
+import itertools
+import sys
+
+from suite.clients import CACHE, DEPENDENCY_PLUGIN, HERE, maven, tool
+from suite.remoting import masters
+
+from .binaries import BUILD_TIMEOUT_S, Builds
+from .generator import generate
+from .group import NAME, NODES, PORT_STRIDE, SEGMENT_BYTES
+from .model import TOPIC, BenchmarkError, Load, Sample
+from .processes import HOST, Servers, free_ports, run
+
+VERSION = "5.5.0"
+LIBRARIES = CACHE / "speed" / f"rocketmq-{VERSION}"
+# On two cores, the JIT compiler needs minutes. A load is warm once a run of this length gains little on the previous one.
+WARMUP_RUN_S, WARMUP_GAIN, WARMUP_RUNS_MAX = 10, 1.1, 15
+
+
+def install() -> None:
+    """Fetches the servers. Maven skips what is up to date."""
+    run(*maven(), "-f", HERE / "reference" / "pom.xml", f"-Dserver.version={VERSION}", f"-DoutputDirectory={LIBRARIES}", DEPENDENCY_PLUGIN,
+        timeout_s=BUILD_TIMEOUT_S)
+
+
+class RocketMqGroup:
+    """A running group. Its settings are the defaults, except that it never rejects a send for having waited."""
+
+    def __init__(self, servers: Servers, builds: Builds) -> None:
+        self.servers, self.builds = servers, builds
+        self.warm: set[str] = set()
+        self.ports = iter(free_ports((1 + 3 * NODES) * PORT_STRIDE)[PORT_STRIDE - 1::PORT_STRIDE])
+        port = next(self.ports)
+        self.namesrv = f"{HOST}:{port}"
+        self.start("namesrv", "namesrv.NamesrvStartup", listenPort=port)
+        peers = ";".join(f"n{number}-{HOST}:{port}" for number, port in enumerate(itertools.islice(self.ports, NODES)))
+        self.pids = [self.start_broker(f"n{number}", peers) for number in range(NODES)]
+        servers.wait_for("RocketMQ's leader", lambda: masters(self.namesrv))
+
+    def start(self, name: str, main: str, **properties: object) -> int:
+        home = self.servers.directory
+        return self.servers.start(
+            name, tool("java"), "-Xms1g", "-Xmx2g", f"-Duser.home={home}", f"-Drocketmq.home.dir={home}", "-cp", LIBRARIES / "*",
+            f"org.apache.rocketmq.{main}", "-c", self.servers.write_properties(name, {"bindAddress": HOST, **properties}))
+
+    def start_broker(self, name: str, peers: str) -> int:
+        store = self.servers.directory / name
+        return self.start(
+            name, "broker.BrokerStartup", brokerClusterName=NAME, brokerName=NAME, namesrvAddr=self.namesrv, brokerIP1=HOST,
+            listenPort=next(self.ports), haListenPort=next(self.ports), storePathRootDir=store, storePathCommitLog=store / "commitlog",
+            mappedFileSizeCommitLog=SEGMENT_BYTES, enableDLegerCommitLog="true", dLegerGroup=NAME, dLegerPeers=peers, dLegerSelfId=name,
+            brokerFastFailureEnable="false")
+
+    def measure(self, load: Load, seconds: float) -> Sample:
+        if load.ack not in self.warm:
+            self.warm_up(dataclasses.replace(load, rate=0))
+            self.warm.add(load.ack)
+        return self.bench(load, seconds)
+
+    def warm_up(self, load: Load) -> None:
+        previous = 0.0
+        for _ in range(WARMUP_RUNS_MAX):
+            # A cold broker fails requests.
+            with contextlib.suppress(BenchmarkError):
+                rate = self.bench(load, WARMUP_RUN_S)["reads_per_s"]
+                print(f"RocketMQ, {load.ack}: warming up at {rate:,.0f}/s", file=sys.stderr)
+                if rate < previous * WARMUP_GAIN:
+                    return
+                previous = rate
+        raise BenchmarkError(f"still warming up after {WARMUP_RUNS_MAX} runs")
+
+    def bench(self, load: Load, seconds: float) -> Sample:
+        # This takes precedence over the user's file.
+        home = self.servers.write("conf/tools.yml", "tls: false\n").parents[1]
+        command = [self.builds.current, "bench", "--json", "-n", self.namesrv, "--topic", TOPIC]
+        return generate(command, load, seconds, self.pids, ROCKETMQ_HOME=str(home))
