@@ -84,7 +84,7 @@ pub async fn consumer_list(node: Arc<Node>, request: Arc<Request>) -> HandlerRes
         RequestError::rejected(code::SYSTEM_ERROR, format!("no consumer for this group, {group}"))
     })?;
     // As a chunk, it does not count as memory that each response holds.
-    Ok(remoting::Reply { head: success(&request), chunks: vec![list] }.into())
+    Ok(remoting::Reply::sharing(success(&request), list).into())
 }
 
 /// Handles `CHECK_CLIENT_CONFIG`, which checks that the broker can evaluate a consumer's filter.

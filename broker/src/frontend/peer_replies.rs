@@ -37,7 +37,7 @@ impl AsRef<[u8]> for Unsent {
 impl PeerReplies {
     /// Returns the encoded [`PeerResponse`], once `peer` has read enough of the earlier ones.
     pub(super) async fn encode(&self, peer: NodeId, reply: Reply) -> Bytes {
-        let body_bytes = reply.head.body.len() + reply.chunks.iter().map(Bytes::len).sum::<usize>();
+        let body_bytes = reply.body_bytes();
         if body_bytes <= SMALL_BYTES_MAX {
             return encode(reply, body_bytes);
         }
@@ -54,7 +54,7 @@ impl PeerReplies {
     }
 }
 
-fn encode(Reply { head, chunks }: Reply, body_bytes: usize) -> Bytes {
+fn encode(Reply { head, chunks, .. }: Reply, body_bytes: usize) -> Bytes {
     let response = match head.encode_head(body_bytes) {
         Ok(start) => {
             let mut frame = BytesMut::with_capacity(start.len() + body_bytes);
@@ -78,7 +78,7 @@ mod tests {
     #[tokio::test]
     async fn a_large_reply_waits_until_the_same_peer_has_read_the_earlier_ones() {
         let replies = PeerReplies::default();
-        let reply = |bytes| Reply { head: Command::request(0), chunks: vec![vec![0; bytes].into()] };
+        let reply = |bytes| Reply::sharing(Command::request(0), vec![0; bytes].into());
         let unsent = replies.encode(1, reply(10 << 20)).await;
         let mut waiting = Box::pin(replies.encode(1, reply(10 << 20)));
         assert!((&mut waiting).now_or_never().is_none());

@@ -30,7 +30,7 @@ pub fn message_by_id(node: &Arc<Node>, request: &Request) -> HandlerResult {
         .filter(|unit| !lookup::is_expired(node, unit))
         .ok_or_else(missing)?;
     access::permit_message(node, request, &[Action::Get], &unit)?;
-    Ok(Reply { head: success(request), chunks: vec![unit] }.into())
+    Ok(Reply { head: success(request), chunks: vec![unit], shared_bytes: 0 }.into())
 }
 
 /// Handles `QUERY_MESSAGE` (12).
@@ -53,7 +53,7 @@ pub fn messages_by_key(node: &Arc<Node>, request: &Request) -> HandlerResult {
     } else {
         success(request)
     };
-    Ok(Reply { head: head.with_header(&response), chunks }.into())
+    Ok(Reply { head: head.with_header(&response), chunks, shared_bytes: 0 }.into())
 }
 
 /// Handles `QUERY_CONSUME_QUEUE` (321).

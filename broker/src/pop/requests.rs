@@ -93,7 +93,10 @@ pub async fn pop(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
                 order_counts: params.is_order.then(|| popped.parts.order_counts()),
             };
             let head = success(&request).with_header(&response).with_remark("FOUND");
-            Ok(Response { reply: Reply { head, chunks: popped.messages }, was_held: popped.was_held })
+            Ok(Response {
+                reply: Reply { head, chunks: popped.messages, shared_bytes: popped.mapped_bytes },
+                was_held: popped.was_held,
+            })
         }
         Err(error) => Ok(pop_error_response(&node, &request, &header, error)),
     }
@@ -367,7 +370,7 @@ pub async fn peek(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
         },
     };
     let head = head.with_header(&PopResponse { rest, ..PopResponse::default() });
-    Ok(Reply { head, chunks }.into())
+    Ok(Reply { head, chunks, shared_bytes: 0 }.into())
 }
 
 /// Handles `POLLING_INFO` (200055), which returns the number of waiting pops.

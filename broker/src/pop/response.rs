@@ -19,6 +19,8 @@ pub struct PopResult {
     pub parts: Parts,
     /// The stored messages. Redelivered ones carry their original topic.
     pub messages: Vec<Bytes>,
+    /// How many of their bytes are parts of the mapped log, rather than copies.
+    pub mapped_bytes: usize,
     /// Whether the pop had to wait.
     pub was_held: bool,
 }
@@ -38,7 +40,7 @@ pub fn build(
     rest: i64,
     leased: impl Iterator<Item = (QueuePop, Vec<PoppedMessage>, Vec<u32>)>,
 ) -> PopResult {
-    let (mut parts, mut messages) = (Parts::default(), Vec::new());
+    let (mut parts, mut messages, mut mapped_bytes) = (Parts::default(), Vec::new(), 0);
     for (queue_pop, queue_messages, counts) in
         leased.filter(|(_, queue_messages, _)| !queue_messages.is_empty())
     {
@@ -54,6 +56,9 @@ pub fn build(
                 queue_id: queue_pop.queue.queue_id,
                 offset: Some(message.offset),
             };
+            if message.is_mapped && origin == Origin::Topic {
+                mapped_bytes += message.unit.len();
+            }
             messages.push(match origin {
                 Origin::Topic => message.unit,
                 // If the rewrite fails, the client can still derive the handle from the header's parts.
@@ -63,7 +68,7 @@ pub fn build(
         let part = Part { start_offset: queue_pop.from, offsets: queue_pop.offsets, counts };
         parts.0.insert((origin, queue_pop.queue.queue_id), part);
     }
-    PopResult { pop_ms, rest, parts, messages, was_held: false }
+    PopResult { pop_ms, rest, parts, messages, mapped_bytes, was_held: false }
 }
 
 /// Rewrites a redelivered message with its original topic. The handle goes into a property, because the

@@ -19,6 +19,8 @@ use crate::state::{PoppedQueue, QueuePop};
 pub struct PoppedMessage {
     pub offset: i64,
     pub unit: Bytes,
+    /// Whether `unit` is known to be part of the mapped log.
+    pub is_mapped: bool,
 }
 
 /// The result of scanning one queue.
@@ -108,10 +110,15 @@ async fn read_from(
 /// Splits the result into single messages without copying.
 fn split_messages(result: &ReadResult) -> Result<Vec<PoppedMessage>, message::UnitError> {
     let chunks = result.messages.chunks.iter();
+    let is_mapped = result.messages.mapped_bytes as u64 == result.messages.bytes;
     let units = chunks.flat_map(|chunk| message::walk(chunk).map(move |unit| (chunk, unit)));
     let message = |(chunk, unit): (&Bytes, Result<&[u8], message::UnitError>)| {
         let unit = unit?;
-        Ok(PoppedMessage { offset: message::parse(unit)?.queue_offset, unit: chunk.slice_ref(unit) })
+        Ok(PoppedMessage {
+            offset: message::parse(unit)?.queue_offset,
+            unit: chunk.slice_ref(unit),
+            is_mapped,
+        })
     };
     units.map(message).collect()
 }

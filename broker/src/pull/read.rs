@@ -20,6 +20,7 @@ const SCAN_UNITS_MIN: i64 = 800;
 /// Data within this percentage of physical memory from the end of the log is assumed to be in the page cache.
 /// This is RocketMQ's `accessMessageInMemoryMaxRatio`.
 const IN_MEMORY_PERCENT: u64 = 40;
+const FRUGAL_BYTES: u64 = 16 << 10;
 
 /// Limits on the size of one pull response.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +48,14 @@ impl ReadLimits {
             scan_units: i64::from(max_msg_nums).max(SCAN_UNITS_MIN) as usize,
             in_memory_span: node.memory_bytes / 100 * IN_MEMORY_PERCENT,
         }
+    }
+
+    /// Lowers the limits to a size that does not count against the memory for unread responses.
+    #[must_use]
+    pub fn frugal(self) -> Self {
+        let [memory_bytes, disk_bytes] =
+            [self.memory_bytes, self.disk_bytes].map(|bytes| bytes.min(FRUGAL_BYTES));
+        Self { memory_bytes, disk_bytes, ..self }
     }
 
     /// An unfiltered pull never needs more units than it can return.

@@ -29,7 +29,7 @@ pub fn send(node: &Node, pull: HeldPull, result: ReadResult, term: Option<u64>) 
     if pull.deadline.is_some() || delay.is_some() {
         sink.mark_held();
     }
-    let reply = Reply { head, chunks: result.messages.chunks };
+    let reply = Reply { head, chunks: result.messages.chunks, shared_bytes: result.messages.mapped_bytes };
     match delay {
         None => sink.send(reply),
         Some(delay) => drop(platform::spawn(async move {

@@ -157,7 +157,10 @@ fn read_messages(
     attempt: Attempt,
 ) -> Step {
     let header = &pull.context.header;
-    let limits = ReadLimits::new(node, header.max_msg_nums);
+    let mut limits = ReadLimits::new(node, header.max_msg_nums);
+    if pull.context.request.origin.connection().is_some_and(|client| client.is_short_of_response_memory()) {
+        limits = limits.frugal();
+    }
     let started = node.monotonic();
     match planned.read(&node.group, &pull.filter, &limits) {
         Ok(result) => {

@@ -77,6 +77,9 @@ pub fn append_messages(
         let units;
         (units, selected) = selected.split_at(slices.iter().map(|(_, count)| count).sum());
         if !is_small(&slices[0]) {
+            if units[0].0 >= queue.min_in_log().0 as i64 {
+                batch.mapped_bytes += slices[0].0.len();
+            }
             batch.push(slices[0].0.clone(), units.len());
             continue;
         }

@@ -23,6 +23,8 @@ pub const STREAMING_CALLS_MAX: usize = 2_048;
 pub const CONTROL_FRAMES_MAX: usize = 10_000;
 /// A connection takes on no more work while this many bytes of responses are unsent.
 pub const UNSENT_BYTES_MAX: usize = 16 << 20;
+/// While all connections together have too much unsent, one that accepts next to nothing for this long is closed.
+pub const HOG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a request waits for the node's memory before it is refused.
 pub const MEMORY_TIMEOUT: Duration = Duration::from_millis(500);

@@ -43,6 +43,8 @@ pub struct Connection {
     last_write_ms: AtomicU64,
     is_displaced: AtomicBool,
     attachment: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// See [`LocalConnection::on_eviction`](crate::LocalConnection::on_eviction).
+    pub(crate) on_eviction: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl Connection {
@@ -68,6 +70,7 @@ impl Connection {
             last_write_ms: AtomicU64::new(0),
             is_displaced: AtomicBool::new(false),
             attachment: OnceLock::new(),
+            on_eviction: OnceLock::new(),
         }
     }
 
@@ -154,6 +157,11 @@ impl Connection {
         frames.extend(Frame::joined(small, count));
         self.outbox.push_replies(frames);
         failed
+    }
+
+    /// Whether the server's clients have so much to read that responses should be kept small.
+    pub fn is_short_of_response_memory(&self) -> bool {
+        self.limits.shared.is_short_of_response_memory()
     }
 
     /// Queues a one-way request, without waiting for it to be written.

@@ -23,6 +23,7 @@ mod outbox;
 mod pending;
 mod pool;
 mod read;
+mod read_buffer;
 mod registry;
 mod reply;
 mod server;

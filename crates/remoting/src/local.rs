@@ -47,6 +47,13 @@ impl LocalConnection {
         Self { connection, handler }
     }
 
+    /// Sets what to do if the connection is closed for its unread replies. `close` must make the frontend drop them.
+    #[must_use]
+    pub fn on_eviction(self, close: impl Fn() + Send + Sync + 'static) -> Self {
+        self.connection.on_eviction.get_or_init(|| Box::new(close));
+        self
+    }
+
     /// The server's end.
     pub fn connection(&self) -> &Arc<Connection> {
         &self.connection

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Admits one log line per second and counts the others.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct LogLimit {
     state: Mutex<(Option<Instant>, u64)>,
 }

@@ -23,11 +23,16 @@ struct Holders {
 
 impl std::fmt::Debug for Pool {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Pool").field(&self.0.lock().bytes).finish()
+        f.debug_tuple("Pool").field(&self.bytes()).finish()
     }
 }
 
 impl Pool {
+    /// The sum of the shares.
+    pub fn bytes(&self) -> usize {
+        self.0.lock().bytes
+    }
+
     pub fn enter(self: &Arc<Self>, evict: Evict) -> Holding {
         let mut holders = self.0.lock();
         holders.last_ticket += 1;

@@ -14,13 +14,12 @@ use crate::budget::Permit;
 use crate::connection::Connection;
 use crate::log_limit::LogLimit;
 use crate::pool::Holding;
+use crate::read_buffer::{Sizer, reserve_exact};
 use crate::reply::{Handler, Responder};
-use crate::shared::{READ_BYTES, Reservation, SharedLimits};
+use crate::shared::{Reservation, SharedLimits};
 
 /// A connection on probation may hold this much without being counted.
 const FREE_BYTES: usize = 16 << 10;
-/// The buffer is replaced when its spare capacity falls below this.
-const SPARE_BYTES_MIN: usize = 4 << 10;
 /// First byte of a TLS handshake record. A frame cannot start with it: its length would be over 16 MiB.
 const TLS_HANDSHAKE: u8 = 0x16;
 
@@ -85,7 +84,7 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
     let mut buf = BytesMut::new();
     let mut batch = ReadBatch { connection, handler, requests: Vec::new(), responses: Vec::new() };
     let mut idle = IdleTimer::new(connection);
-    let (mut is_first, mut read_bytes) = (true, 0);
+    let (mut is_first, mut sizer) = (true, Sizer::new(&connection.limits.shared));
     let mut reservation = LargeFrameReservation { shared: &connection.limits.shared, bytes: 0 };
     let mut holding = None;
     loop {
@@ -102,14 +101,15 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
             match frame::decode(&mut buf) {
                 Ok(Some(mut command)) => {
                     idle.frame_started = None;
-                    if reservation.bytes > 0 && command.is_response() && handler.relays_to().is_some() {
+                    let was_reserved = reservation.bytes > 0;
+                    if was_reserved && command.is_response() && handler.relays_to().is_some() {
                         let bytes = std::mem::take(&mut reservation.bytes);
                         command.body = Reservation::attach(&connection.limits.shared, bytes, command.body);
                     }
                     let frame_bytes = before - buf.len();
                     batch.push(command, frame_bytes);
                     reservation.release();
-                    if frame_bytes > READ_BYTES {
+                    if was_reserved || frame_bytes > sizer.frame_bytes_max() {
                         // Otherwise the rest of the buffer would keep the frame's memory alive, even while idle.
                         buf = BytesMut::from(&buf[..]);
                     }
@@ -133,26 +133,36 @@ async fn read_all(reader: &mut Reader, connection: &Arc<Connection>, handler: &d
         if !buf.is_empty() {
             // The decoder has already validated the length fields, if they have arrived.
             let frame_bytes = frame::frame_bytes(&buf).ok().flatten().unwrap_or(0);
-            if let Err(end) = reservation.reserve(frame_bytes, connection, &mut idle).await {
+            if frame_bytes > sizer.frame_bytes_max()
+                && let Err(end) = reservation.reserve(frame_bytes, connection, &mut idle).await
+            {
                 return end;
             }
             let last_read = idle.last_read;
             idle.frame_started.get_or_insert(last_read);
         }
         if reservation.bytes > 0 {
-            buf.reserve(reservation.bytes.saturating_sub(buf.len()));
+            let missing = reservation.bytes.saturating_sub(buf.len());
+            reserve_exact(&mut buf, missing);
         } else {
-            reserve_buffer(&mut buf, read_bytes);
+            sizer.reserve(&mut buf);
         }
         let read = tokio::select! {
            biased;
             () = connection.lifecycle.reader_woken() => continue, // the inner loop rechecks the state
             read = reader.read_buf(&mut buf) => read,
+            () = sizer.shrunk() => {
+                buf = BytesMut::from(&buf[..]);
+                continue;
+            }
             end = idle.expired() => return end,
         };
         match read {
             Ok(0) => return ReadEnd::Eof,
-            Ok(bytes) => (idle.last_read, read_bytes) = (Instant::now(), bytes.max(read_bytes / 2)),
+            Ok(bytes) => {
+                idle.last_read = Instant::now();
+                sizer.record_read(bytes);
+            }
             Err(error) => return ReadEnd::Io(error),
         }
         if std::mem::take(&mut is_first) && buf[0] == TLS_HANDSHAKE {
@@ -243,7 +253,7 @@ impl LargeFrameReservation<'_> {
         connection: &Connection,
         idle: &mut IdleTimer<'_>,
     ) -> Result<(), ReadEnd> {
-        while frame_bytes > READ_BYTES && self.bytes == 0 && !connection.is_on_probation() {
+        while self.bytes == 0 && !connection.is_on_probation() {
             if self.shared.try_acquire(frame_bytes) {
                 self.bytes = frame_bytes;
                 return Ok(());
@@ -305,20 +315,6 @@ impl ReadBatch<'_> {
         if !self.requests.is_empty() {
             self.handler.on_requests(self.connection, std::mem::take(&mut self.requests));
         }
-    }
-}
-
-/// Reserves buffer space for the next read. A long frame without a reservation grows the buffer in proportion to what has arrived,
-/// not to its claimed length. Short frames share one allocation until it is used up.
-///
-/// `read_bytes` is the size of recent reads, so that a similar burst fits in one read while a quiet
-/// connection keeps a small buffer.
-fn reserve_buffer(buf: &mut BytesMut, read_bytes: usize) {
-    let frame_bytes = frame::frame_bytes(buf).ok().flatten().unwrap_or(0);
-    let expected = frame_bytes.saturating_sub(buf.len()).max(read_bytes.min(READ_BYTES));
-    let wanted = expected.clamp(SPARE_BYTES_MIN, READ_BYTES.max(buf.len()));
-    if buf.capacity() - buf.len() < wanted {
-        buf.reserve(wanted.max((4 * wanted).min(READ_BYTES)));
     }
 }
 

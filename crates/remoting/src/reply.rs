@@ -58,11 +58,25 @@ pub struct Reply {
     pub head: Command,
     /// The rest of the body, written after `head.body` without being copied.
     pub chunks: Vec<Bytes>,
+    /// How many bytes of `chunks` cost no memory of their own, such as parts of a mapped file.
+    pub shared_bytes: usize,
+}
+
+impl Reply {
+    /// A reply with a single chunk that costs no memory of its own.
+    pub fn sharing(head: Command, chunk: Bytes) -> Self {
+        Self { head, shared_bytes: chunk.len(), chunks: vec![chunk] }
+    }
+
+    /// The size of the whole body.
+    pub fn body_bytes(&self) -> usize {
+        self.head.body.len() + self.chunks.iter().map(Bytes::len).sum::<usize>()
+    }
 }
 
 impl From<Command> for Reply {
     fn from(head: Command) -> Self {
-        Self { head, chunks: Vec::new() }
+        Self { head, chunks: Vec::new(), shared_bytes: 0 }
     }
 }
 
@@ -121,11 +135,36 @@ impl Responder {
     /// Queues the reply, overwriting its opaque and response flag. Does nothing if the connection is closed
     /// or the request is one-way.
     pub fn send(mut self, reply: impl Into<Reply>) {
+        let reply = self.count(reply.into());
         if let Some((sender, _)) = self.local.take() {
-            let _ = sender.send(reply.into()); // the caller may be gone
-        } else if let Some((connection, frame)) = self.encode(reply.into()) {
+            let _ = sender.send(reply); // the caller may be gone
+        } else if let Some((connection, frame)) = self.encode(reply) {
             connection.queue_replies([frame]);
         }
+    }
+
+    /// Counts a large reply against the limit on unread responses.
+    fn count(&self, mut reply: Reply) -> Reply {
+        let bytes = reply.body_bytes().saturating_sub(reply.shared_bytes);
+        if bytes <= READ_BYTES || self.oneway {
+            return reply;
+        }
+        let connection = Arc::downgrade(&self.connection);
+        let evict = move || {
+            let Some(connection) = connection.upgrade().filter(|connection| !connection.is_closed()) else {
+                return;
+            };
+            if let Some(suppressed) = connection.limits.shared.eviction_log.admit() {
+                tracing::warn!(peer = %connection.peer(), suppressed, "too many unread responses; disconnected the slowest client");
+            }
+            connection.close();
+            if let Some(close) = connection.on_eviction.get() {
+                close();
+            }
+        };
+        let last = reply.chunks.last_mut().unwrap_or(&mut reply.head.body);
+        *last = self.connection.limits.shared.count_response(bytes, std::mem::take(last), evict);
+        reply
     }
 
     /// Sends several replies without blocking. Consecutive ones for the same connection are encoded into a single buffer.
@@ -161,18 +200,6 @@ impl Responder {
             return None;
         }
         self.mark_as_response(&mut reply.head);
-        // Chunks are not counted, because they are usually parts of a mapped file.
-        if reply.head.body.len() > READ_BYTES {
-            let connection = Arc::downgrade(&self.connection);
-            let evict = move || {
-                if let Some(connection) = connection.upgrade().filter(|connection| !connection.is_closed()) {
-                    tracing::warn!(peer = %connection.peer(), "too many unread responses; disconnected the slowest client");
-                    connection.close();
-                }
-            };
-            let body = std::mem::take(&mut reply.head.body);
-            reply.head.body = self.connection.limits.shared.count_response(body, evict);
-        }
         let frame = Frame::encode(&reply.head, reply.chunks)
             .or_else(|error| Frame::encode(&self.to_error_response(reply.head, &error), Vec::new()));
         let Ok(mut frame) = frame else {

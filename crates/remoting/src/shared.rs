@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
+use crate::log_limit::LogLimit;
 use crate::pool::Pool;
 
 /// Requests may use one eighth of the available memory, clamped to `MEMORY_BYTES`.
@@ -17,6 +18,8 @@ const MEMORY_DIVISOR: u64 = 8;
 const MEMORY_BYTES: std::ops::RangeInclusive<u64> = (64 << 20)..=(512 << 20);
 /// The size of a busy connection's read buffer. A frame or a body that is larger counts against the limits by itself.
 pub(crate) const READ_BYTES: usize = 64 << 10;
+/// A large buffer holds a partial frame and a read. Together they get a quarter as much memory as requests.
+const LARGE_BUFFER_DIVISOR: usize = 4 * 2 * READ_BYTES;
 /// The largest reservation that may use the memory that is kept free of large frames.
 const SMALL_BYTES_MAX: usize = 16 << 10;
 
@@ -36,6 +39,10 @@ pub struct SharedLimits {
     pub(crate) probation: Arc<Pool>,
     /// The large bodies of responses that their clients have not read yet.
     unread: Arc<Pool>,
+    /// One permit for each connection that may read [`READ_BYTES`] at a time.
+    pub(crate) large_buffers: Semaphore,
+    /// Limits the warnings about evicted clients.
+    pub(crate) eviction_log: LogLimit,
 }
 
 impl SharedLimits {
@@ -56,6 +63,10 @@ impl SharedLimits {
             freed: Notify::new(),
             probation: Arc::default(),
             unread: Arc::default(),
+            large_buffers: Semaphore::new(
+                (bytes_max / LARGE_BUFFER_DIVISOR).clamp(1, Semaphore::MAX_PERMITS),
+            ),
+            eviction_log: LogLimit::default(),
         }
     }
 
@@ -103,12 +114,26 @@ impl SharedLimits {
         (self.bytes_max / 4).max(2 * protocol::frame::FRAME_BYTES_MAX)
     }
 
-    /// Counts the body of a response until it is dropped. Responses get as much memory as requests, besides theirs. Beyond
-    /// that, `evict` is called for the oldest ones.
-    pub(crate) fn count_response(&self, body: Bytes, evict: impl FnOnce() + Send + 'static) -> Bytes {
+    /// Counts a response of `bytes` until its `last` buffer is dropped. Responses get as much memory as requests, besides
+    /// theirs. Beyond that, `evict` is called for the oldest ones.
+    pub(crate) fn count_response(
+        &self,
+        bytes: usize,
+        last: Bytes,
+        evict: impl FnOnce() + Send + 'static,
+    ) -> Bytes {
         let holding = self.unread.enter(Box::new(evict));
-        holding.resize(body.len(), self.bytes_max.max(self.share_bytes()));
-        Bytes::from_owner(Held { body, _share: holding })
+        holding.resize(bytes, self.response_bytes_max());
+        Bytes::from_owner(Held { body: last, _share: holding })
+    }
+
+    fn response_bytes_max(&self) -> usize {
+        self.bytes_max.max(self.share_bytes())
+    }
+
+    /// Whether unread responses take half of their memory.
+    pub(crate) fn is_short_of_response_memory(&self) -> bool {
+        self.unread.bytes() >= self.response_bytes_max() / 2
     }
 
     /// The bytes that requests hold now.
@@ -204,7 +229,7 @@ mod tests {
         let (evict, evicted) = std::sync::mpsc::channel();
         let respond = |number| {
             let evict = evict.clone();
-            shared.count_response(body.clone(), move || evict.send(number).unwrap())
+            shared.count_response(body.len(), body.clone(), move || evict.send(number).unwrap())
         };
         drop(respond(0));
         let _unread = [1, 2, 3].map(respond);

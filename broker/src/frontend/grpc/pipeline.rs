@@ -38,7 +38,9 @@ impl Pipeline {
 
     /// Opens the connection for the calls on `link`.
     pub fn open(&self, link: &Link) -> Arc<LocalConnection> {
-        Arc::new(LocalConnection::open(link.peer(), link.local(), Arc::clone(&self.handler), &self.config))
+        let local = LocalConnection::open(link.peer(), link.local(), Arc::clone(&self.handler), &self.config);
+        let link = link.clone();
+        Arc::new(local.on_eviction(move || link.evict()))
     }
 
     /// Opens the connection under which one client on `link` is registered.

@@ -193,11 +193,11 @@ impl Calls {
         let slot = self.open_stream().await?;
         let admitted = Box::pin(self.reader(body, Kind::Receive).only()).await?;
         let request: ReceiveMessageRequest = decode(admitted.bytes)?;
-        self.activity.room().await;
+        self.activity.room_for_messages().await;
         let outcome = Arc::clone(&self.messaging).receive(metadata, request).await;
         drop(admitted.memory);
         Ok(match outcome {
-            Ok(delivery) => self.paced(deliver(delivery), slot),
+            Ok(delivery) => self.paced(deliver(delivery), slot, true),
             Err(status) => single(status_item(status)),
         })
     }
@@ -211,13 +211,17 @@ impl Calls {
             .map(|command| command.map(item).map_err(|error| tonic::Status::invalid_argument(error.0)));
         // The service sees only that the commands have ended. The client gets the reason.
         let refusal = stream::poll_fn(move |_| reported.try_recv().ok().map(Err).into());
-        Ok(self.paced(outgoing.chain(refusal).boxed(), slot))
+        Ok(self.paced(outgoing.chain(refusal).boxed(), slot, false))
     }
 
     /// Takes each of `items` only when the connection has room for it.
-    fn paced(&self, items: Items, slot: StreamSlot) -> Items {
-        let next = |(mut items, activity, slot): (Items, Arc<Activity>, _)| async move {
-            activity.room().await;
+    fn paced(&self, items: Items, slot: StreamSlot, are_messages: bool) -> Items {
+        let next = move |(mut items, activity, slot): (Items, Arc<Activity>, _)| async move {
+            if are_messages {
+                activity.room_for_messages().await;
+            } else {
+                activity.room().await;
+            }
             Some((items.next().await?, (items, activity, slot)))
         };
         stream::unfold((items, Arc::clone(&self.activity), slot), next).boxed()

@@ -26,6 +26,7 @@ use super::calls::Calls;
 use super::input::Input;
 use super::output::Output;
 use super::preface::{self, PrefaceError};
+use super::unsent::UnsentTotal;
 use crate::limits::{
     CALLS_MAX, CHECK_INTERVAL, GO_AWAY_GRACE, HEADER_BYTES_MAX, PING_INTERVAL, STALL_TIMEOUT,
 };
@@ -43,6 +44,7 @@ pub(super) struct Shared {
     pub limits: Arc<SharedLimits>,
     /// The memory for calls without valid credentials.
     pub stranger_limits: Arc<SharedLimits>,
+    pub unsent: Arc<UnsentTotal>,
     pub stopped: watch::Receiver<bool>,
     pub log_limit: LogLimit,
 }
@@ -56,6 +58,8 @@ enum CloseError {
     Silent,
     #[error("the client accepted no response for {STALL_TIMEOUT:?}")]
     NotReading,
+    #[error("its unread responses held memory that other clients needed")]
+    Evicted,
     #[error("{}", std::error::Error::source(.0).unwrap_or(.0))]
     Http2(#[from] hyper::Error),
     #[error(transparent)]
@@ -110,7 +114,7 @@ async fn run(
     messaging: Arc<dyn Messaging>,
     shared: &Shared,
 ) -> Result<(), CloseError> {
-    let activity = Arc::new(Activity::default());
+    let activity = Arc::new(Activity::new(Arc::clone(&shared.unsent)));
     let output = Output::new(socket.writer);
     let socket = tokio::io::join(Input::new(socket.reader, Arc::clone(&activity)), output.clone());
     let calls = Calls::new(
@@ -128,6 +132,7 @@ async fn run(
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leaving = pin!(wait_for_go_away(link, shared).fuse());
     let mut grace = pin!(Fuse::terminated());
+    let (mut evicted, mut hogging) = (pin!(link.evicted()), pin!(activity.hogging()));
     loop {
         tokio::select! {
             biased;
@@ -136,6 +141,8 @@ async fn run(
                 grace.set(sleep(GO_AWAY_GRACE).fuse());
             }
             () = &mut grace, if !grace.is_terminated() => return Ok(()),
+            () = &mut evicted => return Err(CloseError::Evicted),
+            () = &mut hogging => return Err(CloseError::Evicted),
             _ = checks.tick() => match activity.check(!work.calls.is_empty()) {
                 Health::Active => {}
                 Health::Idle => link.go_away(),

@@ -127,6 +127,7 @@ mod tests {
     use tokio::io::AsyncReadExt;
 
     use super::*;
+    use crate::server::unsent::UnsentTotal;
 
     /// Frames of the given types, whose payloads are an authority that consists of `filler`.
     fn encode(frames: &[(u8, u8)], filler: u8) -> Vec<u8> {
@@ -151,7 +152,7 @@ mod tests {
             frames in vec((0..7_u8, 0..127_u8), 0..20),
             read_bytes in 1..200_usize,
         ) {
-            let activity = Arc::new(Activity::default());
+            let activity = Arc::new(Activity::new(Arc::new(UnsentTotal::new(usize::MAX))));
             let mut input = Input::new(Box::new(io::Cursor::new(encode(&frames, b';'))), Arc::clone(&activity));
             let (mut output, mut buffer) = (Vec::new(), vec![0; read_bytes]);
             while let count @ 1.. = input.read(&mut buffer).now_or_never().unwrap().unwrap() {

@@ -7,6 +7,7 @@
 //! | `input.rs`, `authority.rs` | what is counted and changed in the input before the HTTP/2 library sees it |
 //! | `output.rs` | batched writes |
 //! | `activity.rs` | unsent bytes, and the checks for stalls, floods and idleness |
+//! | `unsent.rs` | the limit on the unsent bytes of all connections |
 //! | `calls.rs` | the dispatch table |
 //! | `request.rs` | reading requests within the size, time and memory limits |
 //! | `fields.rs` | the memory that a request will need once it is decoded |
@@ -22,6 +23,7 @@ mod output;
 mod preface;
 mod request;
 mod response;
+mod unsent;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -32,6 +34,7 @@ use remoting::{LogLimit, SharedLimits};
 use tokio::task::{JoinHandle, JoinSet};
 
 use self::connection::Shared;
+use self::unsent::UnsentTotal;
 use crate::limits::SHUTDOWN_GRACE;
 use crate::service::Service;
 
@@ -55,8 +58,15 @@ impl Server {
         let local = listener.local_addr();
         let (stop, stopped) = watch::channel(false);
         let stranger_limits = Arc::new(SharedLimits::new(1, limits.share_bytes()));
-        let shared =
-            Arc::new(Shared { service, limits, stranger_limits, stopped, log_limit: LogLimit::default() });
+        let unsent = Arc::new(UnsentTotal::new(limits.share_bytes()));
+        let shared = Arc::new(Shared {
+            service,
+            limits,
+            stranger_limits,
+            unsent,
+            stopped,
+            log_limit: LogLimit::default(),
+        });
         Self { local, stop, task: platform::spawn(run(listener, shared)) }
     }
 

@@ -11,7 +11,7 @@ use grpc::messages::{
 };
 use prost::Message;
 
-use crate::support::{BODY_BYTES, Fixture, assert_serves, in_time, message, status_of};
+use crate::support::{BODY_BYTES, Fixture, Record, assert_serves, in_time, message, status_of};
 use crate::wire::{self, DATA, END_STREAM, HEADERS, PING, RST_STREAM, Wire};
 
 /// `10.0.0.1:8081;[::1]:8081;node-2:8081` in HPACK's Huffman code.
@@ -148,6 +148,29 @@ async fn deliveries_are_taken_only_as_far_as_the_connection_has_room() {
     assert!(fixture.service.record.borrow().dropped_deliveries > 0);
     wire.write(&wire::call(41, "Heartbeat", &())).await;
     while wire.expect(HEADERS).await.stream != 41 {}
+}
+
+#[tokio::test]
+async fn stalled_clients_share_one_limit_and_make_way_for_a_client_that_reads() {
+    let fixture = Fixture::start().await;
+    let mut stalled = Vec::new();
+    for _ in 0..3 {
+        let mut wire = Wire::open(&fixture).await;
+        let calls: Vec<u8> =
+            (1..8).step_by(2).flat_map(|id| wire::call(id, "ReceiveMessage", &receive(8))).collect();
+        wire.write(&calls).await;
+        wire.write(&wire::encode(PING, 0, 0, &[0; 8])).await;
+        wire.expect(PING).await;
+        stalled.push(wire);
+    }
+    let limit = fixture.limits.share_bytes() / BODY_BYTES;
+    fixture.service.wait_for(|record| record.taken >= limit).await;
+    let client = fixture.client().await;
+    assert_serves(&client).await;
+    let is_bounded = |record: &Record| record.taken <= limit + 1 || record.closed > 0;
+    assert!(is_bounded(&fixture.service.record.borrow()));
+    assert_eq!(status_of(&client, "ReceiveMessage", &receive(1)).await.code(), Code::Ok);
+    fixture.service.wait_for(|record| record.closed > 0).await;
 }
 
 #[tokio::test]

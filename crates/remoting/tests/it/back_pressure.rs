@@ -86,3 +86,18 @@ async fn requests_to_a_peer_that_does_not_read_wait_then_fail_as_not_sent() {
     assert!(matches!(error, CallError::NotSent { reason: NotSent::Timeout(_), .. }), "{error}");
     within("the end of the client", client.shutdown()).await;
 }
+
+#[tokio::test]
+async fn unread_chunks_beyond_the_limit_cost_the_oldest_client_its_connection() {
+    let shared = std::sync::Arc::new(remoting::SharedLimits::new(10, 32 << 20));
+    let (server, handler) = server(ServerConfig { shared, ..ServerConfig::default() }).await;
+    let mut clients = Vec::new();
+    for count in 1..=3 {
+        let mut raw = RawClient::connect(&server).await;
+        raw.send(0, request(LONG_AT_ONCE, "16000000")).await;
+        wait_until("the request", || TestHandler::count(&handler.requests) == count).await;
+        clients.push(raw);
+    }
+    assert!(clients[2].read().await.is_some() && clients[1].read().await.is_some());
+    assert!(clients[0].read().await.is_none());
+}

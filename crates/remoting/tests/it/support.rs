@@ -66,7 +66,7 @@ impl Handler for TestHandler {
                 let chunk = Bytes::from(vec![request.opaque as u8; bytes / 4]);
                 let head = Command::response_to(&request, 0).with_body(chunk.clone());
                 let chunks = vec![chunk.clone(), chunk.clone(), chunk];
-                let reply = remoting::Reply { head, chunks };
+                let reply = remoting::Reply { head, chunks, shared_bytes: 0 };
                 if request.code == LONG_AT_ONCE {
                     responder.send(reply);
                 } else {

@@ -46,6 +46,8 @@ pub struct MessageBatch {
     pub count: u64,
     /// Their total size in bytes.
     pub bytes: u64,
+    /// How many of those bytes are parts of the mapped log, rather than copies.
+    pub mapped_bytes: usize,
     /// Whether they are old enough that the read may have gone to disk.
     pub is_cold: bool,
 }
