@@ -249,7 +249,8 @@ impl From<CodecError> for std::io::Error {
 /// # Errors
 /// If it exceeds the size limit of its kind.
 pub fn encode<R: Record>(record: &R) -> Result<Vec<u8>, CodecError> {
-    let mut bytes = Vec::new();
+    // Most records are small, and would otherwise be reallocated several times.
+    let mut bytes = Vec::with_capacity(BODY_AT + (2 * size_of::<R>()).min(256));
     encode_into(record, &mut bytes)?;
     Ok(bytes)
 }

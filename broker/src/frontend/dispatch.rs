@@ -15,7 +15,7 @@ use tracing::debug;
 use crate::access;
 use crate::access::gate::Gate;
 use crate::node::Node;
-use crate::request::execute::execute;
+use crate::request::execute::{self, Waiting};
 use crate::request::{
     Batch, BatchHandler, HandlerFn, HandlerSpec, HandlerTable, Origin, RawRequest, Request, ResponseSink,
     error_response,
@@ -24,13 +24,19 @@ use crate::{clients, reply};
 
 /// Runs requests once they are authorized. A frontend overrides these methods to treat some of them specially.
 pub trait Executor {
-    /// Runs a single request.
-    fn execute(&self, node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
+    /// Starts a single request, and returns it if the caller must finish it.
+    fn execute(
+        &self,
+        node: &Arc<Node>,
+        spec: HandlerSpec,
+        request: Request,
+        sink: ResponseSink,
+    ) -> Option<Waiting> {
         access::log_change(node, spec.permissions, &request);
         if let Some(connection) = request.origin.connection() {
             clients::heartbeat::record_activity(node, connection, &request);
         }
-        execute(node, spec, request, sink);
+        execute::start(node, spec, request, sink)
     }
 
     /// Runs consecutive requests that share a [`HandlerFn::Batch`] handler. It must consume all of them.
@@ -64,6 +70,7 @@ pub fn dispatch(
         .into_iter()
         .map(|(command, responder)| Incoming { spec: table(command.code), command, responder })
         .peekable();
+    let mut acks = Vec::new();
 
     while let Some(first) = requests.next() {
         // Consumers send heartbeats to every node, whichever one they read from.
@@ -80,8 +87,21 @@ pub fn dispatch(
                 .inspect(|(request, _)| reply::register_requester(node, connection.id(), request));
             executor.execute_batch(node, handler, &mut batch);
         } else if let Some((spec, request, sink)) = authorizer.authorize(first) {
-            executor.execute(node, spec, request, sink);
+            let is_ack = request.code == RequestCode::ACK_MESSAGE;
+            match executor.execute(node, spec, request, sink) {
+                Some(waiting) if is_ack => acks.push(waiting),
+                waiting => execute::spawn(node, waiting),
+            }
         }
+    }
+    // They are already proposed, and commit in this order, so one task finishes them as early as many would.
+    if !acks.is_empty() {
+        let node = Arc::clone(node);
+        platform::spawn(async move {
+            for ack in acks {
+                ack.finish(&node).await;
+            }
+        });
     }
 }
 

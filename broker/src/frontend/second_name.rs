@@ -24,6 +24,7 @@ use crate::admin::runtime;
 use crate::frontend::dispatch::{DefaultExecutor, Executor, dispatch};
 use crate::frontend::remoting::RemotingService;
 use crate::node::Node;
+use crate::request::execute::Waiting;
 use crate::request::{HandlerSpec, Request, ResponseSink, error_response, success};
 
 /// How long a pull is held here. It matches a regular long poll that finds no messages.
@@ -55,7 +56,13 @@ impl Handler for SecondNameService {
 }
 
 impl Executor for SecondNameService {
-    fn execute(&self, node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
+    fn execute(
+        &self,
+        node: &Arc<Node>,
+        spec: HandlerSpec,
+        request: Request,
+        sink: ResponseSink,
+    ) -> Option<Waiting> {
         let Some(intercepted) = intercept(node, &request) else {
             return DefaultExecutor.execute(node, spec, request, sink);
         };
@@ -68,6 +75,7 @@ impl Executor for SecondNameService {
                 sink.send(reply);
             })),
         }
+        None
     }
 }
 

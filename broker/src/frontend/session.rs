@@ -13,6 +13,7 @@ use crate::frontend::admission::Admission;
 use crate::frontend::dispatch::{DefaultExecutor, Executor, dispatch};
 use crate::frontend::remoting::RemotingService;
 use crate::node::Node;
+use crate::request::execute::Waiting;
 use crate::request::{
     Batch, BatchHandler, HandlerSpec, Origin, RawRequest, Rejection, Request, ResponseSink, RetryPolicy,
     ServedBy,
@@ -122,7 +123,13 @@ struct SessionExecutor<'a> {
 }
 
 impl Executor for SessionExecutor<'_> {
-    fn execute(&self, node: &Arc<Node>, spec: HandlerSpec, mut request: Request, mut sink: ResponseSink) {
+    fn execute(
+        &self,
+        node: &Arc<Node>,
+        spec: HandlerSpec,
+        mut request: Request,
+        mut sink: ResponseSink,
+    ) -> Option<Waiting> {
         if spec.served_by == ServedBy::Leader {
             request =
                 request.amend(|request| (request.term, request.is_pinned) = (Some(self.session.term), true));
@@ -137,7 +144,7 @@ impl Executor for SessionExecutor<'_> {
                 sink = sink.with_token(Arc::clone(&self.token));
             }
         }
-        DefaultExecutor.execute(node, spec, request, sink);
+        DefaultExecutor.execute(node, spec, request, sink)
     }
 
     /// Sends are the only batched requests, and a session has its own handler for them.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use platform::mutants::is_active;
 use protocol::{Command, ResponseCode as code};
 use raft::node_name;
@@ -33,32 +34,66 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Executes a request and sends its response to `sink`.
 pub fn execute(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
+    spawn(node, start(node, spec, request, sink));
+}
+
+/// A request whose handler has had to wait.
+#[must_use]
+pub struct Waiting {
+    future: BoxFuture<'static, HandlerResult>,
+    spec: HandlerSpec,
+    request: Arc<Request>,
+    attempt: Option<Attempt>,
+    sink: ResponseSink,
+}
+
+impl Waiting {
+    /// Runs the handler to its end, and responds.
+    pub async fn finish(self, node: &Arc<Node>) {
+        finish(node, self.spec, &self.request, self.attempt, self.future.await, self.sink);
+    }
+}
+
+/// Finishes a request in a task of its own.
+pub fn spawn(node: &Arc<Node>, waiting: Option<Waiting>) {
+    if let Some(waiting) = waiting {
+        let node = Arc::clone(node);
+        platform::spawn(async move { waiting.finish(&node).await });
+    }
+}
+
+/// Like [`execute`], but if the handler has to wait, the caller must finish it.
+pub fn start(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) -> Option<Waiting> {
     let (mut spec, request) = assign_sequence(node, spec, request);
     if spec.needs_whole_log && !node.group.is_full_copy() {
         // A leader that only lacks parts knows which, and fails just the reads that need them.
         if node.group.is_ready() && node.group.lacks_retained_messages() {
             let remark = "the leader lacks old messages that the group retains";
-            return sink.send(error_response(&request, code::SERVICE_NOT_AVAILABLE, remark));
+            sink.send(error_response(&request, code::SERVICE_NOT_AVAILABLE, remark));
+            return None;
         }
         spec.served_by = ServedBy::Leader;
     }
     let is_local = spec.served_by == ServedBy::AnyNode || node.group.is_ready();
     if is_local && request.is_pinned && request.term != Some(node.group.views.borrow().term) {
-        return respond_with_error(spec, &request, RequestError::NotLeader, sink);
+        respond_with_error(spec, &request, RequestError::NotLeader, sink);
+        return None;
     }
     if !is_local {
         platform::spawn(execute_remote(Arc::clone(node), spec, request, sink));
-        return;
+        return None;
     }
     if !spec.reads_disk {
         return run_handler(node, spec, request, sink);
     }
     let Some(slot) = node.lookups.reserve() else {
         let remark = "too many reads of old messages are waiting for the disk";
-        return sink.send(error_response(&request, code::SYSTEM_BUSY, remark));
+        sink.send(error_response(&request, code::SYSTEM_BUSY, remark));
+        return None;
     };
     let node = Arc::clone(node);
-    slot.read(move || run_handler(&node, spec, request, sink));
+    slot.read(move || spawn(&node, run_handler(&node, spec, request, sink)));
+    None
 }
 
 /// Assigns a sequence number to a change requested by a local client, or selects the fallback policy if it
@@ -77,8 +112,8 @@ fn assign_sequence(node: &Node, mut spec: HandlerSpec, mut request: Request) -> 
     (spec, request)
 }
 
-/// Runs the handler. An `async` handler is polled once inline, and spawned only if it has to wait.
-fn run_handler(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
+/// Runs the handler. An `async` handler is polled once inline, and returned only if it has to wait.
+fn run_handler(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) -> Option<Waiting> {
     let (request, attempt) = bind_to_term(node, spec, request);
     match spec.handler {
         HandlerFn::Deferred(handler) => handler(node, request, sink),
@@ -91,16 +126,13 @@ fn run_handler(node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: Resp
         HandlerFn::Async(handler) => {
             let request = Arc::new(request);
             let mut future = handler(Arc::clone(node), Arc::clone(&request));
-            if let Poll::Ready(result) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-                return finish(node, spec, &request, attempt, result, sink);
-            }
-            let node = Arc::clone(node);
-            platform::spawn(async move {
-                let result = future.await;
-                finish(&node, spec, &request, attempt, result, sink);
-            });
+            let Poll::Ready(result) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) else {
+                return Some(Waiting { future, spec, request, attempt, sink });
+            };
+            finish(node, spec, &request, attempt, result, sink);
         }
     }
+    None
 }
 
 /// Binds a leader-only request to the current term, and returns what is needed to resolve it after a

@@ -11,7 +11,7 @@ use crate::frontend::admission::Admission;
 use crate::frontend::dispatch::{Executor, dispatch};
 use crate::frontend::remoting::RemotingService;
 use crate::node::{GrpcClient, Node};
-use crate::request::execute::execute;
+use crate::request::execute::{self, Waiting};
 use crate::request::{HandlerSpec, HandlerTable, Request, ResponseSink};
 
 /// Limit on the requests in flight for one HTTP/2 connection, including those of canceled calls.
@@ -71,8 +71,14 @@ impl Handler for TranslatedRequests {
 
 impl Executor for TranslatedRequests {
     /// A pop does not make its connection a member of the group, because clients register on their own.
-    fn execute(&self, node: &Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
+    fn execute(
+        &self,
+        node: &Arc<Node>,
+        spec: HandlerSpec,
+        request: Request,
+        sink: ResponseSink,
+    ) -> Option<Waiting> {
         access::log_change(node, spec.permissions, &request);
-        execute(node, spec, request, sink);
+        execute::start(node, spec, request, sink)
     }
 }
