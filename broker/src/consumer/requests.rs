@@ -71,10 +71,11 @@ pub async fn update_offset(node: Arc<Node>, request: Arc<Request>) -> HandlerRes
             StoreOffsetError::Locked { queue_id: header.queue_id, topic: header.topic, holder }.into()
         );
     }
+    if !takeover::accepts_commit(&node, key, header.commit_offset).await {
+        return Err(StoreOffsetError::Takeover.into());
+    }
     if request.is_oneway() {
-        if takeover::accepts_commit(&node, key, header.commit_offset).await {
-            offset::buffer(&node, header)?;
-        }
+        offset::buffer(&node, header)?;
         return Err(RequestError::NoResponse);
     }
     offset::store(&node, header)?.await?;
@@ -89,7 +90,7 @@ impl From<StoreOffsetError> for RequestError {
             StoreOffsetError::Unknown => return Self::Unknown(error.to_string()),
             StoreOffsetError::UnknownGroup(_) => code::SUBSCRIPTION_GROUP_NOT_EXIST,
             StoreOffsetError::UnknownTopic(_) => code::TOPIC_NOT_EXIST,
-            StoreOffsetError::Locked { .. } => code::SYSTEM_ERROR,
+            StoreOffsetError::Locked { .. } | StoreOffsetError::Takeover => code::SYSTEM_ERROR,
             StoreOffsetError::Negative(_) | StoreOffsetError::UnknownQueue { .. } => code::INVALID_PARAMETER,
             // RocketMQ reports success too, since the consumer can do nothing about it.
             StoreOffsetError::ResetPending => code::SUCCESS,

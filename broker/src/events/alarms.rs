@@ -168,6 +168,11 @@ impl Alarms {
             let is_down = node.registrar.is_registered_anywhere() && !accepts_others;
             self.add(if is_down { Kind::NameServerDown } else { Kind::Unregistered }, [text]);
         }
+        let has_registered_peer =
+            node.services.profiles.lock().latest.values().any(|other| !other.registered_at.is_empty());
+        if has_registered_peer && node.config.network.namesrv_addrs.is_empty() {
+            self.add(Kind::Unregistered, ["unlike its peers, this node has no namesrvAddr"]);
+        }
         self.add(Kind::Unregistered, node.registrar.rival_alarms());
         let replies = node.registrar.replies();
         for (namesrv, reply) in &replies {

@@ -190,6 +190,11 @@ impl Node {
         )
     }
 
+    /// Whether a name server or a peer has said if there was a takeover.
+    pub fn is_informed(&self) -> bool {
+        self.registrar.is_informed() || self.services.takeover.has_heard_from_peer()
+    }
+
     /// Whether running consumers may still have positions in the log of another group of this name.
     pub fn is_taking_over(&self) -> bool {
         self.services.takeover.is_in_progress(self.monotonic(), || self.group.is_caught_up())

@@ -88,6 +88,10 @@ pub async fn pop(
             return Err(PopError::Timeout);
         }
         was_held |= wait(node, params, remaining, generation).await?;
+        // The next check would create it again.
+        if node.group.tables().group(&params.group).is_none() {
+            return Err(PopError::Timeout);
+        }
     }
 }
 
@@ -131,6 +135,9 @@ pub async fn wait_for_messages(
             return Ok(false);
         }
         wait(node, params, remaining, generation).await?;
+        if node.group.tables().group(&params.group).is_none() {
+            return Ok(false);
+        }
     }
 }
 

@@ -21,6 +21,8 @@ pub enum PullError {
     TakeReset(SubmitError),
     /// The queue of cold reads is full.
     TooManyReads,
+    /// Memory is short, and the client has yet to read earlier responses.
+    TooMuchUnread,
     /// Reading the consume queue or the commitlog failed.
     Read(String),
 }

@@ -114,6 +114,11 @@ pub fn from_error(request: &Command, error: PullError) -> Command {
         PullError::TooManyReads => {
             error_response(request, code::SYSTEM_BUSY, "too many cold reads are waiting for the disk")
         }
+        PullError::TooMuchUnread => error_response(
+            request,
+            code::SYSTEM_BUSY,
+            "too many responses are waiting for their clients; pull again",
+        ),
         PullError::NeedsLeader => error_response(
             request,
             code::SYSTEM_BUSY,

@@ -104,9 +104,12 @@ fn first_read(node: &Arc<Node>, pull: HeldPull) -> Step {
     let key = (header.consumer_group.as_str(), header.topic.as_str(), header.queue_id);
     let has_progress = header.sys_flag & sys_flag::COMMIT_OFFSET != 0 && header.commit_offset > 0;
     match (takeover::check_pull(node, key, header.queue_offset, has_progress), node.group.serving_term()) {
-        (Verdict::Proceed, _) => {}
+        (Verdict::Proceed, _) | (Verdict::Confirmed, Some(_)) => {}
+        (Verdict::Confirmed, None) if !node.is_taking_over() => {}
         (Verdict::Rewind(next), Some(_)) => return move_to(node, pull, next),
-        (Verdict::Rewind(_), None) => return fail(node, pull.context, PullError::NeedsLeader),
+        (Verdict::Confirmed | Verdict::Rewind(_), None) => {
+            return fail(node, pull.context, PullError::NeedsLeader);
+        }
         (Verdict::Unknown, _) => {
             let node = Arc::clone(node);
             return Step::Wait(Box::pin(async move {
@@ -158,7 +161,12 @@ fn read_messages(
 ) -> Step {
     let header = &pull.context.header;
     let mut limits = ReadLimits::new(node, header.max_msg_nums);
-    if pull.context.request.origin.connection().is_some_and(|client| client.is_short_of_response_memory()) {
+    if let Some(client) =
+        pull.context.request.origin.connection().filter(|client| client.is_short_of_response_memory())
+    {
+        if client.has_backlog() {
+            return fail(node, pull.context, PullError::TooMuchUnread);
+        }
         limits = limits.frugal();
     }
     let started = node.monotonic();

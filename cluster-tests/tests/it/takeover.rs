@@ -3,6 +3,7 @@
 use harness::outcome::Outcome;
 use harness::raw_client::RawClient;
 use harness::{Cluster, ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually};
+use platform::{Disk, OsDisk};
 use protocol::{Command, RequestCode, ResponseCode};
 
 use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
@@ -18,11 +19,13 @@ pub async fn resume_at(addr: &str, offset: u64) -> Option<u64> {
         .with("topic", TOPIC)
         .with("queueId", 0)
         .with("commitOffset", offset);
-    client.oneway(addr, commit).await.unwrap();
+    client.oneway(addr, commit.clone()).await.unwrap();
+    let is_stored = client.call_ok(addr, commit, REQUEST_TIMEOUT).await.is_ok();
     let pull = client.pull_request(&TestGroup::queues()[0], offset, 1);
     let pull = pull.with("sysFlag", WITH_PROGRESS).with("commitOffset", offset);
     let response = client.call(addr, pull, REQUEST_TIMEOUT).await.unwrap();
-    if response.code == ResponseCode::SUCCESS {
+    assert_eq!(is_stored, response.code == ResponseCode::SUCCESS, "{response:?}");
+    if is_stored {
         return None;
     }
     assert_eq!(response.code, ResponseCode::PULL_OFFSET_MOVED, "{response:?}");
@@ -53,19 +56,31 @@ async fn a_consumer_goes_back_when_the_stores_are_swapped_but_not_after_a_restar
     assert_eq!(resume_at(&addr, 8).await, None);
     group.client.store_offset(&addr, queue, 5, REQUEST_TIMEOUT).await.unwrap();
     cluster.stop(0).await.unwrap();
-    let old_store = cluster.copy_store(0).await.unwrap();
+    let old_store = cluster.dir().join("old");
+    OsDisk.rename(&cluster.store_dir(0), &old_store).unwrap();
 
-    cluster.wipe(0).await.unwrap();
     start_and_send(cluster, 15).await;
     assert_eq!(resume_at(&addr, 8).await, Some(0));
     assert_eq!([resume_at(&addr, 0).await, resume_at(&addr, 14).await], [None, None]);
 
     cluster.stop(0).await.unwrap();
-    cluster.restore_store(0, &old_store).await.unwrap();
+    cluster.wipe(0).await.unwrap();
+    OsDisk.rename(&old_store, &cluster.store_dir(0)).unwrap();
+    cluster.kill_namesrv().await.unwrap();
     start_and_send(cluster, 0).await;
-    for _lost_response in 0..2 {
-        assert_eq!(resume_at(&addr, 14).await, Some(5));
-    }
+    assert_eq!(resume_at(&addr, 14).await, Some(5), "nobody can rule a takeover out");
+    cluster.start_namesrv().await.unwrap();
+    let has_route = async || group.client.route(&cluster.namesrv_addr(), TOPIC, REQUEST_TIMEOUT).await.ok();
+    eventually("a route", WAIT_TIMEOUT, has_route).await;
+    assert_eq!(resume_at(&addr, 14).await, Some(5));
     assert_eq!([resume_at(&addr, 5).await, resume_at(&addr, 14).await], [None, None]);
+
+    // The group id stays the same.
+    cluster.stop(0).await.unwrap();
+    cluster.restore_store(0, &cluster.copy_store(0).await.unwrap()).await.unwrap();
+    cluster.kill_namesrv().await.unwrap();
+    cluster.start_namesrv().await.unwrap();
+    start_and_send(cluster, 0).await;
+    assert!(resume_at(&addr, 19).await.is_some());
     group.cluster.finish().await.unwrap();
 }

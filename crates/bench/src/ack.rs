@@ -1,6 +1,6 @@
 //! The acknowledgments of `--ack`, and the consumer groups that such a run creates for itself.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -37,24 +37,27 @@ impl Received {
 /// The acknowledgments in flight on one connection.
 #[derive(Default)]
 pub(crate) struct PendingAcks {
-    by_opaque: HashMap<i32, Vec<Received>>,
+    by_opaque: BTreeMap<i32, (Command, Vec<Received>)>,
     count: i32,
 }
 
 impl PendingAcks {
-    /// Returns the opaque for the request that acknowledges `messages`.
-    pub fn add(&mut self, messages: Vec<Received>) -> i32 {
+    pub fn next_opaque(&mut self) -> i32 {
         self.count = (self.count + 1) % OPAQUE_MIN;
-        self.by_opaque.insert(OPAQUE_MIN + self.count, messages);
         OPAQUE_MIN + self.count
     }
 
-    pub fn message_count(&self) -> u64 {
-        self.by_opaque.values().map(|messages| messages.len() as u64).sum()
+    pub fn add(&mut self, request: Command, messages: Vec<Received>) {
+        self.by_opaque.insert(request.opaque, (request, messages));
+    }
+
+    /// The requests to repeat on a new connection.
+    pub fn requests(&self) -> impl Iterator<Item = &Command> {
+        self.by_opaque.values().map(|(request, _)| request)
     }
 
     pub fn take(&mut self, opaque: i32) -> Option<Vec<Received>> {
-        self.by_opaque.remove(&opaque)
+        self.by_opaque.remove(&opaque).map(|(_, messages)| messages)
     }
 }
 
@@ -105,6 +108,9 @@ pub(crate) async fn create_groups(
             for queue_id in 0..endpoint.queues {
                 let queue = Queue { topic: options.topic.as_str().into(), queue_id };
                 let end = client.max_offset(&endpoint.addr, &queue, REQUEST_TIMEOUT).await?;
+                // A group that was just restored or replaced stores no offset until the queue has been pulled.
+                let pull = client.pull_request(&queue, end, 1);
+                client.call(&endpoint.addr, pull, REQUEST_TIMEOUT).await?;
                 client.store_offset(&endpoint.addr, &queue, end, REQUEST_TIMEOUT).await?;
             }
         }

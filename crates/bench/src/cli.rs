@@ -134,7 +134,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "MODE", requires = "readers", conflicts_with = "cold")]
     pub ack: Option<AckMode>,
     /// Pause the sends while the consumers are this many messages behind
-    #[arg(long, value_name = "N", requires = "readers", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", requires = "readers", conflicts_with = "cold", value_parser = clap::value_parser!(u64).range(1..))]
     pub backlog: Option<u64>,
     /// Then measure this machine's baseline, and compare
     #[arg(long)]

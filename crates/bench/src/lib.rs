@@ -55,7 +55,9 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         None => runtime(cli.options.load.threads).and_then(|runtime| {
             let report = runtime.block_on(measure(&cli.options))?;
             print(&report, cli.options.load.json);
-            Ok(if report.is_empty() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+            let is_unacknowledged =
+                cli.options.ack.is_some() && report.reads.as_ref().is_some_and(|reads| reads.messages == 0);
+            Ok(if report.is_empty() || is_unacknowledged { ExitCode::FAILURE } else { ExitCode::SUCCESS })
         }),
     };
     result.unwrap_or_else(|error| {

@@ -37,6 +37,7 @@ pub(crate) struct QueueCursor {
     broker: String,
     addr: String,
     queue: u32,
+    /// For pops, it only numbers the attempts.
     offset: u64,
     /// A cold read has reached the end of this queue.
     is_done: bool,
@@ -76,6 +77,7 @@ pub(crate) async fn queues(options: &Options, target: &Target) -> anyhow::Result
             queues.push(QueueCursor { broker, addr, queue, offset, is_done: false });
         }
     }
+    anyhow::ensure!(options.readers == 0 || !queues.is_empty(), "topic {} is not readable", options.topic);
     Ok(queues)
 }
 
@@ -134,7 +136,9 @@ impl Reader {
                 }
             }
         }
-        self.stats.elapsed = self.now().min(self.phases.end).saturating_sub(self.phases.measure_from);
+        let end = self.now().min(self.phases.end);
+        self.stats.longest_gap = self.stats.longest_gap.max(end.saturating_sub(self.last_response));
+        self.stats.elapsed = end.saturating_sub(self.phases.measure_from);
         self.stats
     }
 
@@ -143,8 +147,9 @@ impl Reader {
         let Connection { mut reader, mut writer, .. } =
             connecting.context("timed out connecting")?.with_context(|| addr.to_owned())?;
         let (mut out, mut input) = (Vec::new(), BytesMut::new());
-        let unconfirmed = std::mem::take(&mut self.pending).message_count();
-        self.progress.abandoned(unconfirmed);
+        for request in self.pending.requests() {
+            request.encode_to(&mut out)?;
+        }
         let open = |queue: &QueueCursor| queue.addr == addr && !queue.is_done;
         for index in 0..self.queues.len() {
             if open(&self.queues[index]) {
@@ -185,13 +190,26 @@ impl Reader {
     }
 
     /// Appends a request about this reader's group and topic to `out`.
-    fn write(&self, request: Command, opaque: i32, out: &mut Vec<u8>) -> anyhow::Result<()> {
+    fn write(&self, request: Command, opaque: i32, out: &mut Vec<u8>) -> anyhow::Result<Command> {
         let mut request = request.with("consumerGroup", &self.group).with("topic", &self.topic);
         if let Some(user) = &self.user {
             request = user.sign(request);
         }
         request.opaque = opaque;
-        Ok(request.encode_to(out)?)
+        request.encode_to(out)?;
+        Ok(request)
+    }
+
+    fn acknowledge(
+        &mut self,
+        request: Command,
+        messages: Vec<Received>,
+        out: &mut Vec<u8>,
+    ) -> anyhow::Result<()> {
+        let opaque = self.pending.next_opaque();
+        let request = self.write(request, opaque, out)?;
+        self.pending.add(request, messages);
+        Ok(())
     }
 
     /// Appends the next pull or pop of a queue to `out`.
@@ -206,6 +224,8 @@ impl Reader {
                 .with("bornTime", self.platform.clock.wall_ms())
                 .with("initMode", 1)
                 .with("order", self.ack_mode == Some(AckMode::Fifo))
+                // A repeated ordered pop then gets the messages that a lost response held.
+                .with("attemptId", format!("{}-{}", queue.queue, queue.offset))
                 .with("expType", "TAG")
                 .with("exp", "*")
         } else {
@@ -219,6 +239,7 @@ impl Reader {
                 .with("expressionType", "TAG")
         };
         self.write(request.with("queueId", queue.queue).with("maxMsgNums", count), index as i32, out)
+            .map(drop)
     }
 
     /// Handles the response to a pull or a pop, and appends the acknowledgments to `out`.
@@ -238,11 +259,11 @@ impl Reader {
         }
         let (queue_id, messages) = (self.queues[index].queue, walk(&response.body).map(|unit| parse(unit?)));
         if self.is_popping() {
+            self.queues[index].offset += 1;
             let mut handle = ack::shared_handle(response, queue_id)?;
             for message in messages {
                 let message = message?;
-                let opaque = self.pending.add(vec![Received::of(&message)]);
-                self.write(ack::request(&mut handle, &message), opaque, out)?;
+                self.acknowledge(ack::request(&mut handle, &message), vec![Received::of(&message)], out)?;
             }
             return Ok(());
         }
@@ -255,8 +276,7 @@ impl Reader {
             return Ok(());
         }
         let commit = Command::request(RequestCode::UPDATE_CONSUMER_OFFSET);
-        let opaque = self.pending.add(received);
-        self.write(commit.with("queueId", queue_id).with("commitOffset", next), opaque, out)
+        self.acknowledge(commit.with("queueId", queue_id).with("commitOffset", next), received, out)
     }
 
     fn on_ack_response(&mut self, response: &Command, messages: &[Received]) {

@@ -164,6 +164,11 @@ impl Connection {
         self.limits.shared.is_short_of_response_memory()
     }
 
+    /// Whether so much is in flight that even its small responses count against the limit on unread ones.
+    pub fn has_backlog(&self) -> bool {
+        self.budget.bytes() > crate::shared::READ_BYTES
+    }
+
     /// Queues a one-way request, without waiting for it to be written.
     ///
     /// # Errors

@@ -12,6 +12,9 @@ use crate::connection::Connection;
 use crate::outbox::Frame;
 use crate::shared::READ_BYTES;
 
+/// A body of this size costs about as much as its request, which is counted already.
+const UNCOUNTED_BYTES_MAX: usize = 256;
+
 /// Handles the requests that a server or client receives.
 pub trait Handler: Send + Sync + 'static {
     /// Handles one request, in arrival order. It runs on the read task, so it must not block; longer work
@@ -143,10 +146,12 @@ impl Responder {
         }
     }
 
-    /// Counts a large reply against the limit on unread responses.
+    /// Counts a large reply, or one of many, against the limit on unread responses.
     fn count(&self, mut reply: Reply) -> Reply {
         let bytes = reply.body_bytes().saturating_sub(reply.shared_bytes);
-        if bytes <= READ_BYTES || self.oneway {
+        let is_small =
+            bytes <= UNCOUNTED_BYTES_MAX || (bytes <= READ_BYTES && !self.connection.has_backlog());
+        if is_small || self.oneway {
             return reply;
         }
         let connection = Arc::downgrade(&self.connection);

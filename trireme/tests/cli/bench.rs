@@ -87,6 +87,10 @@ fn a_pipeline_keeps_its_backlog_and_leaves_no_group_behind() {
         assert!(read > 0 && sent.abs_diff(read) <= 50 + 2 * 8, "{mode}: {report}");
         assert_eq!(report["reads"]["errors"], serde_json::json!({}), "{mode}");
     }
+    // By the end of this run, the earlier runs' long polls have expired.
+    bench("bench -d 6 --rate 10", &group.namesrv);
+    let groups = run(Path::new(TRIREME), &["admin", "consumerProgress", "-n", &group.namesrv]);
+    assert!(groups.status.success() && !String::from_utf8_lossy(&groups.stdout).contains("trireme-bench-"));
     let output = run(Path::new(TRIREME), &["admin", "topicList", "-c", "-n", &group.namesrv]);
     let listed = String::from_utf8_lossy(&output.stdout);
     assert!(listed.contains("TriremeBench") && !listed.contains("trireme-bench-"), "{listed}");

@@ -15,10 +15,17 @@ const PATHS: [&str; 7] = ["/status", "/leader", "/members", "/events", "/rates",
 /// Less than the tools wait, so that they learn the cause.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2_100);
 
-/// Gets `path` from the member at `httpAddr`. Without that field, it returns this node's `/status`.
+/// Gets `path` from the member at `httpAddr`. Without that field, it returns the `/status` of the member named `node`, or
+/// else this node's.
 pub async fn get(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let status = build_status(&node);
     let Some(addr) = request.ext.get("httpAddr") else {
+        let status = match request.ext.get("node") {
+            Some(id) => of_peer(&node, id).await,
+            None => Some(status),
+        };
+        let status =
+            status.ok_or_else(|| RequestError::rejected(code::SYSTEM_ERROR, "that node does not respond"))?;
         return Ok(success(&request).with_body(serde_json::json!(status).to_string()).into());
     };
     let path = request.ext.required("path")?;

@@ -166,6 +166,8 @@ async fn submit(
     if !registration.is_second {
         if reply.ext.contains(RegisterBroker::TAKEN_OVER) {
             node.services.takeover.begin();
+        } else if is_informed {
+            node.services.takeover.rule_out();
         }
         let reply = Reply {
             ignores_address: !reply.ext.contains(RegisterBroker::GROUP_ADDRESS),

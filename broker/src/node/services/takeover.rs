@@ -16,6 +16,7 @@ use crate::node::clients::QueueKey;
 pub struct Takeover {
     /// Pulls read this without the lock.
     is_in_progress: AtomicBool,
+    has_heard_from_peer: AtomicBool,
     state: Mutex<State>,
     /// When a consumer first waited for a name server to say whether there was one.
     pub first_wait_at: OnceLock<Duration>,
@@ -23,7 +24,6 @@ pub struct Takeover {
 
 #[derive(Default)]
 struct State {
-    has_begun: bool,
     ends_at: Option<Duration>,
     /// The queues whose consumers are known to have a position in this group's log.
     confirmed: HashSet<(String, String, i32)>,
@@ -34,17 +34,33 @@ impl Takeover {
     pub fn begin(&self) {
         let mut state = self.state.lock();
         if !self.is_in_progress.swap(true, Ordering::Relaxed) {
-            *state = State { has_begun: true, ..State::default() };
+            state.ends_at = None;
             info!(
                 "this group has taken over another's name; running consumers go back to their stored offsets"
             );
         }
     }
 
-    /// Joins a peer's period. It does so only once, or the members would keep renewing each other's.
-    pub fn join(&self) {
-        if !self.state.lock().has_begun {
-            self.begin();
+    /// Adopts what the first peer that knows says: whether a takeover is in progress. Later reports are ignored, or the
+    /// members would keep renewing each other's periods.
+    pub fn learn_from_peer(&self, is_in_progress: bool) {
+        if !self.has_heard_from_peer() {
+            if is_in_progress {
+                self.begin();
+            }
+            self.has_heard_from_peer.store(true, Ordering::Release);
+        }
+    }
+
+    pub fn has_heard_from_peer(&self) -> bool {
+        self.has_heard_from_peer.load(Ordering::Acquire)
+    }
+
+    /// Records that there was no takeover after all, unless one is in progress.
+    pub fn rule_out(&self) {
+        let mut state = self.state.lock();
+        if !self.is_in_progress.load(Ordering::Relaxed) {
+            state.confirmed = HashSet::new();
         }
     }
 
@@ -82,10 +98,10 @@ mod tests {
         let is_on = |minutes: u64, is_serving| {
             takeover.is_in_progress(Duration::from_secs(60 * minutes), || is_serving)
         };
-        takeover.join();
+        takeover.learn_from_peer(true);
         takeover.confirm(("G", "T", 0));
         assert!(is_on(0, false) && is_on(60, true) && is_on(69, true) && !is_on(70, true));
-        takeover.join();
+        takeover.learn_from_peer(true);
         assert!(!is_on(71, true));
         takeover.begin();
         assert!(is_on(72, true) && !takeover.is_confirmed(("G", "T", 0)));

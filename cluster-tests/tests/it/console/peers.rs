@@ -29,6 +29,9 @@ async fn a_peer_whose_http_port_is_out_of_reach_still_counts() {
     let cluster = start(ClusterOptions::new("console-no-http"), ["", "", "httpPort=0"]).await;
     let page = Browser::local(&cluster.http_addr(0)).wait_for("", HEALTHY).await;
     page.assert(200, "cannot reach the HTTP port of n2");
+    let health =
+        cluster.admin(&["health", "--wait", "20", "-a", &cluster.http_addr(0)]).output().await.unwrap();
+    assert!(health.status.success(), "{health:?}");
     cluster.finish().await.unwrap();
 }
 

@@ -4,12 +4,16 @@
 //! through their peers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use client::protocol::{Command, RequestCode};
 use web::health::{Failure, Health, Observation, Severity};
 use web::views::{self, Role};
 
 use super::leader::{NodeSelector, query_status};
 use crate::context::Context;
+
+const RELAY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One member, or a node that was named on the command line.
 #[derive(Debug, Default)]
@@ -65,12 +69,40 @@ pub(super) async fn collect_rows(context: &Context, nodes: &NodeSelector) -> any
     for _ in 0..2 {
         responses.extend(query_status(context, mentioned(&responses)).await);
     }
+    ask_peers(context, &mut responses).await;
     // With -a, no name server has checked the cluster.
     let mut clusters = responses.iter().filter_map(|(.., response)| Some(&response.as_ref().ok()?.cluster));
     if let Some(other) = clusters.find(|other| nodes.cluster().is_some_and(|cluster| cluster != *other)) {
         anyhow::bail!("these nodes belong to another cluster, {other}");
     }
     Ok(rows(responses))
+}
+
+/// Gets the status of each node that works, but not over HTTP from here, through its leader. The console does the same.
+async fn ask_peers(context: &Context, responses: &mut Vec<StatusResponse>) {
+    let statuses: Vec<_> =
+        responses.iter().filter_map(|(.., response)| response.as_ref().ok().cloned()).collect();
+    for asked in &statuses {
+        for peer in asked.peers.iter().filter(|peer| peer.error.is_none() && peer.last_contact_ms.is_some()) {
+            let is_peer = |status: &views::Status| status.node == peer.id && status.group == asked.group;
+            // The leader's own status can only come from a follower.
+            let is_linked =
+                asked.is_ready_leader() || (asked.ready && asked.leader.as_ref() == Some(&peer.id));
+            if !is_linked || responses.iter().any(|(.., response)| response.as_ref().is_ok_and(is_peer)) {
+                continue;
+            }
+            let ask = async {
+                let request = Command::request(RequestCode::RELAY_HTTP_GET).with("node", &peer.id);
+                let response = context.admin().await.ok()?.ask_at(&asked.remoting, request).await.ok()?;
+                serde_json::from_slice(&response.body).ok().filter(is_peer)
+            };
+            if let Ok(Some(status)) = tokio::time::timeout(RELAY_TIMEOUT, ask).await {
+                let http = peer.http.clone().unwrap_or_default();
+                responses.retain(|(addr, _, response)| response.is_ok() || *addr != http);
+                responses.push((http, asked.group.clone(), Ok(status)));
+            }
+        }
+    }
 }
 
 /// The HTTP addresses and groups of the nodes that `responses` mention, and that have not been queried.

@@ -101,3 +101,15 @@ async fn unread_chunks_beyond_the_limit_cost_the_oldest_client_its_connection() 
     assert!(clients[2].read().await.is_some() && clients[1].read().await.is_some());
     assert!(clients[0].read().await.is_none());
 }
+
+#[tokio::test]
+async fn many_small_unread_responses_count_too() {
+    let shared = std::sync::Arc::new(remoting::SharedLimits::new(10, 32 << 20));
+    let (server, handler) = server(ServerConfig { shared, ..ServerConfig::default() }).await;
+    let mut raw = RawClient::connect(&server).await;
+    for opaque in 0..1_000 {
+        raw.try_write(&protocol::Command { opaque, ..request(LONG_AT_ONCE, "60000") }.encode().unwrap())
+            .await;
+    }
+    wait_until("the eviction", || TestHandler::count(&handler.closed) == 1).await;
+}
