@@ -35,6 +35,12 @@ impl RelayNet {
         }
     }
 
+    /// Asks the node at the client address `addr` for the status of its peer `id`. An older build returns its own.
+    pub(crate) async fn peer_status(&self, addr: &str, id: &str) -> Option<Status> {
+        let request = Command::request(RequestCode::RELAY_HTTP_GET).with("node", id);
+        serde_json::from_slice(&call(&self.admin, addr, request).await.ok()?.body).ok()
+    }
+
     /// Relays to the members of the group at `address` from now on, and returns their HTTP addresses.
     pub(crate) async fn add_group(&self, address: &str) -> anyhow::Result<Vec<String>> {
         let response = call(&self.admin, address, Command::request(RequestCode::RELAY_HTTP_GET)).await?;

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::protocol::{Command, RequestCode};
 use web::health::{Failure, Health, Observation, Severity};
 use web::views::{self, Role};
 
@@ -91,12 +90,10 @@ async fn ask_peers(context: &Context, responses: &mut Vec<StatusResponse>) {
             if !is_linked || responses.iter().any(|(.., response)| response.as_ref().is_ok_and(is_peer)) {
                 continue;
             }
-            let ask = async {
-                let request = Command::request(RequestCode::RELAY_HTTP_GET).with("node", &peer.id);
-                let response = context.admin().await.ok()?.ask_at(&asked.remoting, request).await.ok()?;
-                serde_json::from_slice(&response.body).ok().filter(is_peer)
-            };
-            if let Ok(Some(status)) = tokio::time::timeout(RELAY_TIMEOUT, ask).await {
+            let ask = context.relay.peer_status(&asked.remoting, &peer.id);
+            if let Some(status) =
+                tokio::time::timeout(RELAY_TIMEOUT, ask).await.ok().flatten().filter(is_peer)
+            {
                 let http = peer.http.clone().unwrap_or_default();
                 responses.retain(|(addr, _, response)| response.is_ok() || *addr != http);
                 responses.push((http, asked.group.clone(), Ok(status)));
