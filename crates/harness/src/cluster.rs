@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use parking_lot::{Mutex as SyncMutex, MutexGuard};
-use platform::{Disk, OsDisk, OsRng, PortBlock, RngSource};
+use platform::{Disk, Net, OsDisk, OsRng, PortBlock, RngSource, TokioNet};
 use rand::Rng;
 use rustix::process::Signal;
 use tokio::sync::Mutex;
@@ -150,6 +150,14 @@ impl Cluster {
     pub async fn start(options: ClusterOptions) -> Result<Self> {
         let cluster = Self::prepare(options).await?;
         cluster.start_namesrv().await?;
+        // A new group rejects sends until it has registered, and its first retry comes after it is ready.
+        let addr = cluster.namesrv_addr();
+        let probe = || async {
+            TokioNet.connect(&addr).await.err().map(|error| format!("{error}\n")).unwrap_or_default()
+        };
+        let is_listening = |problem: &String| problem.is_empty().then_some(());
+        wait::poll_until("the name server to listen", WAIT_TIMEOUT, cluster.dir.clone(), probe, is_listening)
+            .await?;
         for id in cluster.members() {
             cluster.start_node(id).await?;
         }

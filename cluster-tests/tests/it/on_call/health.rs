@@ -72,6 +72,7 @@ async fn a_group_that_lost_every_store_warns_until_the_old_one_is_retired() {
     const REPLACED: &str = "is not the RaftNode00 that name server";
     let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("replaced") }).await;
     let cluster = &group.cluster;
+    wait_for(cluster, "health", 0, "healthy").await;
     cluster.kill(0).await.unwrap();
     cluster.wipe(0).await.unwrap();
     cluster.start_node(0).await.unwrap();
