@@ -179,9 +179,12 @@ impl<'a> Health<'a> {
         self.voters.iter().filter(|id| matches(self.condition(id))).count()
     }
 
-    /// The number of voters that give no reason to call the group unsafe.
+    /// The number of dependable voters without an unsafe fault of their own. Other alarms may be about their peers.
     pub fn safe_count(&self) -> usize {
-        let is_safe = |id: &str| self.findings(id).iter().all(|finding| finding.severity < Severity::Unsafe);
+        use AlarmKind::{Clock, Damaged, Tls, Unregistered, WriteFailed};
+        let is_own =
+            |finding: &Finding| matches!(finding.kind, Clock | Damaged | Tls | Unregistered | WriteFailed);
+        let is_safe = |id: &str| self.condition(id).is_dependable() && !self.findings(id).iter().any(is_own);
         self.voters.iter().filter(|id| is_safe(id)).count()
     }
 
