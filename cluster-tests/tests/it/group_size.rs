@@ -115,6 +115,8 @@ async fn routes_the_proxy_and_the_console_follow_the_replacement_of_every_node()
     eventually("the proxy to forget n0", WAIT_TIMEOUT, forgotten).await;
     cluster.retire(0).await.unwrap();
 
+    // Until a group has stored a message, its leader needs a name server's consent.
+    send_through(&group, proxy.broker_addr()).await;
     // From here on, only the leader can tell the proxy about new nodes.
     cluster.kill_namesrv().await.unwrap();
     for (old, new) in [(1, 3), (2, 5)] {
