@@ -113,12 +113,13 @@ fn track_arrivals(node: &Node, leader_seen_at: &mut Option<Duration>, arrivals: 
         let delay = arrivals.last().map_or(Duration::ZERO, Arrivals::delay);
         arrivals.resize_with(last + 1, || Arrivals::new(delay));
     }
-    let now = ClockReading { monotonic: node.monotonic(), wall_ms: node.now_ms() };
-    let is_caught_up = freshness::is_up_to_date(node, leader_seen_at, now.monotonic);
+    let is_caught_up = freshness::is_up_to_date(node, leader_seen_at, node.monotonic());
     for (n, arrivals) in arrivals.iter_mut().enumerate() {
         let Some(queue) = node.group.queues.get(names::SCHEDULE_TOPIC, n as u32) else { continue };
         let next = node.group.tables().delay_progress(n as i32 + 1).max(0) as u64;
-        arrivals.observe(now, queue.max().0, next, is_caught_up);
+        // In this order, a pause between the readings can only make a message late.
+        let (end, wall_ms, monotonic) = (queue.max().0, node.now_ms(), node.monotonic());
+        arrivals.observe(ClockReading { monotonic, wall_ms }, end, next, is_caught_up);
     }
 }
 
