@@ -291,10 +291,7 @@ fn open_store(
         },
     );
     let takeover = Takeover::default();
-    let (disk, dir) = (&*platform.disk, &config.storage.commitlog);
-    // A member of a larger group is fenced and refilled instead.
-    let is_rolled_back = config.quorum.members.len() <= 1 && raft::is_copied_directory(disk, dir);
-    if is_rolled_back || matches!(raft::RestoreMark::read(disk, dir), Ok(Some(_))) {
+    if matches!(raft::RestoreMark::read(&*platform.disk, &config.storage.commitlog), Ok(Some(_))) {
         takeover.begin();
     }
     let tls_client =

@@ -60,7 +60,6 @@ pub use config::{ConfigError, NodeConfig, PeerSecret, Timing};
 pub use error::{
     CallError, CannotLead, ChangeError, ProposeError, ReadIndexError, ShutdownError, StartError,
 };
-pub use log::files::is_copied_directory;
 pub use log::restore_mark::RestoreMark;
 pub use membership::change::{ChangePlan, MemberChange, PlanStatus, Refusal};
 pub use membership::identity::GroupId;

@@ -46,9 +46,12 @@ pub const CHANGEABLE: [&str; 24] = [
 /// The replicated property with the time of the last restore that found anything that may expire, in milliseconds.
 pub const RESTORED_AT: &str = "restoredAtMs";
 
+/// The replicated property that lists the log's recent fork points as JSON; see `consumer/takeover/`.
+pub const FORK_POINTS: &str = "logForkPoints";
+
 /// Whether a replicated property is the broker's own record, rather than an operator's setting.
 pub fn is_internal(name: &str) -> bool {
-    [safety::PROPERTY, RESTORED_AT].contains(&name)
+    [safety::PROPERTY, RESTORED_AT, FORK_POINTS].contains(&name)
 }
 
 pub const ACCESS_MODE: &str = "accessMode";

@@ -72,10 +72,10 @@ pub enum StoreOffsetError {
         "queue {queue_id} of {topic} is locked by client {holder}; only the lock holder may commit offsets"
     )]
     Locked { queue_id: i32, topic: String, holder: String },
-    /// See `takeover.rs`.
+    /// See `takeover/`.
     #[error(
-        "this broker group may have just been restored or replaced, and the offset may refer to the earlier one; pull from \
-         the stored offset first, or move it with resetOffsetByTime"
+        "this broker group was recently restored, replaced or fully restarted, so the offset may refer to messages that \
+         it no longer has; pull from the stored offset first, or move it with resetOffsetByTime"
     )]
     Takeover,
     /// An operator has reset the offset, and the consumer has not picked that up yet.

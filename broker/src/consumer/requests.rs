@@ -71,7 +71,11 @@ pub async fn update_offset(node: Arc<Node>, request: Arc<Request>) -> HandlerRes
             StoreOffsetError::Locked { queue_id: header.queue_id, topic: header.topic, holder }.into()
         );
     }
-    if !takeover::accepts_commit(&node, key, header.commit_offset).await {
+    // A periodic commit looks like any other: Go and the proxy do not mark it as one-way.
+    let client = request.origin.client();
+    if takeover::needs_check(&node, key, client)
+        && takeover::check(&node, key, client, takeover::Claim::Commit, header.commit_offset).await.is_err()
+    {
         return Err(StoreOffsetError::Takeover.into());
     }
     if request.is_oneway() {
@@ -103,6 +107,7 @@ impl From<StoreOffsetError> for RequestError {
 pub fn max_offset(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = QueueOffsetRequest::read(request)?;
     let (_, max) = node.group.queue_ends(&header.topic, header.queue_id);
+    takeover::record_lookup(node, request.origin.client(), &header.topic, header.queue_id);
     Ok(success(request).with("offset", max).into())
 }
 
@@ -122,6 +127,7 @@ pub fn search_by_time(node: &Arc<Node>, request: &Request) -> HandlerResult {
     };
     let offset = offset::by_time(node, &header.topic, header.queue_id, header.timestamp_ms, boundary);
     let offset = offset.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
+    takeover::record_lookup(node, request.origin.client(), &header.topic, header.queue_id);
     Ok(success(request).with("offset", offset).into())
 }
 

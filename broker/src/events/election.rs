@@ -10,7 +10,6 @@ use web::views::{Election, ElectionCause};
 use crate::housekeeping::pause_detector::has_just_stalled;
 use crate::node::Node;
 use crate::node::notice::{self, Notice};
-use crate::node::peer_call::PeerResponse;
 
 /// Remembers who leads.
 pub(super) fn observe(node: &Node, view: &View) {
@@ -34,23 +33,20 @@ pub(super) async fn report(node: Arc<Node>, term: u64) {
     };
     info!(group = node.group.name(), "{election}");
     node.events.record_election(election.clone());
-    broadcast(&node, &Notice::Elected(election)).await;
+    let (raft, elected) = (&node.group.raft, Notice::Elected(election));
+    join_all(raft.view().peers.iter().map(|peer| notice::send(raft, peer.id, &elected))).await;
 }
 
 /// Like [`predecessor`], but asks the other nodes for what this one cannot know.
 async fn investigate(node: &Node, term: u64) -> Option<(NodeId, ElectionCause)> {
     let inquiry = Notice::Inquiry { term };
-    let read = |response| match response? {
-        PeerResponse::Predecessor(json) => serde_json::from_str(&json).ok(),
-        _ => None,
-    };
     let previous = match predecessor(node, term) {
-        None => broadcast(node, &inquiry).await.into_iter().find_map(read)?,
+        None => notice::ask_all(&node.group.raft, &inquiry).await.into_iter().next()?,
         Some(previous) => previous,
     };
     // To followers that have hung, a healthy leader seems silent too.
     if let (leader, ElectionCause::Silence) = previous {
-        let own_account = read(notice::send(&node.group.raft, leader, &inquiry).await);
+        let own_account = notice::ask(&node.group.raft, leader, &inquiry).await;
         return own_account
             .filter(|account| *account == (leader, ElectionCause::QuorumLost))
             .or(Some(previous));
@@ -58,13 +54,8 @@ async fn investigate(node: &Node, term: u64) -> Option<(NodeId, ElectionCause)> 
     Some(previous)
 }
 
-async fn broadcast(node: &Node, notice: &Notice) -> Vec<Option<PeerResponse>> {
-    let raft = &node.group.raft;
-    join_all(raft.view().peers.iter().map(|peer| notice::send(raft, peer.id, notice))).await
-}
-
 /// The last leader that this node saw before `term`, and why it was lost.
-fn predecessor(node: &Node, term: u64) -> Option<(NodeId, ElectionCause)> {
+pub(crate) fn predecessor(node: &Node, term: u64) -> Option<(NodeId, ElectionCause)> {
     let (&term, &leader) = node.events.leaders.lock().range(..term).next_back()?;
     Some((leader, cause(node, &node.group.raft.view(), leader, term)))
 }
@@ -81,17 +72,4 @@ fn cause(node: &Node, view: &View, leader: NodeId, term: u64) -> ElectionCause {
         }
         (Some(TermEnd::SteppedDown) | None, _) => ElectionCause::QuorumLost,
     }
-}
-
-/// Handles a leader's notice.
-pub(crate) fn handle_notice(node: &Node, json: &str) -> PeerResponse {
-    match serde_json::from_str(json) {
-        Ok(Notice::Handover { term, cause }) => *node.events.handover.lock() = Some((term, cause)),
-        Ok(Notice::Inquiry { term }) => {
-            return PeerResponse::Predecessor(serde_json::json!(predecessor(node, term)).to_string());
-        }
-        Ok(Notice::Elected(election)) => node.events.record_election(election),
-        Err(error) => return PeerResponse::Failed(error.to_string()),
-    }
-    PeerResponse::Accepted
 }

@@ -6,6 +6,7 @@ mod dispatch;
 pub mod grpc;
 pub mod http;
 pub mod peer;
+mod peer_notices;
 mod peer_replies;
 pub mod remoting;
 pub mod second_name;

@@ -18,7 +18,7 @@ use tracing::warn;
 use crate::admin::members;
 use crate::archive::transfer;
 use crate::clients::{push, sync};
-use crate::events::{alarms, election};
+use crate::events::alarms;
 use crate::frontend::dispatch::unsupported;
 use crate::frontend::http::status::build_status;
 use crate::frontend::peer_replies::PeerReplies;
@@ -168,7 +168,7 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
         ),
         Ok(PeerRequest::ReadPart { id, at }) => transfer::handle_read(&node, id, at).await,
         Ok(PeerRequest::StorePart(id)) => transfer::handle_store(&node, from, id).await,
-        Ok(PeerRequest::Notice(json)) => election::handle_notice(&node, &json),
+        Ok(PeerRequest::Notice(json)) => super::peer_notices::handle(&node, &json),
         Ok(PeerRequest::Rates { since_ms }) => rates::handle_peer_request(&node, since_ms),
         Ok(PeerRequest::Profile) => {
             let findings = alarms::findings(&node, &node.group.raft.view());

@@ -81,7 +81,6 @@ pub fn own(node: &Node) -> Profile {
             .collect(),
         unreachable,
         severity: None,
-        is_taking_over: (node.is_informed() || node.is_taking_over()).then(|| node.is_taking_over()),
         last_lock: node.services.lock_clock.last(),
         wall_ms: node.now_ms(),
         clock_skew_ms: 0,
@@ -96,9 +95,6 @@ pub async fn survey(node: &Node) -> BTreeMap<NodeId, Profile> {
     let mut profiles: BTreeMap<_, _> = responses.into_iter().flatten().collect();
     for lock in profiles.values().filter_map(|profile| profile.last_lock) {
         node.services.lock_clock.learn(lock);
-    }
-    if let Some(is_taking_over) = profiles.values().filter_map(|profile| profile.is_taking_over).max() {
-        node.services.takeover.learn_from_peer(is_taking_over);
     }
     node.services.profiles.lock().latest.clone_from(&profiles);
     profiles.insert(node.group.node_id(), own(node));

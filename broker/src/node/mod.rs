@@ -181,23 +181,13 @@ impl Node {
     /// Why sends are rejected, if this group is new and open, and [`Self::lost_access_control`] cannot be ruled out yet. A
     /// group that has stored a message has ruled it out before.
     pub fn unconfirmed_access_control(&self) -> Option<&'static str> {
-        let is_unconfirmed = !self.registrar.is_informed()
+        let is_unconfirmed = !self.registrar.knows_predecessor()
             && self.live().access.mode != AccessMode::Enforce
             && self.group.queues.last_store_timestamp_ms() == 0;
         is_unconfirmed.then_some(
             "this group is new, and rejects sends until a name server confirms that it has not replaced one with access \
              control",
         )
-    }
-
-    /// Whether a name server or a peer has said if there was a takeover.
-    pub fn is_informed(&self) -> bool {
-        self.registrar.is_informed() || self.services.takeover.has_heard_from_peer()
-    }
-
-    /// Whether running consumers may still have positions in the log of another group of this name.
-    pub fn is_taking_over(&self) -> bool {
-        self.services.takeover.is_in_progress(self.monotonic(), || self.group.is_caught_up())
     }
 
     /// Whether every name server that has responded advertises `groupAddress` instead of the individual

@@ -1,9 +1,12 @@
-//! Notices, with which a leader tells the other nodes why it leads or is about to stop leading. They are best effort.
+//! Notices, with which nodes share what is not in the log, such as the cause of an election. They are best effort.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use raft::{ChangeError, NodeId};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use store::codec;
 use web::views::{Election, ElectionCause};
@@ -11,7 +14,7 @@ use web::views::{Election, ElectionCause};
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 
 /// An older build would log each notice as an error.
-const NOTICES_SINCE: u16 = 10;
+pub const NOTICES_SINCE: u16 = 10;
 /// The most that a notice delays a transfer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -29,6 +32,15 @@ pub enum Notice {
         term: u64,
     },
     Elected(Election),
+    /// A node that has just started asks whether the others were running before it.
+    ForkPoints,
+    /// Asks whether the called node has verified a consumer's position.
+    Consumer {
+        group: String,
+        topic: String,
+        queue_id: i32,
+        client: SocketAddr,
+    },
 }
 
 /// Sends a notice, and waits briefly for the response.
@@ -36,6 +48,18 @@ pub async fn send(raft: &raft::Node, to: NodeId, notice: &Notice) -> Option<Peer
     raft.view().peers.iter().find(|peer| peer.id == to && peer.feature_level >= NOTICES_SINCE)?;
     let request = codec::encode(&PeerRequest::Notice(serde_json::json!(notice).to_string())).ok()?;
     codec::decode(&raft.call_peer(to, Bytes::from(request), RESPONSE_TIMEOUT).await.ok()?).ok()
+}
+
+/// Sends a notice that asks for something, and decodes the response.
+pub async fn ask<T: DeserializeOwned>(raft: &raft::Node, to: NodeId, notice: &Notice) -> Option<T> {
+    let PeerResponse::Json(json) = send(raft, to, notice).await? else { return None };
+    serde_json::from_str(&json).ok()
+}
+
+/// Asks every peer, and returns the responses that arrive in time.
+pub async fn ask_all<T: DeserializeOwned>(raft: &raft::Node, notice: &Notice) -> Vec<T> {
+    let responses = join_all(raft.view().peers.iter().map(|peer| ask(raft, peer.id, notice))).await;
+    responses.into_iter().flatten().collect()
 }
 
 /// Tells `target` the cause, and transfers leadership to it.

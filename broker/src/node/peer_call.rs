@@ -171,8 +171,8 @@ pub enum PeerResponse {
     NoRoom,
     /// Samples by node name, as JSON.
     Rates(String),
-    /// The previous leader and the cause of its loss, as JSON.
-    Predecessor(String),
+    /// The response to a notice that asks for something.
+    Json(String),
     /// The body of `/status`.
     HttpStatus(String),
 }

@@ -38,8 +38,8 @@ pub struct Registrar {
     /// Whether any of `replies` has `was_enforcing`. Sends read this without the lock.
     was_enforcing: AtomicBool,
     has_registered: AtomicBool,
-    /// Whether any of `replies` is `is_informed`. Sends read this without the lock.
-    is_informed: AtomicBool,
+    /// Whether any of `replies` has `knows_predecessor`. Sends read this without the lock.
+    knows_predecessor: AtomicBool,
 }
 
 /// What a name server says about the group in its response to a registration.
@@ -55,7 +55,7 @@ pub struct Reply {
     /// Whether that group enforced access control.
     pub was_enforcing: bool,
     /// Whether the registration had this group's id, without which the name server cannot tell it from an earlier one.
-    pub is_informed: bool,
+    pub knows_predecessor: bool,
     /// Whether it fails to save the groups that it knows.
     pub is_unsaved: bool,
 }
@@ -94,7 +94,7 @@ impl Registrar {
             is_refused: AtomicBool::new(false),
             was_enforcing: AtomicBool::new(false),
             has_registered: AtomicBool::new(false),
-            is_informed: AtomicBool::new(false),
+            knows_predecessor: AtomicBool::new(false),
         }
     }
 
@@ -210,12 +210,13 @@ impl Registrar {
         }
         replies.insert(addr.to_owned(), reply);
         self.was_enforcing.store(replies.values().any(|reply| reply.was_enforcing), Ordering::Relaxed);
-        self.is_informed.store(replies.values().any(|reply| reply.is_informed), Ordering::Release);
+        self.knows_predecessor
+            .store(replies.values().any(|reply| reply.knows_predecessor), Ordering::Release);
     }
 
     /// Whether a name server has said if this group has replaced another, or there is none to ask.
-    pub fn is_informed(&self) -> bool {
-        self.is_informed.load(Ordering::Acquire) || self.completed.is_empty()
+    pub fn knows_predecessor(&self) -> bool {
+        self.knows_predecessor.load(Ordering::Acquire) || self.completed.is_empty()
     }
 
     /// Whether the latest registration has failed at every name server.

@@ -20,7 +20,7 @@ const SCAN_UNITS_MIN: i64 = 800;
 /// Data within this percentage of physical memory from the end of the log is assumed to be in the page cache.
 /// This is RocketMQ's `accessMessageInMemoryMaxRatio`.
 const IN_MEMORY_PERCENT: u64 = 40;
-const FRUGAL_BYTES: u64 = 16 << 10;
+const REDUCED_BYTES: u64 = 16 << 10;
 
 /// Limits on the size of one pull response.
 #[derive(Clone, Copy, Debug)]
@@ -52,9 +52,9 @@ impl ReadLimits {
 
     /// Lowers the limits to a size that does not count against the memory for unread responses.
     #[must_use]
-    pub fn frugal(self) -> Self {
+    pub fn reduced(self) -> Self {
         let [memory_bytes, disk_bytes] =
-            [self.memory_bytes, self.disk_bytes].map(|bytes| bytes.min(FRUGAL_BYTES));
+            [self.memory_bytes, self.disk_bytes].map(|bytes| bytes.min(REDUCED_BYTES));
         Self { memory_bytes, disk_bytes, ..self }
     }
 

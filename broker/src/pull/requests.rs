@@ -115,11 +115,13 @@ fn hold_timeout(node: &Node, header: &PullRequest) -> Duration {
 async fn ask_leader(node: Arc<Node>, context: Box<PullContext>) {
     let PullContext { request, header, sink, fallbacks } = *context;
     // The leader must not hold the pull, because a forwarded request times out sooner than a long poll.
+    let is_long_poll = header.sys_flag & sys_flag::SUSPEND != 0;
     let forwarded = request.command.clone().with("sysFlag", header.sys_flag & !sys_flag::SUSPEND);
+    let forwarded = if is_long_poll { forwarded } else { forwarded.with("suspendTimeoutMillis", 0) };
     match query_leader(&node, &request.origin, &forwarded, LEADER_TIMEOUT, |_| true).await {
         LeaderQuery::Local => serve(&node, request, sink, Fallbacks { ask_leader: false, ..fallbacks }),
         LeaderQuery::Response(reply) => {
-            if reply.code == code::PULL_NOT_FOUND && header.sys_flag & sys_flag::SUSPEND != 0 {
+            if reply.code == code::PULL_NOT_FOUND && is_long_poll {
                 tokio::time::sleep(EMPTY_RESPONSE_DELAY).await;
             }
             sink.send(reply);

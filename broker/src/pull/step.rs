@@ -11,8 +11,9 @@ use protocol::{Language, ResponseCode as code};
 use tracing::warn;
 
 use crate::clients::{sync, view};
-use crate::consumer::takeover::{self, Verdict};
+use crate::consumer::takeover::{self, Claim};
 use crate::node::Node;
+use crate::node::clients::QueueKey;
 use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::reader_pool::ReadSlot;
@@ -91,7 +92,7 @@ async fn create_group(node: &Node, name: &str) -> Result<(), PullError> {
     tokio::time::timeout(GROUP_APPLY_TIMEOUT, applied).await.map_err(|_| PullError::GroupNotApplied)
 }
 
-/// Delivers a pending offset reset, or else records the offsets that the request carries and reads.
+/// Delivers a pending offset reset, or else checks the position and reads.
 fn first_read(node: &Arc<Node>, pull: HeldPull) -> Step {
     let header = &pull.context.header;
     if pending_reset(node, header).is_some() {
@@ -101,26 +102,42 @@ fn first_read(node: &Arc<Node>, pull: HeldPull) -> Step {
             None => fail(node, pull.context, PullError::NeedsLeader),
         };
     }
-    let key = (header.consumer_group.as_str(), header.topic.as_str(), header.queue_id);
-    let has_progress = header.sys_flag & sys_flag::COMMIT_OFFSET != 0 && header.commit_offset > 0;
-    match (takeover::check_pull(node, key, header.queue_offset, has_progress), node.group.serving_term()) {
-        (Verdict::Proceed, _) | (Verdict::Confirmed, Some(_)) => {}
-        (Verdict::Confirmed, None) if !node.is_taking_over() => {}
-        (Verdict::Rewind(next), Some(_)) => return move_to(node, pull, next),
-        (Verdict::Confirmed | Verdict::Rewind(_), None) => {
-            return fail(node, pull.context, PullError::NeedsLeader);
-        }
-        (Verdict::Unknown, _) => {
-            let node = Arc::clone(node);
-            return Step::Wait(Box::pin(async move {
-                takeover::wait_for_report(&node).await;
-                first_read(&node, pull)
-            }));
-        }
+    if takeover::needs_check(node, queue_key(header), pull.context.request.origin.client()) {
+        return Step::Wait(Box::pin(check_position(Arc::clone(node), pull)));
     }
+    accept(node, pull)
+}
+
+/// Sends the consumer back if its offset may come from another history of the log.
+async fn check_position(node: Arc<Node>, pull: HeldPull) -> Step {
+    let (header, origin) = (&pull.context.header, &pull.context.request.origin);
+    // A forwarded long poll loses its flag, but keeps its timeout.
+    let may_wait = header.sys_flag & sys_flag::SUSPEND != 0 || origin.connection().is_none();
+    let claim = if header.sys_flag & sys_flag::COMMIT_OFFSET != 0 && header.commit_offset > 0 {
+        Claim::CommittingPull
+    } else if may_wait && header.suspend_timeout_ms > 0 {
+        Claim::LongPoll
+    } else {
+        Claim::Read
+    };
+    let (key, client) = (queue_key(header), origin.client());
+    match takeover::check(&node, key, client, claim, header.queue_offset).await {
+        Ok(()) => accept(&node, pull),
+        Err(next) if node.group.is_ready() => move_to(&node, pull, next),
+        Err(_) => fail(&node, pull.context, PullError::NeedsLeader),
+    }
+}
+
+/// Records the offsets that the request carries, and reads.
+fn accept(node: &Arc<Node>, pull: HeldPull) -> Step {
+    let header = &pull.context.header;
     store_offset(node, header);
-    node.clients().pull_offsets.put(key, header.queue_offset);
+    node.clients().pull_offsets.put(queue_key(header), header.queue_offset);
     read(node, pull, Attempt::First)
+}
+
+fn queue_key(header: &PullRequest) -> QueueKey<'_> {
+    (&header.consumer_group, &header.topic, header.queue_id)
 }
 
 /// Reads the pull's queue from its current position.
@@ -167,7 +184,7 @@ fn read_messages(
         if client.has_backlog() {
             return fail(node, pull.context, PullError::TooMuchUnread);
         }
-        limits = limits.frugal();
+        limits = limits.reduced();
     }
     let started = node.monotonic();
     match planned.read(&node.group, &pull.filter, &limits) {

@@ -42,7 +42,7 @@ async fn wait_for(cluster: &Cluster, args: &str, code: i32, text: &str) {
     .await;
 }
 
-async fn json(cluster: &Cluster, args: &str) -> Value {
+pub async fn json(cluster: &Cluster, args: &str) -> Value {
     let (_, printed) = admin(cluster, &format!("{args} --json")).await;
     serde_json::from_str(printed.lines().next().unwrap()).expect(&printed)
 }

@@ -1,5 +1,6 @@
-//! A consumer that keeps running while another Raft group takes over the broker name skips no message.
+//! A consumer that keeps running while the log behind a broker name changes skips no message.
 
+use futures_util::future::join_all;
 use harness::outcome::Outcome;
 use harness::raw_client::RawClient;
 use harness::{Cluster, ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually};
@@ -7,6 +8,7 @@ use platform::{Disk, OsDisk};
 use protocol::{Command, RequestCode, ResponseCode};
 
 use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
+use crate::on_call::json;
 
 /// `sysFlag` of a push consumer's pull, which carries its subscription and its progress.
 const WITH_PROGRESS: i32 = 5;
@@ -33,8 +35,14 @@ pub async fn resume_at(addr: &str, offset: u64) -> Option<u64> {
 }
 
 async fn start_and_send(cluster: &Cluster, count: usize) {
-    cluster.start_node(0).await.unwrap();
-    cluster.wait_for("a leader", ClusterView::leader).await;
+    for id in cluster.members() {
+        cluster.start_node(id).await.unwrap();
+    }
+    cluster.wait_for("a leader", ClusterView::converged).await;
+    send(cluster, count).await;
+}
+
+async fn send(cluster: &Cluster, count: usize) {
     let (client, addr, queue) = (RawClient::new(GROUP), cluster.broker_addr(0), &TestGroup::queues()[0]);
     client.create_topic(&addr, TOPIC, 1, REQUEST_TIMEOUT).await.unwrap();
     client.create_group(&addr, GROUP, REQUEST_TIMEOUT).await.unwrap();
@@ -51,8 +59,9 @@ async fn start_and_send(cluster: &Cluster, count: usize) {
 async fn a_consumer_goes_back_when_the_stores_are_swapped_but_not_after_a_restart() {
     let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("takeover") }).await;
     let (cluster, addr, queue) = (&group.cluster, group.leader_addr().await, &TestGroup::queues()[0]);
+    send(cluster, 20).await;
     cluster.kill(0).await.unwrap();
-    start_and_send(cluster, 20).await;
+    start_and_send(cluster, 0).await;
     assert_eq!(resume_at(&addr, 8).await, None);
     group.client.store_offset(&addr, queue, 5, REQUEST_TIMEOUT).await.unwrap();
     cluster.stop(0).await.unwrap();
@@ -73,14 +82,80 @@ async fn a_consumer_goes_back_when_the_stores_are_swapped_but_not_after_a_restar
     let has_route = async || group.client.route(&cluster.namesrv_addr(), TOPIC, REQUEST_TIMEOUT).await.ok();
     eventually("a route", WAIT_TIMEOUT, has_route).await;
     assert_eq!(resume_at(&addr, 14).await, Some(5));
-    assert_eq!([resume_at(&addr, 5).await, resume_at(&addr, 14).await], [None, None]);
 
-    // The group id stays the same.
-    cluster.stop(0).await.unwrap();
-    cluster.restore_store(0, &cluster.copy_store(0).await.unwrap()).await.unwrap();
+    // Only the log remembers the takeover now.
+    eventually("the record of the takeover", WAIT_TIMEOUT, async || {
+        json(cluster, "events --kind takeover").await.get(0).map(drop)
+    })
+    .await;
+    cluster.kill(0).await.unwrap();
     cluster.kill_namesrv().await.unwrap();
     cluster.start_namesrv().await.unwrap();
     start_and_send(cluster, 0).await;
-    assert!(resume_at(&addr, 19).await.is_some());
+    assert_eq!(resume_at(&addr, 14).await, Some(5));
+    assert_eq!([resume_at(&addr, 5).await, resume_at(&addr, 14).await], [None, None]);
+    group.cluster.finish().await.unwrap();
+}
+
+async fn kill_all(cluster: &Cluster) {
+    for id in cluster.members() {
+        cluster.kill(id).await.unwrap();
+    }
+}
+
+/// Returns a group whose first queue had 10 messages and a stored offset of 5, then 15 messages, was rolled back to 10, and
+/// now has 20.
+async fn roll_back(name: &str) -> TestGroup {
+    let group = TestGroup::start(name).await;
+    let cluster = &group.cluster;
+    cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
+    send(cluster, 10).await;
+    let queue = &TestGroup::queues()[0];
+    group.client.store_offset(&group.leader_addr().await, queue, 5, REQUEST_TIMEOUT).await.unwrap();
+    cluster.wait_until_idle().await;
+    kill_all(cluster).await;
+    let copies = join_all(cluster.members().into_iter().map(|id| cluster.copy_store(id))).await;
+    start_and_send(cluster, 5).await;
+    kill_all(cluster).await;
+    for (id, copy) in copies.into_iter().enumerate() {
+        cluster.roll_back_store(id, &copy.unwrap()).await.unwrap();
+    }
+    start_and_send(cluster, 10).await;
+    cluster.wait_until_idle().await;
+    group
+}
+
+#[tokio::test]
+async fn a_consumer_goes_back_after_a_rollback_of_all_disks_however_late_it_returns() {
+    let group = roll_back("rollback").await;
+    let cluster = &group.cluster;
+    for id in cluster.members() {
+        assert_eq!(resume_at(&cluster.broker_addr(id), 15).await, Some(5));
+        assert_eq!(resume_at(&cluster.broker_addr(id), 25).await, Some(5));
+    }
+    for id in cluster.members() {
+        cluster.restart_with(id, "").await.unwrap();
+        cluster.wait_until_idle().await;
+    }
+    let leader = group.leader().await;
+    let [first, second] = group.followers(leader).map(|id| cluster.broker_addr(id));
+    assert_eq!(resume_at(&first, 15).await, Some(5));
+    // One node's verification holds at the others.
+    assert_eq!([resume_at(&first, 5).await, resume_at(&second, 15).await], [None, None]);
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_consumer_that_does_not_commit_goes_back_too_unless_it_seeks() {
+    let group = roll_back("rollback-seek").await;
+    let addr = group.cluster.broker_addr(group.followers(group.leader().await)[0]);
+    let (client, queue) = (RawClient::new(GROUP), &TestGroup::queues()[0]);
+    let pull = async |client: &RawClient| {
+        client.call(&addr, client.pull_request(queue, 15, 1), REQUEST_TIMEOUT).await.unwrap().code
+    };
+    assert_eq!(pull(&RawClient::new("one-off")).await, ResponseCode::SUCCESS);
+    assert_eq!(pull(&client).await, ResponseCode::PULL_OFFSET_MOVED);
+    client.max_offset(&addr, queue, REQUEST_TIMEOUT).await.unwrap();
+    assert_eq!(pull(&client).await, ResponseCode::SUCCESS);
     group.cluster.finish().await.unwrap();
 }

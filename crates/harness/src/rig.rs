@@ -266,6 +266,12 @@ pub(crate) async fn empty_dir(dir: &Path) -> Result<()> {
     run_tool("find", &[dir.as_ref(), "-mindepth".as_ref(), "1".as_ref(), "-delete".as_ref()]).await
 }
 
+/// Deletes all files under `dir`, except those called `name`.
+pub(crate) async fn delete_files_except(dir: &Path, name: &str) -> Result<()> {
+    let filter = ["-type", "f", "!", "-name", name, "-delete"].map(AsRef::as_ref);
+    run_tool("find", &[&[dir.as_os_str()], &filter[..]].concat()).await
+}
+
 /// Flips one bit in the written part of a store's log, and returns a description of it. `choice` selects the
 /// bit: half of all values fall into the last 64 KiB, and the rest are spread over the whole log.
 ///

@@ -146,14 +146,11 @@ impl Identity {
         (skip_one, nonce): (bool, u32),
     ) -> Self {
         self.incarnation.start(skip_one, nonce);
-        if (self.is_copy(file_id) || has_lost_vote) && config.has_peers() {
+        let is_copy = self.file_id.is_some() && file_id.is_some() && self.file_id != file_id;
+        if (is_copy || has_lost_vote) && config.has_peers() {
             self.mark_rolled_back();
         }
         self
-    }
-
-    fn is_copy(&self, file_id: Option<(u64, u128)>) -> bool {
-        self.file_id.is_some() && file_id.is_some() && self.file_id != file_id
     }
 
     /// A new directory has nothing to roll back, so it stays new. Either way, the directory needs a new
@@ -164,15 +161,6 @@ impl Identity {
         }
         self.incarnation.generation = 0;
     }
-}
-
-/// Whether the log directory `dir` was copied after its last start, and so may be an older state of the node.
-pub fn is_copied_directory(disk: &dyn platform::Disk, dir: &Path) -> bool {
-    let path = dir.join("raft/identity");
-    let file_id = disk.identity(&path).map(|file_id| (file_id.inode, file_id.created_ns));
-    let identity =
-        store::SlotFile::peek(disk, &path).ok().and_then(|value| codec::decode::<Identity>(&value).ok());
-    identity.is_some_and(|identity| identity.is_copy(file_id))
 }
 
 /// The stored record of each peer.

@@ -262,7 +262,12 @@ impl LogReader {
     /// Entries below this offset may have been read from disk, because they predate this process or are in a
     /// sealed segment. Entries above it are still as they were appended, barring memory corruption.
     pub fn cached_start(&self) -> CommitlogOffset {
-        self.sealed_end().max(CommitlogOffset(self.shared.opened_at))
+        self.sealed_end().max(self.opened_at())
+    }
+
+    /// Where the log ended when it was opened.
+    pub fn opened_at(&self) -> CommitlogOffset {
+        CommitlogOffset(self.shared.opened_at)
     }
 
     /// Number of ranges repaired since the log was opened.

@@ -21,11 +21,11 @@ pub async fn get(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let status = build_status(&node);
     let Some(addr) = request.ext.get("httpAddr") else {
         let status = match request.ext.get("node") {
-            Some(id) => of_peer(&node, id).await,
-            None => Some(status),
+            Some(id) => of_peer(&node, id).await.ok_or_else(|| {
+                RequestError::rejected(code::SYSTEM_ERROR, format!("node {id:.64} does not respond"))
+            })?,
+            None => status,
         };
-        let status =
-            status.ok_or_else(|| RequestError::rejected(code::SYSTEM_ERROR, "that node does not respond"))?;
         return Ok(success(&request).with_body(serde_json::json!(status).to_string()).into());
     };
     let path = request.ext.required("path")?;

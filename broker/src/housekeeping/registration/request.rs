@@ -14,6 +14,7 @@ use tracing::{debug, warn};
 
 use super::topics::{Base, Part};
 use crate::config::AccessMode;
+use crate::consumer::takeover::fork_points;
 use crate::housekeeping::drain;
 use crate::node::Node;
 use crate::node::registrar::{Reply, Rival};
@@ -148,7 +149,7 @@ async fn submit(
     part: Part,
 ) -> Result<bool, RegisterError> {
     let request = request(node, registration, version, part);
-    let is_informed = request.ext.contains(RegisterBroker::GROUP_ID);
+    let knows_predecessor = request.ext.contains(RegisterBroker::GROUP_ID);
     let reply = call(node, connection, request).await?;
     let is_accepted = reply.code == code::SUCCESS;
     if !registration.is_second {
@@ -165,16 +166,14 @@ async fn submit(
     }
     if !registration.is_second {
         if reply.ext.contains(RegisterBroker::TAKEN_OVER) {
-            node.services.takeover.begin();
-        } else if is_informed {
-            node.services.takeover.rule_out();
+            fork_points::report_takeover(node);
         }
         let reply = Reply {
             ignores_address: !reply.ext.contains(RegisterBroker::GROUP_ADDRESS),
             is_wiped: reply.ext.contains(RegisterBroker::WRITE_PERM_WIPED),
             former_group_id: reply.ext.get(RegisterBroker::FORMER_GROUP_ID).map(str::to_owned),
             was_enforcing: reply.ext.contains(RegisterBroker::ENFORCES_ACCESS),
-            is_informed,
+            knows_predecessor,
             is_unsaved: reply.ext.contains(RegisterBroker::GROUPS_UNSAVED),
         };
         node.registrar.record_reply(addr, reply);

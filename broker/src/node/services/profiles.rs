@@ -43,9 +43,6 @@ pub struct Profile {
     /// The worst of its alarms. Only the copy that it sends has this.
     #[serde(default)]
     pub severity: Option<Severity>,
-    /// See `consumer/takeover.rs`. `None` if it does not know. Only one node knows of a restore at first.
-    #[serde(default)]
-    pub is_taking_over: Option<bool>,
     pub last_lock: Option<LastLock>,
     pub wall_ms: u64,
     /// How far its wall clock is at least ahead of the reader's, or behind it if negative.

@@ -1,109 +1,105 @@
-//! The period after this group has taken over another's name. `consumer/takeover.rs` checks the consumers during it.
+//! The points at which the log behind this broker name may have changed, and the consumers that have been checked since.
+//! `consumer/takeover/` uses them.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use protocol::command::route::RegisterBroker;
-use tracing::info;
+use serde::{Deserialize, Serialize};
 
+use crate::config::live::FORK_POINTS;
 use crate::node::clients::QueueKey;
 
-/// Times are monotonic.
+/// The size of one generation of lookups.
+const LOOKUPS_MAX: usize = 16_384;
+
+/// A point in the log, after which running consumers may know another history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ForkPoint {
+    pub commitlog_offset: u64,
+    /// Whether another group had the name. If not, all nodes restarted, possibly on older copies of their disks.
+    pub is_takeover: bool,
+    pub recorded_ms: u64,
+}
+
+impl ForkPoint {
+    /// Reads the group's fork points from its replicated properties, oldest first.
+    pub fn recorded(properties: &BTreeMap<String, String>) -> Vec<Self> {
+        properties.get(FORK_POINTS).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+    }
+}
+
+/// This process's share of the guard.
 #[derive(Default)]
 pub struct Takeover {
-    /// Pulls read this without the lock.
-    is_in_progress: AtomicBool,
-    has_heard_from_peer: AtomicBool,
-    state: Mutex<State>,
-    /// When a consumer first waited for a name server to say whether there was one.
+    /// Whether the recorded fork points account for this process's start.
+    pub is_start_recorded: AtomicBool,
+    /// Whether there is a takeover that the log may not record yet.
+    pub is_pending: AtomicBool,
+    /// Whether the start is recorded, and all fork points have expired.
+    pub is_idle: AtomicBool,
+    /// The monotonic time at which a consumer first waited for a name server to say whether there was a takeover.
     pub first_wait_at: OnceLock<Duration>,
+    /// By group and topic.
+    verified: Mutex<HashMap<String, HashMap<String, VerifiedQueues>>>,
+    /// The newer and the older generation.
+    lookups: Mutex<[HashSet<Lookup>; 2]>,
 }
 
-#[derive(Default)]
-struct State {
-    ends_at: Option<Duration>,
-    /// The queues whose consumers are known to have a position in this group's log.
-    confirmed: HashSet<(String, String, i32)>,
-}
+/// Queue ids, each for one host or for all.
+type VerifiedQueues = HashSet<(i32, Option<IpAddr>)>;
+/// A client, a topic and a queue id.
+type Lookup = (SocketAddr, String, i32);
 
 impl Takeover {
-    /// Begins the period, unless it is in progress.
+    /// Notes a takeover, which voids the checks so far.
     pub fn begin(&self) {
-        let mut state = self.state.lock();
-        if !self.is_in_progress.swap(true, Ordering::Relaxed) {
-            state.ends_at = None;
-            info!(
-                "this group has taken over another's name; running consumers go back to their stored offsets"
-            );
+        if !self.is_pending.swap(true, Ordering::AcqRel) {
+            self.forget();
         }
     }
 
-    /// Adopts what the first peer that knows says: whether a takeover is in progress. Later reports are ignored, or the
-    /// members would keep renewing each other's periods.
-    pub fn learn_from_peer(&self, is_in_progress: bool) {
-        if !self.has_heard_from_peer() {
-            if is_in_progress {
-                self.begin();
-            }
-            self.has_heard_from_peer.store(true, Ordering::Release);
+    pub fn is_active(&self) -> bool {
+        self.is_pending.load(Ordering::Acquire) || !self.is_idle.load(Ordering::Acquire)
+    }
+
+    pub fn forget(&self) {
+        *self.verified.lock() = HashMap::new();
+        *self.lookups.lock() = Default::default();
+    }
+
+    /// Records that a queue's consumers, or only those on `host`, have a position in this log.
+    pub fn verify(&self, (group, topic, queue_id): QueueKey<'_>, host: Option<IpAddr>) {
+        let mut groups = self.verified.lock();
+        groups
+            .entry(group.to_owned())
+            .or_default()
+            .entry(topic.to_owned())
+            .or_default()
+            .insert((queue_id, host));
+    }
+
+    pub fn is_verified(&self, (group, topic, queue_id): QueueKey<'_>, host: IpAddr) -> bool {
+        let groups = self.verified.lock();
+        let queues = groups.get(group).and_then(|topics| topics.get(topic));
+        queues.is_some_and(|queues| [None, Some(host)].iter().any(|host| queues.contains(&(queue_id, *host))))
+    }
+
+    /// Records that a client has asked this log for an offset of a queue, as it does before a seek.
+    pub fn record_lookup(&self, client: SocketAddr, topic: &str, queue_id: i32) {
+        let [newer, older] = &mut *self.lookups.lock();
+        if newer.len() >= LOOKUPS_MAX {
+            *older = std::mem::take(newer);
         }
+        newer.insert((client, topic.to_owned(), queue_id));
     }
 
-    pub fn has_heard_from_peer(&self) -> bool {
-        self.has_heard_from_peer.load(Ordering::Acquire)
-    }
-
-    /// Records that there was no takeover after all, unless one is in progress.
-    pub fn rule_out(&self) {
-        let mut state = self.state.lock();
-        if !self.is_in_progress.load(Ordering::Relaxed) {
-            state.confirmed = HashSet::new();
-        }
-    }
-
-    /// The period counts from the first call with `is_serving`, since filling the members may take hours.
-    pub fn is_in_progress(&self, now: Duration, is_serving: impl FnOnce() -> bool) -> bool {
-        if !self.is_in_progress.load(Ordering::Relaxed) {
-            return false;
-        }
-        let (is_serving, mut state) = (is_serving(), self.state.lock());
-        state.ends_at = state.ends_at.or(is_serving.then_some(now + RegisterBroker::TAKEOVER_PERIOD));
-        let has_ended = state.ends_at.is_some_and(|at| now >= at);
-        if has_ended {
-            state.confirmed = HashSet::new();
-            self.is_in_progress.store(false, Ordering::Relaxed);
-        }
-        !has_ended
-    }
-
-    pub fn confirm(&self, (group, topic, queue_id): QueueKey<'_>) {
-        self.state.lock().confirmed.insert((group.to_owned(), topic.to_owned(), queue_id));
-    }
-
-    pub fn is_confirmed(&self, (group, topic, queue_id): QueueKey<'_>) -> bool {
-        self.state.lock().confirmed.contains(&(group.to_owned(), topic.to_owned(), queue_id))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_period_counts_from_when_the_node_serves_and_peers_do_not_renew_it() {
-        let takeover = Takeover::default();
-        let is_on = |minutes: u64, is_serving| {
-            takeover.is_in_progress(Duration::from_secs(60 * minutes), || is_serving)
-        };
-        takeover.learn_from_peer(true);
-        takeover.confirm(("G", "T", 0));
-        assert!(is_on(0, false) && is_on(60, true) && is_on(69, true) && !is_on(70, true));
-        takeover.learn_from_peer(true);
-        assert!(!is_on(71, true));
-        takeover.begin();
-        assert!(is_on(72, true) && !takeover.is_confirmed(("G", "T", 0)));
+    pub fn has_looked_up(&self, client: SocketAddr, topic: &str, queue_id: i32) -> bool {
+        let lookup = (client, topic.to_owned(), queue_id);
+        self.lookups.lock().iter().any(|generation| generation.contains(&lookup))
     }
 }

@@ -42,6 +42,15 @@ impl Cluster {
         rig::copy_dir(copy, &self.store_dir(id)).await
     }
 
+    /// Like [`Self::restore_store`], but as a disk snapshot would: the node cannot tell that its files are copies.
+    ///
+    /// # Errors
+    /// If the copy fails.
+    pub async fn roll_back_store(&self, id: usize, copy: &Path) -> Result<()> {
+        rig::delete_files_except(&self.store_dir(id), "identity").await?;
+        rig::copy_dir(copy, &self.store_dir(id)).await
+    }
+
     /// Flips one bit in the log of a stopped node, and returns a description of it.
     ///
     /// # Errors

@@ -1,0 +1,29 @@
+//! Handles the other nodes' notices.
+
+use serde_json::json;
+
+use crate::consumer::takeover::{ConsumerRecord, fork_points};
+use crate::events::election;
+use crate::node::Node;
+use crate::node::notice::Notice;
+use crate::node::peer_call::PeerResponse;
+
+pub(super) fn handle(node: &Node, json: &str) -> PeerResponse {
+    let response = match serde_json::from_str(json) {
+        Ok(Notice::Handover { term, cause }) => {
+            *node.events.handover.lock() = Some((term, cause));
+            return PeerResponse::Accepted;
+        }
+        Ok(Notice::Elected(election)) => {
+            node.events.record_election(election);
+            return PeerResponse::Accepted;
+        }
+        Ok(Notice::Inquiry { term }) => json!(election::predecessor(node, term)),
+        Ok(Notice::ForkPoints) => json!(fork_points::for_peer(node)),
+        Ok(Notice::Consumer { group, topic, queue_id, client }) => {
+            json!(ConsumerRecord::of(node, (&group, &topic, queue_id), client))
+        }
+        Err(error) => return PeerResponse::Failed(error.to_string()),
+    };
+    PeerResponse::Json(response.to_string())
+}
