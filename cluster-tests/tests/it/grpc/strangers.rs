@@ -1,5 +1,7 @@
 //! Clients without credentials cannot take the memory that others need, on any port.
 
+use std::net::SocketAddr;
+
 use bytes::Bytes;
 use futures_util::future::{join_all, select_all};
 use futures_util::{StreamExt, stream};
@@ -19,6 +21,8 @@ use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
 /// Together, this many requests of [`BYTES`] exceed any node's memory for large requests.
 const COUNT: usize = 140;
 const BYTES: usize = 3 << 20;
+/// The state column of `/proc/net/tcp`.
+const ESTABLISHED: &str = " 01 ";
 
 /// Sends all but the last byte of a frame on each of many connections.
 async fn stall_frames(addr: &str) -> Vec<Connection> {
@@ -30,6 +34,22 @@ async fn stall_frames(addr: &str) -> Vec<Connection> {
         sockets.push(socket);
     }
     sockets
+}
+
+/// Waits until the server has read all that was sent to it. Until then, a stranger's frame may count as newer than the
+/// first one of a user, from which nothing else sets it apart.
+async fn wait_until_read(addr: &str) {
+    let port = format!(":{:04X} ", addr.parse::<SocketAddr>().unwrap().port());
+    eventually("empty socket buffers", WAIT_TIMEOUT, async || {
+        let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+        let is_empty = |line: &str| line.split_whitespace().nth(4) == Some("00000000:00000000");
+        sockets
+            .lines()
+            .filter(|line| line.contains(&port) && line.contains(ESTABLISHED))
+            .all(is_empty)
+            .then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -49,16 +69,20 @@ async fn unfinished_requests_without_credentials_do_not_stop_a_user() {
     })
     .await;
     let proxy = cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
-    let assert_serves = async |addr: &str| {
-        let sent = root().send(addr, &TestGroup::queues()[0], vec![0; BYTES], REQUEST_TIMEOUT).await;
+    let assert_serves = async |client: &RawClient, addr: &str| {
+        let sent = client.send(addr, &TestGroup::queues()[0], vec![0; BYTES], REQUEST_TIMEOUT).await;
         assert_eq!(sent.0, Outcome::Acked, "{addr}");
         let user = GrpcClient::connect(cluster, 0, "user").await.with_user("root", "pw");
         assert_code(user.send([message(TOPIC, vec![0; BYTES])]).await.status.as_ref(), Code::Ok);
     };
 
     for addr in [node.clone(), proxy.broker_addr()] {
+        let connected = root();
+        assert_serves(&connected, &addr).await;
         let mut sockets = stall_frames(&addr).await;
-        assert_serves(&addr).await;
+        assert_serves(&connected, &addr).await;
+        wait_until_read(&addr).await;
+        assert_serves(&root(), &addr).await;
         let oldest = timeout(REQUEST_TIMEOUT, sockets[0].reader.read_u8()).await;
         assert!(oldest.expect("the oldest is disconnected").is_err());
     }
@@ -70,7 +94,7 @@ async fn unfinished_requests_without_credentials_do_not_stop_a_user() {
         clients.iter().map(|client| Box::pin(client.raw.call::<SendMessageResponse>("SendMessage", body())));
     let (refused, _, _stalled) = select_all(calls).await;
     assert_code(refused.unwrap().message().await.unwrap().unwrap().status.as_ref(), Code::TooManyRequests);
-    assert_serves(&node).await;
+    assert_serves(&root(), &node).await;
     proxy.stop().await.unwrap();
     group.cluster.finish().await.unwrap();
 }
