@@ -30,8 +30,16 @@ async fn each_way_to_lose_a_leader_is_told_apart() {
             cluster.query_leader(follower, Consistency::Quorum).await.ok()?.election
         })
         .await;
-        assert_eq!((election.cause, election.from), (cause, Some(node_name(old))));
-        terms.push((election.term, cause));
+        let term = if election.from == Some(node_name(old)) {
+            assert_eq!(election.cause, cause);
+            election.term
+        } else {
+            // On a busy machine, the successor may have lost its first term already. Its cause is checked below.
+            let events = json(cluster, "events --kind election").await;
+            let losses = events.as_array().unwrap().iter().filter(|event| event["from"] == node_name(old));
+            losses.filter_map(|event| event["term"].as_u64()).max().unwrap()
+        };
+        terms.push((term, cause));
         if cause == Drain {
             cluster.drain(old, false).await.unwrap();
         }
