@@ -334,10 +334,17 @@ impl Client {
             .with("subVersion", 0)
             .with("expressionType", "TAG");
         let Ok(response) = self.call(broker, "pull", pull).await else { return false };
+        let number = |name| response.ext.get(name).and_then(|text| text.parse::<u64>().ok());
+        let next_begin = number("nextBeginOffset");
         if response.code == code::PULL_OFFSET_MOVED {
+            // After a restart of all nodes, a further crash can lose the verification of this consumer.
+            let rewind = next_begin.filter(|to| *to < from && Some(from) <= number("maxOffset"));
+            if let Some(to) = rewind {
+                next[queue as usize] = to;
+                return true;
+            }
             self.ledger.violation(format!("queue {queue}: valid offset {from} was reported as moved"));
         }
-        let next_begin = response.ext.get("nextBeginOffset").and_then(|text| text.parse::<u64>().ok());
         if response.code != code::SUCCESS {
             if next_begin.is_some_and(|next_begin| next_begin != from) {
                 self.ledger.violation(format!(
