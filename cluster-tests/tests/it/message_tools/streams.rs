@@ -230,3 +230,20 @@ async fn a_copy_keeps_its_queues_or_warns() {
     tools.feed("produce -t copy --input json", input).await.assert(0, "see --keep-queues");
     tools.finish().await;
 }
+
+#[tokio::test]
+async fn tail_goes_back_when_offsets_are_reused() {
+    let tools = Tools::start(ClusterOptions { nodes: 1, ..ClusterOptions::new("tail-wipe") }).await;
+    let cluster = &tools.group.cluster;
+    tools.set_topic("reused", 1, READ_WRITE).await;
+    tools.feed("produce -t reused", "old").await.assert(0, "1 sent");
+    let mut tail = tools.spawn("tail -t reused --raw -c 2");
+    assert_eq!(tail.line().await.unwrap(), "old");
+    cluster.kill(0).await.unwrap();
+    cluster.wipe(0).await.unwrap();
+    cluster.start_node(0).await.unwrap();
+    tools.set_topic("reused", 1, READ_WRITE).await;
+    tools.feed("produce -t reused", "first\nsecond").await.assert(0, "2 sent");
+    assert_eq!(tail.finish().await.assert(0, "restored or replaced").lines, ["first"]);
+    tools.finish().await;
+}

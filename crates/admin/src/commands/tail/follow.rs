@@ -1,7 +1,8 @@
 //! Follows all queues of a topic with one pull each, and merges their messages by store time.
 //!
 //! A queue's offset advances only with a response, and every node has the same messages at the same offsets. So
-//! a pull can be repeated at any node, and a failover causes neither a gap nor a duplicate.
+//! a pull can be repeated at any node, and a failover causes neither a gap nor a duplicate. Only a restore reuses
+//! offsets, which the store times reveal.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -37,6 +38,8 @@ pub(super) enum Event {
 /// The result of a background request.
 enum Completed {
     Pull(MessageQueue, Result<PullResult<StoredMessage>, ClientError>),
+    /// The queue has other messages than before, from this offset on.
+    Replaced(MessageQueue, i64),
     /// The queues that were not known before, each with its first offset.
     NewQueues(Vec<(MessageQueue, i64)>),
 }
@@ -51,11 +54,13 @@ struct QueueState {
     /// Whether the broker has more messages, which may be older than those that other queues have buffered.
     is_behind: bool,
     failing_since: Option<Instant>,
+    /// The queue offset and the store time of the last message received.
+    last: Option<(i64, i64)>,
 }
 
 impl QueueState {
     fn new(next: i64, end: Option<i64>) -> Self {
-        Self { next, end, buffer: VecDeque::new(), is_behind: true, failing_since: None }
+        Self { next, end, buffer: VecDeque::new(), is_behind: true, failing_since: None, last: None }
     }
 }
 
@@ -117,6 +122,7 @@ impl<'a> Follower<'a> {
             match self.pending.next().await {
                 Some(Completed::Pull(queue, Ok(pulled))) => self.accept(queue, pulled),
                 Some(Completed::Pull(queue, Err(error))) => self.retry(queue, error)?,
+                Some(Completed::Replaced(queue, offset)) => self.rewind(queue, offset),
                 Some(Completed::NewQueues(queues)) => self.add(queues),
                 None => return Ok(None),
             }
@@ -152,6 +158,7 @@ impl<'a> Follower<'a> {
     fn pull(&mut self, queue: MessageQueue, delay: Duration) {
         let Some(state) = self.queues.get(&queue) else { return };
         let (consumer, offset) = (self.consumer, state.next);
+        let before_failure = state.failing_since.and(state.last);
         let must_respond = state.is_behind || state.failing_since.is_some();
         let hold = if must_respond { Duration::ZERO } else { LONG_POLL_TIMEOUT };
         let options = PullOptions { wanted: self.selector.clone(), hold, ..PullOptions::default() };
@@ -159,9 +166,23 @@ impl<'a> Follower<'a> {
             if !delay.is_zero() {
                 sleep(delay).await;
             }
+            if let Some((last, stored_ms)) = before_failure {
+                match consumer.offset_at(&queue, stored_ms.saturating_add(1)).await {
+                    Ok(newer) if newer <= last => return Completed::Replaced(queue, newer),
+                    Ok(_) => {}
+                    Err(error) => return Completed::Pull(queue, Err(error)),
+                }
+            }
             let pulled = consumer.pull_stored(&queue, offset, &options).await;
             Completed::Pull(queue, pulled)
         }));
+    }
+
+    fn rewind(&mut self, queue: MessageQueue, offset: i64) {
+        let Some(state) = self.queues.get_mut(&queue) else { return };
+        (state.next, state.last, state.end) = (offset, None, state.end.map(|_| offset));
+        self.notices.push_back(format!("{queue} was restored or replaced; going back to offset {offset}"));
+        self.pull(queue, Duration::ZERO);
     }
 
     fn accept(&mut self, queue: MessageQueue, pulled: PullResult<StoredMessage>) {
@@ -181,6 +202,8 @@ impl<'a> Follower<'a> {
         state.end = state.end.map(|end| if state.next < from { state.next } else { end });
         state.is_behind = state.next < pulled.max_offset;
         state.failing_since = None;
+        let last = pulled.messages.last().map(|last| (last.head.queue_offset, last.head.store_timestamp_ms));
+        state.last = last.or(state.last);
         let end = state.end.unwrap_or(i64::MAX);
         state.buffer.extend(pulled.messages.into_iter().filter(|message| message.head.queue_offset < end));
         let is_empty = state.buffer.is_empty();
