@@ -164,6 +164,8 @@ async fn only_the_lock_holder_may_commit_offsets() {
         r#"{{"clientId":"c2","consumerGroup":"CG","mqSet":[{{"brokerName":"{BROKER}","queueId":0,"topic":"T"}}]}}"#
     );
     second.ok(Command::request(code::LOCK_BATCH_MQ).with_body(lock)).await;
+    second.pull("CG", "T", 0, 0).await;
+    first.pull("CG", "T", 1, 0).await;
     assert_eq!(second.store_offset("CG", "T", 0, 5).await.code, 0);
     let response = first.store_offset("CG", "T", 0, 9).await;
     assert_eq!(response.code, ResponseCode::SYSTEM_ERROR);

@@ -209,6 +209,7 @@ async fn a_reset_to_a_number_that_is_not_in_milliseconds_is_refused() {
     for body in ["read", "unread"] {
         peer.send("T", 0, "", body).await;
     }
+    peer.pull("G", "T", 0, 0).await;
     peer.store_offset("G", "T", 0, 1).await;
     let reset = |timestamp: i64| {
         let request = Command::request(code::INVOKE_BROKER_TO_RESET_OFFSET).with("isForce", true);

@@ -320,6 +320,7 @@ async fn a_pull_can_commit_a_consumer_offset() {
     for _ in 0..3 {
         peer.send("T", 0, "", "x").await;
     }
+    peer.pull("CG", "T", 0, 0).await;
     let response =
         peer.call(pull("CG", "T", 0, 3, WITH_SUBSCRIPTION | WITH_OFFSET, 0).with("commitOffset", 2)).await;
     assert_eq!(response.code, ResponseCode::PULL_NOT_FOUND, "stored whatever was found");
