@@ -19,6 +19,7 @@ use store::Boundary;
 
 use crate::consumer::offset::{self, ResetError, StoreOffsetError};
 use crate::consumer::progress::{self, CloneError};
+use crate::consumer::takeover::Lookup;
 use crate::consumer::{rates, takeover};
 use crate::locks;
 use crate::node::Node;
@@ -49,6 +50,8 @@ pub async fn query_offset(node: Arc<Node>, request: Arc<Request>) -> HandlerResu
             LeaderQuery::Unavailable => return Err(RequestError::Disconnect),
         }
     }
+    let lookup = Lookup::Stored(request.origin.client(), header.consumer_group.clone());
+    takeover::record_lookup(&node, &header.topic, header.queue_id, lookup);
     let offset = offset::query(&node, &header);
     // Another node may still have the first message, and clients take any error for a reason to skip to the end.
     if matches!(offset, Err(offset::OffsetNotFound::FirstMessagePurged))
@@ -71,11 +74,7 @@ pub async fn update_offset(node: Arc<Node>, request: Arc<Request>) -> HandlerRes
             StoreOffsetError::Locked { queue_id: header.queue_id, topic: header.topic, holder }.into()
         );
     }
-    // A periodic commit looks like any other: Go and the proxy do not mark it as one-way.
-    let client = request.origin.client();
-    if takeover::needs_check(&node, key, client)
-        && takeover::check(&node, key, client, takeover::Claim::Commit, header.commit_offset).await.is_err()
-    {
+    if !takeover::accepts_commit(&node, key, request.origin.client(), header.commit_offset).await {
         return Err(StoreOffsetError::Takeover.into());
     }
     if request.is_oneway() {
@@ -107,7 +106,12 @@ impl From<StoreOffsetError> for RequestError {
 pub fn max_offset(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = QueueOffsetRequest::read(request)?;
     let (_, max) = node.group.queue_ends(&header.topic, header.queue_id);
-    takeover::record_lookup(node, request.origin.client(), &header.topic, header.queue_id);
+    takeover::record_lookup(
+        node,
+        &header.topic,
+        header.queue_id,
+        Lookup::Offset(request.origin.client().ip(), max),
+    );
     Ok(success(request).with("offset", max).into())
 }
 
@@ -115,6 +119,7 @@ pub fn max_offset(node: &Arc<Node>, request: &Request) -> HandlerResult {
 pub fn min_offset(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = QueueOffsetRequest::read(request)?;
     let (min, _) = node.group.queue_ends(&header.topic, header.queue_id);
+    takeover::record_lookup(node, &header.topic, header.queue_id, Lookup::Start(request.origin.client()));
     Ok(success(request).with("offset", min).into())
 }
 
@@ -127,7 +132,12 @@ pub fn search_by_time(node: &Arc<Node>, request: &Request) -> HandlerResult {
     };
     let offset = offset::by_time(node, &header.topic, header.queue_id, header.timestamp_ms, boundary);
     let offset = offset.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
-    takeover::record_lookup(node, request.origin.client(), &header.topic, header.queue_id);
+    takeover::record_lookup(
+        node,
+        &header.topic,
+        header.queue_id,
+        Lookup::Offset(request.origin.client().ip(), offset),
+    );
     Ok(success(request).with("offset", offset).into())
 }
 
@@ -208,6 +218,15 @@ impl From<ResetError> for RequestError {
 pub async fn group_stats(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = GetConsumeStats::read(&request)?;
     let mut stats = progress::group_stats(&node, &header);
+    // `cloneGroupOffset` commits these for another group.
+    for (queue, offsets) in &stats.offset_table {
+        takeover::record_lookup(
+            &node,
+            &queue.topic,
+            queue.queue_id,
+            Lookup::Offset(request.origin.client().ip(), offsets.consumer_offset),
+        );
+    }
     rates::add_consume_tps(&node, &request, &mut [(header.consumer_group.as_str(), &mut stats)]).await;
     Ok(success(&request).with_body(stats.to_bytes()).into())
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use raft::{NodeId, TermEnd, View, node_name};
 use tracing::info;
 use web::views::{Election, ElectionCause};
@@ -33,8 +32,7 @@ pub(super) async fn report(node: Arc<Node>, term: u64) {
     };
     info!(group = node.group.name(), "{election}");
     node.events.record_election(election.clone());
-    let (raft, elected) = (&node.group.raft, Notice::Elected(election));
-    join_all(raft.view().peers.iter().map(|peer| notice::send(raft, peer.id, &elected))).await;
+    notice::broadcast(&node.group.raft, &Notice::Elected(election)).await;
 }
 
 /// Like [`predecessor`], but asks the other nodes for what this one cannot know.

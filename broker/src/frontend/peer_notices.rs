@@ -18,10 +18,16 @@ pub(super) fn handle(node: &Node, json: &str) -> PeerResponse {
             node.events.record_election(election);
             return PeerResponse::Accepted;
         }
+        Ok(Notice::Verified(consumers)) => {
+            for verification in &consumers {
+                node.services.takeover.consumers.lock().adopt(verification);
+            }
+            return PeerResponse::Accepted;
+        }
         Ok(Notice::Inquiry { term }) => json!(election::predecessor(node, term)),
         Ok(Notice::ForkPoints) => json!(fork_points::for_peer(node)),
-        Ok(Notice::Consumer { group, topic, queue_id, client }) => {
-            json!(ConsumerRecord::of(node, (&group, &topic, queue_id), client))
+        Ok(Notice::Consumer { group, topic, queue_id, client, queue_offset }) => {
+            json!(ConsumerRecord::of(node, (&group, &topic, queue_id), client, queue_offset))
         }
         Err(error) => return PeerResponse::Failed(error.to_string()),
     };

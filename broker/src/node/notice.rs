@@ -1,6 +1,6 @@
 //! Notices, with which nodes share what is not in the log, such as the cause of an election. They are best effort.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -40,7 +40,21 @@ pub enum Notice {
         topic: String,
         queue_id: i32,
         client: SocketAddr,
+        queue_offset: i64,
     },
+    /// Announces verified consumers, so that the record outlives the caller.
+    Verified(Vec<Verification>),
+}
+
+/// The consumers of a queue have a position in this log.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Verification {
+    pub group: String,
+    pub topic: String,
+    pub queue_id: i32,
+    /// Set if that holds only for one host.
+    pub host: Option<IpAddr>,
+    pub may_never_commit: bool,
 }
 
 /// Sends a notice, and waits briefly for the response.
@@ -48,6 +62,11 @@ pub async fn send(raft: &raft::Node, to: NodeId, notice: &Notice) -> Option<Peer
     raft.view().peers.iter().find(|peer| peer.id == to && peer.feature_level >= NOTICES_SINCE)?;
     let request = codec::encode(&PeerRequest::Notice(serde_json::json!(notice).to_string())).ok()?;
     codec::decode(&raft.call_peer(to, Bytes::from(request), RESPONSE_TIMEOUT).await.ok()?).ok()
+}
+
+/// Sends a notice to every peer.
+pub async fn broadcast(raft: &raft::Node, notice: &Notice) {
+    join_all(raft.view().peers.iter().map(|peer| send(raft, peer.id, notice))).await;
 }
 
 /// Sends a notice that asks for something, and decodes the response.

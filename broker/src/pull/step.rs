@@ -115,6 +115,8 @@ async fn check_position(node: Arc<Node>, pull: HeldPull) -> Step {
     let may_wait = header.sys_flag & sys_flag::SUSPEND != 0 || origin.connection().is_none();
     let claim = if header.sys_flag & sys_flag::COMMIT_OFFSET != 0 && header.commit_offset > 0 {
         Claim::CommittingPull
+    } else if header.sys_flag & sys_flag::LITE_PULL != 0 {
+        Claim::LitePull
     } else if may_wait && header.suspend_timeout_ms > 0 {
         Claim::LongPoll
     } else {
@@ -342,6 +344,9 @@ fn store_offset(node: &Node, header: &PullRequest) {
     }
     let group = &node.group;
     let Some(term) = group.serving_term() else { return };
+    if takeover::is_stale_commit(node, queue_key(header), header.commit_offset) {
+        return;
+    }
     let stored = group
         .offsets
         .get(term, &header.consumer_group, &header.topic, header.queue_id)

@@ -12,6 +12,8 @@ use crate::on_call::json;
 
 /// `sysFlag` of a push consumer's pull, which carries its subscription and its progress.
 const WITH_PROGRESS: i32 = 5;
+/// The same for a broadcasting one, which reports no progress.
+const LONG_POLL: i32 = 6;
 
 /// Resumes at `offset` as a push consumer does, and returns where the node sends it, if not onward from there.
 pub async fn resume_at(addr: &str, offset: u64) -> Option<u64> {
@@ -103,6 +105,13 @@ async fn kill_all(cluster: &Cluster) {
     }
 }
 
+async fn restart_one_by_one(cluster: &Cluster) {
+    for id in cluster.members() {
+        cluster.restart_with(id, "").await.unwrap();
+        cluster.wait_until_idle().await;
+    }
+}
+
 /// Returns a group whose first queue had 10 messages and a stored offset of 5, then 15 messages, was rolled back to 10, and
 /// now has 20.
 async fn roll_back(name: &str) -> TestGroup {
@@ -120,7 +129,12 @@ async fn roll_back(name: &str) -> TestGroup {
     for (id, copy) in copies.into_iter().enumerate() {
         cluster.roll_back_store(id, &copy.unwrap()).await.unwrap();
     }
+    // The restart must be recorded without a name server, and outlast the next one.
+    cluster.kill_namesrv().await.unwrap();
     start_and_send(cluster, 10).await;
+    kill_all(cluster).await;
+    cluster.start_namesrv().await.unwrap();
+    start_and_send(cluster, 0).await;
     cluster.wait_until_idle().await;
     group
 }
@@ -133,10 +147,7 @@ async fn a_consumer_goes_back_after_a_rollback_of_all_disks_however_late_it_retu
         assert_eq!(resume_at(&cluster.broker_addr(id), 15).await, Some(5));
         assert_eq!(resume_at(&cluster.broker_addr(id), 25).await, Some(5));
     }
-    for id in cluster.members() {
-        cluster.restart_with(id, "").await.unwrap();
-        cluster.wait_until_idle().await;
-    }
+    restart_one_by_one(cluster).await;
     let leader = group.leader().await;
     let [first, second] = group.followers(leader).map(|id| cluster.broker_addr(id));
     assert_eq!(resume_at(&first, 15).await, Some(5));
@@ -154,8 +165,65 @@ async fn a_consumer_that_does_not_commit_goes_back_too_unless_it_seeks() {
         client.call(&addr, client.pull_request(queue, 15, 1), REQUEST_TIMEOUT).await.unwrap().code
     };
     assert_eq!(pull(&RawClient::new("one-off")).await, ResponseCode::SUCCESS);
-    assert_eq!(pull(&client).await, ResponseCode::PULL_OFFSET_MOVED);
+    // A lag gauge is not a seek.
     client.max_offset(&addr, queue, REQUEST_TIMEOUT).await.unwrap();
+    assert_eq!(pull(&client).await, ResponseCode::PULL_OFFSET_MOVED);
+    let min = Command::request(RequestCode::GET_MIN_OFFSET).with("topic", TOPIC).with("queueId", 0);
+    client.call_ok(&addr, min, REQUEST_TIMEOUT).await.unwrap();
     assert_eq!(pull(&client).await, ResponseCode::SUCCESS);
+    assert!(client.store_offset(&addr, queue, 15, REQUEST_TIMEOUT).await.is_err(), "it is the old offset");
+
+    restart_one_by_one(&group.cluster).await;
+    assert_eq!(pull(&RawClient::new(GROUP)).await, ResponseCode::SUCCESS, "it is still verified");
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn each_broadcasting_consumer_goes_back_after_a_wipe() {
+    let group =
+        TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("wipe-broadcast") }).await;
+    let (cluster, addr, queue) = (&group.cluster, group.leader_addr().await, &TestGroup::queues()[0]);
+    send(cluster, 8).await;
+    cluster.stop(0).await.unwrap();
+    cluster.wipe(0).await.unwrap();
+    start_and_send(cluster, 10).await;
+    for client in [RawClient::new(GROUP), RawClient::new(GROUP)] {
+        for (from, next) in [(8, "0"), (0, "1"), (8, "9")] {
+            let pull = client
+                .pull_request(queue, from, 1)
+                .with("sysFlag", LONG_POLL)
+                .with("suspendTimeoutMillis", 1_000);
+            assert_eq!(
+                client.call(&addr, pull, REQUEST_TIMEOUT).await.unwrap().ext.get("nextBeginOffset"),
+                Some(next)
+            );
+        }
+    }
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_new_group_sends_back_a_consumer_with_progress_that_it_has_never_served() {
+    let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("founding") }).await;
+    let (addr, queue) = (group.leader_addr().await, &TestGroup::queues()[0]);
+    send(&group.cluster, 10).await;
+    let pull = group.client.pull_request(queue, 8, 1).with("sysFlag", WITH_PROGRESS).with("commitOffset", 8);
+    let response = group.client.call(&addr, pull, REQUEST_TIMEOUT).await.unwrap();
+    assert_eq!(response.ext.get("nextBeginOffset"), Some("0"));
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_tool_may_copy_another_groups_offset_after_a_restart() {
+    let group = roll_back("rollback-clone").await;
+    let (addr, queue, source) =
+        (group.leader_addr().await, &TestGroup::queues()[0], RawClient::new("source"));
+    source.create_group(&addr, "source", REQUEST_TIMEOUT).await.unwrap();
+    source.store_offset(&addr, queue, 17, REQUEST_TIMEOUT).await.unwrap();
+    let tool = RawClient::new(GROUP);
+    assert!(tool.store_offset(&addr, queue, 17, REQUEST_TIMEOUT).await.is_err());
+    let stats = Command::request(RequestCode::GET_CONSUME_STATS).with("consumerGroup", "source");
+    tool.call_ok(&addr, stats, REQUEST_TIMEOUT).await.unwrap();
+    tool.store_offset(&addr, queue, 17, REQUEST_TIMEOUT).await.unwrap();
     group.cluster.finish().await.unwrap();
 }

@@ -108,9 +108,6 @@ pub(crate) async fn create_groups(
             for queue_id in 0..endpoint.queues {
                 let queue = Queue { topic: options.topic.as_str().into(), queue_id };
                 let end = client.max_offset(&endpoint.addr, &queue, REQUEST_TIMEOUT).await?;
-                // A group that was just restored or replaced stores no offset until the queue has been pulled.
-                let pull = client.pull_request(&queue, end, 1);
-                client.call(&endpoint.addr, pull, REQUEST_TIMEOUT).await?;
                 client.store_offset(&endpoint.addr, &queue, end, REQUEST_TIMEOUT).await?;
             }
         }

@@ -6,19 +6,11 @@ pub enum Claim {
     Commit,
     /// A pull that also commits, as a push consumer's does.
     CommittingPull,
+    /// A pull of Java's lite pull consumer, which starts only at offsets that it has looked up.
+    LitePull,
     LongPoll,
     /// Any other pull, which may be a one-off read.
     Read,
-}
-
-/// How far an offset is in doubt, unless some node has verified the consumer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Doubt {
-    None,
-    /// It is in doubt only if all nodes still remember whom they have verified. This consumer may never commit, so each
-    /// failover would otherwise send it all the way back.
-    IfAllRemember,
-    Always,
 }
 
 /// What is known of a queue and a consumer group.
@@ -34,25 +26,22 @@ pub struct Position {
 }
 
 impl Position {
-    /// Judges the offset against a fork point at which the queue ended at `end`. Also returns where it is safe to resume.
-    pub fn judge(&self, is_takeover: bool, end: i64) -> (Doubt, i64) {
+    /// Judges the offset against a fork point at which the queue ended at `end`. If it is in doubt, returns where it is safe
+    /// to resume.
+    pub fn judge(&self, is_takeover: bool, end: i64) -> Option<i64> {
         let commits = matches!(self.claim, Claim::Commit | Claim::CommittingPull);
         let is_past_max = self.queue_offset > self.max && self.claim != Claim::Read;
         // A client that is moved drops the messages that it has fetched, so `end` may be too far.
         let resume_at =
             self.stored.unwrap_or(if is_takeover && commits { self.min } else { end }).max(self.min);
-        let doubt = match self.stored {
+        let is_in_doubt = match self.stored {
             // Only a verified consumer could have stored that.
-            Some(stored) if stored > end => Doubt::None,
-            _ if self.queue_offset <= resume_at => Doubt::None,
+            Some(stored) if stored > end => false,
             // The two logs may have nothing in common.
-            stored if is_takeover && (commits || stored.is_some()) => Doubt::Always,
-            _ if self.queue_offset <= end => Doubt::None,
-            stored if is_past_max || (commits && stored.is_some()) => Doubt::Always,
-            None if !self.is_running => Doubt::None,
-            _ => Doubt::IfAllRemember,
+            stored if is_takeover && (commits || stored.is_some()) => true,
+            stored => self.queue_offset > end && (stored.is_some() || self.is_running || is_past_max),
         };
-        (doubt, resume_at)
+        (is_in_doubt && self.queue_offset > resume_at).then_some(resume_at)
     }
 }
 
@@ -62,7 +51,7 @@ mod tests {
     use super::*;
 
     /// The queue ended at 10 at the fork point, and now holds 2 to 20.
-    fn judge(is_takeover: bool, claim: Claim, stored: Option<i64>, queue_offset: i64) -> (Doubt, i64) {
+    fn judge(is_takeover: bool, claim: Claim, stored: Option<i64>, queue_offset: i64) -> Option<i64> {
         let is_running = matches!(claim, CommittingPull | LongPoll);
         Position { claim, queue_offset, stored, min: 2, max: 20, is_running }.judge(is_takeover, 10)
     }
@@ -70,22 +59,22 @@ mod tests {
     #[test]
     fn a_restart_casts_doubt_only_on_offsets_beyond_the_end_at_that_time() {
         for claim in [Commit, CommittingPull, LongPoll, Read] {
-            assert_eq!(judge(false, claim, Some(5), 10).0, Doubt::None);
-            assert_eq!(judge(false, claim, Some(11), 15).0, Doubt::None);
+            assert_eq!(judge(false, claim, Some(5), 10), None);
+            assert_eq!(judge(false, claim, Some(11), 15), None);
         }
-        assert_eq!(judge(false, Commit, Some(5), 11), (Doubt::Always, 5));
-        assert_eq!(judge(false, CommittingPull, Some(0), 11), (Doubt::Always, 2));
-        assert_eq!(judge(false, LongPoll, Some(5), 11), (Doubt::IfAllRemember, 5));
-        assert_eq!(judge(false, LongPoll, None, 11), (Doubt::IfAllRemember, 10));
-        assert_eq!(judge(false, LongPoll, None, 21), (Doubt::Always, 10));
-        assert_eq!([Commit, Read].map(|claim| judge(false, claim, None, 11).0), [Doubt::None; 2]);
+        assert_eq!(judge(false, Commit, Some(5), 11), Some(5));
+        assert_eq!(judge(false, CommittingPull, Some(0), 11), Some(2));
+        assert_eq!(judge(false, LongPoll, Some(5), 11), Some(5));
+        assert_eq!(judge(false, LongPoll, None, 11), Some(10));
+        assert_eq!(judge(false, LongPoll, None, 21), Some(10));
+        assert_eq!([Commit, Read].map(|claim| judge(false, claim, None, 11)), [None; 2]);
     }
 
     #[test]
     fn a_takeover_casts_doubt_on_any_offset_beyond_the_stored_one() {
-        assert_eq!(judge(true, Read, Some(5), 5).0, Doubt::None);
-        assert_eq!(judge(true, Read, Some(5), 6), (Doubt::Always, 5));
-        assert_eq!(judge(true, Commit, None, 6), (Doubt::Always, 2));
-        assert_eq!(judge(true, Read, None, 15).0, Doubt::None);
+        assert_eq!(judge(true, Read, Some(5), 5), None);
+        assert_eq!(judge(true, Read, Some(5), 6), Some(5));
+        assert_eq!(judge(true, Commit, None, 6), Some(2));
+        assert_eq!(judge(true, Read, None, 15), None);
     }
 }

@@ -19,6 +19,7 @@ pub mod send;
 pub mod takeover;
 pub mod term_claims;
 pub mod timer;
+pub mod verified_consumers;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};

@@ -1,32 +1,51 @@
-//! The points at which the log behind this broker name may have changed, and the consumers that have been checked since.
-//! `consumer/takeover/` uses them.
+//! The points at which the log behind this broker name may have changed; see `consumer/takeover/`.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::net::{IpAddr, SocketAddr};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 
 use crate::config::live::FORK_POINTS;
-use crate::node::clients::QueueKey;
+use crate::node::services::verified_consumers::VerifiedConsumers;
 
-/// The size of one generation of lookups.
-const LOOKUPS_MAX: usize = 16_384;
+/// Keeps the record small. Beyond it, all groups count as served.
+const SERVED_GROUPS_MAX: usize = 100;
 
 /// A point in the log, after which running consumers may know another history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ForkPoint {
     pub commitlog_offset: u64,
-    /// Whether another group had the name. If not, all nodes restarted, possibly on older copies of their disks.
+    /// Whether another group had the name. If not, all nodes started, possibly on older copies of their disks, or on empty ones.
     pub is_takeover: bool,
     pub recorded_ms: u64,
+    /// The groups that have been verified since, but may never commit an offset to prove it.
+    pub served_groups: BTreeSet<String>,
 }
 
 impl ForkPoint {
+    pub fn has_served(&self, group: &str) -> bool {
+        self.served_groups.len() >= SERVED_GROUPS_MAX || self.served_groups.contains(group)
+    }
+
+    /// Returns whether any of `groups` was new.
+    pub fn add_served(&mut self, groups: &BTreeSet<String>) -> bool {
+        let room = SERVED_GROUPS_MAX.saturating_sub(self.served_groups.len());
+        let new: Vec<_> = groups.difference(&self.served_groups).take(room).cloned().collect();
+        let has_new = !new.is_empty();
+        self.served_groups.extend(new);
+        has_new
+    }
+
+    /// Whether the group began here. It may have replaced one that no name server remembers.
+    pub fn is_founding(&self) -> bool {
+        self.commitlog_offset == 0 && !self.is_takeover
+    }
+
     /// Reads the group's fork points from its replicated properties, oldest first.
     pub fn recorded(properties: &BTreeMap<String, String>) -> Vec<Self> {
         properties.get(FORK_POINTS).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
@@ -44,16 +63,10 @@ pub struct Takeover {
     pub is_idle: AtomicBool,
     /// The monotonic time at which a consumer first waited for a name server to say whether there was a takeover.
     pub first_wait_at: OnceLock<Duration>,
-    /// By group and topic.
-    verified: Mutex<HashMap<String, HashMap<String, VerifiedQueues>>>,
-    /// The newer and the older generation.
-    lookups: Mutex<[HashSet<Lookup>; 2]>,
+    pub consumers: Mutex<VerifiedConsumers>,
+    /// Notified when `consumers` has something to announce.
+    pub has_announcement: Notify,
 }
-
-/// Queue ids, each for one host or for all.
-type VerifiedQueues = HashSet<(i32, Option<IpAddr>)>;
-/// A client, a topic and a queue id.
-type Lookup = (SocketAddr, String, i32);
 
 impl Takeover {
     /// Notes a takeover, which voids the checks so far.
@@ -68,38 +81,6 @@ impl Takeover {
     }
 
     pub fn forget(&self) {
-        *self.verified.lock() = HashMap::new();
-        *self.lookups.lock() = Default::default();
-    }
-
-    /// Records that a queue's consumers, or only those on `host`, have a position in this log.
-    pub fn verify(&self, (group, topic, queue_id): QueueKey<'_>, host: Option<IpAddr>) {
-        let mut groups = self.verified.lock();
-        groups
-            .entry(group.to_owned())
-            .or_default()
-            .entry(topic.to_owned())
-            .or_default()
-            .insert((queue_id, host));
-    }
-
-    pub fn is_verified(&self, (group, topic, queue_id): QueueKey<'_>, host: IpAddr) -> bool {
-        let groups = self.verified.lock();
-        let queues = groups.get(group).and_then(|topics| topics.get(topic));
-        queues.is_some_and(|queues| [None, Some(host)].iter().any(|host| queues.contains(&(queue_id, *host))))
-    }
-
-    /// Records that a client has asked this log for an offset of a queue, as it does before a seek.
-    pub fn record_lookup(&self, client: SocketAddr, topic: &str, queue_id: i32) {
-        let [newer, older] = &mut *self.lookups.lock();
-        if newer.len() >= LOOKUPS_MAX {
-            *older = std::mem::take(newer);
-        }
-        newer.insert((client, topic.to_owned(), queue_id));
-    }
-
-    pub fn has_looked_up(&self, client: SocketAddr, topic: &str, queue_id: i32) -> bool {
-        let lookup = (client, topic.to_owned(), queue_id);
-        self.lookups.lock().iter().any(|generation| generation.contains(&lookup))
+        *self.consumers.lock() = VerifiedConsumers::default();
     }
 }
