@@ -74,7 +74,7 @@ pub enum StoreOffsetError {
     Locked { queue_id: i32, topic: String, holder: String },
     /// See `takeover/`.
     #[error(
-        "this broker group was recently restored, replaced or fully restarted, so the offset may refer to messages that \
+        "this broker group was recently created, restored or fully restarted, so the offset may refer to messages that \
          it no longer has; pull from the stored offset first, or move it with resetOffsetByTime"
     )]
     Takeover,

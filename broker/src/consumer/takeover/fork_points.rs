@@ -17,6 +17,7 @@ use crate::node::ticks::Ticks;
 use crate::state::Change;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 const RECORDED_MAX: usize = 8;
 const VERIFICATIONS_PER_NOTICE: usize = 500;
 const HOUR_MS: u64 = 3_600_000;
@@ -87,7 +88,7 @@ pub fn for_peer(node: &Node) -> Option<Vec<ForkPoint>> {
 /// Keeps the log and the peers up to date until shutdown.
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let (mut ticks, state) = (Ticks::new(node.timer, POLL_INTERVAL, shutdown), &node.services.takeover);
-    let mut views = node.group.raft.views();
+    let (mut views, mut prune_at) = (node.group.raft.views(), node.monotonic() + PRUNE_INTERVAL);
     loop {
         // The first leader may not last, and only its log shows where the group's ended.
         let standing = |view: &raft::View| (view.is_caught_up(), view.is_ready());
@@ -101,28 +102,41 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         if !node.group.is_caught_up() {
             continue;
         }
-        let is_full_restart = !state.is_start_recorded.load(Acquire) && ask_peers(&node).await;
-        if is_takeover_recorded(&node) {
-            state.is_idle.store(false, Release);
-            state.is_pending.store(false, Release);
-        }
-        let is_late_takeover = state.is_start_recorded.load(Acquire) && state.is_pending.load(Acquire);
-        if (is_full_restart || is_late_takeover) && node.group.is_ready() {
-            record(&node).await;
-        }
-        let mut points = unexpired(&node);
-        state.is_idle.store(state.is_start_recorded.load(Acquire) && points.is_empty(), Release);
-        let add_served = |latest: &mut ForkPoint| latest.add_served(&state.consumers.lock().served_groups);
-        if node.group.is_ready() && points.last_mut().is_some_and(add_served) {
-            store(&node, &points).await;
-        }
+        update_log(&node).await;
         if !state.is_active() {
             state.forget();
+        } else if node.monotonic() >= prune_at {
+            prune_at = node.monotonic() + PRUNE_INTERVAL;
+            let tables = node.group.tables().clone();
+            state
+                .consumers
+                .lock()
+                .retain(|group, topic| tables.group(group).is_some() && tables.topic(topic).is_some());
         }
         let verified = state.consumers.lock().take_announcement();
         for part in verified.chunks(VERIFICATIONS_PER_NOTICE) {
             notice::broadcast(&node.group.raft, &Notice::Verified(part.to_vec())).await;
         }
+    }
+}
+
+/// Records what the log lacks if this node leads, and notes what it has.
+async fn update_log(node: &Node) {
+    let state = &node.services.takeover;
+    let is_full_restart = !state.is_start_recorded.load(Acquire) && ask_peers(node).await;
+    if is_takeover_recorded(node) {
+        state.is_idle.store(false, Release);
+        state.is_pending.store(false, Release);
+    }
+    let is_late_takeover = state.is_start_recorded.load(Acquire) && state.is_pending.load(Acquire);
+    if (is_full_restart || is_late_takeover) && node.group.is_ready() {
+        record(node).await;
+    }
+    let mut points = unexpired(node);
+    state.is_idle.store(state.is_start_recorded.load(Acquire) && points.is_empty(), Release);
+    let add_served = |latest: &mut ForkPoint| latest.add_served(&state.consumers.lock().served_groups);
+    if node.group.is_ready() && points.last_mut().is_some_and(add_served) {
+        store(node, &points).await;
     }
 }
 

@@ -136,6 +136,15 @@ impl VerifiedConsumers {
         self.lookups.iter().any(|generation| generation.contains(&lookup))
     }
 
+    /// Forgets the groups and topics that were deleted.
+    pub fn retain(&mut self, exists: impl Fn(&str, &str) -> bool) {
+        self.queues.retain(|group, topics| {
+            topics.retain(|topic, _| exists(group, topic));
+            !topics.is_empty()
+        });
+        self.served_groups.retain(|group| self.queues.contains_key(group));
+    }
+
     /// Makes the next announcement a complete one.
     pub fn announce_all(&mut self) {
         self.has_new_peer = true;
@@ -181,6 +190,25 @@ impl VerifiedConsumers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_peer_learns_of_all_groups_that_still_exist() {
+        let (mut consumers, client) = (VerifiedConsumers::default(), "10.0.0.1:1".parse().unwrap());
+        for group in ["kept", "deleted"] {
+            consumers.verify((group, "T", 0), Some(client), true);
+        }
+        consumers.retain(|group, _| group == "kept");
+        consumers.announce_all();
+        let mut peer = VerifiedConsumers::default();
+        for verification in consumers.take_announcement() {
+            peer.adopt(&verification);
+        }
+        assert!(
+            peer.is_host_verified(("kept", "T", 0), client.ip())
+                && !peer.is_verified(("kept", "T", 0), client)
+        );
+        assert_eq!(Vec::from_iter(peer.served_groups), ["kept"]);
+    }
 
     #[test]
     fn a_commit_is_stale_after_a_rewind_until_it_changes() {
