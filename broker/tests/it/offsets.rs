@@ -323,3 +323,16 @@ async fn a_clone_rewinds_every_queue_and_refuses_broadcasting_consumers() {
     assert_eq!(peer.call(clone.with("destGroup", "All")).await.code, ResponseCode::INVALID_PARAMETER);
     node.stop().await;
 }
+
+/// After a wipe, a lite pull consumer's heartbeat and commit can arrive long before its next pull.
+#[tokio::test]
+async fn a_new_broker_refuses_the_progress_of_a_member_that_it_has_never_served() {
+    let node = Node::start("").await;
+    let peer = node.connect().await;
+    peer.send("T", 0, "", "new").await;
+    peer.heartbeat(&consumer_heartbeat("c", "G", "T", "*", 1).replace("PASSIVELY", "ACTIVELY")).await;
+    assert_eq!(peer.store_offset("G", "T", 0, 1).await.code, ResponseCode::SYSTEM_ERROR);
+    assert_eq!(peer.consumer_offset("G", "T", 0).await, (0, Some(0)));
+    assert_eq!(peer.store_offset("G", "T", 0, 1).await.code, 0, "it has looked its offset up");
+    node.stop().await;
+}

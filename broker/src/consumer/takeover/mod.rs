@@ -11,7 +11,7 @@ mod rule;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use protocol::command::heartbeat::{ConsumeType, MessageModel};
+use protocol::command::heartbeat::MessageModel;
 use protocol::names;
 use serde::{Deserialize, Serialize};
 use store::CommitlogOffset;
@@ -134,7 +134,7 @@ pub async fn check(
         may_never_commit && stored.is_none() && (is_takeover || model == Some(MessageModel::Broadcasting));
     let is_running = match claim {
         Claim::CommittingPull | Claim::LitePull => true,
-        Claim::Commit => node.clients().consumers.consume_type(group) == Some(ConsumeType::ConsumePassively),
+        Claim::Commit => node.clients().consumers.clients(group).next().is_some(),
         Claim::LongPoll | Claim::Read => keeps_own_offsets,
     };
     // Most new groups have replaced nothing, so only a consumer that gives itself away is in doubt.

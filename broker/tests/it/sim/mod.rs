@@ -164,7 +164,7 @@ mod catches {
     #[test]
     #[ignore = "slow"]
     fn a_stale_leader_that_moves_consumers() {
-        mutant("stale-leader-read", Scenario::default(), 91, "was reported as moved");
+        mutant("stale-leader-read", Scenario::default(), 93, "was reported as moved");
     }
 
     #[test]
