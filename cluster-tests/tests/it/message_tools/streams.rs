@@ -235,15 +235,18 @@ async fn a_copy_keeps_its_queues_or_warns() {
 async fn tail_goes_back_when_offsets_are_reused() {
     let tools = Tools::start(ClusterOptions { nodes: 1, ..ClusterOptions::new("tail-wipe") }).await;
     let cluster = &tools.group.cluster;
-    tools.set_topic("reused", 1, READ_WRITE).await;
-    tools.feed("produce -t reused", "old").await.assert(0, "1 sent");
-    let mut tail = tools.spawn("tail -t reused --raw -c 2");
+    tools.set_topic("reused", 2, READ_WRITE).await;
+    tools.feed("produce -t reused -i 0", "never printed").await.assert(0, "1 sent");
+    tools.feed("produce -t reused -i 1", "old").await.assert(0, "1 sent");
+    let mut tail = tools.spawn("tail -t reused --raw --last 1 -c 3");
     assert_eq!(tail.line().await.unwrap(), "old");
+    tools.feed("produce -t reused -i 1", "live").await.assert(0, "1 sent");
+    assert_eq!(tail.line().await.unwrap(), "live");
     cluster.kill(0).await.unwrap();
     cluster.wipe(0).await.unwrap();
     cluster.start_node(0).await.unwrap();
-    tools.set_topic("reused", 1, READ_WRITE).await;
-    tools.feed("produce -t reused", "first\nsecond").await.assert(0, "2 sent");
+    tools.set_topic("reused", 2, READ_WRITE).await;
+    tools.feed("produce -t reused -i 0", "first\nsecond").await.assert(0, "2 sent");
     assert_eq!(tail.finish().await.assert(0, "restored or replaced").lines, ["first"]);
     tools.finish().await;
 }

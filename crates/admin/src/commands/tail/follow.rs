@@ -38,7 +38,9 @@ pub(super) enum Event {
 /// The result of a background request.
 enum Completed {
     Pull(MessageQueue, Result<PullResult<StoredMessage>, ClientError>),
-    /// The queue has other messages than before, from this offset on.
+    /// The queue offset and the store time of the message before the first one to print.
+    Preceding(MessageQueue, Option<(i64, i64)>),
+    /// The queue may have other messages than before, from this offset on.
     Replaced(MessageQueue, i64),
     /// The queues that were not known before, each with its first offset.
     NewQueues(Vec<(MessageQueue, i64)>),
@@ -102,6 +104,9 @@ impl<'a> Follower<'a> {
             follower
                 .queues
                 .insert(queue.clone(), QueueState::new(offsets.start, to_end.then_some(offsets.end)));
+            if !to_end && offsets.start > 0 {
+                follower.read_preceding(queue.clone(), offsets.start - 1);
+            }
             follower.pull(queue, Duration::ZERO);
         }
         if !to_end {
@@ -122,6 +127,9 @@ impl<'a> Follower<'a> {
             match self.pending.next().await {
                 Some(Completed::Pull(queue, Ok(pulled))) => self.accept(queue, pulled),
                 Some(Completed::Pull(queue, Err(error))) => self.retry(queue, error)?,
+                Some(Completed::Preceding(queue, last)) => {
+                    self.queues.entry(queue).and_modify(|state| state.last = state.last.or(last));
+                }
                 Some(Completed::Replaced(queue, offset)) => self.rewind(queue, offset),
                 Some(Completed::NewQueues(queues)) => self.add(queues),
                 None => return Ok(None),
@@ -166,9 +174,9 @@ impl<'a> Follower<'a> {
             if !delay.is_zero() {
                 sleep(delay).await;
             }
-            if let Some((last, stored_ms)) = before_failure {
+            if let Some((_, stored_ms)) = before_failure {
                 match consumer.offset_at(&queue, stored_ms.saturating_add(1)).await {
-                    Ok(newer) if newer <= last => return Completed::Replaced(queue, newer),
+                    Ok(newer) if newer < offset => return Completed::Replaced(queue, newer),
                     Ok(_) => {}
                     Err(error) => return Completed::Pull(queue, Err(error)),
                 }
@@ -178,10 +186,24 @@ impl<'a> Follower<'a> {
         }));
     }
 
+    fn read_preceding(&mut self, queue: MessageQueue, offset: i64) {
+        let consumer = self.consumer;
+        self.pending.push(Box::pin(async move {
+            let options = PullOptions { messages_max: 1, hold: Duration::ZERO, ..PullOptions::default() };
+            let pulled = consumer.pull_stored(&queue, offset, &options).await;
+            Completed::Preceding(queue, pulled.ok().as_ref().and_then(last_of))
+        }));
+    }
+
     fn rewind(&mut self, queue: MessageQueue, offset: i64) {
         let Some(state) = self.queues.get_mut(&queue) else { return };
-        (state.next, state.last, state.end) = (offset, None, state.end.map(|_| offset));
-        self.notices.push_back(format!("{queue} was restored or replaced; going back to offset {offset}"));
+        state.next = offset;
+        // Otherwise, only messages that the filter has skipped are scanned again.
+        if state.last.take_if(|(last, _)| offset <= *last).is_some() {
+            state.end = state.end.map(|_| offset);
+            self.notices
+                .push_back(format!("{queue} was restored or replaced; going back to offset {offset}"));
+        }
         self.pull(queue, Duration::ZERO);
     }
 
@@ -202,8 +224,7 @@ impl<'a> Follower<'a> {
         state.end = state.end.map(|end| if state.next < from { state.next } else { end });
         state.is_behind = state.next < pulled.max_offset;
         state.failing_since = None;
-        let last = pulled.messages.last().map(|last| (last.head.queue_offset, last.head.store_timestamp_ms));
-        state.last = last.or(state.last);
+        state.last = last_of(&pulled).or(state.last);
         let end = state.end.unwrap_or(i64::MAX);
         state.buffer.extend(pulled.messages.into_iter().filter(|message| message.head.queue_offset < end));
         let is_empty = state.buffer.is_empty();
@@ -262,6 +283,10 @@ impl<'a> Follower<'a> {
             Completed::NewQueues(found)
         }));
     }
+}
+
+fn last_of(pulled: &PullResult<StoredMessage>) -> Option<(i64, i64)> {
+    pulled.messages.last().map(|last| (last.head.queue_offset, last.head.store_timestamp_ms))
 }
 
 fn is_sql_disabled(error: &ClientError) -> bool {
