@@ -104,6 +104,7 @@ impl Stage {
 
     pub async fn commit(&self, group: &str, topic: &str, offset: u64) {
         let client = self.group.client.for_group(group);
+        client.stored_offset(&self.addr, &queue(topic), REQUEST_TIMEOUT).await.unwrap();
         client.store_offset(&self.addr, &queue(topic), offset, REQUEST_TIMEOUT).await.unwrap();
     }
 
