@@ -1,6 +1,7 @@
 //! The state machine of a pull. Each function takes a pull as far as it can go without waiting, and returns
 //! the next [`Step`].
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -133,7 +134,7 @@ async fn check_position(node: Arc<Node>, pull: HeldPull) -> Step {
 /// Records the offsets that the request carries, and reads.
 fn accept(node: &Arc<Node>, pull: HeldPull) -> Step {
     let header = &pull.context.header;
-    store_offset(node, header);
+    store_offset(node, header, pull.context.request.origin.client());
     node.clients().pull_offsets.put(queue_key(header), header.queue_offset);
     read(node, pull, Attempt::First)
 }
@@ -338,13 +339,13 @@ fn move_to(node: &Node, pull: HeldPull, next: i64) -> Step {
 
 /// Stores the consumer offset that a pull carries. Followers ignore it, since the consumer will report it
 /// again.
-fn store_offset(node: &Node, header: &PullRequest) {
+fn store_offset(node: &Node, header: &PullRequest, client: SocketAddr) {
     if header.sys_flag & sys_flag::COMMIT_OFFSET == 0 || header.commit_offset < 0 {
         return;
     }
     let group = &node.group;
     let Some(term) = group.serving_term() else { return };
-    if takeover::is_stale_commit(node, queue_key(header), header.commit_offset) {
+    if takeover::is_stale_commit(node, queue_key(header), client, header.commit_offset) {
         return;
     }
     let stored = group

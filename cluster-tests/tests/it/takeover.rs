@@ -175,6 +175,8 @@ async fn a_consumer_that_does_not_commit_goes_back_too_unless_it_seeks() {
 
     restart_one_by_one(&group.cluster).await;
     assert_eq!(pull(&RawClient::new(GROUP)).await, ResponseCode::SUCCESS, "it is still verified");
+    let error = RawClient::new(GROUP).store_offset(&addr, queue, 25, REQUEST_TIMEOUT).await.unwrap_err();
+    assert!(error.to_string().contains("no longer has"), "{error}");
     group.cluster.finish().await.unwrap();
 }
 

@@ -80,16 +80,21 @@ pub fn record_lookup(node: &Node, topic: &str, queue_id: i32, lookup: Lookup) {
 
 /// Whether an offset may be stored. A periodic commit looks like any other: Go and the proxy do not mark it as one-way.
 pub async fn accepts_commit(node: &Node, key: QueueKey<'_>, client: SocketAddr, queue_offset: i64) -> bool {
-    !is_stale_commit(node, key, queue_offset)
+    !is_stale_commit(node, key, client, queue_offset)
         && (!needs_check(node, key, client)
             || check(node, key, client, Claim::Commit, queue_offset).await.is_ok())
 }
 
 /// Whether a consumer that was sent back still commits its old offset.
-pub fn is_stale_commit(node: &Node, key: QueueKey<'_>, queue_offset: i64) -> bool {
-    let state = &node.services.takeover;
-    state.is_active()
-        && state.consumers.lock().is_stale_commit(key, queue_offset, || node.group.queue_ends(key.1, key.2).1)
+pub fn is_stale_commit(node: &Node, key: QueueKey<'_>, client: SocketAddr, queue_offset: i64) -> bool {
+    let (state, max) = (&node.services.takeover, || node.group.queue_ends(key.1, key.2).1);
+    // Only the leader that sent it back remembers that.
+    let is_past_end = || {
+        queue_offset > max()
+            && fork_points::current(node).iter().any(|point| !point.is_founding())
+            && state.consumers.lock().is_verified(key, client)
+    };
+    state.is_active() && (state.consumers.lock().is_stale_commit(key, queue_offset, max) || is_past_end())
 }
 
 /// Whether a client's offset has to pass [`check`]. Does no I/O.
