@@ -15,7 +15,7 @@ const PORTS_MAX: usize = 64;
 /// Something that a client has asked about a queue.
 #[derive(PartialEq, Eq, Hash)]
 pub enum Lookup {
-    /// It was told this offset. That holds for its whole host, because some clients pull on another connection.
+    /// It received this offset. That holds for its whole host, because some clients pull on another connection.
     Offset(IpAddr, i64),
     /// The start of the queue, which Java's `seek` asks for.
     Start(SocketAddr),
