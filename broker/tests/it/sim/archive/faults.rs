@@ -25,6 +25,10 @@ impl Fixture {
     }
 
     async fn recover_and_check(mut self) {
+        // A power cut that is still scheduled would strike during the checks.
+        for machine in self.cluster.machines.values().filter(|machine| !machine.is_broken()) {
+            machine.disk.cut_power_after(u32::MAX.into());
+        }
         self.cluster.end_faults().await;
         sleep(Duration::from_secs(40)).await;
         // A node that became a partial copy restarts to refill.
