@@ -1,5 +1,6 @@
 """Drives the Python SDK with JSON commands; see the README of the gRPC conformance tests."""
 
+import asyncio
 import base64
 import itertools
 import json
@@ -28,6 +29,7 @@ from rocketmq import (
     TransactionResolution,
 )
 from rocketmq.grpc_protocol import FilterType
+from rocketmq.v5.client.connection import RpcClient
 
 Json = dict[str, Any]
 
@@ -207,6 +209,8 @@ OPERATIONS: dict[str, Callable[[Json], Json | None]] = {
 
 
 def execute(command: Json) -> None:
+    # If a route arrives before the SDK has attached its callback, that runs on this thread, and fails without an event loop.
+    asyncio.set_event_loop(RpcClient.get_channel_io_loop())
     try:
         reply = OPERATIONS[command["op"]](command) or {}
     except Exception as error:  # noqa: BLE001 (the SDK raises plain exceptions)
