@@ -190,8 +190,13 @@ impl<'a> Follower<'a> {
         let consumer = self.consumer;
         self.pending.push(Box::pin(async move {
             let options = PullOptions { messages_max: 1, hold: Duration::ZERO, ..PullOptions::default() };
-            let pulled = consumer.pull_stored(&queue, offset, &options).await;
-            Completed::Preceding(queue, pulled.ok().as_ref().and_then(last_of))
+            loop {
+                match consumer.pull_stored(&queue, offset, &options).await {
+                    Ok(pulled) => return Completed::Preceding(queue, last_of(&pulled)),
+                    // The queue's own pull reports the error.
+                    Err(_) => sleep(OUTAGE_RETRY_DELAY).await,
+                }
+            }
         }));
     }
 
