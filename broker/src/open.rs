@@ -292,7 +292,7 @@ fn open_store(
     );
     let takeover = Takeover::default();
     if matches!(raft::RestoreMark::read(&*platform.disk, &config.storage.commitlog), Ok(Some(_))) {
-        takeover.begin();
+        takeover.begin(store::CommitlogOffset(0));
     }
     let tls_client =
         config.tls_client.clone().map(|settings| tls::Client::new(settings, platform)).transpose()?;

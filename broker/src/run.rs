@@ -18,7 +18,7 @@ use crate::access::bootstrap_user;
 use crate::archive;
 use crate::clients;
 use crate::config::BrokerConfig;
-use crate::consumer::takeover::fork_points;
+use crate::consumer::takeover::{fork_points, recorder};
 use crate::delay;
 use crate::events::observer;
 use crate::frontend::admission::Admission;
@@ -130,6 +130,7 @@ async fn run_until_shutdown(
     tasks.spawn(platform::in_current_group(disk::watch(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(profiles::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(fork_points::run(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(recorder::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(address_probe::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(own_file::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(shortage::refill(Arc::clone(&node), stopping.clone())));

@@ -74,10 +74,10 @@ pub enum StoreOffsetError {
     Locked { queue_id: i32, topic: String, holder: String },
     /// See `takeover/`.
     #[error(
-        "this broker group was recently created, restored or fully restarted, so the offset may refer to messages that \
-         it no longer has; pull from the stored offset first, or move it with resetOffsetByTime"
+        "this broker group was recently created, restored or fully restarted, so offset {commit_offset} in queue \
+         {queue_id} of {topic} may refer to messages that it no longer has; pull from offset {safe} first, or use resetOffsetByTime"
     )]
-    Takeover,
+    Takeover { topic: String, queue_id: i32, commit_offset: i64, safe: i64 },
     /// An operator has reset the offset, and the consumer has not picked that up yet.
     #[error("Offset has been previously reset")]
     ResetPending,

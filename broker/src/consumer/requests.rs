@@ -19,7 +19,7 @@ use store::Boundary;
 
 use crate::consumer::offset::{self, ResetError, StoreOffsetError};
 use crate::consumer::progress::{self, CloneError};
-use crate::consumer::takeover::Lookup;
+use crate::consumer::takeover::{Doubt, Lookup};
 use crate::consumer::{rates, takeover};
 use crate::locks;
 use crate::node::Node;
@@ -74,8 +74,13 @@ pub async fn update_offset(node: Arc<Node>, request: Arc<Request>) -> HandlerRes
             StoreOffsetError::Locked { queue_id: header.queue_id, topic: header.topic, holder }.into()
         );
     }
-    if !takeover::accepts_commit(&node, key, request.origin.client(), header.commit_offset).await {
-        return Err(StoreOffsetError::Takeover.into());
+    match takeover::check_commit(&node, key, request.origin.client(), header.commit_offset).await {
+        Ok(()) => {}
+        Err(Doubt::NotLeader) => return Err(StoreOffsetError::NotLeader.into()),
+        Err(Doubt::ResumeAt(safe)) => {
+            let UpdateConsumerOffset { topic, queue_id, commit_offset, .. } = header;
+            return Err(StoreOffsetError::Takeover { topic, queue_id, commit_offset, safe }.into());
+        }
     }
     if request.is_oneway() {
         offset::buffer(&node, header)?;
@@ -93,7 +98,7 @@ impl From<StoreOffsetError> for RequestError {
             StoreOffsetError::Unknown => return Self::Unknown(error.to_string()),
             StoreOffsetError::UnknownGroup(_) => code::SUBSCRIPTION_GROUP_NOT_EXIST,
             StoreOffsetError::UnknownTopic(_) => code::TOPIC_NOT_EXIST,
-            StoreOffsetError::Locked { .. } | StoreOffsetError::Takeover => code::SYSTEM_ERROR,
+            StoreOffsetError::Locked { .. } | StoreOffsetError::Takeover { .. } => code::SYSTEM_ERROR,
             StoreOffsetError::Negative(_) | StoreOffsetError::UnknownQueue { .. } => code::INVALID_PARAMETER,
             // RocketMQ reports success too, since the consumer can do nothing about it.
             StoreOffsetError::ResetPending => code::SUCCESS,

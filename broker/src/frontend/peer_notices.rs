@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::consumer::takeover::{ConsumerRecord, fork_points};
+use crate::consumer::takeover::{Evidence, fork_points};
 use crate::events::election;
 use crate::node::Node;
 use crate::node::notice::Notice;
@@ -18,16 +18,14 @@ pub(super) fn handle(node: &Node, json: &str) -> PeerResponse {
             node.events.record_election(election);
             return PeerResponse::Accepted;
         }
-        Ok(Notice::Verified(consumers)) => {
-            for verification in &consumers {
-                node.services.takeover.consumers.lock().adopt(verification);
-            }
+        Ok(Notice::Verifications(rows)) => {
+            node.services.takeover.adopt(&rows);
             return PeerResponse::Accepted;
         }
         Ok(Notice::Inquiry { term }) => json!(election::predecessor(node, term)),
         Ok(Notice::ForkPoints) => json!(fork_points::for_peer(node)),
-        Ok(Notice::Consumer { group, topic, queue_id, client, queue_offset }) => {
-            json!(ConsumerRecord::of(node, (&group, &topic, queue_id), client, queue_offset))
+        Ok(Notice::Consumer { queue: (group, topic, queue_id), client, queue_offset }) => {
+            json!(Evidence::of(node, (&group, &topic, queue_id), client, queue_offset))
         }
         Err(error) => return PeerResponse::Failed(error.to_string()),
     };

@@ -1,6 +1,6 @@
 //! Notices, with which nodes share what is not in the log, such as the cause of an election. They are best effort.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use store::codec;
 use web::views::{Election, ElectionCause};
 
 use crate::node::peer_call::{PeerRequest, PeerResponse};
+use crate::state::verifications::{ConsumedQueue, Fact, Occurrence};
 
 /// An older build would log each notice as an error.
 pub const NOTICES_SINCE: u16 = 10;
@@ -34,27 +35,14 @@ pub enum Notice {
     Elected(Election),
     /// A node that has just started asks whether the others were running before it.
     ForkPoints,
-    /// Asks whether the called node has verified a consumer's position.
+    /// Asks what the called node knows of a consumer's position.
     Consumer {
-        group: String,
-        topic: String,
-        queue_id: i32,
+        queue: ConsumedQueue,
         client: SocketAddr,
         queue_offset: i64,
     },
-    /// Announces verified consumers, so that the record outlives the caller.
-    Verified(Vec<Verification>),
-}
-
-/// The consumers of a queue have a position in this log.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Verification {
-    pub group: String,
-    pub topic: String,
-    pub queue_id: i32,
-    /// Set if that holds only for one host.
-    pub host: Option<IpAddr>,
-    pub may_never_commit: bool,
+    /// Rows that the log does not have yet.
+    Verifications(Vec<(Fact, Occurrence)>),
 }
 
 /// Sends a notice, and waits briefly for the response.

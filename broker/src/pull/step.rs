@@ -12,7 +12,7 @@ use protocol::{Language, ResponseCode as code};
 use tracing::warn;
 
 use crate::clients::{sync, view};
-use crate::consumer::takeover::{self, Claim};
+use crate::consumer::takeover::{self, Claim, Doubt};
 use crate::node::Node;
 use crate::node::clients::QueueKey;
 use crate::node::confirm::confirm_local;
@@ -126,7 +126,7 @@ async fn check_position(node: Arc<Node>, pull: HeldPull) -> Step {
     let (key, client) = (queue_key(header), origin.client());
     match takeover::check(&node, key, client, claim, header.queue_offset).await {
         Ok(()) => accept(&node, pull),
-        Err(next) if node.group.is_ready() => move_to(&node, pull, next),
+        Err(Doubt::ResumeAt(next)) if node.group.is_ready() => move_to(&node, pull, next),
         Err(_) => fail(&node, pull.context, PullError::NeedsLeader),
     }
 }

@@ -262,6 +262,10 @@ impl BrokerApply {
                 self.tables.write().set_filters(effect);
                 Bytes::new()
             }
+            Effect::ChangeVerifications(effect) => {
+                self.tables.write().change_verifications(effect);
+                encode_outcome(&Outcome::Done { changed: true }, log_index)
+            }
             Effect::SetUserAttributes(effect) => {
                 let changed = self.tables.write().set_user_attributes(effect);
                 encode_outcome(&Outcome::Done { changed }, log_index)

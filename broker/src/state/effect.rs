@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, EFFECTS_SINCE, Record};
 
 use super::archive::{ChangeArchive, ExpireMessages};
+use super::verifications::ChangeVerifications;
 use super::{
     Ack, AdvanceLogStart, CancelDelayed, Change, ChangeLease, GiveBack, HalfEnded, HalvesChecked,
     NumberedChange, Pop, Relocate, Renew, Revive, SendRange, SetFilters, SetPopMode, SetUser,
@@ -56,6 +57,8 @@ pub enum Effect {
     ChangeArchive(ChangeArchive),
     /// Deletes the oldest messages of queues.
     ExpireMessages(ExpireMessages),
+    /// Records which consumers have a position in this log.
+    ChangeVerifications(ChangeVerifications),
     /// Records the sequence numbers of its units. It changes no table.
     SendRange(SendRange),
     /// Assigns a sequence number to the preceding effects. It changes no table.
@@ -90,6 +93,7 @@ impl Effect {
             Some(AdvanceLogStart::KIND) => codec::decode(record).map(Self::AdvanceLogStart),
             Some(ChangeArchive::KIND) => codec::decode(record).map(Self::ChangeArchive),
             Some(ExpireMessages::KIND) => codec::decode(record).map(Self::ExpireMessages),
+            Some(ChangeVerifications::KIND) => codec::decode(record).map(Self::ChangeVerifications),
             _ => codec::decode(record).map(Self::Change),
         }
     }

@@ -48,6 +48,7 @@ mod topics;
 mod user;
 mod user_attributes;
 mod users;
+pub mod verifications;
 mod version;
 mod wire;
 

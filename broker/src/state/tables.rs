@@ -37,6 +37,7 @@ use super::timers::{TimerNotPending, Timers, TimersCompleted};
 use super::topics::{TopicSnapshot, Topics};
 use super::user_attributes::{SetUserAttributes, UserAttributes};
 use super::users::Users;
+use super::verifications::{ChangeVerifications, Verifications};
 use super::{
     Change, DedupKey, GroupConfig, LevelDelivered, LockedQueue, OffsetRow, Outcome, RequestMode, SetFilters,
     SetUser, TopicConfig, TopicFilter, User, Version,
@@ -109,6 +110,7 @@ tables! {
     log_start: LogStart,
     user_attributes: UserAttributes,
     archive: ArchiveTable,
+    verifications: Verifications,
 }
 
 /// The limit on the tables' total size. They live in memory, so requests that would grow them further are
@@ -342,6 +344,17 @@ impl Tables {
             self.log_start.advance(AdvanceLogStart { offset: change.log_start });
         }
         has_applied
+    }
+
+    /// The consumers that have a position in this log.
+    pub fn verifications(&self) -> &Verifications {
+        &self.verifications
+    }
+
+    /// Adds and removes verifications.
+    pub fn change_verifications(&mut self, change: &ChangeVerifications) {
+        self.verifications.remove(&change.removed);
+        self.verifications.add(&change.added);
     }
 
     /// The topics that `group` has stored offsets on.

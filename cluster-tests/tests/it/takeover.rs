@@ -14,6 +14,8 @@ use crate::on_call::json;
 const WITH_PROGRESS: i32 = 5;
 /// The same for a broadcasting one, which reports no progress.
 const LONG_POLL: i32 = 6;
+/// The same for a lite pull consumer.
+const LITE_PULL: i32 = 20;
 
 /// Resumes at `offset` as a push consumer does, and returns where the node sends it, if not onward from there.
 pub async fn resume_at(addr: &str, offset: u64) -> Option<u64> {
@@ -95,7 +97,7 @@ async fn a_consumer_goes_back_when_the_stores_are_swapped_but_not_after_a_restar
     cluster.start_namesrv().await.unwrap();
     start_and_send(cluster, 0).await;
     assert_eq!(resume_at(&addr, 14).await, Some(5));
-    assert_eq!([resume_at(&addr, 5).await, resume_at(&addr, 14).await], [None, None]);
+    assert_eq!([resume_at(&addr, 5).await, resume_at(&addr, 15).await], [None, None]);
     group.cluster.finish().await.unwrap();
 }
 
@@ -152,7 +154,8 @@ async fn a_consumer_goes_back_after_a_rollback_of_all_disks_however_late_it_retu
     let [first, second] = group.followers(leader).map(|id| cluster.broker_addr(id));
     assert_eq!(resume_at(&first, 15).await, Some(5));
     // One node's verification holds at the others.
-    assert_eq!([resume_at(&first, 5).await, resume_at(&second, 15).await], [None, None]);
+    assert_eq!(resume_at(&first, 5).await, None);
+    assert_eq!(lite_pull(&RawClient::new(GROUP), &second, 15).await, 16);
     group.cluster.finish().await.unwrap();
 }
 
@@ -227,5 +230,65 @@ async fn a_tool_may_copy_another_groups_offset_after_a_restart() {
     let stats = Command::request(RequestCode::GET_CONSUME_STATS).with("consumerGroup", "source");
     tool.call_ok(&addr, stats, REQUEST_TIMEOUT).await.unwrap();
     tool.store_offset(&addr, queue, 17, REQUEST_TIMEOUT).await.unwrap();
+    group.cluster.finish().await.unwrap();
+}
+
+/// Pulls without committing, and returns the next offset.
+async fn lite_pull(client: &RawClient, addr: &str, offset: u64) -> u64 {
+    let pull = client.pull_request(&TestGroup::queues()[0], offset, 1).with("sysFlag", LITE_PULL);
+    let response = client.call(addr, pull, REQUEST_TIMEOUT).await.unwrap();
+    response.ext.get("nextBeginOffset").unwrap_or_else(|| panic!("{response:?}")).parse().unwrap()
+}
+
+/// Restarts all nodes, once they have committed what they hold.
+async fn restart_all(cluster: &Cluster) {
+    send(cluster, 1).await;
+    cluster.wait_until_idle().await;
+    kill_all(cluster).await;
+    start_and_send(cluster, 0).await;
+}
+
+#[tokio::test]
+async fn verifications_outlast_a_restart_of_all_nodes_and_vouch_for_no_other_group() {
+    let group = roll_back("rollback-many").await;
+    let addr = group.leader_addr().await;
+    let member = |number: usize| RawClient::new(&format!("broadcast-{number}"));
+    for number in 0..110 {
+        assert_eq!(lite_pull(&member(number), &addr, 0).await, 1);
+    }
+    restart_all(&group.cluster).await;
+    assert_eq!(lite_pull(&member(105), &addr, 15).await, 16);
+    assert_eq!(lite_pull(&member(110), &addr, 15).await, 0);
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_later_leader_refuses_the_commit_that_a_moved_consumer_repeats() {
+    let group = roll_back("rollback-repeat").await;
+    let (addr, queue) = (group.leader_addr().await, &TestGroup::queues()[0]);
+    assert_eq!([resume_at(&addr, 15).await, resume_at(&addr, 5).await], [Some(5), None]);
+    restart_all(&group.cluster).await;
+    let client = RawClient::new(GROUP);
+    let error = client.store_offset(&addr, queue, 15, REQUEST_TIMEOUT).await.unwrap_err();
+    assert!(error.to_string().contains("offset 15 in queue 0"), "{error}");
+    client.store_offset(&addr, queue, 7, REQUEST_TIMEOUT).await.unwrap();
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_member_that_takes_over_a_queue_does_not_vouch_for_its_former_owner() {
+    let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("wipe-late") }).await;
+    let (cluster, addr, queue) = (&group.cluster, group.leader_addr().await, &TestGroup::queues()[0]);
+    send(cluster, 8).await;
+    cluster.stop(0).await.unwrap();
+    cluster.wipe(0).await.unwrap();
+    start_and_send(cluster, 10).await;
+    let newcomer = RawClient::new(GROUP);
+    let query = Command::request(RequestCode::QUERY_CONSUMER_OFFSET).with("consumerGroup", GROUP);
+    newcomer.call_ok(&addr, query.with("topic", TOPIC).with("queueId", 0), REQUEST_TIMEOUT).await.unwrap();
+    newcomer.store_offset(&addr, queue, 0, REQUEST_TIMEOUT).await.unwrap();
+    newcomer.call_ok(&addr, newcomer.pull_request(queue, 0, 10), REQUEST_TIMEOUT).await.unwrap();
+    newcomer.store_offset(&addr, queue, 2, REQUEST_TIMEOUT).await.unwrap();
+    assert_eq!(resume_at(&addr, 8).await, Some(2));
     group.cluster.finish().await.unwrap();
 }

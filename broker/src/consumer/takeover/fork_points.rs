@@ -1,58 +1,61 @@
 //! Records fork points in the log, so that they outlast failovers and restarts.
+//!
+//! They are a property rather than a table, because a restored or new group starts below the newest feature level.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use std::time::Duration;
 
 use platform::watch;
 use protocol::command::route::RegisterBroker;
-use tracing::{debug, info};
+use tracing::{info, warn};
 
 use crate::config::live::FORK_POINTS;
 use crate::node::Node;
+use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::notice::{self, NOTICES_SINCE, Notice};
 use crate::node::services::takeover::ForkPoint;
+use crate::node::submit::{self, SubmitError, Ticket};
 use crate::node::ticks::Ticks;
 use crate::state::Change;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
-const RECORDED_MAX: usize = 8;
-const VERIFICATIONS_PER_NOTICE: usize = 500;
-const HOUR_MS: u64 = 3_600_000;
+const RECORDED_MAX: usize = 64;
+const HOUR: Duration = Duration::from_secs(3_600);
 /// A topic may keep its messages for longer than the log does, so a short `fileReservedTime` does not shorten the guard.
 const LIFETIME_HOURS_MIN: u64 = 72;
 
-/// The recorded fork points that have not expired. A consumer that stays away for longer loses messages to retention too.
-fn unexpired(node: &Node) -> Vec<ForkPoint> {
-    let lifetime_ms = node.live().storage.file_reserved_hours.max(LIFETIME_HOURS_MIN) * HOUR_MS;
-    let mut points = ForkPoint::recorded(node.group.tables().properties());
-    points.retain(|point| node.now_ms() < point.recorded_ms.saturating_add(lifetime_ms));
-    points
+/// The fork points in the log, oldest first.
+pub(super) fn recorded(node: &Node) -> Vec<ForkPoint> {
+    node.group.tables().properties().get(FORK_POINTS).map_or_else(Vec::new, |json| parse(json))
 }
 
-/// The fork points that apply now, including those that this node can neither rule out nor find in the log.
+/// An unreadable list stands for the worst case, until that has expired.
+fn parse(json: &str) -> Vec<ForkPoint> {
+    serde_json::from_str(json)
+        .unwrap_or_else(|_| vec![ForkPoint { is_takeover: true, ..ForkPoint::default() }])
+}
+
+/// The recorded fork points, and those of this node that the log may still lack.
 pub(super) fn current(node: &Node) -> Vec<ForkPoint> {
-    assuming(node, is_takeover_unknown(node))
-}
-
-fn assuming(node: &Node, is_takeover: bool) -> Vec<ForkPoint> {
     let state = &node.services.takeover;
-    // Each flag is cleared after the log has changed, so they are read first.
-    let is_takeover = is_takeover || state.is_pending.load(Acquire);
-    let opened_at = node.group.log.opened_at().0;
-    let is_restart = !state.is_start_recorded.load(Acquire);
-    let point = |commitlog_offset, is_takeover| ForkPoint {
-        commitlog_offset,
-        is_takeover,
-        recorded_ms: node.now_ms(),
-        served_groups: BTreeSet::new(),
-    };
-    let mut points = unexpired(node);
-    let is_listed = points.iter().any(|point| !point.is_takeover && point.commitlog_offset == opened_at);
-    points.extend((is_restart && !is_listed).then(|| point(opened_at, false)));
-    points.extend(is_takeover.then(|| point(node.group.log.ends().appended.0, true)));
+    // These are cleared after the log has changed, so they are read first.
+    let takeover = state.pending.lock().map(|at| (at.max(node.group.log.opened_at()).0, true));
+    let restart = (!state.is_start_recorded.load(Acquire)).then(|| (node.group.log.opened_at().0, false));
+    let mut points = recorded(node);
+    for (commitlog_offset, is_takeover) in restart.into_iter().chain(takeover) {
+        if !points
+            .iter()
+            .any(|point| (point.commitlog_offset, point.is_takeover) == (commitlog_offset, is_takeover))
+        {
+            points.push(ForkPoint {
+                commitlog_offset,
+                is_takeover,
+                recorded_ms: node.now_ms(),
+                age_hours: 0,
+            });
+        }
+    }
     points
 }
 
@@ -64,31 +67,28 @@ pub(super) fn is_takeover_unknown(node: &Node) -> bool {
 /// Handles a name server's report of a takeover, which it repeats for a while.
 pub fn report_takeover(node: &Node) {
     if !is_takeover_recorded(node) {
-        node.services.takeover.begin();
+        node.services.takeover.begin(node.group.applied_end());
     }
 }
 
 fn is_takeover_recorded(node: &Node) -> bool {
-    let since_ms = node.now_ms().saturating_sub(RegisterBroker::TAKEOVER_PERIOD.as_millis() as u64);
+    let is_recent = |point: &ForkPoint| {
+        Duration::from_millis(point.recorded_ms.abs_diff(node.now_ms())) <= RegisterBroker::TAKEOVER_PERIOD
+    };
     node.services.takeover.is_start_recorded.load(Acquire)
-        && unexpired(node).iter().any(|point| point.is_takeover && point.recorded_ms >= since_ms)
+        && recorded(node).iter().any(|point| point.is_takeover && is_recent(point))
 }
 
-/// The response to [`Notice::ForkPoints`]: the recorded ones, if they account for this node's start. The peer then
-/// also gets the verified consumers.
+/// The response to [`Notice::ForkPoints`]: the recorded ones, if they account for this node's start.
 pub fn for_peer(node: &Node) -> Option<Vec<ForkPoint>> {
-    let is_complete = node.services.takeover.is_start_recorded.load(Acquire);
-    if is_complete {
-        node.services.takeover.consumers.lock().announce_all();
-        node.services.takeover.has_announcement.notify_one();
-    }
-    is_complete.then(|| ForkPoint::recorded(node.group.tables().properties()))
+    node.services.takeover.is_start_recorded.load(Acquire).then(|| recorded(node))
 }
 
-/// Keeps the log and the peers up to date until shutdown.
+/// Keeps the log up to date until shutdown.
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let (mut ticks, state) = (Ticks::new(node.timer, POLL_INTERVAL, shutdown), &node.services.takeover);
-    let (mut views, mut prune_at) = (node.group.raft.views(), node.monotonic() + PRUNE_INTERVAL);
+    let mut views = node.group.raft.views();
+    let (mut known, mut changed_at, mut is_failing) = (recorded(&node), node.monotonic(), false);
     loop {
         // The first leader may not last, and only its log shows where the group's ended.
         let standing = |view: &raft::View| (view.is_caught_up(), view.is_ready());
@@ -97,91 +97,142 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
             biased;
             is_running = ticks.next() => if !is_running { return },
             true = async { views.wait_for(|view| standing(view) != before).await.is_ok() }, if is_starting => {}
-            () = state.has_announcement.notified() => {}
         }
         if !node.group.is_caught_up() {
             continue;
         }
-        update_log(&node).await;
-        if !state.is_active() {
-            state.forget();
-        } else if node.monotonic() >= prune_at {
-            prune_at = node.monotonic() + PRUNE_INTERVAL;
-            let tables = node.group.tables().clone();
-            state
-                .consumers
-                .lock()
-                .retain(|group, topic| tables.group(group).is_some() && tables.topic(topic).is_some());
+        let result = update_log(&node, (node.monotonic() >= changed_at + HOUR).then_some(&known[..])).await;
+        if let (Err(error @ SubmitError::Refused(_)), false) = (&result, is_failing) {
+            warn!(%error, "failed to record the fork points; retrying");
         }
-        let verified = state.consumers.lock().take_announcement();
-        for part in verified.chunks(VERIFICATIONS_PER_NOTICE) {
-            notice::broadcast(&node.group.raft, &Notice::Verified(part.to_vec())).await;
+        is_failing = result.is_err();
+        let points = recorded(&node);
+        update_state(&node, &known, &points);
+        if points != known {
+            (known, changed_at) = (points, node.monotonic());
         }
     }
 }
 
-/// Records what the log lacks if this node leads, and notes what it has.
-async fn update_log(node: &Node) {
+/// Records what the log lacks, if this node leads. `hour_old` is set if the points have not changed for an hour.
+async fn update_log(node: &Node, hour_old: Option<&[ForkPoint]>) -> Result<(), SubmitError> {
     let state = &node.services.takeover;
     let is_full_restart = !state.is_start_recorded.load(Acquire) && ask_peers(node).await;
-    if is_takeover_recorded(node) {
-        state.is_idle.store(false, Release);
-        state.is_pending.store(false, Release);
+    let Some(term) = node.group.serving_term() else { return Ok(()) };
+    let is_pending = state.pending.lock().is_some();
+    if is_full_restart || (is_pending && state.is_start_recorded.load(Acquire) && !is_takeover_recorded(node))
+    {
+        return record(node, term).await;
     }
-    let is_late_takeover = state.is_start_recorded.load(Acquire) && state.is_pending.load(Acquire);
-    if (is_full_restart || is_late_takeover) && node.group.is_ready() {
-        record(node).await;
+    match hour_old.filter(|points| !points.is_empty() && *points == recorded(node)) {
+        Some(points) => store(node, term, &aged(points, node.live().storage.file_reserved_hours)).await,
+        None => Ok(()),
     }
-    let mut points = unexpired(node);
-    state.is_idle.store(state.is_start_recorded.load(Acquire) && points.is_empty(), Release);
-    let add_served = |latest: &mut ForkPoint| latest.add_served(&state.consumers.lock().served_groups);
-    if node.group.is_ready() && points.last_mut().is_some_and(add_served) {
-        store(node, &points).await;
+}
+
+/// Brings this process's state in line with the recorded points.
+fn update_state(node: &Node, before: &[ForkPoint], points: &[ForkPoint]) {
+    let state = &node.services.takeover;
+    let latest_takeover = |points: &[ForkPoint]| {
+        points.iter().filter(|point| point.is_takeover).map(|point| point.commitlog_offset).max()
+    };
+    let mut pending = state.pending.lock();
+    if points.is_empty() && !before.is_empty()
+        || pending.is_none() && latest_takeover(points) > latest_takeover(before)
+    {
+        state.forget();
     }
+    if pending.is_some() && is_takeover_recorded(node) {
+        *pending = None;
+    }
+    state
+        .is_idle
+        .store(points.is_empty() && pending.is_none() && state.is_start_recorded.load(Acquire), Release);
+}
+
+/// Adds an hour, and drops the expired points. A consumer that stays away for longer loses messages to retention too.
+fn aged(points: &[ForkPoint], retention_hours: u64) -> Vec<ForkPoint> {
+    let older =
+        points.iter().map(|point| ForkPoint { age_hours: point.age_hours.saturating_add(1), ..*point });
+    older.filter(|point| point.age_hours < retention_hours.max(LIFETIME_HOURS_MIN)).collect()
 }
 
 /// Accounts for this node's start if a peer can. Returns whether a majority, and everyone who responds, has just started.
 async fn ask_peers(node: &Node) -> bool {
     let view = node.group.raft.view();
     let responses: Vec<Option<Vec<ForkPoint>>> = notice::ask_all(&node.group.raft, &Notice::ForkPoints).await;
-    let applied = Some(ForkPoint::recorded(node.group.tables().properties()));
-    // An older build serves consumers without verifying them.
+    // An older build serves consumers without verifying them, so a rolling upgrade would send them all back.
     let has_older_peer = view
         .peers
         .iter()
         .any(|peer| peer.last_contact_ms.is_some() && (1..NOTICES_SINCE).contains(&peer.feature_level));
-    if has_older_peer || responses.contains(&applied) {
+    if has_older_peer || responses.contains(&Some(recorded(node))) {
         node.services.takeover.is_start_recorded.store(true, Release);
         return false;
     }
     responses.len() >= view.voters.len() / 2 && responses.iter().all(Option::is_none)
 }
 
-async fn record(node: &Node) {
+async fn record(node: &Node, term: u64) -> Result<(), SubmitError> {
     // A restart must be recorded even while the name servers are down.
-    let is_final = !is_takeover_unknown(node) || node.services.takeover.is_pending.load(Acquire);
-    let mut points = assuming(node, false);
-    while points.len() > RECORDED_MAX {
-        // The oldest one covers the consumers that have been away longest.
-        let dropped = points.iter().skip(1).position(|point| !point.is_takeover).unwrap_or(0);
-        points.remove(1 + dropped);
-    }
-    if let Some(latest) = points.last().filter(|_| points != unexpired(node)) {
-        if !store(node, &points).await {
-            return;
-        }
-        if latest.is_takeover {
+    let is_final = !is_takeover_unknown(node) || node.services.takeover.pending.lock().is_some();
+    let points = thinned(current(node));
+    if points != recorded(node) {
+        store(node, term, &points).await?;
+        if points.last().is_some_and(|latest| latest.is_takeover) {
             let text = "this group was restored or has replaced another; running consumers go back to their stored offsets";
             info!("{text}");
             node.events.record("takeover", text.to_owned(), serde_json::json!({}));
         }
     }
     node.services.takeover.is_start_recorded.fetch_or(is_final, Release);
+    Ok(())
 }
 
-/// Returns whether the points were committed.
-async fn store(node: &Node, points: &[ForkPoint]) -> bool {
+/// Bounds the list in a crash loop, by merging the points that have the least log between them.
+fn thinned(mut points: Vec<ForkPoint>) -> Vec<ForkPoint> {
+    while points.len() > RECORDED_MAX {
+        let gaps = points.windows(2).map(|pair| pair[1].commitlog_offset.abs_diff(pair[0].commitlog_offset));
+        let index = gaps.enumerate().min_by_key(|(_, gap)| *gap).map_or(0, |(index, _)| index);
+        let dropped = points.remove(index);
+        points[index].is_takeover |= dropped.is_takeover;
+    }
+    points
+}
+
+/// Replaces the points, which must have been read in `term`.
+async fn store(node: &Node, term: u64, points: &[ForkPoint]) -> Result<(), SubmitError> {
     let properties = [(FORK_POINTS.to_owned(), serde_json::json!(points).to_string())].into();
-    let result = node.group.submit(Change::SetProperties { properties, now_ms: node.now_ms() }).await;
-    result.inspect_err(|error| debug!(%error, "failed to record the fork points; retrying")).is_ok()
+    let change = Change::SetProperties { properties, now_ms: node.now_ms() };
+    submit::submit_with(&node.group.raft, Ticket::in_term(term), &[change], SUBMIT_TIMEOUT).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_list_counts_as_a_takeover() {
+        assert!(parse("[]").is_empty() && parse("[{")[0].is_takeover);
+    }
+
+    #[test]
+    fn a_point_lasts_as_long_as_retention_and_at_least_three_days() {
+        for (retention_hours, lifetime) in [(0, 72), (100, 100)] {
+            let hourly = std::iter::successors(Some(vec![ForkPoint::default()]), |points| {
+                Some(aged(points, retention_hours))
+            });
+            assert_eq!(hourly.take_while(|points| !points.is_empty()).count(), lifetime);
+        }
+    }
+
+    #[test]
+    fn a_crash_loop_displaces_no_earlier_point() {
+        let point = |commitlog_offset| ForkPoint { commitlog_offset, ..ForkPoint::default() };
+        let points = thinned([0, 5_000].into_iter().chain(9_000..9_100).map(point).collect());
+        assert_eq!(
+            (points.len(), points[1], points.last()),
+            (RECORDED_MAX, point(5_000), Some(&point(9_099)))
+        );
+    }
 }

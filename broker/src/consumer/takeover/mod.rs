@@ -5,17 +5,24 @@
 //! *fork point*, a queue is served and committed beyond it only once its consumer is *verified*: it has pulled from before
 //! that point, or has asked this log for its offset. A wrong guess causes duplicates.
 
+mod evidence;
 pub mod fork_points;
+pub mod recorder;
 mod rule;
 
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+use std::sync::atomic::Ordering::Acquire;
 use std::time::Duration;
 
-use protocol::command::heartbeat::MessageModel;
+use futures_util::future::select_all;
+use platform::watch;
 use protocol::names;
-use serde::{Deserialize, Serialize};
 use store::CommitlogOffset;
+use tracing::info;
 
+pub use self::evidence::Evidence;
+use self::evidence::owned;
 pub use self::rule::Claim;
 use self::rule::Position;
 use crate::node::Node;
@@ -23,47 +30,17 @@ use crate::node::clients::QueueKey;
 use crate::node::notice::{self, Notice};
 use crate::node::services::takeover::ForkPoint;
 pub use crate::node::services::verified_consumers::Lookup;
+use crate::state::verifications::{Fact, Occurrence};
 
 /// How long consumers wait for a name server to say whether there was a takeover. It is less than their timeouts.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What one node knows of a consumer. It is the response to [`Notice::Consumer`].
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ConsumerRecord {
-    proof: Option<Proof>,
-    /// Whether another consumer of the queue was sent back from about the same offset.
-    is_suspect: bool,
-}
-
-/// A reason to trust an offset.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-enum Proof {
-    /// The consumer is verified, or has looked up this very offset.
-    Verified,
-    /// Another connection from its host is verified, which may be its previous one.
-    SameHost,
-    /// It has looked up the start of the queue or its stored offset, so it has chosen to go elsewhere.
-    Seek,
-}
-
-impl ConsumerRecord {
-    pub fn of(node: &Node, key: QueueKey<'_>, client: SocketAddr, queue_offset: i64) -> Self {
-        let consumers = node.services.takeover.consumers.lock();
-        let proof = if consumers.is_verified(key, client)
-            || consumers.has_lookup(key, Lookup::Offset(client.ip(), queue_offset))
-        {
-            Some(Proof::Verified)
-        } else if consumers.is_host_verified(key, client.ip()) {
-            Some(Proof::SameHost)
-        } else {
-            let lookups = [Lookup::Start(client), Lookup::Stored(client, key.0.to_owned())];
-            lookups.into_iter().any(|lookup| consumers.has_lookup(key, lookup)).then_some(Proof::Seek)
-        };
-        Self { proof, is_suspect: consumers.stale_up_to(key) >= Some(queue_offset) }
-    }
+/// Why an offset was not accepted.
+pub enum Doubt {
+    /// The consumer must go back to this queue offset.
+    ResumeAt(i64),
+    /// Only a leader can decide.
+    NotLeader,
 }
 
 /// Notes what a client has learned from this log, so that it may go there.
@@ -78,23 +55,56 @@ pub fn record_lookup(node: &Node, topic: &str, queue_id: i32, lookup: Lookup) {
     }
 }
 
-/// Whether an offset may be stored. A periodic commit looks like any other: Go and the proxy do not mark it as one-way.
-pub async fn accepts_commit(node: &Node, key: QueueKey<'_>, client: SocketAddr, queue_offset: i64) -> bool {
-    !is_stale_commit(node, key, client, queue_offset)
-        && (!needs_check(node, key, client)
-            || check(node, key, client, Claim::Commit, queue_offset).await.is_ok())
+/// Checks that an offset may be stored. A periodic commit looks like any other: Go and the proxy do not mark it as one-way.
+///
+/// # Errors
+/// See [`Doubt`].
+pub async fn check_commit(
+    node: &Node,
+    key: QueueKey<'_>,
+    client: SocketAddr,
+    queue_offset: i64,
+) -> Result<(), Doubt> {
+    if is_stale_commit(node, key, client, queue_offset) {
+        return Err(Doubt::ResumeAt(node.group.tables().consumer_offset(key.0, key.1, key.2).unwrap_or(0)));
+    }
+    if needs_check(node, key, client) {
+        check(node, key, client, Claim::Commit, queue_offset).await
+    } else {
+        Ok(())
+    }
 }
 
 /// Whether a consumer that was sent back still commits its old offset.
 pub fn is_stale_commit(node: &Node, key: QueueKey<'_>, client: SocketAddr, queue_offset: i64) -> bool {
-    let (state, max) = (&node.services.takeover, || node.group.queue_ends(key.1, key.2).1);
-    // Only the leader that sent it back remembers that.
-    let is_past_end = || {
-        queue_offset > max()
+    let state = &node.services.takeover;
+    if !state.is_active() {
+        return false;
+    }
+    let max = node.group.queue_ends(key.1, key.2).1;
+    let Some(mut doubted) = unconsumed_since_rewind(node, key) else {
+        // Another member may have been verified in its place.
+        return queue_offset > max
             && fork_points::current(node).iter().any(|point| !point.is_founding())
-            && state.consumers.lock().is_verified(key, client)
+            && state.consumers.lock().is_verified(key, client);
     };
-    state.is_active() && (state.consumers.lock().is_stale_commit(key, queue_offset, max) || is_past_end())
+    let mut consumers = state.consumers.lock();
+    if consumers.has_lookup(key, Lookup::Stored(client, key.0.to_owned())) {
+        // It has probably started afresh, and its first commit may be its last.
+        doubted = *doubted.end()..=*doubted.end();
+    }
+    consumers.is_stale_commit(key, client, queue_offset, doubted, max)
+}
+
+/// The offsets between the stored one and that from which a consumer was sent back, if any.
+fn unconsumed_since_rewind(node: &Node, key: QueueKey<'_>) -> Option<RangeInclusive<i64>> {
+    let has_rewinds = node.services.takeover.unrecorded.lock().has_rewinds();
+    if !has_rewinds && !node.group.tables().verifications().has_rewinds() {
+        return None;
+    }
+    let from = recorder::latest(node, &Fact::Rewound(owned(key)))?.queue_offset;
+    let stored = node.group.tables().consumer_offset(key.0, key.1, key.2).unwrap_or(0);
+    (stored < from).then(|| stored + 1..=from)
 }
 
 /// Whether a client's offset has to pass [`check`]. Does no I/O.
@@ -108,102 +118,123 @@ pub fn needs_check(node: &Node, key: QueueKey<'_>, client: SocketAddr) -> bool {
 /// Checks a client's offset. A pull that passes verifies its consumer.
 ///
 /// # Errors
-/// Returns the queue offset to which the consumer must go back.
+/// See [`Doubt`].
 pub async fn check(
     node: &Node,
     key: QueueKey<'_>,
     client: SocketAddr,
     claim: Claim,
     queue_offset: i64,
-) -> Result<(), i64> {
-    let (group, topic, queue_id) = key;
-    let stored = node.group.tables().consumer_offset(group, topic, queue_id);
-    let is_ahead = queue_offset > stored.unwrap_or(0) && node.group.tables().topic(topic).is_some();
+) -> Result<(), Doubt> {
+    if node.group.tables().topic(key.1).is_none() {
+        return Ok(());
+    }
+    let stored = node.group.tables().consumer_offset(key.0, key.1, key.2);
+    let is_ahead = queue_offset > stored.unwrap_or(0);
     if is_ahead {
         wait_for_name_server(node).await;
-    }
-    let mut points = fork_points::current(node);
-    // A push consumer commits as it pulls, unless it broadcasts, and a lite pull consumer does if it ever has.
-    let may_never_commit =
-        matches!(claim, Claim::LongPoll | Claim::Read) || (claim == Claim::LitePull && stored.is_none());
-    if may_never_commit && node.group.is_ready() {
-        // A restart of all nodes loses their verifications, and these consumers have no other proof.
-        let latest_restart = points.iter().rposition(|point| !point.is_takeover).unwrap_or(0);
-        let served = points[..latest_restart].iter().rposition(|point| point.has_served(group));
-        points.drain(..served.map_or(0, |index| index + 1));
-    }
-    let is_takeover = !fork_points::is_takeover_unknown(node) && points.iter().any(|point| point.is_takeover);
-    let model = node.clients().consumers.message_model(group);
-    // A broadcasting consumer may pull before its first heartbeat.
-    let keeps_own_offsets =
-        may_never_commit && stored.is_none() && (is_takeover || model == Some(MessageModel::Broadcasting));
-    let is_running = match claim {
-        Claim::CommittingPull | Claim::LitePull => true,
-        Claim::Commit => node.clients().consumers.clients(group).next().is_some(),
-        Claim::LongPoll | Claim::Read => keeps_own_offsets,
-    };
-    // Most new groups have replaced nothing, so only a consumer that gives itself away is in doubt.
-    points.retain(|point| !point.is_founding() || is_takeover || (is_running && stored.is_none()));
-    let (min, max) = node.group.queue_ends(topic, queue_id);
-    let position = Position { claim, queue_offset, stored, min, max, is_running };
-    let consumers = &node.services.takeover.consumers;
-    if is_ahead
-        && let Some(resume_at) = judge(node, key, position, &points).await
-        && !has_proof(node, key, client, queue_offset, is_takeover).await
-    {
-        if claim != Claim::Commit && node.group.is_ready() {
-            consumers.lock().record_rewind(key, queue_offset, resume_at, max);
+        // A follower's log, which may have been wiped, does not show where the group's ended.
+        if !node.services.takeover.is_start_recorded.load(Acquire) && !node.group.is_ready() {
+            return Err(Doubt::NotLeader);
         }
-        return Err(resume_at);
+    } else if claim == Claim::Commit {
+        return Ok(());
     }
-    if claim != Claim::Commit {
-        let may_be_doubted = !points.is_empty() && (is_running || stored.is_some());
-        consumers.lock().verify(key, keeps_own_offsets.then_some(client), may_never_commit && may_be_doubted);
-        node.services.takeover.has_announcement.notify_one();
+    let now = Occurrence { commitlog_offset: node.group.applied_end().0, queue_offset };
+    let position = position(node, key, claim, queue_offset, stored);
+    let mut evidence = Evidence::of(node, key, client, queue_offset);
+    let mut points = fork_points::current(node);
+    points.retain(|point| !point.precedes(evidence.group_verified));
+    let ends = if is_ahead { queue_ends_at(node, key, &points).await } else { Vec::new() };
+    if position.judge(&ends, &evidence).is_some()
+        || points.iter().any(|point| rule::is_confirmed(point, &evidence))
+    {
+        evidence = Evidence::of_all(node, key, client, queue_offset).await;
     }
-    Ok(())
+    match position.judge(&ends, &evidence) {
+        Some(_) if !node.group.is_ready() => Err(Doubt::NotLeader),
+        Some((resume_at, cause)) => {
+            if claim != Claim::Commit {
+                record_rewind(node, key, client, now, resume_at, cause).await;
+            }
+            Err(Doubt::ResumeAt(resume_at))
+        }
+        None => {
+            if claim != Claim::Commit {
+                verify(node, key, (!position.verifies_group(&points, &evidence)).then_some(client), now);
+            }
+            Ok(())
+        }
+    }
+}
+
+fn position(
+    node: &Node,
+    key: QueueKey<'_>,
+    claim: Claim,
+    queue_offset: i64,
+    stored: Option<i64>,
+) -> Position {
+    let (min, max) = node.group.queue_ends(key.1, key.2);
+    let model = node.clients().consumers.message_model(key.0);
+    let has_members = node.clients().consumers.clients(key.0).next().is_some();
+    let is_takeover_unknown = fork_points::is_takeover_unknown(node);
+    Position { claim, queue_offset, stored, min, max, model, has_members, is_takeover_unknown }
+}
+
+/// Verifies all consumers of a queue, or only `client`.
+fn verify(node: &Node, key: QueueKey<'_>, client: Option<SocketAddr>, now: Occurrence) {
+    node.services.takeover.consumers.lock().verify(key, client);
+    let fact = Fact::Verified(owned(key), client.map(|client| client.ip()));
+    let recorded = node.group.tables().verifications().get(&fact);
+    if !fork_points::current(node).iter().all(|point| point.precedes(recorded)) {
+        recorder::add(node, &[(fact, now)]);
+    }
+}
+
+/// Returns once the peers have the record too, because the next leader must refuse the consumer's old offset.
+async fn record_rewind(
+    node: &Node,
+    key: QueueKey<'_>,
+    client: SocketAddr,
+    mut now: Occurrence,
+    to: i64,
+    cause: u64,
+) {
+    let (state, (group, topic, queue_id), from) = (&node.services.takeover, key, now.queue_offset);
+    let earlier = unconsumed_since_rewind(node, key).map(|offsets| *offsets.end());
+    if earlier != Some(from) {
+        info!(group, topic, queue_id, %client, from, to, "sent a consumer back, since its offset may predate a restore");
+    }
+    now.queue_offset = from.max(earlier.unwrap_or(from));
+    let cause = Occurrence { commitlog_offset: cause, queue_offset: 0 };
+    let rows = vec![(Fact::Rewound(owned(key)), now), (Fact::GroupRewound(group.to_owned()), cause)];
+    state.consumers.lock().record_rewind(key, client);
+    state.adopt(&rows);
+    notice::broadcast(&node.group.raft, &Notice::Verifications(rows)).await;
 }
 
 /// Waits until it is known whether there was a takeover, or the name servers have had their time.
 async fn wait_for_name_server(node: &Node) {
     let deadline = *node.services.takeover.first_wait_at.get_or_init(|| node.monotonic()) + REPORT_TIMEOUT;
-    while fork_points::is_takeover_unknown(node)
-        && !node.registrar.is_down_everywhere()
-        && node.monotonic() < deadline
-    {
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    let mut registrations: Vec<_> = node.registrar.completed.iter().map(watch::Sender::subscribe).collect();
+    let reported = async {
+        while fork_points::is_takeover_unknown(node) && !node.registrar.is_down_everywhere() {
+            let _ = select_all(registrations.iter_mut().map(|completed| Box::pin(completed.changed()))).await;
+        }
+    };
+    let _ = tokio::time::timeout(deadline.saturating_sub(node.monotonic()), reported).await;
 }
 
-/// If any fork point casts doubt on the offset, returns where it is safe to resume.
-async fn judge(node: &Node, key: QueueKey<'_>, position: Position, points: &[ForkPoint]) -> Option<i64> {
-    let mut safe_offsets = Vec::new();
+/// Pairs each point with the queue's end at that time.
+async fn queue_ends_at(node: &Node, key: QueueKey<'_>, points: &[ForkPoint]) -> Vec<(ForkPoint, i64)> {
+    let mut ends = Vec::new();
     for point in points {
         // If the queue is unreadable, assume the worst.
-        let end = queue_end_at(node, key, point).await.or(position.stored).unwrap_or(position.min);
-        safe_offsets.extend(position.judge(point.is_takeover, end));
+        let stored = || node.group.tables().consumer_offset(key.0, key.1, key.2);
+        ends.push((*point, queue_end_at(node, key, point).await.or_else(stored).unwrap_or(0)));
     }
-    safe_offsets.into_iter().min()
-}
-
-/// Whether any node has a reason to trust the offset. Announcements take a moment, and lookups are not announced.
-async fn has_proof(
-    node: &Node,
-    key: QueueKey<'_>,
-    client: SocketAddr,
-    queue_offset: i64,
-    is_takeover: bool,
-) -> bool {
-    let (group, topic, queue_id) = (key.0.to_owned(), key.1.to_owned(), key.2);
-    let inquiry = Notice::Consumer { group, topic, queue_id, client, queue_offset };
-    let mut records = notice::ask_all(&node.group.raft, &inquiry).await;
-    records.push(ConsumerRecord::of(node, key, client, queue_offset));
-    records.iter().filter_map(|record| record.proof).any(|proof| match proof {
-        Proof::Verified => true,
-        Proof::SameHost => !records.iter().any(|record| record.is_suspect),
-        // The application may have kept the offset from before.
-        Proof::Seek => !is_takeover,
-    })
+    ends
 }
 
 async fn queue_end_at(node: &Node, (_, topic, queue_id): QueueKey<'_>, point: &ForkPoint) -> Option<i64> {

@@ -189,6 +189,7 @@ fn translate(store: &mut NewStore<'_>, losses: &Losses, effect: Effect) -> Resul
         | Effect::AdvanceLogStart(_)
         | Effect::ChangeArchive(_)
         | Effect::ExpireMessages(_)
+        | Effect::ChangeVerifications(_)
         | Effect::SendRange(_)
         | Effect::NumberedChange(_) => Ok(()),
     }
