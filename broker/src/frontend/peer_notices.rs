@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::consumer::takeover::{Evidence, fork_points};
+use crate::consumer::takeover::{Evidence, fork_points, recorder};
 use crate::events::election;
 use crate::node::Node;
 use crate::node::notice::Notice;
@@ -23,7 +23,10 @@ pub(super) fn handle(node: &Node, json: &str) -> PeerResponse {
             return PeerResponse::Accepted;
         }
         Ok(Notice::Inquiry { term }) => json!(election::predecessor(node, term)),
-        Ok(Notice::ForkPoints) => json!(fork_points::for_peer(node)),
+        Ok(Notice::ForkPoints) => {
+            recorder::announce_again(node);
+            json!(fork_points::for_peer(node))
+        }
         Ok(Notice::Consumer { queue: (group, topic, queue_id), client, queue_offset }) => {
             json!(Evidence::of(node, (&group, &topic, queue_id), client, queue_offset))
         }

@@ -25,6 +25,9 @@ pub struct Evidence {
     pub has_queried_start: bool,
     pub has_queried_stored: bool,
     pub has_host_queried_stored: bool,
+    /// Whether that was at this very node, so that no failover explains a new connection.
+    #[serde(skip)]
+    pub has_host_queried_here: bool,
 }
 
 pub(super) fn owned((group, topic, queue_id): QueueKey<'_>) -> ConsumedQueue {
@@ -37,6 +40,7 @@ impl Evidence {
         let consumers = &node.services.takeover.consumers;
         let has_lookup = |lookup| consumers.lock().has_lookup(key, lookup);
         let is_verified = consumers.lock().is_verified(key, client);
+        let has_host_queried_here = has_lookup(Lookup::StoredByHost(client.ip(), key.0.to_owned()));
         Self {
             group_verified: latest(node, &Fact::Verified(owned(key), None)),
             host_verified: latest(node, &Fact::Verified(owned(key), Some(client.ip()))),
@@ -45,7 +49,8 @@ impl Evidence {
             has_proof: is_verified || has_lookup(Lookup::Offset(client.ip(), queue_offset)),
             has_queried_start: has_lookup(Lookup::Start(client)),
             has_queried_stored: has_lookup(Lookup::Stored(client, key.0.to_owned())),
-            has_host_queried_stored: has_lookup(Lookup::StoredByHost(client.ip(), key.0.to_owned())),
+            has_host_queried_stored: has_host_queried_here,
+            has_host_queried_here,
         }
     }
 
@@ -71,6 +76,7 @@ impl Evidence {
             has_queried_start: self.has_queried_start || other.has_queried_start,
             has_queried_stored: self.has_queried_stored || other.has_queried_stored,
             has_host_queried_stored: self.has_host_queried_stored || other.has_host_queried_stored,
+            ..self
         }
     }
 }

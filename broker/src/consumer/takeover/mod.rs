@@ -146,9 +146,9 @@ pub async fn check(
     let mut points = fork_points::current(node);
     points.retain(|point| !point.precedes(evidence.group_verified));
     let ends = if is_ahead { queue_ends_at(node, key, &points).await } else { Vec::new() };
-    if position.judge(&ends, &evidence).is_some()
-        || points.iter().any(|point| rule::is_confirmed(point, &evidence))
-    {
+    // Only the leader sees who queries a stored offset.
+    let may_be_newcomer = !node.group.is_ready() && !points.iter().all(ForkPoint::is_founding);
+    if position.judge(&ends, &evidence).is_some() || may_be_newcomer {
         evidence = Evidence::of_all(node, key, client, queue_offset).await;
     }
     match position.judge(&ends, &evidence) {

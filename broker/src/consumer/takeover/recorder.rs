@@ -4,6 +4,7 @@
 //! long: on a full disk, or while the feature level is held.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use platform::watch;
@@ -33,8 +34,16 @@ pub(super) fn latest(node: &Node, fact: &Fact) -> Option<Occurrence> {
 
 /// Records rows in the background.
 pub(super) fn add(node: &Node, rows: &[(Fact, Occurrence)]) {
-    node.services.takeover.unannounced.lock().extend_from_slice(rows);
+    let mut unannounced = node.services.takeover.unannounced.lock();
+    unannounced.extend_from_slice(rows);
     node.services.takeover.adopt(rows);
+}
+
+/// Sends the rows that the log lacks to all peers, because one has just started.
+pub fn announce_again(node: &Node) {
+    let state = &node.services.takeover;
+    state.has_new_peer.store(true, Relaxed);
+    state.has_new_rows.notify_one();
 }
 
 /// Runs until shutdown.
@@ -47,7 +56,10 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
             is_running = ticks.next() => if is_running { true } else { return },
             () = state.has_new_rows.notified() => false,
         };
-        let rows = std::mem::take(&mut *state.unannounced.lock());
+        let mut rows = std::mem::take(&mut *state.unannounced.lock());
+        if state.has_new_peer.swap(false, Relaxed) {
+            rows = state.unrecorded.lock().rows().collect();
+        }
         for batch in rows.chunks(50 * BATCH_ROWS) {
             notice::broadcast(&node.group.raft, &Notice::Verifications(batch.to_vec())).await;
         }

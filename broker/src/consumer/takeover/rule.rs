@@ -83,7 +83,7 @@ impl Position {
             self.stored.unwrap_or(if is_takeover && self.commits() { self.min } else { end }).max(self.min);
         let is_in_doubt = match self.stored {
             // Only a verified consumer could have stored that, though another member may still be away.
-            Some(stored) if stored > end => is_confirmed,
+            Some(stored) if stored > end => is_confirmed || self.is_running() || self.has_members,
             // The two logs may have nothing in common.
             stored if is_takeover && (self.commits() || stored.is_some()) => true,
             stored => {
@@ -99,7 +99,14 @@ impl Position {
         // A new connection may be the verified consumer's, or that of another one on its host.
         let is_like_rewound =
             evidence.queue_rewound.is_some_and(|from| self.queue_offset <= from.queue_offset);
-        let may_be_another = is_confirmed(point, evidence) && (point.age_hours == 0 || is_like_rewound);
+        let may_be_another = if is_confirmed(point, evidence) {
+            point.age_hours == 0 || is_like_rewound
+        } else {
+            point.age_hours == 0
+                && evidence.has_host_queried_here
+                && self.has_members
+                && self.stored.is_some()
+        };
         // Some clients query and commit on one connection, and pull on another.
         let is_second_connection = self.claim == Claim::Commit && evidence.has_queried_stored;
         point.precedes(evidence.group_verified)
@@ -114,7 +121,9 @@ impl Position {
             // The queue had one owner, which may return after a newcomer has taken over.
             let is_former_owner = !point.precedes(evidence.host_verified)
                 && (point.precedes(evidence.queue_rewound) || !evidence.has_host_queried_stored);
-            !keeps_own_offsets && (is_former_owner || !is_confirmed(point, evidence))
+            let is_new_group =
+                point.is_founding() && !is_confirmed(point, evidence) && !self.is_takeover_unknown;
+            is_new_group || (is_former_owner && !keeps_own_offsets)
         })
     }
 }
@@ -146,8 +155,11 @@ mod tests {
     fn a_restart_casts_doubt_only_on_offsets_beyond_the_end_at_that_time() {
         for claim in [Commit, CommittingPull, LongPoll, Read] {
             assert_eq!(judge(RESTART, claim, Some(5), 10), None);
-            assert_eq!(judge(RESTART, claim, Some(11), 15), None);
         }
+        assert_eq!(
+            [Commit, Read, LitePull].map(|claim| judge(RESTART, claim, Some(11), 15)),
+            [None, None, Some(11)]
+        );
         assert_eq!(judge(RESTART, Commit, Some(5), 11), Some(5));
         assert_eq!(judge(RESTART, CommittingPull, Some(0), 11), Some(2));
         assert_eq!(judge(RESTART, LongPoll, Some(5), 11), Some(5));
@@ -173,6 +185,16 @@ mod tests {
             [14, 15].map(|at| position(LitePull, None, at).judge(&points, &evidence)),
             [None, Some((14, 200))]
         );
+    }
+
+    #[test]
+    fn neither_a_newcomer_nor_a_broadcaster_vouches_for_others_except_on_a_new_group() {
+        let newcomer = Evidence { has_host_queried_stored: true, ..Evidence::default() };
+        for (stored, evidence) in [(Some(5), newcomer), (None, Evidence::default())] {
+            let verifies_group = |point| position(LitePull, stored, 5).verifies_group(&[point], &evidence);
+            assert_eq!([RESTART, TAKEOVER, ForkPoint::default()].map(verifies_group), [false, false, true]);
+        }
+        assert!(position(LitePull, Some(5), 5).verifies_group(&[RESTART], &Evidence::default()));
     }
 
     #[test]
