@@ -48,10 +48,12 @@ pub const RESTORED_AT: &str = "restoredAtMs";
 
 /// The replicated property that lists the log's recent fork points as JSON; see `consumer/takeover/`.
 pub const FORK_POINTS: &str = "logForkPoints";
+/// The same for the verified consumers, below the feature level of their table.
+pub const STASHED_VERIFICATIONS: &str = "logVerifications";
 
 /// Whether a replicated property is the broker's own record, rather than an operator's setting.
 pub fn is_internal(name: &str) -> bool {
-    [safety::PROPERTY, RESTORED_AT, FORK_POINTS].contains(&name)
+    [safety::PROPERTY, RESTORED_AT, FORK_POINTS, STASHED_VERIFICATIONS].contains(&name)
 }
 
 pub const ACCESS_MODE: &str = "accessMode";

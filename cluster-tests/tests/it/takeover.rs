@@ -292,3 +292,30 @@ async fn a_member_that_takes_over_a_queue_does_not_vouch_for_its_former_owner() 
     assert_eq!(resume_at(&addr, 8).await, Some(2));
     group.cluster.finish().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_pull_that_passes_for_a_one_off_read_verifies_nobody() {
+    let group = roll_back("rollback-excused").await;
+    let (addr, queue, client) = (group.leader_addr().await, &TestGroup::queues()[0], RawClient::new("quiet"));
+    client.call_ok(&addr, client.pull_request(queue, 15, 1), REQUEST_TIMEOUT).await.unwrap();
+    assert!(client.store_offset(&addr, queue, 16, REQUEST_TIMEOUT).await.is_err());
+    assert_eq!(lite_pull(&client, &addr, 16).await, 0);
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn verifications_outlast_a_restart_while_the_feature_level_is_held() {
+    let options = ClusterOptions { nodes: 1, ..ClusterOptions::new("held-guard") };
+    let group = TestGroup::start_with(options.with("holdFeatureLevel", true)).await;
+    let (cluster, addr) = (&group.cluster, group.leader_addr().await);
+    send(cluster, 5).await;
+    assert_eq!(lite_pull(&group.client, &addr, 0).await, 1);
+    // No request shows an internal property.
+    let mut search = tokio::process::Command::new("grep");
+    search.args(["-rq", "logVerifications"]).arg(cluster.store_dir(0).join("commitlog"));
+    eventually("the record", WAIT_TIMEOUT, async || search.status().await.unwrap().success().then_some(()))
+        .await;
+    restart_all(cluster).await;
+    assert_eq!(lite_pull(&RawClient::new(GROUP), &addr, 4).await, 5);
+    group.cluster.finish().await.unwrap();
+}

@@ -125,7 +125,10 @@ async fn update_log(node: &Node, hour_old: Option<&[ForkPoint]>) -> Result<(), S
         return record(node, term).await;
     }
     match hour_old.filter(|points| !points.is_empty() && *points == recorded(node)) {
-        Some(points) => store(node, term, &aged(points, node.live().storage.file_reserved_hours)).await,
+        Some(points) => {
+            set_property(node, term, FORK_POINTS, &aged(points, node.live().storage.file_reserved_hours))
+                .await
+        }
         None => Ok(()),
     }
 }
@@ -178,7 +181,7 @@ async fn record(node: &Node, term: u64) -> Result<(), SubmitError> {
     let is_final = !is_takeover_unknown(node) || node.services.takeover.pending.lock().is_some();
     let points = thinned(current(node));
     if points != recorded(node) {
-        store(node, term, &points).await?;
+        set_property(node, term, FORK_POINTS, &points).await?;
         if points.last().is_some_and(|latest| latest.is_takeover) {
             let text = "this group was restored or has replaced another; running consumers go back to their stored offsets";
             info!("{text}");
@@ -200,9 +203,14 @@ fn thinned(mut points: Vec<ForkPoint>) -> Vec<ForkPoint> {
     points
 }
 
-/// Replaces the points, which must have been read in `term`.
-async fn store(node: &Node, term: u64, points: &[ForkPoint]) -> Result<(), SubmitError> {
-    let properties = [(FORK_POINTS.to_owned(), serde_json::json!(points).to_string())].into();
+/// Replaces a property with a list that was derived in `term`.
+pub(super) async fn set_property(
+    node: &Node,
+    term: u64,
+    name: &str,
+    list: &[impl serde::Serialize],
+) -> Result<(), SubmitError> {
+    let properties = [(name.to_owned(), serde_json::json!(list).to_string())].into();
     let change = Change::SetProperties { properties, now_ms: node.now_ms() };
     submit::submit_with(&node.group.raft, Ticket::in_term(term), &[change], SUBMIT_TIMEOUT).await.map(drop)
 }

@@ -9,6 +9,7 @@ mod evidence;
 pub mod fork_points;
 pub mod recorder;
 mod rule;
+mod stash;
 
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -98,6 +99,7 @@ pub fn is_stale_commit(node: &Node, key: QueueKey<'_>, client: SocketAddr, queue
 
 /// The offsets between the stored one and that from which a consumer was sent back, if any.
 fn unconsumed_since_rewind(node: &Node, key: QueueKey<'_>) -> Option<RangeInclusive<i64>> {
+    stash::load(node);
     let has_rewinds = node.services.takeover.unrecorded.lock().has_rewinds();
     if !has_rewinds && !node.group.tables().verifications().has_rewinds() {
         return None;
@@ -140,12 +142,23 @@ pub async fn check(
     } else if claim == Claim::Commit {
         return Ok(());
     }
+    stash::load(node);
     let now = Occurrence { commitlog_offset: node.group.applied_end().0, queue_offset };
     let position = position(node, key, claim, queue_offset, stored);
     let mut evidence = Evidence::of(node, key, client, queue_offset);
     let mut points = fork_points::current(node);
     points.retain(|point| !point.precedes(evidence.group_verified));
     let ends = if is_ahead { queue_ends_at(node, key, &points).await } else { Vec::new() };
+    if claim != Claim::Commit && position.is_excused(&ends, &evidence) {
+        // Its lookup may have been at another node.
+        if !evidence.was_excused {
+            evidence = Evidence::of_all(node, key, client, queue_offset).await;
+        }
+        if position.is_excused(&ends, &evidence) {
+            record_lookup(node, key.1, key.2, Lookup::Excused(client, key.0.to_owned()));
+            return Ok(());
+        }
+    }
     // Only the leader sees who queries a stored offset.
     let may_be_newcomer = !node.group.is_ready() && !points.iter().all(ForkPoint::is_founding);
     if position.judge(&ends, &evidence).is_some() || may_be_newcomer {

@@ -12,7 +12,7 @@ use raft::Proposal;
 use store::codec;
 use tracing::debug;
 
-use super::fork_points;
+use super::{fork_points, stash};
 use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::notice::{self, Notice};
@@ -66,12 +66,18 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         if !node.group.is_caught_up() {
             continue;
         }
+        stash::load(&node);
         if node.monotonic() >= prune_at {
             prune_at = node.monotonic() + PRUNE_INTERVAL;
             prune(&node).await;
         }
-        if node.group.views.borrow().group_feature_level >= VERIFICATIONS_SINCE {
+        let has_table = node.group.views.borrow().group_feature_level >= VERIFICATIONS_SINCE;
+        if has_table {
             flush(&node, is_retry).await;
+        }
+        // Once the table has every row, this empties the stash.
+        if is_retry && (!has_table || state.unrecorded.lock().rows().next().is_none()) {
+            stash::save(&node).await;
         }
     }
 }

@@ -63,6 +63,10 @@ impl Position {
         if evidence.has_proof || is_seek {
             return None;
         }
+        let is_consumer = self.has_members
+            || self.is_running()
+            || self.claim == Claim::LongPoll
+            || (evidence.was_excused && self.commits());
         let open = points.iter().enumerate().filter(|(_, (point, _))| !self.is_verified(point, evidence));
         let verdicts = open.filter_map(|(index, (point, end))| {
             let may_be_takeover =
@@ -70,26 +74,32 @@ impl Position {
             let is_confirmed = has_takeover || is_confirmed(point, evidence);
             // Most new groups have replaced nothing, so only a consumer that gives itself away is in doubt.
             let is_exempt = point.is_founding() && !(self.is_running() && self.stored.is_none());
-            let resume_at = self.judge_at(*end, may_be_takeover, is_confirmed)?;
+            let resume_at = self.judge_at(*end, may_be_takeover, is_confirmed || is_consumer)?;
             (!is_exempt || is_confirmed || may_be_takeover).then_some((resume_at, point.commitlog_offset))
         });
         verdicts.min()
     }
 
-    fn judge_at(&self, end: i64, is_takeover: bool, is_confirmed: bool) -> Option<i64> {
+    /// Whether the offset passes only because no heartbeat has arrived yet. Such a pull verifies nobody.
+    pub fn is_excused(&self, points: &[(ForkPoint, i64)], evidence: &Evidence) -> bool {
+        let worst_case = Self { model: self.model.or(Some(MessageModel::Broadcasting)), ..*self };
+        self.stored.is_none()
+            && self.judge(points, evidence).is_none()
+            && worst_case.judge(points, evidence).is_some()
+    }
+
+    /// Unless `is_strict`, the request may be a tool's.
+    fn judge_at(&self, end: i64, is_takeover: bool, is_strict: bool) -> Option<i64> {
         let is_past_max = self.queue_offset > self.max && self.claim != Claim::Read;
         // A client that is moved drops the messages that it has fetched, so `end` may be too far.
         let resume_at =
             self.stored.unwrap_or(if is_takeover && self.commits() { self.min } else { end }).max(self.min);
         let is_in_doubt = match self.stored {
             // Only a verified consumer could have stored that, though another member may still be away.
-            Some(stored) if stored > end => is_confirmed || self.is_running() || self.has_members,
+            Some(stored) if stored > end => is_strict,
             // The two logs may have nothing in common.
             stored if is_takeover && (self.commits() || stored.is_some()) => true,
-            stored => {
-                self.queue_offset > end
-                    && (stored.is_some() || is_confirmed || self.is_running() || is_past_max)
-            }
+            stored => self.queue_offset > end && (stored.is_some() || is_strict || is_past_max),
         };
         (is_in_doubt && self.queue_offset > resume_at).then_some(resume_at)
     }
@@ -164,7 +174,7 @@ mod tests {
         assert_eq!(judge(RESTART, CommittingPull, Some(0), 11), Some(2));
         assert_eq!(judge(RESTART, LongPoll, Some(5), 11), Some(5));
         assert_eq!(judge(RESTART, LitePull, None, 11), Some(10));
-        assert_eq!(judge(RESTART, LongPoll, None, 21), Some(10));
+        assert_eq!(judge(RESTART, LongPoll, None, 11), Some(10));
         assert_eq!([Commit, Read].map(|claim| judge(RESTART, claim, None, 11)), [None; 2]);
     }
 

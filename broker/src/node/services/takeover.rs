@@ -51,6 +51,7 @@ pub struct Takeover {
     pub unrecorded: Mutex<Verifications>,
     /// Those of this node that its peers lack too.
     pub unannounced: Mutex<Vec<(Fact, Occurrence)>>,
+    pub stash_loaded: OnceLock<()>,
     pub has_new_peer: AtomicBool,
     pub has_new_rows: Notify,
 }

@@ -23,6 +23,8 @@ pub enum Lookup {
     Stored(SocketAddr, String),
     /// The same, from any connection of a host.
     StoredByHost(IpAddr, String),
+    /// Messages for this group from a doubtful offset, which it received because that may have been a one-off read.
+    Excused(SocketAddr, String),
 }
 
 /// The latest members of a set, in a newer and an older generation of up to `N` each.
