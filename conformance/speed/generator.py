@@ -27,15 +27,15 @@ def parse_report(report: dict[str, Any], load: Load) -> Sample:
 
 
 def generate(command: Sequence[object], load: Load, seconds: float, brokers: Sequence[int] = (), proxies: Sequence[int] = (),
-             **variables: str) -> Sample:
+             warmup_s: float = WARMUP_S, **variables: str) -> Sample:
     """Runs the load, and measures the CPU time of the given processes after its warm-up."""
-    options = {"connections": load.connections, "in-flight": load.in_flight, "size": BODY_BYTES, "warmup": WARMUP_S, "duration": seconds,
+    options = {"connections": load.connections, "in-flight": load.in_flight, "size": BODY_BYTES, "warmup": warmup_s, "duration": seconds,
                "rate": load.rate, "readers": min(load.groups, 1), "groups": load.groups, "ack": load.ack, "backlog": load.ack and BACKLOG}
     # Otherwise this run would pay for earlier writes and deletions.
     os.sync()
     with child([*command, *(f"--{name}={value}" for name, value in options.items() if value)], **variables) as process:
         # This window precedes the generator's by its startup time, so we divide rates rather than totals.
-        sample = observe(brokers, proxies, time.monotonic() + WARMUP_S, seconds)
+        sample = observe(brokers, proxies, time.monotonic() + warmup_s, seconds)
         sample |= parse_report(json.loads(finish("the load generator", process)), load)
     for name in ("cpu", "proxy_cpu"):
         if f"{name}_percent" in sample:

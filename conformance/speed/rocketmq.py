@@ -3,7 +3,10 @@
 import contextlib
 import dataclasses
 import itertools
+import os
+import signal
 import sys
+from collections.abc import Iterator
 
 from suite.clients import CACHE, DEPENDENCY_PLUGIN, HERE, maven, tool
 from suite.remoting import masters
@@ -17,7 +20,9 @@ from .processes import HOST, Servers, free_ports, run
 VERSION = "5.5.0"
 LIBRARIES = CACHE / "speed" / f"rocketmq-{VERSION}"
 # On two cores, the JIT compiler needs minutes. A load is warm once a run of this length gains little on the previous one.
-WARMUP_RUN_S, WARMUP_GAIN, WARMUP_RUNS_MAX = 10, 1.1, 15
+WARMUP_RUN_S, WARMUP_GAIN, WARMUP_RUNS_MAX = 20, 1.1, 15
+# A new consumer group takes this long to get going.
+LEAD_IN_S = 2
 
 
 def install() -> None:
@@ -27,11 +32,12 @@ def install() -> None:
 
 
 class RocketMqGroup:
-    """A running group. Its settings are the defaults, except that it never rejects a send for having waited."""
+    """A group with default settings, except that it prefers one leader and never rejects a send for having waited."""
 
     def __init__(self, servers: Servers, builds: Builds) -> None:
         self.servers, self.builds = servers, builds
         self.warm: set[str] = set()
+        self.addresses: list[str] = []
         self.ports = iter(free_ports((1 + 3 * NODES) * PORT_STRIDE)[PORT_STRIDE - 1::PORT_STRIDE])
         port = next(self.ports)
         self.namesrv = f"{HOST}:{port}"
@@ -47,12 +53,30 @@ class RocketMqGroup:
             f"org.apache.rocketmq.{main}", "-c", self.servers.write_properties(name, {"bindAddress": HOST, **properties}))
 
     def start_broker(self, name: str, peers: str) -> int:
-        store = self.servers.directory / name
+        store, port = self.servers.directory / name, next(self.ports)
+        self.addresses.append(f"{HOST}:{port}")
         return self.start(
             name, "broker.BrokerStartup", brokerClusterName=NAME, brokerName=NAME, namesrvAddr=self.namesrv, brokerIP1=HOST,
-            listenPort=next(self.ports), haListenPort=next(self.ports), storePathRootDir=store, storePathCommitLog=store / "commitlog",
+            listenPort=port, haListenPort=next(self.ports), storePathRootDir=store, storePathCommitLog=store / "commitlog",
             mappedFileSizeCommitLog=SEGMENT_BYTES, enableDLegerCommitLog="true", dLegerGroup=NAME, dLegerPeers=peers, dLegerSelfId=name,
-            brokerFastFailureEnable="false")
+            brokerFastFailureEnable="false", preferredLeaderId="n0")
+
+    @contextlib.contextmanager
+    def resumed(self) -> Iterator[None]:
+        """Lets the brokers run for one turn. In between, they keep their compiled code and use no CPU time."""
+        self.send_signal(signal.SIGCONT)
+        self.servers.wait_for("RocketMQ's preferred leader", self.is_serving)
+        yield
+        self.send_signal(signal.SIGSTOP)
+
+    def send_signal(self, number: int) -> None:
+        for pid in self.pids:
+            os.kill(pid, number)
+
+    def is_serving(self) -> bool:
+        with contextlib.suppress(BenchmarkError):
+            return bool(self.bench(Load(8, 1), LEAD_IN_S)) and masters(self.namesrv) == self.addresses[:1]
+        return False
 
     def measure(self, load: Load, seconds: float) -> Sample:
         if load.ack not in self.warm:
@@ -76,4 +100,4 @@ class RocketMqGroup:
         # This takes precedence over the user's file.
         home = self.servers.write("conf/tools.yml", "tls: false\n").parents[1]
         command = [self.builds.current, "bench", "--json", "-n", self.namesrv, "--topic", TOPIC]
-        return generate(command, load, seconds, self.pids, ROCKETMQ_HOME=str(home))
+        return generate(command, load, seconds, self.pids, warmup_s=LEAD_IN_S, ROCKETMQ_HOME=str(home))

@@ -1,5 +1,6 @@
-"""Alternating rounds. Only one setup runs at a time, and each round starts it on empty stores."""
+"""Alternating rounds. Only one setup runs at a time, and each round starts it on empty stores, except for RocketMQ."""
 
+import contextlib
 import functools
 import pathlib
 from collections.abc import Callable, Iterator, Sequence
@@ -30,30 +31,45 @@ def schedule(cases: Sequence[Case], number: int, has_old: bool) -> Iterator[tupl
             yield variant, loads
 
 
-def start(setup: Setup, servers: Servers, builds: Builds) -> Callable[[Load, float], Sample | None]:
-    """Starts the servers, and returns the function that measures a load on them."""
-    if setup.system is System.BASELINE:
-        return functools.partial(generate, [builds.current, "bench", "floor", "--json", "--dir", servers.directory])
-    if setup.system is System.NATS:
-        return NatsCluster(servers).measure
-    if setup.system is System.ROCKETMQ:
-        return RocketMqGroup(servers, builds).measure
-    return TriremeGroup(servers, builds, setup).measure
+class Rounds(contextlib.ExitStack):
+    """The rounds of one section."""
 
+    def __init__(self, builds: Builds, directory: pathlib.Path) -> None:
+        super().__init__()
+        self.builds, self.directory = builds, directory
 
-def run_round(cases: Sequence[Case], number: int, builds: Builds, seconds: float, directory: pathlib.Path) -> dict[Case, Sample]:
-    samples = {}
-    for setup, loads in schedule(cases, number, builds.old is not None):
-        with Servers(directory) as servers:
-            measure = start(setup, servers, builds)
-            for load in loads:
-                case = Case(load, setup)
-                try:
-                    if sample := measure(load, seconds * load.length):
-                        samples[case] = sample
-                    servers.check()
-                except (BenchmarkError, OSError) as error:
-                    # A server's exit explains more than the failures that it causes.
-                    servers.check()
-                    raise BenchmarkError(f"{setup.system}, {case.title}: {error}") from error
-    return samples
+    @functools.cached_property
+    def rocketmq(self) -> RocketMqGroup:
+        """It takes minutes to warm up, so all rounds share it."""
+        return RocketMqGroup(self.enter_context(Servers(self.directory)), self.builds)
+
+    @contextlib.contextmanager
+    def running(self, setup: Setup) -> Iterator[tuple[Servers, Callable[[Load, float], Sample | None]]]:
+        """Yields the servers, and the function that measures a load on them."""
+        if setup.system is System.ROCKETMQ:
+            with self.rocketmq.resumed():
+                yield self.rocketmq.servers, self.rocketmq.measure
+            return
+        with Servers(self.directory) as servers:
+            if setup.system is System.BASELINE:
+                yield servers, functools.partial(generate, [self.builds.current, "bench", "floor", "--json", "--dir", servers.directory])
+            elif setup.system is System.NATS:
+                yield servers, NatsCluster(servers).measure
+            else:
+                yield servers, TriremeGroup(servers, self.builds, setup).measure
+
+    def run(self, cases: Sequence[Case], number: int, seconds: float) -> dict[Case, Sample]:
+        samples = {}
+        for setup, loads in schedule(cases, number, self.builds.old is not None):
+            with self.running(setup) as (servers, measure):
+                for load in loads:
+                    case = Case(load, setup)
+                    try:
+                        if sample := measure(load, seconds * load.length):
+                            samples[case] = sample
+                        servers.check()
+                    except (BenchmarkError, OSError) as error:
+                        # A server's exit explains more than the failures that it causes.
+                        servers.check()
+                        raise BenchmarkError(f"{setup.system}, {case.title}: {error}") from error
+        return samples
