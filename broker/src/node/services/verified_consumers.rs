@@ -1,4 +1,4 @@
-//! What this node has seen each connection do since the latest fork point; see `consumer/takeover/`.
+//! The lookups and verified connections at this node; see `consumer/takeover/`.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::Hash;
