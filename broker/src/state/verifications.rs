@@ -1,4 +1,4 @@
-//! Which consumers are known to have a position in this log; see `consumer/takeover/`.
+//! The table of consumer verifications and rewinds; see `consumer/takeover/`.
 
 use std::net::IpAddr;
 

@@ -205,7 +205,7 @@ fn verify(node: &Node, key: QueueKey<'_>, client: Option<SocketAddr>, now: Occur
     }
 }
 
-/// Returns once the peers have the record too, because the next leader must refuse the consumer's old offset.
+/// Waits briefly for the peers to get the record, because the next leader must refuse the consumer's old offset.
 async fn record_rewind(
     node: &Node,
     key: QueueKey<'_>,
