@@ -27,6 +27,11 @@ def describe(directory: pathlib.Path) -> str:
             f"{file_system(directory)}, Linux {platform.release().partition('-')[0]}")
 
 
+def steal_seconds() -> float:
+    """The time that a virtual machine's average processor has waited for its host."""
+    return int(pathlib.Path("/proc/stat").read_text().split()[8]) / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
+
+
 def cpu_seconds(pids: Sequence[int]) -> float:
     """The CPU time of all threads, to the nanosecond. The clock ids are those of `clock_getcpuclockid`, which Python lacks."""
     return sum(time.clock_gettime(~pid << 3 | CPUCLOCK_SCHED) for pid in pids)
@@ -47,10 +52,11 @@ def observe(brokers: Sequence[int], proxies: Sequence[int], start: float, second
     watched = {name: pids for name, pids in (("cpu_percent", brokers), ("proxy_cpu_percent", proxies)) if pids}
     time.sleep(max(0, start - time.monotonic()))
     started, before = time.monotonic(), {name: cpu_seconds(pids) for name, pids in watched.items()}
-    switches = context_switches(brokers)
+    switches, steal = context_switches(brokers), steal_seconds()
     time.sleep(max(0, started + seconds - time.monotonic()))
     elapsed = time.monotonic() - started
     sample = {name: 100 * (cpu_seconds(pids) - before[name]) / elapsed for name, pids in watched.items()}
+    sample["steal_percent"] = 100 * (steal_seconds() - steal) / elapsed
     if brokers:
         sample["switches_per_s"] = sum(count - switches.get(thread, 0) for thread, count in context_switches(brokers).items()) / elapsed
     return sample

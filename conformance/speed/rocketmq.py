@@ -5,7 +5,6 @@ import dataclasses
 import itertools
 import os
 import signal
-import sys
 from collections.abc import Iterator
 
 from suite.clients import CACHE, DEPENDENCY_PLUGIN, HERE, maven, tool
@@ -19,10 +18,13 @@ from .processes import HOST, Servers, free_ports, run
 
 VERSION = "5.5.0"
 LIBRARIES = CACHE / "speed" / f"rocketmq-{VERSION}"
-# On two cores, the JIT compiler needs minutes. A load is warm once a run of this length gains little on the previous one.
-WARMUP_RUN_S, WARMUP_GAIN, WARMUP_RUNS_MAX = 20, 1.1, 15
+# On two cores, the optimizing compilers of three brokers take a third of the CPU time for many minutes, so they are off.
+JAVA_OPTIONS = ("-Xms1g", "-Xmx2g", "-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=256m", "-XX:+UseParallelGC")
+# Entries are replicated in batches, no send is rejected for having waited, and the timer wheel is not scanned every second.
+TUNING = {"enableBatchPush": "true", "brokerFastFailureEnable": "false", "timerFlushIntervalMs": 3_600_000}
+WARMUP_S = 30
 # A new consumer group takes this long to get going.
-LEAD_IN_S = 2
+LEAD_IN_S = 4
 
 
 def install() -> None:
@@ -32,11 +34,11 @@ def install() -> None:
 
 
 class RocketMqGroup:
-    """A group with default settings, except that it prefers one leader and never rejects a send for having waited."""
+    """A group that prefers one leader. DLedger acknowledges entries before it syncs them."""
 
     def __init__(self, servers: Servers, builds: Builds) -> None:
         self.servers, self.builds = servers, builds
-        self.warm: set[str] = set()
+        self.is_warm = False
         self.addresses: list[str] = []
         self.ports = iter(free_ports((1 + 3 * NODES) * PORT_STRIDE)[PORT_STRIDE - 1::PORT_STRIDE])
         port = next(self.ports)
@@ -49,7 +51,7 @@ class RocketMqGroup:
     def start(self, name: str, main: str, **properties: object) -> int:
         home = self.servers.directory
         return self.servers.start(
-            name, tool("java"), "-Xms1g", "-Xmx2g", f"-Duser.home={home}", f"-Drocketmq.home.dir={home}", "-cp", LIBRARIES / "*",
+            name, tool("java"), *JAVA_OPTIONS, f"-Duser.home={home}", f"-Drocketmq.home.dir={home}", "-cp", LIBRARIES / "*",
             f"org.apache.rocketmq.{main}", "-c", self.servers.write_properties(name, {"bindAddress": HOST, **properties}))
 
     def start_broker(self, name: str, peers: str) -> int:
@@ -59,7 +61,7 @@ class RocketMqGroup:
             name, "broker.BrokerStartup", brokerClusterName=NAME, brokerName=NAME, namesrvAddr=self.namesrv, brokerIP1=HOST,
             listenPort=port, haListenPort=next(self.ports), storePathRootDir=store, storePathCommitLog=store / "commitlog",
             mappedFileSizeCommitLog=SEGMENT_BYTES, enableDLegerCommitLog="true", dLegerGroup=NAME, dLegerPeers=peers, dLegerSelfId=name,
-            brokerFastFailureEnable="false", preferredLeaderId="n0")
+            preferredLeaderId="n0", **TUNING)
 
     @contextlib.contextmanager
     def resumed(self) -> Iterator[None]:
@@ -75,26 +77,17 @@ class RocketMqGroup:
 
     def is_serving(self) -> bool:
         with contextlib.suppress(BenchmarkError):
-            return bool(self.bench(Load(8, 1), LEAD_IN_S)) and masters(self.namesrv) == self.addresses[:1]
+            return bool(self.bench(Load(8, 1), 1)) and masters(self.namesrv) == self.addresses[:1]
         return False
 
     def measure(self, load: Load, seconds: float) -> Sample:
-        if load.ack not in self.warm:
-            self.warm_up(dataclasses.replace(load, rate=0))
-            self.warm.add(load.ack)
+        if not self.is_warm:
+            for ack in ("pop", "fifo", "pull"):
+                # A cold broker fails requests.
+                with contextlib.suppress(BenchmarkError):
+                    self.bench(dataclasses.replace(load, ack=ack), WARMUP_S)
+            self.is_warm = True
         return self.bench(load, seconds)
-
-    def warm_up(self, load: Load) -> None:
-        previous = 0.0
-        for _ in range(WARMUP_RUNS_MAX):
-            # A cold broker fails requests.
-            with contextlib.suppress(BenchmarkError):
-                rate = self.bench(load, WARMUP_RUN_S)["reads_per_s"]
-                print(f"RocketMQ, {load.ack}: warming up at {rate:,.0f}/s", file=sys.stderr)
-                if rate < previous * WARMUP_GAIN:
-                    return
-                previous = rate
-        raise BenchmarkError(f"still warming up after {WARMUP_RUNS_MAX} runs")
 
     def bench(self, load: Load, seconds: float) -> Sample:
         # This takes precedence over the user's file.

@@ -25,9 +25,10 @@ OVERHEAD = [case for load in SHAPES for case in (
     Case(load), via(Route.PROXY, load), via(Route.TLS, load), Case(load, Setup(has_peer_tls=True)), via(Route.GRPC, load))]
 DELAY = [Case(load, Setup(delay_ms=delay_ms)) for delay_ms in (1, 5) for load in SHAPES]
 PIPELINES = [Load(8, 32, rate=rate, groups=1, ack=ack) for rate in (0, STEADY.rate) for ack in ("pull", "pop", "fifo")]
+# On a small machine, RocketMQ does not reach the fixed rate.
 PIPELINE = [case for load in PIPELINES for case in (
     Case(load), via(Route.PROXY, load), *([via(Route.GRPC, load), Case(load, Setup(System.NATS))] if load.ack == "pop" else []),
-    Case(load, Setup(System.ROCKETMQ)))]
+    *([] if load.rate else [Case(load, Setup(System.ROCKETMQ))]))]
 
 
 def throughput(results: Results) -> str:
@@ -76,10 +77,9 @@ def pipeline(results: Results) -> str:
             name = case.title.partition(", ")[2]
             rows.append([case.setup.system, "explicit acks" if case == nats else name,
                          *(median(results, case, figure) for figure in ("reads_per_s", "reads_p50_ms", "reads_p99_ms", "cpu_us")),
-                         ratio(results, case, nats, metric), ratio(results, case, rocketmq, metric)])
-        compared = "p99" if rate else "Rate"
+                         ratio(results, case, nats, metric), *([] if rate else [ratio(results, case, rocketmq, metric)])])
         header = ["System", f"Consumer, at {rate:,} sends/s" if rate else "Consumer", "Acknowledged/s", "p50 (ms)", "p99 (ms)",
-                  METRICS["cpu_us"], f"{compared} / NATS", f"{compared} / RocketMQ"]
+                  METRICS["cpu_us"], *(["p99 / NATS"] if rate else ["Rate / NATS", "Rate / RocketMQ"])]
         tables.append(table(header, sorted(rows, key=lambda row: row[0] != System.TRIREME), labels=2))
     return "\n\n".join(tables)
 
@@ -87,6 +87,8 @@ def pipeline(results: Results) -> str:
 def compared_metrics(load: Load) -> Sequence[str]:
     if not load.connections:
         return "cpu_percent", "switches_per_s"
+    if load.ack and not load.rate:
+        return "reads_per_s", "cpu_us"
     return ("reads_p50_ms", "reads_p99_ms", "cpu_percent") if load.rate else ("sends_per_s", "sends_p50_ms", "cpu_us")
 
 
