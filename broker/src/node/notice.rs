@@ -57,6 +57,17 @@ pub async fn broadcast(raft: &raft::Node, notice: &Notice) {
     join_all(raft.view().peers.iter().map(|peer| send(raft, peer.id, notice))).await;
 }
 
+/// Sends a notice to the other voters, and returns whether a majority has it. Older builds count, since they never will.
+pub async fn reaches_majority(raft: &raft::Node, notice: &Notice) -> bool {
+    let view = raft.view();
+    let voters = view.peers.iter().filter(|peer| view.voters.contains(&peer.id));
+    let deliveries = voters.map(|peer| async move {
+        (1..NOTICES_SINCE).contains(&peer.feature_level)
+            || matches!(send(raft, peer.id, notice).await, Some(PeerResponse::Accepted))
+    });
+    join_all(deliveries).await.into_iter().filter(|has_it| *has_it).count() >= view.voters.len() / 2
+}
+
 /// Sends a notice that asks for something, and decodes the response.
 pub async fn ask<T: DeserializeOwned>(raft: &raft::Node, to: NodeId, notice: &Notice) -> Option<T> {
     let PeerResponse::Json(json) = send(raft, to, notice).await? else { return None };

@@ -9,6 +9,8 @@ use super::section::{FIXED_BYTES, SECTION_BYTES_MAX, Section};
 use super::shared::Table;
 
 pub const VERIFICATIONS_SINCE: u16 = 10;
+/// A bound on an encoded row with the longest names, also as JSON.
+pub const ROW_BYTES_MAX: usize = 1_024;
 /// Further consumers stay unverified, which can only cause duplicates.
 const ROWS_MAX: usize = 200_000;
 

@@ -114,9 +114,8 @@ async fn restart_one_by_one(cluster: &Cluster) {
     }
 }
 
-/// Returns a group whose first queue had 10 messages and a stored offset of 5, then 15 messages, was rolled back to 10, and
-/// now has 20.
-async fn roll_back(name: &str) -> TestGroup {
+/// Returns a stopped group whose first queue had 10 messages and a stored offset of 5, then 15 messages, and was rolled back to 10.
+async fn roll_back_stores(name: &str) -> TestGroup {
     let group = TestGroup::start(name).await;
     let cluster = &group.cluster;
     cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
@@ -127,10 +126,22 @@ async fn roll_back(name: &str) -> TestGroup {
     kill_all(cluster).await;
     let copies = join_all(cluster.members().into_iter().map(|id| cluster.copy_store(id))).await;
     start_and_send(cluster, 5).await;
+    cluster.wait_until_idle().await;
+    // This makes the leader register now, rather than within 30 seconds.
+    group.client.create_topic(&group.leader_addr().await, "Later", 1, REQUEST_TIMEOUT).await.unwrap();
+    let has_route = async || group.client.route(&cluster.namesrv_addr(), "Later", REQUEST_TIMEOUT).await.ok();
+    eventually("a route", WAIT_TIMEOUT, has_route).await;
     kill_all(cluster).await;
     for (id, copy) in copies.into_iter().enumerate() {
         cluster.roll_back_store(id, &copy.unwrap()).await.unwrap();
     }
+    group
+}
+
+/// Returns that group, running and with 20 messages, after a rollback that no name server can confirm.
+async fn roll_back(name: &str) -> TestGroup {
+    let group = roll_back_stores(name).await;
+    let cluster = &group.cluster;
     // The restart must be recorded without a name server, and outlast the next one.
     cluster.kill_namesrv().await.unwrap();
     start_and_send(cluster, 10).await;
@@ -317,5 +328,35 @@ async fn verifications_outlast_a_restart_while_the_feature_level_is_held() {
         .await;
     restart_all(cluster).await;
     assert_eq!(lite_pull(&RawClient::new(GROUP), &addr, 4).await, 5);
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_application_with_its_own_offsets_goes_back_if_a_name_server_remembers_a_longer_log() {
+    let group = roll_back_stores("rollback-confirmed").await;
+    let (cluster, queue) = (&group.cluster, &TestGroup::queues()[0]);
+    start_and_send(cluster, 10).await;
+    cluster.wait_until_idle().await;
+    for id in cluster.members() {
+        let (client, addr) = (RawClient::new(GROUP), cluster.broker_addr(id));
+        let seek = Command::request(RequestCode::GET_MIN_OFFSET).with("topic", TOPIC).with("queueId", 0);
+        client.call_ok(&addr, seek, REQUEST_TIMEOUT).await.unwrap();
+        let response = client.call(&addr, client.pull_request(queue, 15, 1), REQUEST_TIMEOUT).await.unwrap();
+        assert_eq!(response.ext.get("nextBeginOffset"), Some("5"), "{response:?}");
+    }
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_rewind_outlasts_a_crash_right_after_it() {
+    let group = roll_back("rollback-crash").await;
+    let (cluster, addr, queue) = (&group.cluster, group.leader_addr().await, &TestGroup::queues()[0]);
+    assert_eq!(lite_pull(&RawClient::new(GROUP), &addr, 15).await, 5);
+    kill_all(cluster).await;
+    start_and_send(cluster, 0).await;
+    let client = RawClient::new(GROUP);
+    assert_eq!(lite_pull(&client, &addr, 5).await, 6);
+    let error = client.store_offset(&addr, queue, 15, REQUEST_TIMEOUT).await.unwrap_err();
+    assert!(error.to_string().contains("offset 15 in queue 0"), "{error}");
     group.cluster.finish().await.unwrap();
 }

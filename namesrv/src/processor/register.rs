@@ -57,6 +57,8 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
         .map(|names| names.split_terminator(';').map(str::to_owned).collect());
     registration.enforces_access = command.ext.contains(RegisterBroker::ENFORCES_ACCESS);
     registration.member_addrs = command.ext.get(RegisterBroker::MEMBER_ADDRS).map(str::to_owned);
+    registration.committed_end =
+        command.ext.get(RegisterBroker::COMMITTED_END).and_then(|end| end.parse().ok());
     let (group, addr, broker_id) = (registration.group.clone(), registration.addr.clone(), registration.id);
     let switches = shared.live.switches();
     let is_complete = switches.delete_topic_with_broker_registration
@@ -102,6 +104,9 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
     if address_field.is_some() && shared.table().was_taken_over(&group, shared.now()) {
         response = response.with(RegisterBroker::TAKEN_OVER, true);
     }
+    if let Some(end) = shared.table().committed_end(&group) {
+        response = response.with(RegisterBroker::COMMITTED_END, end);
+    }
     if address_field.is_some() && shared.has_failed_to_save.load(Ordering::Relaxed) {
         response = response.with(RegisterBroker::GROUPS_UNSAVED, true);
     }
@@ -133,6 +138,7 @@ fn registration(
         group_id,
         enforces_access: false,
         member_addrs: None,
+        committed_end: None,
         id: header.broker_id,
         addr: header.broker_addr,
         group_address: group_address.map(str::to_owned),

@@ -70,6 +70,8 @@ pub(super) struct KnownGroups {
     retired: BTreeMap<String, u128>,
     /// When each name last passed from one Raft group to another.
     taken_over_at: BTreeMap<String, Duration>,
+    /// The latest [`Registration::committed_end`] of the group that registered last under each name.
+    pub committed_ends: BTreeMap<String, u64>,
 }
 
 impl KnownGroups {
@@ -95,7 +97,9 @@ impl KnownGroups {
         let last_id = earlier.map(|owner| owner.last_id).or_else(|| self.retired.remove(name));
         if last_id.is_some_and(|last_id| last_id != id) {
             self.taken_over_at.insert(name.clone(), now);
+            self.committed_ends.remove(name);
         }
+        self.committed_ends.extend(new.committed_end.map(|end| (name.clone(), end)));
         let mut owner = Owner { last_id: id, ..earlier.cloned().unwrap_or_else(|| Owner::new(id)) };
         if owner.has_origin_of(id) {
             owner.id = id;
@@ -147,6 +151,7 @@ impl KnownGroups {
         self.missing.remove(name);
         self.clusters.remove(name);
         self.taken_over_at.remove(name);
+        self.committed_ends.remove(name);
         if self.retired.len() >= GROUPS_MAX {
             self.retired.pop_first();
         }

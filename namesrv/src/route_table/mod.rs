@@ -83,6 +83,11 @@ impl RouteTable {
         self.known.was_taken_over(name, now)
     }
 
+    /// The end of a group's committed log, as its leader last reported it.
+    pub fn committed_end(&self, name: &str) -> Option<u64> {
+        self.known.committed_ends.get(name).copied()
+    }
+
     fn current_id(&self, name: &str) -> Option<u128> {
         self.groups.get(name)?.members.values().find_map(|member| member.group_id)
     }

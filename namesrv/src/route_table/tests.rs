@@ -23,6 +23,7 @@ fn broker(id: i64, port: u16, version: DataVersion) -> Registration {
         group_id: None,
         enforces_access: false,
         member_addrs: None,
+        committed_end: None,
         id,
         addr: format!("h:{port}"),
         group_address: None,

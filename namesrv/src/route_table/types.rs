@@ -46,6 +46,8 @@ pub(crate) struct Registration {
     pub enforces_access: bool,
     /// The client addresses of that group's members, separated by `;`, if it knows them all.
     pub member_addrs: Option<String>,
+    /// The commitlog offset up to which it has committed, if it leads.
+    pub committed_end: Option<u64>,
     /// The broker id; 0 for the leader.
     pub id: i64,
     /// Its client address, as `host:port`.

@@ -30,6 +30,8 @@ pub struct Evidence {
     /// Whether that was at this very node, so that no failover explains a new connection.
     #[serde(skip)]
     pub has_host_queried_here: bool,
+    /// Whether the leader has not contributed. Only it sees who queries a stored offset.
+    pub lacks_leader: bool,
 }
 
 pub(super) fn owned((group, topic, queue_id): QueueKey<'_>) -> ConsumedQueue {
@@ -55,6 +57,7 @@ impl Evidence {
             has_queried_stored: has_lookup(Lookup::Stored(client, key.0.to_owned())),
             has_host_queried_stored: has_host_queried_here,
             has_host_queried_here,
+            lacks_leader: !node.group.is_ready(),
         }
     }
 
@@ -81,6 +84,7 @@ impl Evidence {
             has_queried_start: self.has_queried_start || other.has_queried_start,
             has_queried_stored: self.has_queried_stored || other.has_queried_stored,
             has_host_queried_stored: self.has_host_queried_stored || other.has_host_queried_stored,
+            lacks_leader: self.lacks_leader && other.lacks_leader,
             ..self
         }
     }

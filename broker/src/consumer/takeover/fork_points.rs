@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering::{Acquire, Release};
 use std::time::Duration;
 
 use platform::watch;
-use protocol::command::route::RegisterBroker;
 use tracing::{info, warn};
 
 use crate::config::live::FORK_POINTS;
@@ -25,38 +24,18 @@ const HOUR: Duration = Duration::from_secs(3_600);
 /// A topic may keep its messages for longer than the log does, so a short `fileReservedTime` does not shorten the guard.
 const LIFETIME_HOURS_MIN: u64 = 72;
 
-/// The fork points in the log, oldest first.
-pub(super) fn recorded(node: &Node) -> Vec<ForkPoint> {
-    node.group.tables().properties().get(FORK_POINTS).map_or_else(Vec::new, |json| parse(json))
+/// The fork points in the log, oldest first, unless the list is unreadable.
+fn read(node: &Node) -> Option<Vec<ForkPoint>> {
+    serde_json::from_str(node.group.tables().properties().get(FORK_POINTS).map_or("[]", |json| json)).ok()
 }
 
-/// An unreadable list stands for the worst case, until that has expired.
-fn parse(json: &str) -> Vec<ForkPoint> {
-    serde_json::from_str(json)
-        .unwrap_or_else(|_| vec![ForkPoint { is_takeover: true, ..ForkPoint::default() }])
+fn recorded(node: &Node) -> Vec<ForkPoint> {
+    read(node).unwrap_or_default()
 }
 
 /// The recorded fork points, and those of this node that the log may still lack.
 pub(super) fn current(node: &Node) -> Vec<ForkPoint> {
-    let state = &node.services.takeover;
-    // These are cleared after the log has changed, so they are read first.
-    let takeover = state.pending.lock().map(|at| (at.max(node.group.log.opened_at()).0, true));
-    let restart = (!state.is_start_recorded.load(Acquire)).then(|| (node.group.log.opened_at().0, false));
-    let mut points = recorded(node);
-    for (commitlog_offset, is_takeover) in restart.into_iter().chain(takeover) {
-        if !points
-            .iter()
-            .any(|point| (point.commitlog_offset, point.is_takeover) == (commitlog_offset, is_takeover))
-        {
-            points.push(ForkPoint {
-                commitlog_offset,
-                is_takeover,
-                recorded_ms: node.now_ms(),
-                age_hours: 0,
-            });
-        }
-    }
-    points
+    node.services.takeover.points(|| read(node), node.group.log.opened_at(), node.group.applied_end())
 }
 
 /// Whether neither a name server nor a peer has said if another group has had the name.
@@ -72,11 +51,18 @@ pub fn report_takeover(node: &Node) {
 }
 
 fn is_takeover_recorded(node: &Node) -> bool {
-    let is_recent = |point: &ForkPoint| {
-        Duration::from_millis(point.recorded_ms.abs_diff(node.now_ms())) <= RegisterBroker::TAKEOVER_PERIOD
-    };
-    node.services.takeover.is_start_recorded.load(Acquire)
-        && recorded(node).iter().any(|point| point.is_takeover && is_recent(point))
+    node.services.takeover.is_recently_recorded(&recorded(node), node.monotonic())
+}
+
+/// Handles the end of the committed log that a name server remembers from before this process's start.
+pub fn report_remembered_end(node: &Node, commitlog_offset: u64) {
+    node.services.takeover.remembered_end.fetch_max(commitlog_offset, Release);
+}
+
+/// The end of the committed log for the name servers to remember, once the previous one is no longer needed.
+pub fn end_to_remember(node: &Node) -> Option<u64> {
+    (node.services.takeover.is_start_recorded.load(Acquire) && node.group.is_ready())
+        .then(|| node.group.applied_end().0)
 }
 
 /// The response to [`Notice::ForkPoints`]: the recorded ones, if they account for this node's start.
@@ -106,7 +92,10 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
             warn!(%error, "failed to record the fork points; retrying");
         }
         is_failing = result.is_err();
-        let points = recorded(&node);
+        let Some(points) = read(&node) else {
+            state.begin(node.group.applied_end());
+            continue;
+        };
         update_state(&node, &known, &points);
         if points != known {
             (known, changed_at) = (points, node.monotonic());
@@ -139,15 +128,17 @@ fn update_state(node: &Node, before: &[ForkPoint], points: &[ForkPoint]) {
     let latest_takeover = |points: &[ForkPoint]| {
         points.iter().filter(|point| point.is_takeover).map(|point| point.commitlog_offset).max()
     };
+    let (latest, opened_at) = (latest_takeover(points), node.group.log.opened_at());
+    let is_recent = state.is_recently_recorded(points, node.monotonic());
     let mut pending = state.pending.lock();
-    if points.is_empty() && !before.is_empty()
-        || pending.is_none() && latest_takeover(points) > latest_takeover(before)
-    {
-        state.forget();
+    // This process has checked nobody before its start.
+    let is_news = pending.is_none() && latest > latest_takeover(before).max(Some(opened_at.0));
+    if is_news || (points.is_empty() && !before.is_empty()) {
+        state.consumers.lock().clear();
     }
-    if pending.is_some() && is_takeover_recorded(node) {
-        *pending = None;
-    }
+    pending.take_if(|at| {
+        is_recent || (state.is_start_recorded.load(Acquire) && latest >= Some(opened_at.max(*at).0))
+    });
     state
         .is_idle
         .store(points.is_empty() && pending.is_none() && state.is_start_recorded.load(Acquire), Release);
@@ -180,15 +171,18 @@ async fn record(node: &Node, term: u64) -> Result<(), SubmitError> {
     // A restart must be recorded even while the name servers are down.
     let is_final = !is_takeover_unknown(node) || node.services.takeover.pending.lock().is_some();
     let points = thinned(current(node));
-    if points != recorded(node) {
+    let is_new = points != recorded(node);
+    if is_new {
         set_property(node, term, FORK_POINTS, &points).await?;
-        if points.last().is_some_and(|latest| latest.is_takeover) {
-            let text = "this group was restored or has replaced another; running consumers go back to their stored offsets";
-            info!("{text}");
-            node.events.record("takeover", text.to_owned(), serde_json::json!({}));
-        }
     }
     node.services.takeover.is_start_recorded.fetch_or(is_final, Release);
+    if is_new && points.last().is_some_and(|latest| latest.is_takeover) {
+        let text = "this group was restored, has lost the end of its log, or has replaced another; running consumers go back to their stored offsets";
+        info!("{text}");
+        node.events.record("takeover", text.to_owned(), serde_json::json!({}));
+        // The name servers still remember the other log's end.
+        node.registrar.trigger();
+    }
     Ok(())
 }
 
@@ -218,11 +212,6 @@ pub(super) async fn set_property(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_unreadable_list_counts_as_a_takeover() {
-        assert!(parse("[]").is_empty() && parse("[{")[0].is_takeover);
-    }
 
     #[test]
     fn a_point_lasts_as_long_as_retention_and_at_least_three_days() {

@@ -28,7 +28,6 @@ pub use self::rule::Claim;
 use self::rule::Position;
 use crate::node::Node;
 use crate::node::clients::QueueKey;
-use crate::node::notice::{self, Notice};
 use crate::node::services::takeover::ForkPoint;
 pub use crate::node::services::verified_consumers::Lookup;
 use crate::state::verifications::{Fact, Occurrence};
@@ -40,7 +39,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum Doubt {
     /// The consumer must go back to this queue offset.
     ResumeAt(i64),
-    /// Only a leader can decide.
+    /// Only a leader can decide, and only one that reaches its peers.
     NotLeader,
 }
 
@@ -143,42 +142,51 @@ pub async fn check(
         return Ok(());
     }
     stash::load(node);
+    while !try_check(node, key, client, position(node, key, claim, queue_offset, stored)).await? {}
+    Ok(())
+}
+
+/// Returns `false` if the offset has passed, but a takeover in the meantime has voided the check.
+async fn try_check(
+    node: &Node,
+    key: QueueKey<'_>,
+    client: SocketAddr,
+    position: Position,
+) -> Result<bool, Doubt> {
+    let consumers = &node.services.takeover.consumers;
+    let epoch = consumers.lock().epoch();
+    let (queue_offset, is_pull) = (position.queue_offset, position.claim != Claim::Commit);
     let now = Occurrence { commitlog_offset: node.group.applied_end().0, queue_offset };
-    let position = position(node, key, claim, queue_offset, stored);
     let mut evidence = Evidence::of(node, key, client, queue_offset);
     let mut points = fork_points::current(node);
     points.retain(|point| !point.precedes(evidence.group_verified));
+    let is_ahead = queue_offset > position.stored.unwrap_or(0);
     let ends = if is_ahead { queue_ends_at(node, key, &points).await } else { Vec::new() };
-    if claim != Claim::Commit && position.is_excused(&ends, &evidence) {
+    let is_excused = |evidence: &Evidence| is_pull && position.is_excused(&ends, evidence);
+    let needs_peers = if is_excused(&evidence) {
         // Its lookup may have been at another node.
-        if !evidence.was_excused {
-            evidence = Evidence::of_all(node, key, client, queue_offset).await;
-        }
-        if position.is_excused(&ends, &evidence) {
-            record_lookup(node, key.1, key.2, Lookup::Excused(client, key.0.to_owned()));
-            return Ok(());
-        }
-    }
-    // Only the leader sees who queries a stored offset.
-    let may_be_newcomer = !node.group.is_ready() && !points.iter().all(ForkPoint::is_founding);
-    if position.judge(&ends, &evidence).is_some() || may_be_newcomer {
+        !evidence.was_excused
+    } else {
+        position.judge(&ends, &evidence).is_some()
+            || (evidence.lacks_leader && !points.iter().all(ForkPoint::is_founding))
+    };
+    if needs_peers {
         evidence = Evidence::of_all(node, key, client, queue_offset).await;
     }
-    match position.judge(&ends, &evidence) {
-        Some(_) if !node.group.is_ready() => Err(Doubt::NotLeader),
-        Some((resume_at, cause)) => {
-            if claim != Claim::Commit {
-                record_rewind(node, key, client, now, resume_at, cause).await;
-            }
-            Err(Doubt::ResumeAt(resume_at))
-        }
-        None => {
-            if claim != Claim::Commit {
-                verify(node, key, (!position.verifies_group(&points, &evidence)).then_some(client), now);
-            }
-            Ok(())
+    if let Some((resume_at, cause)) = position.judge(&ends, &evidence) {
+        let is_decided = node.group.is_ready()
+            && (!is_pull || record_rewind(node, key, client, now, resume_at, cause).await);
+        return Err(if is_decided { Doubt::ResumeAt(resume_at) } else { Doubt::NotLeader });
+    }
+    if is_excused(&evidence) {
+        record_lookup(node, key.1, key.2, Lookup::Excused(client, key.0.to_owned()));
+    } else if is_pull {
+        let client = (!position.verifies_group(&points, &evidence)).then_some(client);
+        if consumers.lock().verify(key, client, epoch) {
+            record_verification(node, key, client, now);
         }
     }
+    Ok(consumers.lock().epoch() == epoch)
 }
 
 fn position(
@@ -195,9 +203,8 @@ fn position(
     Position { claim, queue_offset, stored, min, max, model, has_members, is_takeover_unknown }
 }
 
-/// Verifies all consumers of a queue, or only `client`.
-fn verify(node: &Node, key: QueueKey<'_>, client: Option<SocketAddr>, now: Occurrence) {
-    node.services.takeover.consumers.lock().verify(key, client);
+/// Records that all consumers of a queue are verified, or only `client`.
+fn record_verification(node: &Node, key: QueueKey<'_>, client: Option<SocketAddr>, now: Occurrence) {
     let fact = Fact::Verified(owned(key), client.map(|client| client.ip()));
     let recorded = node.group.tables().verifications().get(&fact);
     if !fork_points::current(node).iter().all(|point| point.precedes(recorded)) {
@@ -205,7 +212,7 @@ fn verify(node: &Node, key: QueueKey<'_>, client: Option<SocketAddr>, now: Occur
     }
 }
 
-/// Waits briefly for the peers to get the record, because the next leader must refuse the consumer's old offset.
+/// Returns whether the consumer may be sent back, which requires that the next leader would refuse its old offset.
 async fn record_rewind(
     node: &Node,
     key: QueueKey<'_>,
@@ -213,7 +220,7 @@ async fn record_rewind(
     mut now: Occurrence,
     to: i64,
     cause: u64,
-) {
+) -> bool {
     let (state, (group, topic, queue_id), from) = (&node.services.takeover, key, now.queue_offset);
     let earlier = unconsumed_since_rewind(node, key).map(|offsets| *offsets.end());
     if earlier != Some(from) {
@@ -223,8 +230,7 @@ async fn record_rewind(
     let cause = Occurrence { commitlog_offset: cause, queue_offset: 0 };
     let rows = vec![(Fact::Rewound(owned(key)), now), (Fact::GroupRewound(group.to_owned()), cause)];
     state.consumers.lock().record_rewind(key, client);
-    state.adopt(&rows);
-    notice::broadcast(&node.group.raft, &Notice::Verifications(rows)).await;
+    recorder::replicate(node, rows).await
 }
 
 /// Waits until it is known whether there was a takeover, or the name servers have had their time.

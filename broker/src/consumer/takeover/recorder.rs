@@ -1,6 +1,6 @@
 //! Keeps the table of verifications up to date.
 //!
-//! No pull waits for the log. A new row goes to all nodes, which hold it until a leader has committed it. That may take
+//! Only a rewind waits for the log. A new row goes to all nodes, which hold it until a leader has committed it. That may take
 //! long: on a full disk, or while the feature level is held.
 
 use std::sync::Arc;
@@ -18,12 +18,14 @@ use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::notice::{self, Notice};
 use crate::node::submit::{self, Ticket};
 use crate::node::ticks::Ticks;
-use crate::state::verifications::{ChangeVerifications, Fact, Occurrence, VERIFICATIONS_SINCE};
+use crate::state::verifications::{
+    ChangeVerifications, Fact, Occurrence, ROW_BYTES_MAX, VERIFICATIONS_SINCE,
+};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
-/// Fits into the smallest log entry, even with the longest names.
-const BATCH_ROWS: usize = 100;
+const BATCH_ROWS_MAX: usize = 100;
+const NOTICE_ROWS_MAX: usize = 5_000;
 
 /// The latest occurrence of a fact that this node knows of.
 pub(super) fn latest(node: &Node, fact: &Fact) -> Option<Occurrence> {
@@ -37,6 +39,22 @@ pub(super) fn add(node: &Node, rows: &[(Fact, Occurrence)]) {
     let mut unannounced = node.services.takeover.unannounced.lock();
     unannounced.extend_from_slice(rows);
     node.services.takeover.adopt(rows);
+}
+
+/// Records rows, and returns whether the log has them, or failing that a majority of the nodes.
+pub(super) async fn replicate(node: &Node, rows: Vec<(Fact, Occurrence)>) -> bool {
+    node.services.takeover.adopt(&rows);
+    let is_held = notice::reaches_majority(&node.group.raft, &Notice::Verifications(rows.clone())).await;
+    let change = ChangeVerifications { added: rows, removed: Vec::new() };
+    (has_table(node) && !node.group.is_disk_full() && commit(node, &change).await) || is_held
+}
+
+fn has_table(node: &Node) -> bool {
+    node.group.views.borrow().group_feature_level >= VERIFICATIONS_SINCE
+}
+
+fn batch_rows(node: &Node) -> usize {
+    (node.group.raft.entry_bytes_max() / ROW_BYTES_MAX).clamp(1, BATCH_ROWS_MAX)
 }
 
 /// Sends the rows that the log lacks to all peers, because one has just started.
@@ -60,7 +78,7 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         if state.has_new_peer.swap(false, Relaxed) {
             rows = state.unrecorded.lock().rows().collect();
         }
-        for batch in rows.chunks(50 * BATCH_ROWS) {
+        for batch in rows.chunks(NOTICE_ROWS_MAX) {
             notice::broadcast(&node.group.raft, &Notice::Verifications(batch.to_vec())).await;
         }
         if !node.group.is_caught_up() {
@@ -71,7 +89,7 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
             prune_at = node.monotonic() + PRUNE_INTERVAL;
             prune(&node).await;
         }
-        let has_table = node.group.views.borrow().group_feature_level >= VERIFICATIONS_SINCE;
+        let has_table = has_table(&node);
         if has_table {
             flush(&node, is_retry).await;
         }
@@ -86,7 +104,7 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
 async fn flush(node: &Node, is_retry: bool) {
     let unrecorded = &node.services.takeover.unrecorded;
     loop {
-        let batch: Vec<_> = unrecorded.lock().rows().take(BATCH_ROWS).collect();
+        let batch: Vec<_> = unrecorded.lock().rows().take(batch_rows(node)).collect();
         if batch.is_empty() {
             return;
         }
@@ -132,7 +150,7 @@ async fn prune(node: &Node) {
     });
     let Some([unrecorded, recorded]) = scan.await else { return };
     state.unrecorded.lock().remove(&unrecorded);
-    for batch in recorded.chunks(BATCH_ROWS) {
+    for batch in recorded.chunks(batch_rows(node)) {
         if !commit(node, &ChangeVerifications { added: Vec::new(), removed: batch.to_vec() }).await {
             return;
         }

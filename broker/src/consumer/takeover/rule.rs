@@ -127,10 +127,11 @@ impl Position {
     pub fn verifies_group(&self, points: &[ForkPoint], evidence: &Evidence) -> bool {
         let keeps_own_offsets = self.model == Some(MessageModel::Broadcasting)
             || (self.model.is_none() && self.stored.is_none() && !self.commits());
+        let may_be_newcomer = evidence.has_host_queried_stored || evidence.lacks_leader;
         points.iter().filter(|point| !point.precedes(evidence.group_verified)).all(|point| {
             // The queue had one owner, which may return after a newcomer has taken over.
             let is_former_owner = !point.precedes(evidence.host_verified)
-                && (point.precedes(evidence.queue_rewound) || !evidence.has_host_queried_stored);
+                && (point.precedes(evidence.queue_rewound) || !may_be_newcomer);
             let is_new_group =
                 point.is_founding() && !is_confirmed(point, evidence) && !self.is_takeover_unknown;
             is_new_group || (is_former_owner && !keeps_own_offsets)
@@ -144,8 +145,7 @@ mod tests {
     use super::*;
     use crate::state::verifications::Occurrence;
 
-    const RESTART: ForkPoint =
-        ForkPoint { commitlog_offset: 100, is_takeover: false, recorded_ms: 0, age_hours: 0 };
+    const RESTART: ForkPoint = ForkPoint { commitlog_offset: 100, is_takeover: false, age_hours: 0 };
     const TAKEOVER: ForkPoint = ForkPoint { is_takeover: true, ..RESTART };
     const LATER: Option<Occurrence> = Some(Occurrence { commitlog_offset: 150, queue_offset: 0 });
 
@@ -200,7 +200,8 @@ mod tests {
     #[test]
     fn neither_a_newcomer_nor_a_broadcaster_vouches_for_others_except_on_a_new_group() {
         let newcomer = Evidence { has_host_queried_stored: true, ..Evidence::default() };
-        for (stored, evidence) in [(Some(5), newcomer), (None, Evidence::default())] {
+        let unknown = Evidence { lacks_leader: true, ..Evidence::default() };
+        for (stored, evidence) in [(Some(5), newcomer), (Some(5), unknown), (None, Evidence::default())] {
             let verifies_group = |point| position(LitePull, stored, 5).verifies_group(&[point], &evidence);
             assert_eq!([RESTART, TAKEOVER, ForkPoint::default()].map(verifies_group), [false, false, true]);
         }

@@ -7,7 +7,7 @@ use tracing::debug;
 use super::fork_points::set_property;
 use crate::config::live::STASHED_VERIFICATIONS;
 use crate::node::Node;
-use crate::state::verifications::{Fact, Occurrence};
+use crate::state::verifications::{Fact, Occurrence, ROW_BYTES_MAX};
 
 /// Each change rewrites all of them.
 const ROWS_MAX: usize = 1_000;
@@ -39,7 +39,8 @@ pub(super) async fn save(node: &Node) {
         Fact::Rewound(_) | Fact::GroupRewound(_) => true,
     };
     let unrecorded = node.services.takeover.unrecorded.lock().clone();
-    let rows: Vec<_> = unrecorded.rows().filter(is_costly).take(ROWS_MAX).collect();
+    let rows_max = ROWS_MAX.min(node.group.raft.entry_bytes_max() / ROW_BYTES_MAX);
+    let rows: Vec<_> = unrecorded.rows().filter(is_costly).take(rows_max).collect();
     if rows != stashed(node)
         && let Err(error) = set_property(node, term, STASHED_VERIFICATIONS, &rows).await
     {

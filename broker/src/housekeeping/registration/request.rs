@@ -168,6 +168,13 @@ async fn submit(
         if reply.ext.contains(RegisterBroker::TAKEN_OVER) {
             fork_points::report_takeover(node);
         }
+        let is_first = node.registrar.replies().get(addr).is_none_or(|earlier| !earlier.knows_predecessor);
+        if knows_predecessor
+            && is_first
+            && let Some(Ok(end)) = reply.ext.get(RegisterBroker::COMMITTED_END).map(str::parse)
+        {
+            fork_points::report_remembered_end(node, end);
+        }
         let reply = Reply {
             ignores_address: !reply.ext.contains(RegisterBroker::GROUP_ADDRESS),
             is_wiped: reply.ext.contains(RegisterBroker::WRITE_PERM_WIPED),
@@ -214,6 +221,7 @@ fn request(node: &Node, registration: &Registration, data_version: DataVersion, 
         (RegisterBroker::GROUP_ID, group_id.map(|id| id.to_string())),
         (RegisterBroker::ENFORCES_ACCESS, flag(node.live().access.mode == AccessMode::Enforce)),
         (RegisterBroker::MEMBER_ADDRS, member_addrs.map(|addrs| addrs.join(";"))),
+        (RegisterBroker::COMMITTED_END, fork_points::end_to_remember(node).map(|end| end.to_string())),
     ];
     let request = Command::request_of_broker(RequestCode::REGISTER_BROKER)
         .with_header(&header)

@@ -57,6 +57,7 @@ pub struct VerifiedConsumers {
     queues: BTreeMap<String, BTreeMap<String, BTreeMap<i32, Box<QueueRecord>>>>,
     /// Each with the topic and the queue id.
     lookups: Recent<(String, i32, Lookup), LOOKUPS_MAX>,
+    epoch: u64,
 }
 
 #[derive(Default)]
@@ -73,12 +74,25 @@ impl VerifiedConsumers {
         topics.entry(topic.to_owned()).or_default().entry(queue_id).or_default()
     }
 
-    /// Verifies all consumers of a queue, or only `client`.
-    pub fn verify(&mut self, key: QueueKey<'_>, client: Option<SocketAddr>) {
+    /// The number of calls to [`Self::clear`].
+    pub fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    pub fn clear(&mut self) {
+        *self = Self { epoch: self.epoch + 1, ..Self::default() };
+    }
+
+    /// Verifies all consumers of a queue, or only `client`. Fails if the check began in an earlier epoch.
+    pub fn verify(&mut self, key: QueueKey<'_>, client: Option<SocketAddr>, epoch: u64) -> bool {
+        if epoch != self.epoch {
+            return false;
+        }
         match client {
             Some(client) => self.entry(key).connections.insert(client),
             None => self.entry(key).is_group_verified = true,
         }
+        true
     }
 
     pub fn is_verified(&self, (group, topic, queue_id): QueueKey<'_>, client: SocketAddr) -> bool {

@@ -144,7 +144,7 @@ fn other_template(event: &Event) -> Option<&'static str> {
             Some("mended") => "日志的第 {from} 至 {to} 字节已修复",
             _ => "日志的第 {from} 至 {to} 字节未能修复",
         },
-        "takeover" => "该组已从备份恢复或取代了另一个组，运行中的消费者将回退到已保存的位点",
+        "takeover" => "该组已从备份恢复、丢失了日志末尾或取代了另一个组，运行中的消费者将回退到已保存的位点",
         "offsets" => "{by} 重置了 {group} 在主题 {topic} 的位点",
         "configuration" if has("set") => "{by} 修改了整个组的配置项",
         "configuration" if has("topic") => "{by} 删除了主题 {topic}",

@@ -224,6 +224,9 @@ impl RegisterBroker {
     pub const TAKEN_OVER: &str = "takenOver";
     /// How long the clients of one Raft group get to notice that another has taken over its name.
     pub const TAKEOVER_PERIOD: std::time::Duration = std::time::Duration::from_secs(600);
+    /// Trireme extension: the commitlog offset up to which a leader has committed. The response has the group's latest one,
+    /// so a group that restarts with less knows that its log was rolled back.
+    pub const COMMITTED_END: &str = "committedEnd";
     /// Trireme extension, in the response: present while the name server fails to save the groups that it knows.
     pub const GROUPS_UNSAVED: &str = "groupsUnsaved";
     /// Trireme extension, in the response: present while the name server has wiped the group's write permission.
