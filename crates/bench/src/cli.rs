@@ -1,6 +1,7 @@
 //! The command line of `trireme bench`.
 
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -121,9 +122,12 @@ pub(crate) struct Options {
     /// Send timer messages with this delay; read latency is then measured from their due time
     #[arg(long, value_name = "SECONDS", conflicts_with = "batch", value_parser = clap::value_parser!(u32).range(1..))]
     pub delay: Option<u32>,
-    /// Number of consumer connections per group
+    /// Number of consumer connections per group and broker
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=10_000))]
     pub readers: u32,
+    /// Filling a large body for each connection would take seconds of the run.
+    #[arg(skip)]
+    pub body: Arc<OnceLock<bytes::Bytes>>,
     /// Number of consumer groups; each one reads every message
     #[arg(long, value_name = "N", default_value_t = 1, requires = "readers", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub groups: u32,

@@ -109,13 +109,12 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
         senders.spawn(sender.run());
     }
     let mut readers = JoinSet::new();
-    for (group, number) in
-        groups.iter().flat_map(|group| (0..options.readers).map(move |number| (group, number)))
-    {
-        let assigned =
-            queues.iter().skip(number as usize).step_by(options.readers as usize).cloned().collect();
-        let reader = read::Reader::new(group, assigned, options, &target, &platform, &phases, &progress);
-        readers.spawn(reader.run());
+    for group in &groups {
+        for share in read::shares(&queues, options.readers as usize) {
+            readers.spawn(
+                read::Reader::new(group, share, options, &target, &platform, &phases, &progress).run(),
+            );
+        }
     }
     let cpu_at_start = tokio::spawn(cpu::sample_at_start(platform.clone(), phases.clone()));
     let progress_task = tokio::spawn(stats::print_progress(platform.clone(), phases.clone(), progress));

@@ -81,8 +81,18 @@ pub(crate) async fn queues(options: &Options, target: &Target) -> anyhow::Result
     Ok(queues)
 }
 
+/// Deals each broker's queues to `readers` readers, and returns the share of each connection.
+pub(crate) fn shares(queues: &[QueueCursor], readers: usize) -> Vec<Vec<QueueCursor>> {
+    let by_broker = queues.chunk_by(|first, second| first.broker == second.broker);
+    let shares = by_broker.flat_map(|queues| {
+        (0..readers.min(queues.len()))
+            .map(move |number| queues.iter().skip(number).step_by(readers).cloned().collect())
+    });
+    shares.collect()
+}
+
 impl Reader {
-    /// Creates a member of `group` that reads `queues`.
+    /// Creates a member of `group` that reads `queues`, which are on one broker.
     pub fn new(
         group: &str,
         queues: Vec<QueueCursor>,
@@ -121,10 +131,7 @@ impl Reader {
     /// Reads until the run ends.
     pub async fn run(mut self) -> Stats {
         while !self.is_over() {
-            let Some(addr) = self.queues.iter().find(|queue| !queue.is_done).map(|queue| queue.addr.clone())
-            else {
-                break;
-            };
+            let addr = self.queues[0].addr.clone();
             if let Err(error) = self.read_from(&addr).await {
                 self.stats.record_failure(&format!("no answer: {error:#}"), 1);
                 self.progress.failed(1);
@@ -150,13 +157,12 @@ impl Reader {
         for request in self.pending.requests() {
             request.encode_to(&mut out)?;
         }
-        let open = |queue: &QueueCursor| queue.addr == addr && !queue.is_done;
         for index in 0..self.queues.len() {
-            if open(&self.queues[index]) {
+            if !self.queues[index].is_done {
                 self.fetch(index, &mut out)?;
             }
         }
-        while !self.is_over() && self.queues.iter().any(open) {
+        while !self.is_over() {
             writer.write_all(&out).await?;
             writer.flush().await?; // TLS may hold the last bytes back
             out.clear();
@@ -302,5 +308,23 @@ impl Reader {
         }
         self.stats.longest_gap = self.stats.longest_gap.max(now.saturating_sub(self.last_response));
         self.last_response = now;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_broker_gets_its_own_connections() {
+        let queues = [("a", 0), ("a", 1), ("a", 2), ("b", 3)].map(|(broker, queue)| QueueCursor {
+            broker: broker.into(),
+            addr: String::new(),
+            queue,
+            offset: 0,
+            is_done: false,
+        });
+        let ids = |share: &Vec<QueueCursor>| share.iter().map(|cursor| cursor.queue).collect::<Vec<_>>();
+        assert_eq!(shares(&queues, 2).iter().map(ids).collect::<Vec<_>>(), [vec![0, 2], vec![1], vec![3]]);
     }
 }

@@ -90,6 +90,14 @@ impl Report {
             ));
             lines
                 .extend(stats.errors.iter().map(|(reason, number)| format!("  failed   {number}: {reason}")));
+            if stats.unfinished > 0 {
+                lines
+                    .push(format!("  pending  {} were due but had no response at the end", stats.unfinished));
+            }
+            let waited = stats.longest_backlog_wait.as_secs_f64();
+            if waited >= 1.0 {
+                lines.push(format!("  paused   {waited:.1} s by --backlog; messages of a lost pop response stay in it for a minute"));
+            }
         }
         if let Some(cpu) = self.cpu {
             let per_message = self.cpu_us_per_message().map(|us| format!(", {us:.1} µs per message"));
@@ -118,6 +126,7 @@ impl Report {
                 "messagesPerSecond": messages_per_second(stats), "megabytesPerSecond": megabytes_per_second(stats),
                 "p50Ms": ms(0.5), "p99Ms": ms(0.99), "p999Ms": ms(0.999), "maxMs": ms(1.0),
                 "silenceMs": stats.longest_gap.as_secs_f64() * 1e3, "errors": stats.errors,
+                "unfinished": stats.unfinished, "backlogWaitMs": stats.longest_backlog_wait.as_secs_f64() * 1e3,
             })
         };
         json!({

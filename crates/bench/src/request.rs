@@ -3,7 +3,7 @@
 //! The header is assembled as text, because a generator that built and serialized a struct for each message
 //! would be its own bottleneck.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use protocol::message::batch::{self, BatchItem};
 use protocol::message::properties::TIMER_DELAY_SEC;
 use protocol::signature::{Credentials, Key};
@@ -13,7 +13,7 @@ use crate::cli::{GROUP, Options};
 /// Encodes the sends of one connection.
 pub(crate) struct SendEncoder {
     topic: String,
-    body: Vec<u8>,
+    body: Bytes,
     batch: u32,
     oneway: bool,
     /// The property that makes each send a timer message, raw and JSON-escaped. Empty without `--delay`.
@@ -33,8 +33,10 @@ impl SendEncoder {
         let timer =
             options.delay.map(|seconds| format!("\u{2}{TIMER_DELAY_SEC}\u{1}{seconds}")).unwrap_or_default();
         let (letters, size) = (b"abcdefghijklmnopqrstuvwxyz", options.load.size as usize);
-        let mut body = letters.repeat(size.div_ceil(letters.len()));
-        body.truncate(size);
+        let body = options
+            .body
+            .get_or_init(|| Bytes::from(letters.repeat(size.div_ceil(letters.len()))))
+            .slice(..size);
         Self {
             timer_json: timer.replace('\u{1}', r"\u0001").replace('\u{2}', r"\u0002"),
             timer,
@@ -139,6 +141,13 @@ mod tests {
         assert!(out.is_empty());
         let request = SendRequest::read(&command).unwrap();
         (command, request)
+    }
+
+    #[test]
+    fn connections_share_one_body() {
+        let options = Cli::parse_from(["bench"]).options;
+        let [first, second] = [0, 1].map(|connection| SendEncoder::new(&options.clone(), 0, connection).body);
+        assert_eq!(first.as_ptr(), second.as_ptr());
     }
 
     #[test]

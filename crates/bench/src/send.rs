@@ -42,6 +42,7 @@ pub(crate) struct Sender {
     /// With a fixed rate: when the next send is due, and the interval between sends.
     schedule: Option<(Duration, Duration)>,
     last_response: Duration,
+    backlog_full_since: Option<Duration>,
     queue: u32,
 }
 
@@ -70,8 +71,9 @@ impl Sender {
             encoder: SendEncoder::new(options, run, number),
             schedule: options.load.rate.map(interval),
             started_at: vec![Duration::ZERO; options.load.in_flight as usize],
-            free_slots: Vec::new(),
+            free_slots: (0..options.load.in_flight).collect(),
             last_response: phases.measure_from,
+            backlog_full_since: None,
             queue: number,
             stats: Stats::new(),
             options: options.clone(),
@@ -94,13 +96,13 @@ impl Sender {
     pub async fn run(mut self) -> Stats {
         while !self.is_over() {
             let endpoint = self.target.endpoints[self.number as usize % self.target.endpoints.len()].clone();
-            self.free_slots = (0..self.options.load.in_flight).collect();
             if let Err(error) = self.send_to(&endpoint).await {
                 let lost = u64::from(self.options.load.in_flight) - self.free_slots.len() as u64;
                 let lost = lost * u64::from(self.options.batch);
                 if !self.is_over() {
                     self.stats.record_failure(&format!("no answer: {error:#}"), lost.max(1));
                     self.progress.failed(lost.max(1));
+                    self.free_slots = (0..self.options.load.in_flight).collect();
                     tokio::time::sleep(RECONNECT_DELAY).await;
                     if let Ok(endpoints) = self.target.fetch_endpoints().await {
                         self.target.endpoints = endpoints;
@@ -109,6 +111,7 @@ impl Sender {
             }
         }
         self.record_gap(self.phases.end);
+        self.record_unfinished();
         self.stats.elapsed = self.phases.end.saturating_sub(self.phases.measure_from);
         self.stats
     }
@@ -119,7 +122,7 @@ impl Sender {
             connecting.context("timed out connecting")?.with_context(|| endpoint.addr.clone())?;
         let (mut out, mut input) = (Vec::new(), BytesMut::new());
         while !self.is_over() {
-            let next_due = self.write(&mut out, endpoint);
+            let next_due = self.write(&mut out, endpoint).map(|due| due.min(self.phases.end));
             let mut unsent = &out[..];
             while !unsent.is_empty() {
                 input.reserve(RESPONSE_BYTES);
@@ -146,8 +149,8 @@ impl Sender {
                 }
                 continue;
             }
-            if next_due.is_none() && !self.free_slots.is_empty() {
-                continue; // more can be sent right away
+            if self.is_over() || (next_due.is_none() && !self.free_slots.is_empty()) {
+                continue; // there is nothing to wait for
             }
             let is_idle = self.free_slots.len() == self.started_at.len();
             let wait = match next_due {
@@ -181,8 +184,11 @@ impl Sender {
     fn write(&mut self, out: &mut Vec<u8>, endpoint: &Endpoint) -> Option<Duration> {
         let now = self.now();
         if self.options.backlog.is_some_and(|max| self.progress.backlog(self.options.groups) >= max) {
+            let waited = now.saturating_sub(*self.backlog_full_since.get_or_insert(now));
+            self.stats.longest_backlog_wait = self.stats.longest_backlog_wait.max(waited);
             return Some(now + BACKLOG_POLL_INTERVAL);
         }
+        self.backlog_full_since = None;
         let wall_ms = self.platform.clock.wall_ms();
         while out.len() < WRITE_BYTES {
             let slot = *self.free_slots.last()?;
@@ -209,6 +215,9 @@ impl Sender {
         else {
             return; // a request from the broker, not a response
         };
+        if now >= self.phases.end {
+            return; // it counts as unfinished
+        }
         self.free_slots.push(slot);
         if response.code == ResponseCode::SUCCESS {
             self.record_success(now.saturating_sub(started_at), now);
@@ -233,6 +242,20 @@ impl Sender {
         }
     }
 
+    /// Accounts for the scheduled sends that a stall has delayed beyond the end.
+    fn record_unfinished(&mut self) {
+        let Some((due, interval)) = self.schedule else { return };
+        let (end, batch) = (self.phases.end, u64::from(self.options.batch));
+        self.free_slots.sort_unstable();
+        for (slot, started_at) in (0..).zip(&self.started_at) {
+            if self.free_slots.binary_search(&slot).is_err() {
+                self.stats.record_unfinished(end.saturating_sub(*started_at), batch);
+            }
+        }
+        let unsent = end.saturating_sub(due).as_nanos().div_ceil(interval.as_nanos().max(1));
+        self.stats.unfinished += unsent as u64 * batch;
+    }
+
     fn record_gap(&mut self, now: Duration) {
         self.stats.longest_gap = self.stats.longest_gap.max(now.saturating_sub(self.last_response));
     }
@@ -244,6 +267,38 @@ mod tests {
 
     use super::*;
     use crate::cli::Cli;
+
+    /// Runs the last connection's sender against a broker that never responds.
+    async fn run_unanswered(args: &str, progress: &Progress) -> Stats {
+        let platform = Platform::os();
+        let listener = platform.net.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let options =
+            Cli::parse_from(["bench", "--warmup=0", "--duration=1"].into_iter().chain(args.split(' ')))
+                .options;
+        let (target, phases) =
+            (Target::direct(&listener.local_addr().to_string()), Phases::from_now(&platform, &options.load));
+        let last = Sender::new(options.load.connections - 1, &options, &target, &platform, &phases, progress);
+        timeout(Duration::from_secs(60), last.run()).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_run_ends_before_its_next_send_is_due() {
+        assert_eq!(run_unanswered("--rate=1 -c=1000", &Progress::default()).await.unfinished, 0);
+    }
+
+    #[tokio::test]
+    async fn a_stall_that_outlasts_the_run_is_reported() {
+        let stats = run_unanswered("--rate=100 -c=1 -f=4", &Progress::default()).await;
+        assert_eq!((stats.unfinished, stats.latencies.max() / 10_000), (100, 100));
+    }
+
+    #[tokio::test]
+    async fn a_wait_for_the_backlog_is_reported() {
+        let progress = Progress::default();
+        progress.sent(5);
+        let stats = run_unanswered("--readers=1 --ack=pop --backlog=5", &progress).await;
+        assert!(!stats.longest_backlog_wait.is_zero());
+    }
 
     #[tokio::test]
     async fn large_sends_fill_the_window_without_any_response() {

@@ -84,6 +84,10 @@ pub(crate) struct Stats {
     pub errors: BTreeMap<String, u64>,
     /// The longest time without a response.
     pub longest_gap: Duration,
+    /// The longest time for which `--backlog` has held sends back.
+    pub longest_backlog_wait: Duration,
+    /// With a fixed rate, the messages that were due but had no response when the run ended.
+    pub unfinished: u64,
     /// The length of the measurement.
     pub elapsed: Duration,
 }
@@ -92,7 +96,16 @@ impl Stats {
     pub fn new() -> Self {
         let latencies = Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).expect("these bounds are valid");
         let (errors, zero) = (BTreeMap::new(), Duration::ZERO);
-        Self { latencies, messages: 0, bytes: 0, errors, longest_gap: zero, elapsed: zero }
+        Self {
+            latencies,
+            messages: 0,
+            bytes: 0,
+            errors,
+            longest_gap: zero,
+            longest_backlog_wait: zero,
+            unfinished: 0,
+            elapsed: zero,
+        }
     }
 
     /// Records a successful request that covered `messages` messages.
@@ -100,6 +113,12 @@ impl Stats {
         self.latencies.saturating_record((latency.as_micros() as u64).max(1));
         self.messages += messages;
         self.bytes += bytes;
+    }
+
+    /// Records a request that was still in flight when the run ended, with its latency so far.
+    pub fn record_unfinished(&mut self, latency: Duration, messages: u64) {
+        self.record_success(latency, 0, 0);
+        self.unfinished += messages;
     }
 
     /// Groups errors by response code, under the first remark seen, because RocketMQ puts varying numbers
@@ -119,6 +138,8 @@ impl Stats {
             self.record_failure(&reason, messages);
         }
         self.longest_gap = self.longest_gap.max(other.longest_gap);
+        self.longest_backlog_wait = self.longest_backlog_wait.max(other.longest_backlog_wait);
+        self.unfinished += other.unfinished;
         self.elapsed = self.elapsed.max(other.elapsed);
     }
 }
