@@ -59,6 +59,8 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
     registration.member_addrs = command.ext.get(RegisterBroker::MEMBER_ADDRS).map(str::to_owned);
     registration.committed_end =
         command.ext.get(RegisterBroker::COMMITTED_END).and_then(|end| end.parse().ok());
+    let slice = command.ext.get(RegisterBroker::SLICE).and_then(|slice| slice.split_once('/'));
+    registration.slice = slice.and_then(|(number, count)| number.parse().ok().zip(count.parse().ok()));
     let (group, addr, broker_id) = (registration.group.clone(), registration.addr.clone(), registration.id);
     let switches = shared.live.switches();
     let is_complete = switches.delete_topic_with_broker_registration
@@ -139,6 +141,7 @@ fn registration(
         enforces_access: false,
         member_addrs: None,
         committed_end: None,
+        slice: None,
         id: header.broker_id,
         addr: header.broker_addr,
         group_address: group_address.map(str::to_owned),

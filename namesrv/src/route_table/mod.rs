@@ -190,7 +190,14 @@ impl RouteTable {
             registered.master = group.members.get(&LEADER_ID).map(Master::from_member);
         }
         if is_topic_source {
-            self.merge_topics(&registration, is_newer, is_complete && is_leader);
+            if let Some(listed) = group.add_slice(&registration) {
+                self.remove_topics_of(&registration.group, |topic| !listed.contains(topic));
+            }
+            self.merge_topics(
+                &registration,
+                is_newer,
+                is_complete && is_leader && registration.slice.is_none(),
+            );
         }
         Ok(registered)
     }

@@ -24,6 +24,7 @@ fn broker(id: i64, port: u16, version: DataVersion) -> Registration {
         enforces_access: false,
         member_addrs: None,
         committed_end: None,
+        slice: None,
         id,
         addr: format!("h:{port}"),
         group_address: None,
@@ -593,4 +594,21 @@ fn an_increment_applies_only_on_top_of_the_same_leaders_registration() {
     table.delete_topic("t2", None);
     assert!(!register(&mut table, increment(1, 4)), "only a full registration brings it back");
     table.check();
+}
+
+#[test]
+fn only_a_whole_series_of_slices_deletes_the_topics_that_it_lacks() {
+    let mut table = RouteTable::default();
+    table.register(broker(0, 1, version(1, 1)), true, Duration::ZERO).unwrap();
+    let mut register = |counter, slice, names: [&str; 2]| {
+        let new = with_topics(broker(0, 1, version(1, counter)), &names.map(|name| (name, READ_WRITE)));
+        table.register(Registration { slice: Some(slice), ..new }, true, Duration::ZERO).unwrap();
+        table.topics().map(|(topic, _)| topic).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(register(2, (1, 3), ["a", "b"]), "a b t1 t2");
+    assert_eq!(register(2, (3, 3), ["c", "t2"]), "a b c t1 t2", "a slice is missing");
+    register(3, (1, 2), ["a", "b"]);
+    assert_eq!(register(4, (2, 2), ["c", "t2"]), "a b c t1 t2", "the versions differ");
+    register(4, (1, 2), ["a", "b"]);
+    assert_eq!(register(4, (2, 2), ["c", "t2"]), "a b c t2");
 }

@@ -1,6 +1,6 @@
 //! Registrations, groups and members: the inputs and the contents of the route table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use protocol::command::route::{GrpcGroup, GrpcNode};
@@ -34,6 +34,15 @@ pub(crate) struct Queues {
     pub message_type: Option<&'static str>,
 }
 
+/// The first slices of a leader's registration.
+#[derive(Debug)]
+struct Slices {
+    connection: u64,
+    version: DataVersion,
+    count: u32,
+    topics: BTreeSet<String>,
+}
+
 /// One broker's registration (request 103).
 #[derive(Clone, Debug)]
 pub(crate) struct Registration {
@@ -48,6 +57,8 @@ pub(crate) struct Registration {
     pub member_addrs: Option<String>,
     /// The commitlog offset up to which it has committed, if it leads.
     pub committed_end: Option<u64>,
+    /// If its topics take several requests, the number of this one from 1, and the number of requests.
+    pub slice: Option<(u32, u32)>,
     /// The broker id; 0 for the leader.
     pub id: i64,
     /// Its client address, as `host:port`.
@@ -172,6 +183,7 @@ pub(crate) struct Group {
     leader_version: Option<DataVersion>,
     /// Whether the topics are still as the leader registered them, so that it may send only its changes.
     pub(super) is_in_step: bool,
+    slices: Option<Slices>,
     /// When a leader was last heard from.
     pub(super) led_at: Duration,
     rival: Option<Rival>,
@@ -226,6 +238,7 @@ impl Group {
             members: BTreeMap::new(),
             leader_version: None,
             is_in_step: false,
+            slices: None,
             led_at: Duration::ZERO,
             rival: None,
         }
@@ -361,6 +374,24 @@ impl Group {
             && new.id == LEADER_ID
             && self.leader().is_some_and(is_same)
             && self.accepts_topics_of(new)
+    }
+
+    /// Collects a leader's slices. The last one returns all their topics, unless any is missing or from another version.
+    pub(super) fn add_slice(&mut self, new: &Registration) -> Option<BTreeSet<String>> {
+        let (number, count) = new.slice.filter(|_| new.id == LEADER_ID)?;
+        let is_next = |earlier: &Slices| {
+            (earlier.connection, earlier.version.counter, earlier.count + 1)
+                == (new.connection, new.version.counter, number)
+        };
+        let earlier = self.slices.take().filter(is_next);
+        let mut topics = if number == 1 { BTreeSet::new() } else { earlier?.topics };
+        topics.extend(new.topics.iter().map(|(topic, _)| topic.clone()));
+        if number == count {
+            return Some(topics);
+        }
+        self.slices =
+            Some(Slices { connection: new.connection, version: new.version, count: number, topics });
+        None
     }
 
     /// Returns whether `new` may set the group's topics. Call it before [`Self::insert`].

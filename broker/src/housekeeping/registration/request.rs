@@ -215,7 +215,11 @@ fn request(node: &Node, registration: &Registration, data_version: DataVersion, 
     let member_addrs = member_addrs.filter(|addrs| !addrs.is_empty() && !registration.is_second);
     let flag = |is_set: bool| is_set.then(|| true.to_string());
     let optional = [
-        (RegisterBroker::TOPICS_ARE_COMPLETE, flag(part.is_complete)),
+        (RegisterBroker::TOPICS_ARE_COMPLETE, flag(part.slice == Some((1, 1)))),
+        (
+            RegisterBroker::SLICE,
+            part.slice.filter(|(_, count)| *count > 1).map(|(number, count)| format!("{number}/{count}")),
+        ),
         (RegisterBroker::INCREMENT, part.deleted.map(|names| names.join(";"))),
         (RegisterBroker::DRAIN_ADDRESS, drain::redirect_address(node).map(String::from)),
         (RegisterBroker::GROUP_ID, group_id.map(|id| id.to_string())),

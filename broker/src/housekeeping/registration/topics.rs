@@ -28,8 +28,8 @@ pub struct Base {
 /// The topics of one request.
 pub(super) struct Part {
     pub topics: Vec<(String, TopicConfig)>,
-    /// Whether the group has no other topics.
-    pub is_complete: bool,
+    /// In a full registration, the number of this request from 1, and the number of requests.
+    pub slice: Option<(usize, usize)>,
     /// In an increment, the topics that were deleted.
     pub deleted: Option<Vec<String>>,
 }
@@ -37,8 +37,12 @@ pub(super) struct Part {
 impl Base {
     pub(super) fn in_full(&self) -> Vec<Part> {
         let slices = slices(self.topics.topics().map(|topic| self.entry(topic)).collect(), SLICE_BYTES);
-        let is_complete = slices.len() == 1;
-        slices.into_iter().map(|topics| Part { topics, is_complete, deleted: None }).collect()
+        let count = slices.len();
+        slices
+            .into_iter()
+            .zip(1..)
+            .map(|(topics, number)| Part { topics, slice: Some((number, count)), deleted: None })
+            .collect()
     }
 
     /// The changes since `earlier`, if they are few.
@@ -48,11 +52,7 @@ impl Base {
         let topics = changes.iter().filter_map(|(_, topic)| topic.map(|topic| self.entry(topic)));
         let mut slices = slices(topics.collect(), SLICE_BYTES);
         let fits = changes.len() <= CHANGES_MAX && slices.len() == 1 && self.permission == earlier.permission;
-        Some(Part {
-            topics: slices.pop().filter(|_| fits)?,
-            is_complete: false,
-            deleted: Some(deleted.collect()),
-        })
+        Some(Part { topics: slices.pop().filter(|_| fits)?, slice: None, deleted: Some(deleted.collect()) })
     }
 
     /// Masks a topic's permission by the broker's. A read-only topic is registered under the second name with no

@@ -205,6 +205,8 @@ impl RegisterBroker {
     /// delete the group's other topics. RocketMQ's name servers use their own
     /// `deleteTopicWithBrokerRegistration` setting instead.
     pub const TOPICS_ARE_COMPLETE: &str = "topicsAreComplete";
+    /// Trireme extension: `2/3` marks the second of three requests that together list all of the broker's topics.
+    pub const SLICE: &str = "slice";
     /// Trireme extension: the id of the broker's Raft group, in hexadecimal.
     pub const GROUP_ID: &str = "groupId";
     /// Trireme extension: the body has only the topics that changed since the last registration on this connection. The
