@@ -7,9 +7,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::tcp::OwnedWriteHalf;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+use crate::file_budget::AcceptedSocket;
 
 /// The listen backlog. After a failover all clients reconnect at once, and each one that overflows it waits a
 /// second to retry.
@@ -89,13 +91,15 @@ impl Net for TokioNet {
 
     #[expect(clippy::disallowed_methods, reason = "this is the platform layer")]
     fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
-        Box::pin(async move { split(TcpStream::connect(addr).await?, false) })
+        Box::pin(async move { split(TcpStream::connect(addr).await?, false, None) })
     }
 }
 
 impl Listener for TokioListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<Connection>> {
-        Box::pin(async move { split(self.listener.accept().await?.0, self.resets) })
+        Box::pin(
+            async move { split(self.listener.accept().await?.0, self.resets, Some(AcceptedSocket::count())) },
+        )
     }
 
     fn local_addr(&self) -> SocketAddr {
@@ -103,7 +107,7 @@ impl Listener for TokioListener {
     }
 }
 
-fn split(stream: TcpStream, resets: bool) -> io::Result<Connection> {
+fn split(stream: TcpStream, resets: bool, accepted: Option<AcceptedSocket>) -> io::Result<Connection> {
     stream.set_nodelay(true)?;
     if resets {
         rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO))?;
@@ -113,7 +117,22 @@ fn split(stream: TcpStream, resets: bool) -> io::Result<Connection> {
     let (reader, writer) = stream.into_split();
     let writer: Box<dyn AsyncWrite + Send + Unpin> =
         if resets { Box::new(WithoutFin(Some(writer))) } else { Box::new(writer) };
-    Ok(Connection { reader: Box::new(reader), writer, peer, local })
+    Ok(Connection { reader: Box::new(CountedReader { reader, _accepted: accepted }), writer, peer, local })
+}
+
+struct CountedReader {
+    reader: OwnedReadHalf,
+    _accepted: Option<AcceptedSocket>,
+}
+
+impl AsyncRead for CountedReader {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.reader).poll_read(context, buffer)
+    }
 }
 
 /// A write half that never sends a FIN, either on shutdown or on drop. `None` only while being dropped.

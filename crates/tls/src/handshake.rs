@@ -7,14 +7,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use platform::{Connection, Listener, Net};
+use platform::{Connection, FileBudget, Listener, Net};
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::AbortHandle;
 
 /// A connection that sends nothing for this long is closed, as RocketMQ closes idle ones.
 pub(crate) const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Per-port limit on connections that have not finished their handshake.
-const PENDING_MAX: usize = 4_096;
+/// The limit on connections that have not finished their handshake.
+const PENDING_MAX: usize = 8_192;
+/// This many may be pending even if the process is short of sockets.
+const PENDING_MIN: usize = 8;
+
+/// The handshakes' tasks, oldest first. Finished ones are removed lazily.
+type Pending = parking_lot::Mutex<VecDeque<AbortHandle>>;
+
+/// All ports share it, as they share the process's file descriptors.
+static PENDING: Pending = Pending::new(VecDeque::new());
 
 /// The first exchange on an accepted connection.
 pub(crate) trait Handshaker: Send + Sync + 'static {
@@ -50,8 +58,7 @@ impl Net for HandshakeNet {
 struct HandshakeListener {
     listener: Box<dyn Listener>,
     handshaker: Arc<dyn Handshaker>,
-    /// The handshakes' tasks, oldest first. Finished ones are removed only when it is full.
-    pending: parking_lot::Mutex<VecDeque<AbortHandle>>,
+    pending: &'static Pending,
     completed: mpsc::Sender<(Connection, bool)>,
     accepted: Mutex<mpsc::Receiver<(Connection, bool)>>,
 }
@@ -59,28 +66,29 @@ struct HandshakeListener {
 impl HandshakeListener {
     fn new(listener: Box<dyn Listener>, handshaker: Arc<dyn Handshaker>) -> Self {
         let (completed, accepted) = mpsc::channel(PENDING_MAX);
-        let pending = parking_lot::Mutex::default();
-        Self { listener, handshaker, pending, completed, accepted: Mutex::new(accepted) }
+        Self { listener, handshaker, pending: &PENDING, completed, accepted: Mutex::new(accepted) }
     }
 
-    fn start_handshake(&self, connection: Connection) {
-        let mut pending = self.pending.lock();
-        if pending.len() >= PENDING_MAX {
-            pending.retain(|task| !task.is_finished());
-        }
-        // Closing the newest instead would let silent connections lock everyone out.
-        if pending.len() >= PENDING_MAX
-            && let Some(oldest) = pending.pop_front()
-        {
-            oldest.abort();
-        }
+    /// Returns whether it has aborted another one to make room.
+    fn start_handshake(&self, connection: Connection) -> bool {
         let (handshaker, completed) = (Arc::clone(&self.handshaker), self.completed.clone());
         let task = platform::spawn(async move {
             if let Some(connection) = handshaker.handshake(connection).await {
                 let _ = completed.send(connection).await; // the listener may be gone
             }
         });
+        let limit =
+            if FileBudget::of_this_process().is_short_of_sockets() { PENDING_MIN } else { PENDING_MAX };
+        let mut pending = self.pending.lock();
+        while pending.front().is_some_and(AbortHandle::is_finished) {
+            pending.pop_front();
+        }
+        if pending.len() >= limit {
+            pending.retain(|task| !task.is_finished());
+        }
         pending.push_back(task.abort_handle());
+        // Closing the newest instead would let silent connections lock everyone out.
+        pending.len() > limit && pending.pop_front().inspect(AbortHandle::abort).is_some()
     }
 }
 
@@ -96,7 +104,10 @@ impl Listener for HandshakeListener {
                 tokio::select! {
                     biased;
                     Some(connection) = accepted.recv() => return Ok(connection),
-                    connection = self.listener.accept() => self.start_handshake(connection?),
+                    connection = self.listener.accept() => if self.start_handshake(connection?) {
+                        // The aborted task has yet to close its socket.
+                        tokio::task::yield_now().await;
+                    },
                 }
             }
         })
@@ -137,7 +148,10 @@ mod tests {
     #[tokio::test]
     async fn silent_connections_do_not_lock_out_a_new_one() {
         let listener = TokioNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
-        let listener = HandshakeListener::new(listener, Arc::new(FirstByte));
+        let listener = HandshakeListener {
+            pending: Box::leak(Box::default()),
+            ..HandshakeListener::new(listener, Arc::new(FirstByte))
+        };
         let mut silent: Vec<_> = (0..PENDING_MAX).map(|_| connect(&listener)).collect();
         let mut newest = connect(&listener);
         newest.write_all(b"x").await.unwrap();
