@@ -165,6 +165,11 @@ impl Node {
         }
     }
 
+    /// The size of the largest proposal that would not be [`ProposeError::Overloaded`] right now.
+    pub fn available_bytes(&self) -> usize {
+        self.shared.proposer.available_bytes()
+    }
+
     /// Spawns a task that awaits a proposal and acts on its outcome. It must be quick, and must not block.
     ///
     /// Under light load it runs on the Raft thread, which saves waking another. Otherwise it runs on the caller's

@@ -8,7 +8,7 @@
 //! the meantime; see [`crate::in_flight`].
 //!
 //! openraft limits only the number of messages, so the other limits are enforced here: bytes queued or in
-//! flight, entries in flight, and bytes and proposals per entry.
+//! flight, entries and messages in flight, and bytes and proposals per entry.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -51,6 +51,11 @@ const SMALL_ENTRY_INTERVAL_MAX: Duration = Duration::from_millis(5);
 /// Maximum number of full entries in flight, in addition to those above. It is enough to keep a slow disk or
 /// a distant follower busy.
 const FULL_ENTRIES_MAX: usize = 60;
+/// Maximum number of messages in flight, unless they are one proposal. openraft appends all waiting entries without
+/// yielding, and the time that takes follows the number of messages rather than their size.
+const UNITS_MAX: u32 = 32 << 10;
+/// More messages than a merged entry can hold.
+const ENTRY_UNITS_MAX: u32 = 4 << 10;
 /// Maximum number of queued proposals.
 const QUEUE_CAPACITY: usize = 64 << 10;
 /// Proposals are merged into an entry up to this payload size.
@@ -115,7 +120,7 @@ struct Batch {
     proposed: Proposed,
     callers: Vec<Caller>,
     retry_deadline: Instant,
-    permit: OwnedSemaphorePermit,
+    permit: Permit,
 }
 
 impl Content {
@@ -154,6 +159,10 @@ impl Proposer {
     /// The payload bytes that are queued or in flight.
     pub(crate) fn in_flight_bytes(&self) -> usize {
         IN_FLIGHT_BYTES_MAX.saturating_sub(self.bytes.available_permits())
+    }
+
+    pub(crate) fn available_bytes(&self) -> usize {
+        self.bytes.available_permits()
     }
 
     pub(crate) fn set_reserved_bytes(&self, bytes: u64) {
@@ -289,11 +298,25 @@ impl Queue {
     }
 }
 
+/// One entry's share of the [`Window`].
+struct Permit {
+    _entry: OwnedSemaphorePermit,
+    units: OwnedSemaphorePermit,
+}
+
+impl Permit {
+    /// Gives back what an entry of `unit_count` messages does not need.
+    fn shrink_to(&mut self, unit_count: u32) {
+        drop(self.units.split(self.units.num_permits().saturating_sub(unit_count as usize)));
+    }
+}
+
 /// Limits and paces the entries in flight.
 struct Window {
     first: Arc<Semaphore>,
     small: Arc<Semaphore>,
     full: Arc<Semaphore>,
+    units: Arc<Semaphore>,
     /// When the last permit was granted.
     last_acquired: Instant,
 }
@@ -305,13 +328,22 @@ impl Window {
             first: permits(1),
             small: permits(SMALL_ENTRIES_MAX),
             full: permits(FULL_ENTRIES_MAX),
+            units: permits(UNITS_MAX as usize),
             last_acquired: Instant::now(),
         }
     }
 
     /// Waits for a permit for one more entry. It is granted immediately if no entry is in flight, and
     /// otherwise after a short interval, when the first entry completes, or when a full entry is queued.
-    async fn acquire(&mut self, queued_bytes: &QueuedBytes, append_time: Duration) -> OwnedSemaphorePermit {
+    /// The entry's first proposal has `unit_count` messages.
+    async fn acquire(
+        &mut self,
+        queued_bytes: &QueuedBytes,
+        append_time: Duration,
+        unit_count: u32,
+    ) -> Permit {
+        let units =
+            Arc::clone(&self.units).acquire_many_owned(unit_count.clamp(ENTRY_UNITS_MAX, UNITS_MAX)).await;
         let small = async {
             sleep_until(
                 self.last_acquired + append_time.clamp(SMALL_ENTRY_INTERVAL_MIN, SMALL_ENTRY_INTERVAL_MAX),
@@ -331,7 +363,8 @@ impl Window {
             permit = full => permit,
         };
         self.last_acquired = Instant::now();
-        permit.expect("the semaphores are never closed")
+        let [entry, units] = [permit, units].map(|permit| permit.expect("the semaphores are never closed"));
+        Permit { _entry: entry, units }
     }
 }
 
@@ -407,7 +440,7 @@ pub(crate) async fn run(mut queue: Queue, raft: RaftHandle, views: watch::Receiv
                 carried_over = Some(first);
                 continue;
             }
-            permit = window.acquire(&queued_bytes, log.mean_append_time()) => permit,
+            permit = window.acquire(&queued_bytes, log.mean_append_time(), first.caller.unit_count) => permit,
         };
         let batch = build_batch(first, &mut queue, &mut carried_over, permit);
         if submit(&raft, batch, &submissions).await.is_err() {
@@ -430,13 +463,14 @@ fn build_batch(
     first: QueuedProposal,
     queue: &mut Queue,
     carried_over: &mut Option<QueuedProposal>,
-    permit: OwnedSemaphorePermit,
+    mut permit: Permit,
 ) -> Batch {
     let retry_deadline = Instant::now() + RETRY_TIMEOUT;
     let QueuedProposal { content, term, caller } = first;
     let mut bytes = content.bytes();
     let proposal = match content {
         Content::Command(bytes) => {
+            permit.shrink_to(0);
             let proposed = Proposed::Command(bytes);
             return Batch { term, proposed, callers: vec![caller], retry_deadline, permit };
         }
@@ -460,6 +494,7 @@ fn build_batch(
             }
         }
     }
+    permit.shrink_to(count);
     let proposed = Proposed::Units { slot: PartsSlot::new(parts), count };
     Batch { term, proposed, callers, retry_deadline, permit }
 }
@@ -567,6 +602,22 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
+    async fn a_huge_batch_is_in_flight_alone() {
+        let (mut window, waiting) = (Window::new(), QueuedBytes::default());
+        let mut acquire = async |unit_count| {
+            let permit = window.acquire(&waiting, Duration::ZERO, unit_count);
+            let mut permit = tokio::time::timeout(Duration::from_secs(1), permit).await.ok()?;
+            permit.shrink_to(unit_count);
+            Some(permit)
+        };
+        let small = [acquire(1).await.unwrap(), acquire(UNITS_MAX - 1).await.unwrap()];
+        assert!(acquire(80_000).await.is_none());
+        drop(small);
+        let _huge = acquire(80_000).await.unwrap();
+        assert!(acquire(1).await.is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn the_interval_between_small_entries_follows_the_append_time() {
         let (mut window, waiting, ms) = (Window::new(), QueuedBytes::default(), Duration::from_millis);
         let mut in_flight = Vec::new();
@@ -575,7 +626,7 @@ mod tests {
         {
             let started_at = Instant::now();
             waiting.add(queued_bytes);
-            in_flight.push(window.acquire(&waiting, ms(append_ms)).await);
+            in_flight.push(window.acquire(&waiting, ms(append_ms), 1).await);
             assert_eq!(started_at.elapsed(), ms(waits_ms), "entry {}", in_flight.len());
         }
     }

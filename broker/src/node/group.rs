@@ -31,6 +31,8 @@ use crate::state::{
 
 /// How long to wait for a change to be applied before reporting its outcome as unknown.
 pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most topics or groups in one entry, which the Raft thread applies without yielding.
+const LIST_ROWS_MAX: usize = 4_096;
 
 /// Maximum number of entries to scan for the first message in the log.
 const EARLIEST_ENTRIES_MAX: u64 = 1 << 16;
@@ -332,11 +334,30 @@ impl Group {
         if changes.iter().any(deletes) { Some(self.deletion.lock().await) } else { None }
     }
 
-    /// Commits a client's changes. They are atomic if the ticket has a sequence number.
+    /// Commits a client's changes. They are atomic if the ticket has a sequence number, and no list exceeds `LIST_ROWS_MAX`.
     ///
     /// # Errors
     /// See [`SubmitError`].
-    pub async fn submit_with(&self, ticket: Ticket, changes: Vec<Change>) -> Result<(), SubmitError> {
+    pub async fn submit_with(&self, ticket: Ticket, mut changes: Vec<Change>) -> Result<(), SubmitError> {
+        let mut is_partial = false;
+        let submitted = async {
+            while let Some(part) = changes.iter_mut().find_map(|change| change.split_first(LIST_ROWS_MAX)) {
+                self.reserve_space(&part)?;
+                submit::submit_with(&self.raft, Ticket { sequence: None, ..ticket }, &[part], SUBMIT_TIMEOUT)
+                    .await?;
+                is_partial = true;
+            }
+            self.submit_together(ticket, changes).await
+        };
+        match submitted.await {
+            Err(error) if is_partial && error.is_definite() => {
+                Err(SubmitError::Unknown(format!("only the first part of the list was stored: {error}")))
+            }
+            result => result,
+        }
+    }
+
+    async fn submit_together(&self, ticket: Ticket, changes: Vec<Change>) -> Result<(), SubmitError> {
         let _guard = if ticket.sequence.is_some() { self.lock_if_deleting(&changes).await } else { None };
         if ticket.sequence.is_none() {
             for change in changes {

@@ -129,6 +129,19 @@ pub enum Change {
 }
 
 impl Change {
+    /// Takes the first `count` rows of a list of topics or groups as a change of their own, if more remain.
+    pub fn split_first(&mut self, count: usize) -> Option<Self> {
+        match *self {
+            Self::PutTopics { ref mut topics, only_new, now_ms } if topics.len() > count => {
+                Some(Self::PutTopics { topics: topics.drain(..count).collect(), only_new, now_ms })
+            }
+            Self::PutGroups { ref mut groups, only_new, now_ms } if groups.len() > count => {
+                Some(Self::PutGroups { groups: groups.drain(..count).collect(), only_new, now_ms })
+            }
+            _ => None,
+        }
+    }
+
     /// Returns whether the change is safe to apply after newer ones, because it only creates what is missing.
     pub fn is_reorderable(&self) -> bool {
         matches!(self, Self::PutTopics { only_new: true, .. } | Self::PutGroups { only_new: true, .. })

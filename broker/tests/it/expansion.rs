@@ -104,3 +104,19 @@ async fn a_heartbeat_is_bounded_before_it_creates_anything() {
     assert_eq!(peer.call(retry_topic).await.code, ResponseCode::TOPIC_NOT_EXIST);
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_long_list_of_groups_takes_several_entries() {
+    let node = Node::start_newest("").await;
+    let peer = node.connect().await;
+    peer.create_topic("T", 1, 6).await;
+    let log_index = async || peer.ok(send("T", 0, "", "x")).await.ext.i64("index").unwrap().unwrap();
+    let groups: Vec<_> = (0..9_000).map(|n| json!({"groupName": format!("listed{n}")})).collect();
+    let (before, list) = (log_index().await, json!({"groupConfigList": groups}).to_string());
+    peer.ok(Command::request(code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST).with_body(list)).await;
+    assert!(log_index().await > before + 3);
+    let all = json(&peer.ok(Command::request(code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG)).await.body);
+    let names = all["subscriptionGroupTable"].as_object().unwrap().keys();
+    assert_eq!(names.filter(|name| name.starts_with("listed")).count(), 9_000);
+    node.stop().await;
+}

@@ -51,7 +51,10 @@ pub async fn run(node: Arc<Node>) {
 /// Responds to the sends whose deadlines have passed. Those that never left this node are rejected; the
 /// outcome of the others is unknown.
 fn expire(node: &Arc<Node>) {
-    let (in_flight, queued) = node.services.sequencer.lock().take_expired(node.monotonic());
+    let mut state = node.services.sequencer.lock();
+    let is_overloaded = state.is_overloaded();
+    let (in_flight, queued) = state.take_expired(node.monotonic());
+    drop(state);
     for Bundle { sends, encoded, .. } in in_flight {
         for send in sends {
             if encoded.is_some() {
@@ -61,7 +64,6 @@ fn expire(node: &Arc<Node>) {
             }
         }
     }
-    let is_overloaded = queued.iter().any(|queued| queued.reason == WaitReason::Overloaded);
     let rejection = if is_overloaded { overloaded() } else { no_leader() };
     for send in queued.into_iter().flat_map(|queued| queued.sends) {
         send.reject(node, rejection.clone());

@@ -124,9 +124,13 @@ fn submit_local(
     sends: Vec<PendingSend>,
     is_dequeued: bool,
 ) -> Result<(), (Vec<PendingSend>, WaitReason)> {
+    let sequencer = &node.services.sequencer;
+    if !propose::has_capacity(node, || sends.iter().map(|send| send.payload.estimated_bytes()).sum()) {
+        let is_next = sequencer.admits(&mut sequencer.lock(), term, is_dequeued);
+        return Err((sends, if is_next { WaitReason::Overloaded } else { WaitReason::Closed }));
+    }
     let mut builder = propose::build(node, term, sends.iter().map(|send| &send.payload));
     let staged = respond_to_unstaged(node, sends, &mut builder.plans);
-    let sequencer = &node.services.sequencer;
     let mut state = sequencer.lock();
     if !staged.is_empty() && !sequencer.admits(&mut state, term, is_dequeued) {
         return Err((staged, WaitReason::Closed));

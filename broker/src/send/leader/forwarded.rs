@@ -25,7 +25,7 @@ use crate::request::Rejection;
 use crate::send::SendPayload;
 use crate::send::leader::dedup::Duplicate;
 use crate::send::leader::propose::{
-    self, CAPACITY_POLL_INTERVAL, CAPACITY_TIMEOUT, InFlightProposal, SendPlan, overloaded, to_rejection,
+    self, CAPACITY_TIMEOUT, InFlightProposal, SendPlan, overloaded, to_rejection,
 };
 use crate::send::outcome::no_leader;
 use crate::send::wire::{self, FrameHeader, FrameResponse, SendOutcome};
@@ -182,7 +182,8 @@ async fn propose_all(
             Ok(proposed) => return Some((builder.plans, proposed)),
             // Waiting here preserves order, because this task handles all of the peer's frames.
             Err(ProposeError::Overloaded) if node.monotonic() < deadline => {
-                tokio::time::sleep(CAPACITY_POLL_INTERVAL).await;
+                let bytes = sends.iter().map(SendPayload::estimated_bytes).sum();
+                propose::wait_for_capacity(node, bytes, deadline).await;
                 continue;
             }
             Err(error) => to_rejection(node, &error)?,

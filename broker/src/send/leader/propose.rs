@@ -83,6 +83,22 @@ pub fn build<'a>(
     builder
 }
 
+/// Whether Raft probably has room for sends of this estimated size. Building their proposal to find out is expensive.
+pub fn has_capacity(node: &Node, estimated_bytes: impl FnOnce() -> usize) -> bool {
+    let available = node.group.raft.available_bytes();
+    available >= node.group.raft.entry_bytes_max() || available >= estimated_bytes()
+}
+
+/// Waits until sends that found Raft overloaded are worth proposing again, or until the monotonic time `deadline`.
+pub async fn wait_for_capacity(node: &Node, estimated_bytes: usize, deadline: Duration) {
+    loop {
+        tokio::time::sleep(CAPACITY_POLL_INTERVAL).await;
+        if has_capacity(node, || estimated_bytes) || node.monotonic() >= deadline {
+            return;
+        }
+    }
+}
+
 impl ProposalBuilder {
     fn add(&mut self, node: &Node, term: u64, send: &SendPayload) -> Result<SendPlan, Rejection> {
         let is_full = node.group.is_disk_full();

@@ -18,8 +18,7 @@ use crate::node::Node;
 use crate::request::{Rejection, ResponseSink};
 use crate::send::leader::dedup::{Duplicate, is_key_known};
 use crate::send::leader::propose::{
-    self, CAPACITY_POLL_INTERVAL, CAPACITY_TIMEOUT, InFlightProposal, SendPlan, StagedSend, overloaded,
-    to_rejection,
+    self, CAPACITY_TIMEOUT, InFlightProposal, SendPlan, StagedSend, overloaded, to_rejection,
 };
 use crate::send::outcome::{SendAck, overtaken};
 use crate::send::{PendingSend, SendPayload};
@@ -124,7 +123,8 @@ impl SessionSends {
                 return reject_all(node, waiting, &overloaded());
             }
             sends = waiting;
-            tokio::time::sleep(CAPACITY_POLL_INTERVAL).await;
+            let bytes = sends.iter().map(|send| send.payload.estimated_bytes()).sum();
+            propose::wait_for_capacity(node, bytes, deadline).await;
         }
     }
 

@@ -249,6 +249,11 @@ impl SequencerState {
         self.is_draining_queue = false;
     }
 
+    /// Whether the queue is held up by an overloaded leader, rather than by a missing one.
+    pub fn is_overloaded(&self) -> bool {
+        self.queue.front().is_some_and(|head| head.reason == WaitReason::Overloaded)
+    }
+
     pub fn has_in_flight(&self) -> bool {
         !self.in_flight.is_empty()
     }
