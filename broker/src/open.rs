@@ -313,6 +313,7 @@ fn open_store(
         lock_clock,
         timers: TimerState::default(),
         takeover,
+        large_pops: Arc::new(tokio::sync::Semaphore::new(crate::node::services::LARGE_POP_BYTES_MAX)),
         half_claims: TermClaims::default(),
         dead_letter_claims: TermClaims::default(),
         recent_removals: RecentRemovals::default(),

@@ -37,6 +37,8 @@ pub struct PopParams {
     /// Whether to lease from one queue only, and stop before the first message group that repeats. The messages can then
     /// be processed in any order.
     pub has_distinct_groups: bool,
+    /// If the messages are larger than this together, none is leased.
+    pub bytes_max: Option<u64>,
     /// The attempt id of an ordered pop. A retry with the same id gets the same messages.
     pub attempt: Option<String>,
 }

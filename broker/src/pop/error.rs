@@ -34,6 +34,9 @@ pub enum PopError {
     /// The lease table, which all groups share, is full.
     #[error(transparent)]
     TableFull(SubmitError),
+    /// The messages exceed what the forwarding node has reserved.
+    #[error("too many large responses are in flight to take {bytes} more bytes; pop again")]
+    NoRoom { bytes: u64 },
     #[error("too many cold reads are waiting for the disk")]
     TooManyReads,
     #[error("failed to read messages: {0}")]

@@ -301,6 +301,9 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
             break;
         }
     }
+    if params.bytes_max.is_some_and(|bytes_max| candidates.bytes > bytes_max) {
+        return Err(PopError::NoRoom { bytes: candidates.bytes });
+    }
     let scans: Vec<_> = std::mem::take(&mut candidates.scans);
     if scans.is_empty() {
         return match candidates.held {

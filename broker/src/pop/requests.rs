@@ -22,6 +22,7 @@ use crate::pop::check::{PopParams, parse_filter};
 use crate::pop::dead_letter;
 use crate::pop::error::PopError;
 use crate::pop::response::revive_queue_id;
+use crate::request::large_pop::{BYTES_MAX_FIELD, BYTES_NEEDED_FIELD};
 use crate::request::{
     HandlerResult, Origin, Rejection, Request, RequestError, Response, error_response, success,
 };
@@ -71,6 +72,7 @@ pub async fn pop(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
         queue_id: header.queue_id,
         count: distinct_groups.unwrap_or(header.max_msg_nums),
         has_distinct_groups: distinct_groups.is_some(),
+        bytes_max: request.ext.i64(BYTES_MAX_FIELD)?.map(|bytes| bytes.max(0) as u64),
         invisible_ms: header.invisible_ms.max(0),
         from_first: header.init_mode == INIT_MODE_MIN,
         subscribed_at: subscribed_at(&request)?,
@@ -97,6 +99,11 @@ pub async fn pop(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
                 reply: Reply { head, chunks: popped.messages, shared_bytes: popped.mapped_bytes },
                 was_held: popped.was_held,
             })
+        }
+        Err(error @ PopError::NoRoom { bytes }) => {
+            let mut response = pop_error_response(&node, &request, &header, error);
+            response.reply.head.ext.insert_number(BYTES_NEEDED_FIELD, bytes);
+            Ok(response)
         }
         Err(error) => Ok(pop_error_response(&node, &request, &header, error)),
     }
@@ -142,9 +149,10 @@ impl From<PopError> for RequestError {
                 return rejection.into();
             }
             PopError::Timeout | PopError::ConsumerGone | PopError::GroupNotApplied => code::POLLING_TIMEOUT,
-            PopError::TooManyWaiters(_) | PopError::TooManyLeases { .. } | PopError::TableFull(_) => {
-                code::POLLING_FULL
-            }
+            PopError::TooManyWaiters(_)
+            | PopError::TooManyLeases { .. }
+            | PopError::TableFull(_)
+            | PopError::NoRoom { .. } => code::POLLING_FULL,
             PopError::TooManyReads => code::SYSTEM_BUSY,
             PopError::Group(_) | PopError::NotProposed(_) | PopError::FeatureLevel(_) => {
                 code::SERVICE_NOT_AVAILABLE
@@ -327,6 +335,7 @@ fn unfiltered_params(group: String, topic: String, queue_id: i32, count: i32) ->
         is_order: false,
         is_fifo_group: false,
         has_distinct_groups: false,
+        bytes_max: None,
         attempt: None,
     }
 }

@@ -35,6 +35,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The number of lease ranges that are revived concurrently.
 const IN_FLIGHT_MAX: usize = 64;
+/// Once their copies have this size, the rest wait for the next round.
+const IN_FLIGHT_BYTES_MAX: usize = 4 << 20;
 /// The size at which an entry accepts no more copies.
 const BATCH_BYTES: usize = 256 << 10;
 /// How long a node must be caught up before it assumes that it sees pops as they happen.
@@ -123,20 +125,26 @@ async fn revive_expired(node: &Arc<Node>, expiries: &SharedExpiryQueue) {
         let reading = {
             let expired = Arc::clone(&expired);
             node.platform.tasks.spawn_blocking(move || {
-                Ok(expired.iter().map(|expired| copy_expired(&reader, expired)).collect::<Vec<_>>())
+                let mut budget = IN_FLIGHT_BYTES_MAX;
+                Ok(expired
+                    .iter()
+                    .map(|expired| copy_expired(&reader, expired, &mut budget))
+                    .collect::<Vec<_>>())
             })
         };
         let copies = reading.await.unwrap_or_else(|error| {
             warn!(%error, "failed to read expired popped messages; retrying");
             expired.iter().map(|_| RetryCopies { needs_retry: true, ..RetryCopies::default() }).collect()
         });
-        let mut to_retry = Vec::new();
+        let (mut to_retry, mut unfinished) = (Vec::new(), Vec::new());
         let proposed: Vec<_> = copies
             .into_iter()
             .enumerate()
             .flat_map(|(index, copies)| {
                 if copies.needs_retry {
                     to_retry.push(index);
+                } else if copies.is_unfinished {
+                    unfinished.push(index);
                 }
                 copies.proposals.into_iter().map(move |proposal| (index, proposal))
             })
@@ -155,6 +163,9 @@ async fn revive_expired(node: &Arc<Node>, expiries: &SharedExpiryQueue) {
         to_retry.dedup();
         // The retry skips any message that has been redelivered by then.
         let (mut expiries, retry_at) = (expiries.lock(), node.monotonic() + RETRY_DELAY);
+        for index in unfinished.into_iter().filter(|index| !to_retry.contains(index)) {
+            expiries.schedule(expired[index].clone(), node.monotonic());
+        }
         for index in to_retry {
             expiries.schedule(expired[index].clone(), retry_at);
         }
@@ -167,6 +178,8 @@ struct RetryCopies {
     proposals: Vec<Proposal>,
     /// Whether some messages could not be read this time.
     needs_retry: bool,
+    /// Whether some did not fit into this round.
+    is_unfinished: bool,
 }
 
 /// The reason why a message could not be copied.
@@ -206,17 +219,22 @@ impl Batch {
     }
 }
 
-/// Copies the messages in `expired` that are still unacknowledged.
-fn copy_expired(node: &Node, expired: &ExpiringRange) -> RetryCopies {
+/// Copies the messages in `expired` that are still unacknowledged, until they have used up the bytes in `budget`.
+fn copy_expired(node: &Node, expired: &ExpiringRange, budget: &mut usize) -> RetryCopies {
     let held: Vec<(LeaseHandle, bool)> = {
         let tables = node.group.tables();
         let Some(popped) = tables.popped(&expired.queue) else { return RetryCopies::default() };
         expired.remaining(popped).map(|held| (held, popped.is_ordered(held.offset))).collect()
     };
     let (mut batches, mut batch, mut needs_retry) = (Vec::new(), Batch::new(node, expired), false);
+    let mut is_unfinished = false;
     for (held, is_in_order) in held {
         if is_in_order {
             batch.revive.uncopied.push(held);
+            continue;
+        }
+        if *budget == 0 {
+            is_unfinished = true;
             continue;
         }
         if batch.units.len() >= BATCH_BYTES {
@@ -224,7 +242,10 @@ fn copy_expired(node: &Node, expired: &ExpiringRange) -> RetryCopies {
         }
         let before = batch.units.len();
         match append_copy(node, expired, held, &mut batch.units) {
-            Ok(()) => batch.revive.copied.push(held),
+            Ok(()) => {
+                *budget = budget.saturating_sub(batch.units.len() - before);
+                batch.revive.copied.push(held);
+            }
             Err(reason @ (CopyError::Purged | CopyError::Lost(_))) => {
                 let (topic, group) = (&expired.queue.topic, &expired.queue.group);
                 let (queue_id, offset) = (expired.queue.queue_id, held.offset);
@@ -248,7 +269,7 @@ fn copy_expired(node: &Node, expired: &ExpiringRange) -> RetryCopies {
         needs_retry = true;
         Vec::new()
     });
-    RetryCopies { proposals, needs_retry }
+    RetryCopies { proposals, needs_retry, is_unfinished }
 }
 
 /// Reads a leased message, wherever it has been relocated to. Blocks on the disk.

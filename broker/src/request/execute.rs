@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use platform::mutants::is_active;
-use protocol::{Command, ResponseCode as code};
+use protocol::{Command, RequestCode, ResponseCode as code};
 use raft::node_name;
 use tracing::debug;
 
@@ -23,8 +23,8 @@ use crate::request::forward::{FORWARD_TIMEOUT, ForwardOutcome, forward, is_not_l
 use crate::request::long_poll::Hold;
 use crate::request::{
     Attempt, HandlerFn, HandlerResult, HandlerSpec, Origin, RawRequest, RebuildResponse, Request,
-    RequestError, Resolution, Response, ResponseSink, RetryPolicy, ServedBy, error_response, success,
-    unknown_outcome,
+    RequestError, Resolution, Response, ResponseSink, RetryPolicy, ServedBy, error_response, large_pop,
+    success, unknown_outcome,
 };
 
 use crate::state::ChangeStatus;
@@ -281,7 +281,13 @@ async fn resolve_by_sequence(
 async fn execute_remote(node: Arc<Node>, spec: HandlerSpec, request: Request, sink: ResponseSink) {
     let (request, hold) = Hold::choose(&node, request);
     let request = Arc::new(if spec.forwards_client_id { with_client_id(&node, request) } else { request });
-    match forward_until_resolved(&node, spec, &request).await {
+    let send = |request| forward_until_resolved(&node, spec, request);
+    let forwarded = if request.code == RequestCode::POP_MESSAGE {
+        large_pop::forward(&node, &request, send).await
+    } else {
+        send(Arc::clone(&request)).await
+    };
+    match forwarded {
         Ok(Some(response)) => {
             hold.finish(&response.reply.head).await;
             sink.respond(response);
@@ -301,8 +307,9 @@ fn leader_timeout(request: &Request) -> Duration {
 async fn forward_until_resolved(
     node: &Arc<Node>,
     spec: HandlerSpec,
-    request: &Arc<Request>,
+    request: Arc<Request>,
 ) -> Result<Option<Response>, RequestError> {
+    let request = &request;
     let mut deadline = request.received_at + leader_timeout(request);
     loop {
         let remaining = deadline.saturating_sub(node.monotonic());
@@ -340,6 +347,15 @@ async fn forward_until_resolved(
                             is_term_bound.then_some(Attempt { term: leader.term, applied_index, deadline });
                         match resolve(node, request, spec.retry, attempt).await {
                             Resolution::Applied(reply) => return Ok(Some(reply.into())),
+                            Resolution::NotApplied
+                                if node.monotonic() >= deadline
+                                    && node.group.is_caught_up()
+                                    && LeaderLocation::current(&node.group)
+                                        == LeaderLocation::Remote(leader) =>
+                            {
+                                let remark = format!("the leader is too busy to respond in time: {reason}");
+                                return Err(RequestError::rejected(code::SERVICE_NOT_AVAILABLE, remark));
+                            }
                             Resolution::NotApplied => {}
                             Resolution::Unknown(detail) if detail.is_empty() => {
                                 return Err(RequestError::Unknown(reason));

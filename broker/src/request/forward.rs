@@ -83,7 +83,7 @@ pub async fn forward(
         Ok(response) => response,
     };
     match codec::decode::<PeerResponse>(&response) {
-        Ok(PeerResponse::Frame(frame)) => match decode_reply(&frame, request) {
+        Ok(PeerResponse::Frame(frame)) => match decode_reply(frame, request) {
             // The peer lost leadership in the meantime, and does not know the outcome either.
             Ok(reply) if is_unknown_outcome(&reply) => unknown(reply.remark.unwrap_or_default()),
             Ok(reply) => ForwardOutcome::Reply(reply),
@@ -112,7 +112,7 @@ pub async fn query_node(
     let response =
         response.inspect_err(|error| debug!(node = node_name(node), %error, "failed to query peer")).ok()?;
     match codec::decode::<PeerResponse>(&response) {
-        Ok(PeerResponse::Frame(frame)) => decode_reply(&frame, request).ok(),
+        Ok(PeerResponse::Frame(frame)) => decode_reply(frame, request).ok(),
         _ => None,
     }
 }
@@ -139,7 +139,7 @@ enum ReplyError {
 }
 
 /// Decodes the leader's reply, and restores the request id and header encoding that the client expects.
-fn decode_reply(frame: &[u8], request: &Command) -> Result<Command, ReplyError> {
+fn decode_reply(frame: Bytes, request: &Command) -> Result<Command, ReplyError> {
     let reply = protocol::frame::decode(&mut BytesMut::from(frame))?;
     let mut reply = reply.ok_or(ReplyError::Truncated)?;
     reply.opaque = request.opaque;

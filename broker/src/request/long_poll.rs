@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::node::services::pop::waiters::{ANY_QUEUE, WaitHandle};
 use crate::node::services::pull::types::Filter;
 
-const POLL_TIME_FIELD: &str = "pollTime";
+pub(super) const POLL_TIME_FIELD: &str = "pollTime";
 /// The leader holds a forwarded pop no longer than this either.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 

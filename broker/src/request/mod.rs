@@ -13,6 +13,7 @@
 pub mod execute;
 pub mod forward;
 mod handler;
+pub mod large_pop;
 mod long_poll;
 
 pub use handler::{

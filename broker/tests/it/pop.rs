@@ -495,3 +495,26 @@ async fn consumers_share_messages_one_by_one() {
     assert_eq!(bodies, (0..300).collect::<Vec<_>>());
     node.stop().await;
 }
+
+#[tokio::test]
+async fn large_messages_whose_leases_expire_together_are_each_redelivered_once() {
+    let (node, peer) = with_messages("T", 1, &[]).await;
+    assert!(pop(&peer, &pop_header("T", 60_000, 0)).await.is_empty());
+    let mut leased = Vec::new();
+    for digit in 0..6 {
+        peer.send("T", 0, "", &digit.to_string().repeat(3 << 20)).await;
+        leased.extend(pop_some(&peer, &pop_header("T", 60_000, 0)).await);
+    }
+    let expire = |message: &Message| {
+        peer.ok(message.request(code::CHANGE_MESSAGE_INVISIBLETIME).with("invisibleTime", 1))
+    };
+    futures_util::future::join_all(leased.iter().map(expire)).await;
+    let mut digits = Vec::new();
+    while digits.len() < 6 {
+        let popped = pop_some(&peer, &pop_header("T", 60_000, 1_000)).await;
+        digits.extend(popped.iter().map(|message| message.body.as_bytes()[0]));
+    }
+    digits.sort_unstable();
+    assert_eq!(digits, b"012345");
+    node.stop().await;
+}

@@ -1,9 +1,12 @@
 //! Many clients, large messages and few files cost a node no more than their share.
 
-use harness::{ClientProxyOptions, ClusterOptions, WAIT_TIMEOUT, eventually};
+use futures_util::future::join_all;
+use harness::{ClientProxyOptions, ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually};
+use platform::{Net, TokioNet};
+use protocol::command::pop::PopRequest;
 use protocol::{Command, RequestCode, ResponseCode as code};
 
-use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
+use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 use crate::raw_peer::Peer;
 
 fn single(name: &str) -> ClusterOptions {
@@ -14,6 +17,11 @@ fn anonymous_mib(pid: i32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
     line.split_whitespace().next().unwrap().parse::<u64>().unwrap() >> 10
+}
+
+async fn limit_files(pid: i32, count: u32) {
+    let args = [format!("--pid={pid}"), format!("--nofile={count}:")];
+    assert!(tokio::process::Command::new("prlimit").args(args).status().await.unwrap().success());
 }
 
 #[tokio::test]
@@ -79,22 +87,63 @@ async fn a_node_without_file_descriptors_does_not_blame_its_disk() {
         (Peer::connect(&group.leader_addr().await, None).await, group.cluster.pid(0).unwrap());
     let send = group.client.send_request(&TestGroup::queues()[0], vec![7; 64 << 10], "");
     assert_eq!(client.call(send.clone()).await.code, code::SUCCESS);
-    let limit_files = async |count: u32| {
-        let args = [format!("--pid={pid}"), format!("--nofile={count}:")];
-        assert!(tokio::process::Command::new("prlimit").args(args).status().await.unwrap().success());
-    };
 
-    limit_files(3).await;
+    limit_files(pid, 3).await;
     let mut remarks = Vec::new();
     for _ in 0..64 {
         remarks.extend(client.call(send.clone()).await.remark);
     }
     assert!(remarks.last().is_some_and(|remark| remark.contains(CAUSE)), "{remarks:?}");
-    limit_files(1_024).await;
+    limit_files(pid, 1_024).await;
     let addr = group.leader_addr().await;
     eventually("sends to resume", WAIT_TIMEOUT, async || {
         group.client.call_ok(&addr, send.clone(), REQUEST_TIMEOUT).await.ok()
     })
     .await;
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn silent_connections_leave_files_for_the_log_and_for_other_clients() {
+    let options = single("silent").with("mappedFileSizeCommitLog", 1 << 20).with("maxMessageSize", 128 << 10);
+    let group = TestGroup::start_with(options).await;
+    let addr = group.leader_addr().await;
+    limit_files(group.cluster.pid(0).unwrap(), 256).await;
+    let silent = join_all((0..300).map(|_| TokioNet.connect(&addr))).await;
+    assert!(silent.iter().flatten().count() > 256);
+    let mut client = Peer::connect(&addr, None).await;
+    let send = group.client.send_request(&TestGroup::queues()[0], vec![7; 64 << 10], "");
+    for _ in 0..64 {
+        assert_eq!(client.call(send.clone()).await.remark, None);
+    }
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_large_pop_leases_nothing_until_its_follower_has_room() {
+    let group = TestGroup::start("large-pops").await;
+    group.cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
+    let mut leader = Peer::connect(&group.leader_addr().await, None).await;
+    let send = group.client.send_request(&TestGroup::queues()[0], vec![7; 1 << 20], "");
+    assert_eq!(leader.call(send).await.code, code::SUCCESS);
+    let pop = |number: usize| {
+        let (consumer_group, topic) = (format!("large-{number}"), TOPIC.to_owned());
+        let header = PopRequest {
+            consumer_group,
+            topic,
+            max_msg_nums: 1,
+            invisible_ms: 3_600_000,
+            ..PopRequest::default()
+        };
+        Command::request(RequestCode::POP_MESSAGE).with_header(&header)
+    };
+    assert_eq!(leader.call(pop(0).with("maxResponseBytes", 1_000)).await.code, code::POLLING_FULL);
+
+    let follower = group.cluster.broker_addr(group.followers(group.leader().await)[0]);
+    let receive = async |number| {
+        let pop = async || group.client.call_ok(&follower, pop(number), WAIT_TIMEOUT).await.ok();
+        assert!(eventually("the message", WAIT_TIMEOUT, pop).await.body.len() > 1 << 20);
+    };
+    join_all((0..24).map(receive)).await;
     group.cluster.finish().await.unwrap();
 }

@@ -56,6 +56,9 @@ use crate::node::write_rate::WriteRate;
 use crate::state::lock_clock::LockClock;
 use crate::state::{AppliedChanges, PoppedQueue, RecentResets, SessionJournal};
 
+/// A follower's memory for the large pops that it forwards; see `request/large_pop.rs`.
+pub const LARGE_POP_BYTES_MAX: usize = 16 << 20;
+
 /// Per-feature state, built in `open.rs`. None of it outlives the process.
 pub struct Services {
     /// Orders the sends of this node's clients.
@@ -78,6 +81,8 @@ pub struct Services {
     pub notices: Mutex<Notices>,
     /// Set if running consumers may have positions in another group's log.
     pub takeover: Takeover,
+    /// One permit for each free byte of [`LARGE_POP_BYTES_MAX`].
+    pub large_pops: Arc<tokio::sync::Semaphore>,
     /// The queues that a pop is reading.
     pub pop_claims: QueueClaims,
     /// Pops that are waiting for a message.
