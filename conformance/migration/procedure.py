@@ -41,9 +41,13 @@ class Procedure:
             return condition()
         wait_for(what, poll, TIMEOUT_S)
 
+    def master(self, broker: str) -> str:
+        """A group's leader, which leaves the routes briefly if its lease lapses on a busy machine."""
+        return str(wait_for(f"the leader of {broker}", lambda: self.cluster.master(broker), TIMEOUT_S))
+
     def create_topics(self, broker: str, perm: str) -> None:
         """Creates every consumer group and topic on one broker group."""
-        leader = self.cluster.master(broker)
+        leader = self.master(broker)
         for topic in map(topic_of, WORKLOADS):
             self.admin("updateSubGroup", "-b", leader, "-g", topic)
             self.admin("updateTopic", "-b", leader, "-t", topic, "-r", QUEUES, "-w", QUEUES, "-p", perm)
@@ -62,8 +66,8 @@ class Procedure:
     def switch(self, workloads: tuple[str, ...], source: str, target: str) -> None:
         """Opens the target's queues for producers, then closes the source's."""
         for topic in map(topic_of, workloads):
-            self.admin("updateTopicPerm", "-b", self.cluster.master(target), "-t", topic, "-p", "6")
-            self.admin("updateTopicPerm", "-b", self.cluster.master(source), "-t", topic, "-p", "4")
+            self.admin("updateTopicPerm", "-b", self.master(target), "-t", topic, "-p", "6")
+            self.admin("updateTopicPerm", "-b", self.master(source), "-t", topic, "-p", "4")
 
     def drain(self, workloads: tuple[str, ...], broker: str) -> None:
         """Waits until the broker's queues, retry topics included, have stopped growing and have no lag."""
