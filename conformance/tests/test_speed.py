@@ -70,8 +70,9 @@ class ReportTest(unittest.TestCase):
 
     def test_tables_are_rectangular(self):
         for name, section in sections.SECTIONS.items():
-            lines = section.render({case: rounds(1, 2) for case in section.cases}).splitlines()
-            self.assertEqual(len({line.count("|") for line in lines if line.startswith("|")}), 1, name)
+            blocks = section.render({case: rounds(1, 2) for case in section.cases}).split("\n\n")
+            widths = [{line.count("|") for line in block.splitlines()} for block in blocks if block.startswith("|")]
+            self.assertEqual({len(table) for table in widths}, {1}, name)
 
     def test_the_comparison_has_only_what_both_builds_ran(self):
         text = sections.comparison(throughput_results() | {NEW.old(): rounds(300)}, sections.THROUGHPUT)
