@@ -58,6 +58,9 @@ class Complaints(unittest.TestCase):
         self.assertTrue(send_given_up_by_cpp((locked + failed) * 5))
         self.assertIsNone(send_given_up_by_cpp(locked + failed * 5), "a broker refused four tries")
         self.assertIsNone(send_given_up_by_cpp(locked))
+        connected = "(info):connect server with addr:127.0.0.1:31911 success[CreateTransport:348]\n"
+        self.assertTrue(send_given_up_by_cpp(locked + failed * 3 + connected))
+        self.assertIsNone(send_given_up_by_cpp(locked + failed + connected + failed), "a broker refused the second try")
 
     def test_a_second_run_is_told(self):
         second = result()
