@@ -22,6 +22,7 @@ pub(crate) async fn watch(shared: Arc<Shared>, period: Duration, mut stopped: wa
 }
 
 fn scan(shared: &Arc<Shared>) {
+    shared.table_mut().mark_ends_unsaved();
     save_new_groups(Arc::clone(shared));
     let expired = shared.table_mut().expire(shared.now());
     log_removed(&expired, "heartbeat timed out");

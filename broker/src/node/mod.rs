@@ -2,6 +2,7 @@
 
 pub mod batch_cache;
 pub mod clients;
+pub mod committed_end;
 pub mod confirm;
 pub mod confirm_error;
 pub mod deleted_unread;

@@ -13,6 +13,8 @@ use tracing::{debug, warn};
 
 use crate::node::local_time;
 
+use super::committed_end::CommittedEnd;
+
 /// How long registration may fail before an alarm is raised.
 const ALARM_DELAY: Duration = Duration::from_secs(10);
 /// Maximum number of challenges to remember, far more than there are name servers.
@@ -58,6 +60,8 @@ pub struct Reply {
     pub knows_predecessor: bool,
     /// Whether it fails to save the groups that it knows.
     pub is_unsaved: bool,
+    /// The latest report of this group's leaders.
+    pub committed_end: Option<CommittedEnd>,
 }
 
 /// Another group with the same broker name.

@@ -1,5 +1,7 @@
 //! A consumer that keeps running while the log behind a broker name changes skips no message.
 
+use std::path::PathBuf;
+
 use futures_util::future::join_all;
 use harness::outcome::Outcome;
 use harness::raw_client::RawClient;
@@ -115,7 +117,8 @@ async fn restart_one_by_one(cluster: &Cluster) {
 }
 
 /// Returns a stopped group whose first queue had 10 messages and a stored offset of 5, then 15 messages, and was rolled back to 10.
-async fn roll_back_stores(name: &str) -> TestGroup {
+/// Also returns the commitlog offset that its log had reached.
+async fn roll_back_stores(name: &str) -> (TestGroup, u64) {
     let group = TestGroup::start(name).await;
     let cluster = &group.cluster;
     cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
@@ -126,7 +129,8 @@ async fn roll_back_stores(name: &str) -> TestGroup {
     kill_all(cluster).await;
     let copies = join_all(cluster.members().into_iter().map(|id| cluster.copy_store(id))).await;
     start_and_send(cluster, 5).await;
-    cluster.wait_until_idle().await;
+    let leader = cluster.wait_until_idle().await;
+    let lost_end = cluster.view().await.status(leader).unwrap().commitlog.committed;
     // This makes the leader register now, rather than within 30 seconds.
     group.client.create_topic(&group.leader_addr().await, "Later", 1, REQUEST_TIMEOUT).await.unwrap();
     let has_route = async || group.client.route(&cluster.namesrv_addr(), "Later", REQUEST_TIMEOUT).await.ok();
@@ -135,15 +139,22 @@ async fn roll_back_stores(name: &str) -> TestGroup {
     for (id, copy) in copies.into_iter().enumerate() {
         cluster.roll_back_store(id, &copy.unwrap()).await.unwrap();
     }
-    group
+    (group, lost_end)
+}
+
+/// The file in which the name server remembers the group.
+fn groups_file(cluster: &Cluster) -> PathBuf {
+    let addr = cluster.namesrv_addr();
+    cluster.dir().join(format!("namesrv/kvConfig.groups-{}.json", addr.rsplit_once(':').unwrap().1))
 }
 
 /// Returns that group, running and with 20 messages, after a rollback that no name server can confirm.
 async fn roll_back(name: &str) -> TestGroup {
-    let group = roll_back_stores(name).await;
+    let (group, _) = roll_back_stores(name).await;
     let cluster = &group.cluster;
     // The restart must be recorded without a name server, and outlast the next one.
     cluster.kill_namesrv().await.unwrap();
+    std::fs::remove_file(groups_file(cluster)).unwrap();
     start_and_send(cluster, 10).await;
     kill_all(cluster).await;
     cluster.start_namesrv().await.unwrap();
@@ -333,9 +344,45 @@ async fn verifications_outlast_a_restart_while_the_feature_level_is_held() {
 
 #[tokio::test]
 async fn an_application_with_its_own_offsets_goes_back_if_a_name_server_remembers_a_longer_log() {
-    let group = roll_back_stores("rollback-confirmed").await;
-    let (cluster, queue) = (&group.cluster, &TestGroup::queues()[0]);
+    let (group, _) = roll_back_stores("rollback-confirmed").await;
+    start_and_send(&group.cluster, 10).await;
+    assert_seeks_go_back(&group.cluster).await;
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_restarted_name_server_confirms_a_rollback_after_the_start_was_recorded() {
+    let (group, lost_end) = roll_back_stores("rollback-late").await;
+    let (cluster, file) = (&group.cluster, groups_file(&group.cluster));
+    let saved = eventually("the saved end", WAIT_TIMEOUT, async || {
+        let text = std::fs::read_to_string(&file).ok()?;
+        let end: u64 = text.split_once(";end=")?.1.split_once('@')?.0.parse().ok()?;
+        (end >= lost_end).then_some(text)
+    })
+    .await;
+    cluster.kill_namesrv().await.unwrap();
+    std::fs::remove_file(&file).unwrap();
+    cluster.start_namesrv().await.unwrap();
     start_and_send(cluster, 10).await;
+    cluster.wait_until_idle().await;
+    assert!(json(cluster, "events --kind takeover").await.get(0).is_none());
+
+    kill_all(cluster).await;
+    cluster.kill_namesrv().await.unwrap();
+    std::fs::write(&file, saved).unwrap();
+    cluster.start_namesrv().await.unwrap();
+    start_and_send(cluster, 0).await;
+    eventually("the record of the takeover", WAIT_TIMEOUT, async || {
+        json(cluster, "events --kind takeover").await.get(0).map(drop)
+    })
+    .await;
+    assert_seeks_go_back(cluster).await;
+    group.cluster.finish().await.unwrap();
+}
+
+/// Checks that no node lets an application seek to the offset that it had before the rollback.
+async fn assert_seeks_go_back(cluster: &Cluster) {
+    let queue = &TestGroup::queues()[0];
     cluster.wait_until_idle().await;
     for id in cluster.members() {
         let (client, addr) = (RawClient::new(GROUP), cluster.broker_addr(id));
@@ -344,7 +391,6 @@ async fn an_application_with_its_own_offsets_goes_back_if_a_name_server_remember
         let response = client.call(&addr, client.pull_request(queue, 15, 1), REQUEST_TIMEOUT).await.unwrap();
         assert_eq!(response.ext.get("nextBeginOffset"), Some("5"), "{response:?}");
     }
-    group.cluster.finish().await.unwrap();
 }
 
 #[tokio::test]

@@ -57,8 +57,7 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
         .map(|names| names.split_terminator(';').map(str::to_owned).collect());
     registration.enforces_access = command.ext.contains(RegisterBroker::ENFORCES_ACCESS);
     registration.member_addrs = command.ext.get(RegisterBroker::MEMBER_ADDRS).map(str::to_owned);
-    registration.committed_end =
-        command.ext.get(RegisterBroker::COMMITTED_END).and_then(|end| end.parse().ok());
+    registration.committed_end = command.ext.get(RegisterBroker::COMMITTED_END).map(str::to_owned);
     let slice = command.ext.get(RegisterBroker::SLICE).and_then(|slice| slice.split_once('/'));
     registration.slice = slice.and_then(|(number, count)| number.parse().ok().zip(count.parse().ok()));
     let (group, addr, broker_id) = (registration.group.clone(), registration.addr.clone(), registration.id);

@@ -13,6 +13,7 @@ use super::types::{LEADER_ID, Registration};
 const GROUPS_MAX: usize = 1_000;
 const NAME_BYTES_MAX: usize = 255;
 const COPIES_MAX: usize = 16;
+const END_BYTES_MAX: usize = 64;
 
 /// What is remembered of the Raft group that has a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub(crate) struct Owner {
     pub last_id: u128,
     /// The groups with the same origin that ran beside it, oldest first. They are not meant to replace it.
     pub copies: Vec<u128>,
+    /// The latest [`Registration::committed_end`] of the group that registered last.
+    pub committed_end: Option<String>,
 }
 
 impl Owner {
@@ -38,6 +41,7 @@ impl Owner {
             match field.split_once('=') {
                 Some(("last", id)) => owner.last_id = parse_id(id)?,
                 Some(("copy", id)) => owner.copies.push(parse_id(id)?),
+                Some(("end", end)) => owner.committed_end = Some(end.to_owned()),
                 _ => owner.enforces_access |= field == "enforce",
             }
         }
@@ -49,6 +53,7 @@ impl Owner {
         fields.extend(self.enforces_access.then(|| "enforce".to_owned()));
         fields.extend((self.last_id != self.id).then(|| format!("last={:032x}", self.last_id)));
         fields.extend(self.copies.iter().map(|id| format!("copy={id:032x}")));
+        fields.extend(self.committed_end.iter().map(|end| format!("end={end}")));
         fields.join(";")
     }
 
@@ -70,8 +75,8 @@ pub(super) struct KnownGroups {
     retired: BTreeMap<String, u128>,
     /// When each name last passed from one Raft group to another.
     taken_over_at: BTreeMap<String, Duration>,
-    /// The latest [`Registration::committed_end`] of the group that registered last under each name.
-    pub committed_ends: BTreeMap<String, u64>,
+    /// Whether an [`Owner::committed_end`] has changed. That can happen with each new topic, so it is saved periodically.
+    pub has_new_end: bool,
 }
 
 impl KnownGroups {
@@ -82,7 +87,7 @@ impl KnownGroups {
     }
 
     /// Records a registration, and the group that has just been refused under the same name. Returns whether
-    /// [`Self::clusters`] or [`Self::owners`] has changed.
+    /// [`Self::clusters`] or [`Self::owners`] has changed, apart from a committed end.
     pub fn register(&mut self, new: &Registration, rival_id: Option<u128>, now: Duration) -> bool {
         let Registration { group: name, cluster, .. } = new;
         self.missing.remove(name);
@@ -95,12 +100,11 @@ impl KnownGroups {
         let is_new = self.clusters.insert(name.clone(), cluster.clone()).is_none_or(|old| old != *cluster);
         let earlier = self.owners.get(name);
         let last_id = earlier.map(|owner| owner.last_id).or_else(|| self.retired.remove(name));
+        let mut owner = Owner { last_id: id, ..earlier.cloned().unwrap_or_else(|| Owner::new(id)) };
         if last_id.is_some_and(|last_id| last_id != id) {
             self.taken_over_at.insert(name.clone(), now);
-            self.committed_ends.remove(name);
+            owner.committed_end = None;
         }
-        self.committed_ends.extend(new.committed_end.map(|end| (name.clone(), end)));
-        let mut owner = Owner { last_id: id, ..earlier.cloned().unwrap_or_else(|| Owner::new(id)) };
         if owner.has_origin_of(id) {
             owner.id = id;
             // A follower may not have applied the latest setting.
@@ -112,6 +116,11 @@ impl KnownGroups {
             owner.copies.drain(..owner.copies.len().saturating_sub(COPIES_MAX));
         }
         let has_changed = earlier != Some(&owner);
+        let is_storable = |end: &String| end.len() <= END_BYTES_MAX && !end.contains(';');
+        if new.committed_end.as_ref().is_some_and(is_storable) && new.committed_end != owner.committed_end {
+            owner.committed_end.clone_from(&new.committed_end);
+            self.has_new_end = true;
+        }
         self.owners.insert(name.clone(), owner);
         has_changed || is_new
     }
@@ -133,7 +142,8 @@ impl KnownGroups {
 
     /// Makes the running group `id` the owner of `name`.
     pub fn hand_over(&mut self, name: &str, id: u128) {
-        self.owners.insert(name.to_owned(), Owner::new(id));
+        let committed_end = self.owners.remove(name).and_then(|owner| owner.committed_end);
+        self.owners.insert(name.to_owned(), Owner { committed_end, ..Owner::new(id) });
     }
 
     /// Records that a group's last member is gone.
@@ -151,7 +161,6 @@ impl KnownGroups {
         self.missing.remove(name);
         self.clusters.remove(name);
         self.taken_over_at.remove(name);
-        self.committed_ends.remove(name);
         if self.retired.len() >= GROUPS_MAX {
             self.retired.pop_first();
         }

@@ -84,8 +84,13 @@ impl RouteTable {
     }
 
     /// The end of a group's committed log, as its leader last reported it.
-    pub fn committed_end(&self, name: &str) -> Option<u64> {
-        self.known.committed_ends.get(name).copied()
+    pub fn committed_end(&self, name: &str) -> Option<&str> {
+        self.known.owners.get(name)?.committed_end.as_deref()
+    }
+
+    /// Makes [`Self::take_unsaved`] return true if a committed end has changed since the last call.
+    pub fn mark_ends_unsaved(&mut self) {
+        self.is_unsaved |= std::mem::take(&mut self.known.has_new_end);
     }
 
     fn current_id(&self, name: &str) -> Option<u128> {

@@ -55,8 +55,8 @@ pub(crate) struct Registration {
     pub enforces_access: bool,
     /// The client addresses of that group's members, separated by `;`, if it knows them all.
     pub member_addrs: Option<String>,
-    /// The commitlog offset up to which it has committed, if it leads.
-    pub committed_end: Option<u64>,
+    /// The end of its committed log, if it leads. Only brokers interpret it.
+    pub committed_end: Option<String>,
     /// If its topics take several requests, the number of this one from 1, and the number of requests.
     pub slice: Option<(u32, u32)>,
     /// The broker id; 0 for the leader.

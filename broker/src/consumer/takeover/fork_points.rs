@@ -11,6 +11,7 @@ use tracing::{info, warn};
 
 use crate::config::live::FORK_POINTS;
 use crate::node::Node;
+use crate::node::committed_end::CommittedEnd;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::notice::{self, NOTICES_SINCE, Notice};
 use crate::node::services::takeover::ForkPoint;
@@ -54,15 +55,36 @@ fn is_takeover_recorded(node: &Node) -> bool {
     node.services.takeover.is_recently_recorded(&recorded(node), node.monotonic())
 }
 
-/// Handles the end of the committed log that a name server remembers from before this process's start.
-pub fn report_remembered_end(node: &Node, commitlog_offset: u64) {
-    node.services.takeover.remembered_end.fetch_max(commitlog_offset, Release);
+/// Handles the end that a name server remembers. In its first response, that may predate this process's start.
+pub fn report_remembered_end(node: &Node, end: CommittedEnd, is_first: bool) {
+    if is_first {
+        node.services.takeover.remembered_end.fetch_max(end.commitlog_offset, Release);
+    }
+    detect_rollback(node, end);
 }
 
-/// The end of the committed log for the name servers to remember, once the previous one is no longer needed.
-pub fn end_to_remember(node: &Node) -> Option<u64> {
-    (node.services.takeover.is_start_recorded.load(Acquire) && node.group.is_ready())
-        .then(|| node.group.applied_end().0)
+/// Begins a takeover if a recorded restart turns out to have been a rollback. Only a leader has all points.
+fn detect_rollback(node: &Node, end: CommittedEnd) {
+    if node.group.is_ready() && hides_rollback(&recorded(node), end) {
+        node.services.takeover.begin(node.group.applied_end());
+    }
+}
+
+/// Whether the group has restarted short of `end` since it reported that, and has recorded no takeover for it.
+fn hides_rollback(points: &[ForkPoint], end: CommittedEnd) -> bool {
+    let later = points.iter().rev().take_while(|point| point.id != end.fork_id);
+    later.take_while(|point| !point.is_takeover).any(|point| point.commitlog_offset < end.commitlog_offset)
+}
+
+/// The end for a name server to remember, once the log accounts for the one that it has.
+pub fn end_to_remember(node: &Node, namesrv: &str) -> Option<CommittedEnd> {
+    if !node.services.takeover.is_start_recorded.load(Acquire) || !node.group.is_ready() {
+        return None;
+    }
+    let reply = node.registrar.replies().remove(namesrv).filter(|reply| reply.knows_predecessor)?;
+    let (commitlog_offset, points) = (node.group.applied_end().0, read(node)?);
+    let end = CommittedEnd { commitlog_offset, fork_id: points.last().map_or(0, |point| point.id) };
+    reply.committed_end.is_none_or(|earlier| !hides_rollback(&points, earlier)).then_some(end)
 }
 
 /// The response to [`Notice::ForkPoints`]: the recorded ones, if they account for this node's start.
@@ -108,6 +130,9 @@ async fn update_log(node: &Node, hour_old: Option<&[ForkPoint]>) -> Result<(), S
     let state = &node.services.takeover;
     let is_full_restart = !state.is_start_recorded.load(Acquire) && ask_peers(node).await;
     let Some(term) = node.group.serving_term() else { return Ok(()) };
+    for end in node.registrar.replies().values().filter_map(|reply| reply.committed_end) {
+        detect_rollback(node, end);
+    }
     let is_pending = state.pending.lock().is_some();
     if is_full_restart || (is_pending && state.is_start_recorded.load(Acquire) && !is_takeover_recorded(node))
     {
@@ -170,9 +195,12 @@ async fn ask_peers(node: &Node) -> bool {
 async fn record(node: &Node, term: u64) -> Result<(), SubmitError> {
     // A restart must be recorded even while the name servers are down.
     let is_final = !is_takeover_unknown(node) || node.services.takeover.pending.lock().is_some();
-    let points = thinned(current(node));
+    let mut points = thinned(current(node));
     let is_new = points != recorded(node);
     if is_new {
+        for point in points.iter_mut().filter(|point| point.id == 0) {
+            point.id = node.now_ms();
+        }
         set_property(node, term, FORK_POINTS, &points).await?;
     }
     node.services.takeover.is_start_recorded.fetch_or(is_final, Release);
@@ -221,6 +249,23 @@ mod tests {
             });
             assert_eq!(hourly.take_while(|points| !points.is_empty()).count(), lifetime);
         }
+    }
+
+    #[test]
+    fn only_a_later_restart_short_of_the_reported_end_is_a_rollback() {
+        let restart = |id, commitlog_offset| ForkPoint { commitlog_offset, id, ..ForkPoint::default() };
+        let hides = |points: &[ForkPoint], end| hides_rollback(points, CommittedEnd::parse(end).unwrap());
+        let points = [restart(1, 0), restart(2, 500), restart(3, 900)];
+        for intact in ["500@1", "900@2", "2000@3"] {
+            assert!(!hides(&points, intact), "{intact}");
+        }
+        // Point 7 was lost with the end of the log.
+        for lost in ["501@1", "901@2", "600@7"] {
+            assert!(hides(&points, lost), "{lost}");
+            let takeover = ForkPoint { is_takeover: true, ..restart(4, 950) };
+            assert!(!hides(&[&points[..], &[takeover]].concat(), lost), "{lost}");
+        }
+        assert!(!hides(&points[1..], "500@1"), "point 1 has expired");
     }
 
     #[test]

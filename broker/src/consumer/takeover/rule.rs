@@ -145,7 +145,7 @@ mod tests {
     use super::*;
     use crate::state::verifications::Occurrence;
 
-    const RESTART: ForkPoint = ForkPoint { commitlog_offset: 100, is_takeover: false, age_hours: 0 };
+    const RESTART: ForkPoint = ForkPoint { commitlog_offset: 100, is_takeover: false, age_hours: 0, id: 1 };
     const TAKEOVER: ForkPoint = ForkPoint { is_takeover: true, ..RESTART };
     const LATER: Option<Occurrence> = Some(Occurrence { commitlog_offset: 150, queue_offset: 0 });
 

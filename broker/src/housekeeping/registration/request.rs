@@ -17,6 +17,7 @@ use crate::config::AccessMode;
 use crate::consumer::takeover::fork_points;
 use crate::housekeeping::drain;
 use crate::node::Node;
+use crate::node::committed_end::CommittedEnd;
 use crate::node::registrar::{Reply, Rival};
 use crate::state::data_version;
 
@@ -148,7 +149,7 @@ async fn submit(
     version: DataVersion,
     part: Part,
 ) -> Result<bool, RegisterError> {
-    let request = request(node, registration, version, part);
+    let request = request(node, addr, registration, version, part);
     let knows_predecessor = request.ext.contains(RegisterBroker::GROUP_ID);
     let reply = call(node, connection, request).await?;
     let is_accepted = reply.code == code::SUCCESS;
@@ -169,11 +170,10 @@ async fn submit(
             fork_points::report_takeover(node);
         }
         let is_first = node.registrar.replies().get(addr).is_none_or(|earlier| !earlier.knows_predecessor);
-        if knows_predecessor
-            && is_first
-            && let Some(Ok(end)) = reply.ext.get(RegisterBroker::COMMITTED_END).map(str::parse)
-        {
-            fork_points::report_remembered_end(node, end);
+        let committed_end = reply.ext.get(RegisterBroker::COMMITTED_END).filter(|_| knows_predecessor);
+        let committed_end = committed_end.and_then(CommittedEnd::parse);
+        if let Some(end) = committed_end {
+            fork_points::report_remembered_end(node, end, is_first);
         }
         let reply = Reply {
             ignores_address: !reply.ext.contains(RegisterBroker::GROUP_ADDRESS),
@@ -182,13 +182,20 @@ async fn submit(
             was_enforcing: reply.ext.contains(RegisterBroker::ENFORCES_ACCESS),
             knows_predecessor,
             is_unsaved: reply.ext.contains(RegisterBroker::GROUPS_UNSAVED),
+            committed_end,
         };
         node.registrar.record_reply(addr, reply);
     }
     Ok(reply.ext.contains(RegisterBroker::INCREMENT))
 }
 
-fn request(node: &Node, registration: &Registration, data_version: DataVersion, part: Part) -> Command {
+fn request(
+    node: &Node,
+    namesrv: &str,
+    registration: &Registration,
+    data_version: DataVersion,
+    part: Part,
+) -> Command {
     let wrapper = TopicConfigWrapper {
         data_version,
         topic_config_table: part.topics.into_iter().collect(),
@@ -225,7 +232,10 @@ fn request(node: &Node, registration: &Registration, data_version: DataVersion, 
         (RegisterBroker::GROUP_ID, group_id.map(|id| id.to_string())),
         (RegisterBroker::ENFORCES_ACCESS, flag(node.live().access.mode == AccessMode::Enforce)),
         (RegisterBroker::MEMBER_ADDRS, member_addrs.map(|addrs| addrs.join(";"))),
-        (RegisterBroker::COMMITTED_END, fork_points::end_to_remember(node).map(|end| end.to_string())),
+        (
+            RegisterBroker::COMMITTED_END,
+            fork_points::end_to_remember(node, namesrv).map(|end| end.to_string()),
+        ),
     ];
     let request = Command::request_of_broker(RequestCode::REGISTER_BROKER)
         .with_header(&header)

@@ -22,6 +22,9 @@ pub struct ForkPoint {
     pub is_takeover: bool,
     /// How long the group has run since, by its leaders' monotonic clocks.
     pub age_hours: u64,
+    /// The time of its recording, which tells it from a point at the same offset in another history.
+    #[serde(default)]
+    pub id: u64,
 }
 
 impl ForkPoint {
@@ -89,7 +92,11 @@ impl Takeover {
         });
         for assumed in start.into_iter().chain(pending.map(|at| (at.max(opened_at).0, true))) {
             if !points.iter().any(|point| (point.commitlog_offset, point.is_takeover) == assumed) {
-                points.push(ForkPoint { commitlog_offset: assumed.0, is_takeover: assumed.1, age_hours: 0 });
+                points.push(ForkPoint {
+                    commitlog_offset: assumed.0,
+                    is_takeover: assumed.1,
+                    ..ForkPoint::default()
+                });
             }
         }
         points
@@ -126,7 +133,7 @@ mod tests {
     }
 
     fn takeover(commitlog_offset: u64) -> ForkPoint {
-        ForkPoint { commitlog_offset, is_takeover: true, age_hours: 0 }
+        ForkPoint { commitlog_offset, is_takeover: true, ..ForkPoint::default() }
     }
 
     #[test]
