@@ -9,15 +9,21 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::processor::{Shared, log_removed, save_new_groups};
 
+const SAVE_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Every `period`, removes expired brokers from the routes and closes their connections, until stopped.
 pub(crate) async fn watch(shared: Arc<Shared>, period: Duration, mut stopped: watch::Receiver<bool>) {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            _ = stopped.wait_for(|stopped| *stopped) => return,
+            _ = stopped.wait_for(|stopped| *stopped) => break,
             _ = ticks.tick() => scan(&shared),
         }
+    }
+    let save = tokio::task::spawn_blocking(move || shared.save_known_groups());
+    if !matches!(tokio::time::timeout(SAVE_TIMEOUT, save).await, Ok(Ok(Ok(())))) {
+        tracing::warn!("failed to save the list of broker groups before stopping");
     }
 }
 

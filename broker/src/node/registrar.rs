@@ -238,6 +238,11 @@ impl Registrar {
         self.replies.lock().clone()
     }
 
+    /// The ends of the log that the name servers remember.
+    pub fn remembered_ends(&self) -> Vec<CommittedEnd> {
+        self.replies.lock().values().filter_map(|reply| reply.committed_end).collect()
+    }
+
     /// Whether any name server ignores `groupAddress`.
     pub fn is_address_ignored(&self) -> bool {
         self.replies.lock().values().any(|reply| reply.ignores_address)

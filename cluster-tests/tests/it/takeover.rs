@@ -154,7 +154,7 @@ async fn roll_back(name: &str) -> TestGroup {
     let cluster = &group.cluster;
     // The restart must be recorded without a name server, and outlast the next one.
     cluster.kill_namesrv().await.unwrap();
-    std::fs::remove_file(groups_file(cluster)).unwrap();
+    OsDisk.rename(&groups_file(cluster), &cluster.dir().join("forgotten.json")).unwrap();
     start_and_send(cluster, 10).await;
     kill_all(cluster).await;
     cluster.start_namesrv().await.unwrap();
@@ -354,14 +354,15 @@ async fn an_application_with_its_own_offsets_goes_back_if_a_name_server_remember
 async fn a_restarted_name_server_confirms_a_rollback_after_the_start_was_recorded() {
     let (group, lost_end) = roll_back_stores("rollback-late").await;
     let (cluster, file) = (&group.cluster, groups_file(&group.cluster));
-    let saved = eventually("the saved end", WAIT_TIMEOUT, async || {
+    eventually("the saved end", WAIT_TIMEOUT, async || {
         let text = std::fs::read_to_string(&file).ok()?;
         let end: u64 = text.split_once(";end=")?.1.split_once('@')?.0.parse().ok()?;
-        (end >= lost_end).then_some(text)
+        (end >= lost_end).then_some(())
     })
     .await;
     cluster.kill_namesrv().await.unwrap();
-    std::fs::remove_file(&file).unwrap();
+    let saved = cluster.dir().join("saved.json");
+    OsDisk.rename(&file, &saved).unwrap();
     cluster.start_namesrv().await.unwrap();
     start_and_send(cluster, 10).await;
     cluster.wait_until_idle().await;
@@ -369,7 +370,7 @@ async fn a_restarted_name_server_confirms_a_rollback_after_the_start_was_recorde
 
     kill_all(cluster).await;
     cluster.kill_namesrv().await.unwrap();
-    std::fs::write(&file, saved).unwrap();
+    OsDisk.rename(&saved, &file).unwrap();
     cluster.start_namesrv().await.unwrap();
     start_and_send(cluster, 0).await;
     eventually("the record of the takeover", WAIT_TIMEOUT, async || {

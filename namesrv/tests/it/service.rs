@@ -4,6 +4,7 @@ use namesrv::{Namesrv, StartError};
 use platform::{Net, Platform, TokioNet};
 use protocol::Command;
 use protocol::code::{request, response};
+use protocol::command::route::RegisterBroker;
 use rand::Rng;
 use tokio::io::AsyncWriteExt;
 
@@ -186,5 +187,21 @@ async fn metrics_report_registrations() {
         "rocketmq_namesrv_leader{node_type=\"nameserver\",cluster=\"c\",node_id=\"g\"} 1",
     ] {
         assert!(metrics.lines().any(|actual| actual == line), "{line} is not in\n{metrics}");
+    }
+}
+
+#[tokio::test]
+async fn a_clean_stop_saves_the_latest_committed_end() {
+    let broker = Broker::new("c", "g", 0, "127.0.0.1:1", &[("a", 1, 1, 6), ("b", 1, 1, 6)]);
+    let request = || broker.request().with(RegisterBroker::GROUP_ID, format!("{:032x}", 1));
+    let mut server = TestServer::start("").await;
+    // The first registration is saved at once, as that of a new group.
+    for end in ["10@1", "20@1"] {
+        let peer = server.connect().await;
+        assert_eq!(peer.call(request().with(RegisterBroker::COMMITTED_END, end)).await.code, 0);
+        server.namesrv.shutdown().await;
+        server.namesrv = Namesrv::start(&config(server.dir.path(), ""), &Platform::os()).await.unwrap();
+        let response = server.connect().await.call(request()).await;
+        assert_eq!(response.ext.get(RegisterBroker::COMMITTED_END), Some(end));
     }
 }

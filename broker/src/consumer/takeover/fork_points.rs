@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::node::committed_end::CommittedEnd;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::notice::{self, NOTICES_SINCE, Notice};
-use crate::node::services::takeover::ForkPoint;
+use crate::node::services::takeover::{ForkPoint, Start, hides_rollback};
 use crate::node::submit::{self, SubmitError, Ticket};
 use crate::node::ticks::Ticks;
 use crate::state::Change;
@@ -36,7 +36,12 @@ fn recorded(node: &Node) -> Vec<ForkPoint> {
 
 /// The recorded fork points, and those of this node that the log may still lack.
 pub(super) fn current(node: &Node) -> Vec<ForkPoint> {
-    node.services.takeover.points(|| read(node), node.group.log.opened_at(), node.group.applied_end())
+    let start = Start {
+        opened_at: node.group.log.opened_at().0,
+        time_ms: node.started_ms,
+        remembered_ends: node.registrar.remembered_ends(),
+    };
+    node.services.takeover.points(|| read(node), &start, node.group.applied_end())
 }
 
 /// Whether neither a name server nor a peer has said if another group has had the name.
@@ -55,25 +60,11 @@ fn is_takeover_recorded(node: &Node) -> bool {
     node.services.takeover.is_recently_recorded(&recorded(node), node.monotonic())
 }
 
-/// Handles the end that a name server remembers. In its first response, that may predate this process's start.
-pub fn report_remembered_end(node: &Node, end: CommittedEnd, is_first: bool) {
-    if is_first {
-        node.services.takeover.remembered_end.fetch_max(end.commitlog_offset, Release);
-    }
-    detect_rollback(node, end);
-}
-
 /// Begins a takeover if a recorded restart turns out to have been a rollback. Only a leader has all points.
-fn detect_rollback(node: &Node, end: CommittedEnd) {
+pub fn detect_rollback(node: &Node, end: CommittedEnd) {
     if node.group.is_ready() && hides_rollback(&recorded(node), end) {
         node.services.takeover.begin(node.group.applied_end());
     }
-}
-
-/// Whether the group has restarted short of `end` since it reported that, and has recorded no takeover for it.
-fn hides_rollback(points: &[ForkPoint], end: CommittedEnd) -> bool {
-    let later = points.iter().rev().take_while(|point| point.id != end.fork_id);
-    later.take_while(|point| !point.is_takeover).any(|point| point.commitlog_offset < end.commitlog_offset)
 }
 
 /// The end for a name server to remember, once the log accounts for the one that it has.
@@ -130,7 +121,7 @@ async fn update_log(node: &Node, hour_old: Option<&[ForkPoint]>) -> Result<(), S
     let state = &node.services.takeover;
     let is_full_restart = !state.is_start_recorded.load(Acquire) && ask_peers(node).await;
     let Some(term) = node.group.serving_term() else { return Ok(()) };
-    for end in node.registrar.replies().values().filter_map(|reply| reply.committed_end) {
+    for end in node.registrar.remembered_ends() {
         detect_rollback(node, end);
     }
     let is_pending = state.pending.lock().is_some();
@@ -198,14 +189,16 @@ async fn record(node: &Node, term: u64) -> Result<(), SubmitError> {
     let mut points = thinned(current(node));
     let is_new = points != recorded(node);
     if is_new {
+        let id = points.iter().map(|point| point.id.saturating_add(1)).fold(node.now_ms(), u64::max);
         for point in points.iter_mut().filter(|point| point.id == 0) {
-            point.id = node.now_ms();
+            point.id = id;
         }
         set_property(node, term, FORK_POINTS, &points).await?;
     }
     node.services.takeover.is_start_recorded.fetch_or(is_final, Release);
-    if is_new && points.last().is_some_and(|latest| latest.is_takeover) {
-        let text = "this group was restored, has lost the end of its log, or has replaced another; running consumers go back to their stored offsets";
+    // The leader that recorded it may have died before it got here.
+    if (is_new || is_final) && points.last().is_some_and(|latest| latest.is_takeover) {
+        let text = "this group was restored, has lost the end of its log, or has replaced another; running consumers go back to their stored offsets, but applications that keep their own need a reset";
         info!("{text}");
         node.events.record("takeover", text.to_owned(), serde_json::json!({}));
         // The name servers still remember the other log's end.
@@ -249,23 +242,6 @@ mod tests {
             });
             assert_eq!(hourly.take_while(|points| !points.is_empty()).count(), lifetime);
         }
-    }
-
-    #[test]
-    fn only_a_later_restart_short_of_the_reported_end_is_a_rollback() {
-        let restart = |id, commitlog_offset| ForkPoint { commitlog_offset, id, ..ForkPoint::default() };
-        let hides = |points: &[ForkPoint], end| hides_rollback(points, CommittedEnd::parse(end).unwrap());
-        let points = [restart(1, 0), restart(2, 500), restart(3, 900)];
-        for intact in ["500@1", "900@2", "2000@3"] {
-            assert!(!hides(&points, intact), "{intact}");
-        }
-        // Point 7 was lost with the end of the log.
-        for lost in ["501@1", "901@2", "600@7"] {
-            assert!(hides(&points, lost), "{lost}");
-            let takeover = ForkPoint { is_takeover: true, ..restart(4, 950) };
-            assert!(!hides(&[&points[..], &[takeover]].concat(), lost), "{lost}");
-        }
-        assert!(!hides(&points[1..], "500@1"), "point 1 has expired");
     }
 
     #[test]

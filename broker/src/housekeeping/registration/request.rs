@@ -169,11 +169,10 @@ async fn submit(
         if reply.ext.contains(RegisterBroker::TAKEN_OVER) {
             fork_points::report_takeover(node);
         }
-        let is_first = node.registrar.replies().get(addr).is_none_or(|earlier| !earlier.knows_predecessor);
         let committed_end = reply.ext.get(RegisterBroker::COMMITTED_END).filter(|_| knows_predecessor);
         let committed_end = committed_end.and_then(CommittedEnd::parse);
         if let Some(end) = committed_end {
-            fork_points::report_remembered_end(node, end, is_first);
+            fork_points::detect_rollback(node, end);
         }
         let reply = Reply {
             ignores_address: !reply.ext.contains(RegisterBroker::GROUP_ADDRESS),

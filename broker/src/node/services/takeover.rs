@@ -1,7 +1,7 @@
 //! The points at which the log behind this broker name may have changed; see `consumer/takeover/`.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use store::CommitlogOffset;
 use tokio::sync::Notify;
 
+use crate::node::committed_end::CommittedEnd;
 use crate::node::services::verified_consumers::VerifiedConsumers;
 use crate::state::verifications::{Fact, Occurrence, Verifications};
 
@@ -22,7 +23,7 @@ pub struct ForkPoint {
     pub is_takeover: bool,
     /// How long the group has run since, by its leaders' monotonic clocks.
     pub age_hours: u64,
-    /// The time of its recording, which tells it from a point at the same offset in another history.
+    /// The time of its recording, raised above all earlier ids, or 0 until then. Another history may have a point at the same offset.
     #[serde(default)]
     pub id: u64,
 }
@@ -38,6 +39,24 @@ impl ForkPoint {
     }
 }
 
+/// Whether the group has restarted short of `end` since it reported that, and has recorded no takeover for it.
+pub fn hides_rollback(points: &[ForkPoint], end: CommittedEnd) -> bool {
+    let mut restarts = points
+        .iter()
+        .rev()
+        .take_while(|point| !point.is_takeover && (point.id == 0 || point.id != end.fork_id));
+    restarts.any(|point| point.commitlog_offset < end.commitlog_offset)
+        && !points.iter().any(|point| point.is_takeover && point.id > end.fork_id)
+}
+
+/// A process's start, and the ends that the name servers remember.
+#[derive(Default)]
+pub struct Start {
+    pub opened_at: u64,
+    pub time_ms: u64,
+    pub remembered_ends: Vec<CommittedEnd>,
+}
+
 /// This process's share of the guard.
 #[derive(Default)]
 pub struct Takeover {
@@ -45,8 +64,6 @@ pub struct Takeover {
     pub is_start_recorded: AtomicBool,
     /// A takeover that the log may not record yet. It counts from the end of the log at startup, if that is later.
     pub pending: Mutex<Option<CommitlogOffset>>,
-    /// The end of the committed log, as the name servers remembered it when this process first registered.
-    pub remembered_end: AtomicU64,
     /// The commitlog offset of the latest recorded takeover, and the monotonic time at which this process first saw it.
     first_seen: Mutex<Option<(u64, Duration)>>,
     /// Whether there is no fork point, recorded or assumed. It changes under the lock of `pending`.
@@ -79,25 +96,34 @@ impl Takeover {
     pub fn points(
         &self,
         read: impl FnOnce() -> Option<Vec<ForkPoint>>,
-        opened_at: CommitlogOffset,
+        start: &Start,
         applied_end: CommitlogOffset,
     ) -> Vec<ForkPoint> {
         // These are cleared after the log has changed, so they are read first.
         let mut pending = *self.pending.lock();
-        let is_rollback = self.remembered_end.load(Ordering::Acquire) > opened_at.0;
-        let start = (!self.is_start_recorded.load(Ordering::Acquire)).then_some((opened_at.0, is_rollback));
+        let is_starting = !self.is_start_recorded.load(Ordering::Acquire);
         let mut points = read().unwrap_or_else(|| {
             self.begin(*pending.get_or_insert(applied_end));
             Vec::new()
         });
-        for assumed in start.into_iter().chain(pending.map(|at| (at.max(opened_at).0, true))) {
-            if !points.iter().any(|point| (point.commitlog_offset, point.is_takeover) == assumed) {
-                points.push(ForkPoint {
-                    commitlog_offset: assumed.0,
-                    is_takeover: assumed.1,
-                    ..ForkPoint::default()
-                });
+        let assume = |points: &mut Vec<ForkPoint>, commitlog_offset, is_takeover: bool| {
+            if !points.iter().any(|point| {
+                point.commitlog_offset == commitlog_offset && (point.is_takeover || !is_takeover)
+            }) {
+                points.push(ForkPoint { commitlog_offset, is_takeover, ..ForkPoint::default() });
             }
+        };
+        if is_starting {
+            // If another leader has recorded this restart, this node may only have been behind.
+            let recorded = points.last().filter(|point| point.id >= start.time_ms);
+            let at = recorded.map_or(0, |point| point.commitlog_offset).max(start.opened_at);
+            assume(&mut points, at, false);
+            if start.remembered_ends.iter().any(|end| hides_rollback(&points, *end)) {
+                assume(&mut points, at, true);
+            }
+        }
+        if let Some(at) = pending {
+            assume(&mut points, at.0.max(start.opened_at), true);
         }
         points
     }
@@ -141,10 +167,46 @@ mod tests {
         let state = running();
         for applied_end in [500, 600] {
             assert_eq!(
-                state.points(|| None, CommitlogOffset(100), CommitlogOffset(applied_end)),
+                state.points(|| None, &Start::default(), CommitlogOffset(applied_end)),
                 [takeover(500)]
             );
         }
+    }
+
+    fn restart(id: u64, commitlog_offset: u64) -> ForkPoint {
+        ForkPoint { commitlog_offset, id, ..ForkPoint::default() }
+    }
+
+    #[test]
+    fn only_a_later_restart_short_of_the_reported_end_is_a_rollback() {
+        let hides = |points: &[ForkPoint], end| hides_rollback(points, CommittedEnd::parse(end).unwrap());
+        let points = [ForkPoint { id: 1, ..takeover(0) }, restart(2, 500), restart(4, 900)];
+        for intact in ["500@1", "900@2", "2000@4"] {
+            assert!(!hides(&points, intact), "{intact}");
+        }
+        // Point 3 was lost with the end of the log.
+        for lost in ["501@1", "901@2", "2000@3"] {
+            assert!(hides(&points, lost), "{lost}");
+            let later = [ForkPoint { id: 5, ..takeover(950) }, restart(6, 960)];
+            assert!(!hides(&[&points[..], &later].concat(), lost), "{lost}");
+        }
+        assert!(!hides(&points[1..], "500@1"), "point 1 has expired");
+        assert!(hides(&[restart(0, 500)], "501@0"), "all points have expired");
+    }
+
+    #[test]
+    fn a_node_that_was_behind_adopts_the_restart_that_another_has_recorded() {
+        let start = Start {
+            opened_at: 100,
+            time_ms: 50,
+            remembered_ends: vec![CommittedEnd::parse("900@1").unwrap()],
+        };
+        let points = |recorded: &[ForkPoint]| {
+            Takeover::default().points(|| Some(recorded.to_vec()), &start, CommitlogOffset(950))
+        };
+        let recorded = [restart(1, 0), restart(60, 900)];
+        assert_eq!(points(&recorded), recorded);
+        assert_eq!(points(&recorded[..1]).last(), Some(&takeover(100)));
     }
 
     #[test]
