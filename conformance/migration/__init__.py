@@ -1,1 +1,1 @@
-"""The migration drill: moves live topics from a RocketMQ DLedger group to a Trireme group."""
+"""The migration drill: moves live topics from RocketMQ to a Trireme group."""

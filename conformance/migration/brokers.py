@@ -1,10 +1,11 @@
-"""How the drill configures RocketMQ's name server, its DLedger group, and the Trireme group that joins their cluster."""
+"""How the drill configures RocketMQ's name server, its brokers, and the Trireme group that joins their cluster."""
 
+import pathlib
 import signal
 
 from servers.cluster import Cluster
 from servers.process import Process, is_ready
-from suite import install
+from suite import install, reference
 from suite.binary import ROOT
 from suite.clients import CACHE, DEPENDENCY_PLUGIN, maven, tool
 from suite.waiting import wait_for
@@ -26,6 +27,7 @@ LOGBACK = """\
 
 def fetch_rocketmq() -> None:
     """Downloads RocketMQ's servers unless they are cached."""
+    reference.prepare()
     done = LIBRARIES.parent / "prepared"
     if not done.exists():
         LIBRARIES.mkdir(parents=True, exist_ok=True)
@@ -34,7 +36,7 @@ def fetch_rocketmq() -> None:
         done.touch()
 
 
-def start_old(cluster: Cluster, first_port: int) -> list[Process]:
+def start_dledger(cluster: Cluster, first_port: int) -> list[Process]:
     """Starts the name server and the DLedger group; returns the group's nodes once it has a leader."""
     start_java(cluster, "namesrv", "namesrv.NamesrvStartup", {"listenPort": first_port})
     cluster.namesrv = f"127.0.0.1:{first_port}"
@@ -50,24 +52,53 @@ def start_old(cluster: Cluster, first_port: int) -> list[Process]:
     return nodes
 
 
+def start_master_and_slave(cluster: Cluster, first_port: int) -> list[Process]:
+    """Starts RocketMQ 5's name server, and a master and a slave that store users."""
+    start_java(cluster, "namesrv", "namesrv.NamesrvStartup", {"listenPort": first_port}, reference.LIBRARIES)
+    cluster.namesrv = f"127.0.0.1:{first_port}"
+    nodes = [start_java(cluster, f"{OLD}-n{node}", "broker.BrokerStartup", {
+        **node_properties(cluster, OLD, node, first_port + 10),
+        "enableDLegerCommitLog": "false",
+        "brokerId": node,
+        "brokerRole": role,
+        "brokerIP2": "127.0.0.1",
+        "haListenPort": first_port + 11 + 10 * node,
+        "mappedFileSizeCommitLog": 64 << 20,
+        "diskMaxUsedSpaceRatio": 95,
+        "transactionCheckInterval": 10_000,
+        "enableMixedMessageType": "true",
+        **{f"{step}MetadataProvider": f"org.apache.rocketmq.auth.{step}.provider.Local{step.title()}MetadataProvider"
+           for step in ("authentication", "authorization")},
+    }, reference.LIBRARIES) for node, role in enumerate(("ASYNC_MASTER", "SLAVE"))]
+    wait_for("RocketMQ's master", lambda: cluster.master(OLD), START_TIMEOUT_S)
+    return nodes
+
+
 def stop_old(nodes: list[Process]) -> None:
-    """Shuts the DLedger group down cleanly."""
+    """Shuts RocketMQ's brokers down cleanly."""
     for node in nodes:
         node.send_signal(signal.SIGTERM)
     for node in nodes:
         node.wait(START_TIMEOUT_S)
 
 
-def start_new(cluster: Cluster, first_port: int) -> None:
+def start_new(cluster: Cluster, first_port: int) -> list[Process]:
     """Starts the Trireme group from the shipped samples, as the manual does, and waits until every node is ready."""
     http_ports = [first_port + 90 + node for node in NODES]
+    nodes = []
     for node in NODES:
         properties = {**node_properties(cluster, NEW, node, first_port + 50), "httpPort": http_ports[node], "grpcServerPort": 0}
         overrides = [f"--set={name}={value}" for name, value in properties.items()]
         command = [cluster.trireme, "broker", "-c", ROOT / "conf" / f"{NEW}-n{node}.conf", *overrides]
-        cluster.spawn(f"{NEW}-n{node}", ["env", f"ROCKETMQ_HOME={cluster.directory}", *command])
+        nodes.append(cluster.spawn(f"{NEW}-n{node}", ["env", f"ROCKETMQ_HOME={cluster.directory}", *command]))
     wait_for("the Trireme nodes", lambda: all(is_ready(f"127.0.0.1:{port}") for port in http_ports), START_TIMEOUT_S)
     wait_for("a leader of the Trireme group", lambda: cluster.master(NEW), START_TIMEOUT_S)
+    return nodes
+
+
+def node_index(address: str, first_port: int) -> int:
+    """The number, within its group, of the node at an address."""
+    return (int(address.rpartition(":")[2]) - first_port - 10) // 10 % 4
 
 
 def node_properties(cluster: Cluster, group: str, node: int, first_port: int) -> dict[str, object]:
@@ -87,12 +118,12 @@ def node_properties(cluster: Cluster, group: str, node: int, first_port: int) ->
     }
 
 
-def start_java(cluster: Cluster, name: str, main: str, properties: dict[str, object]) -> Process:
+def start_java(cluster: Cluster, name: str, main: str, properties: dict[str, object], libraries: pathlib.Path = LIBRARIES) -> Process:
     """Starts one of RocketMQ's servers."""
     home = cluster.directory / name
     for role in ("namesrv", "broker"):
         cluster.write(f"{name}/conf/logback_{role}.xml", LOGBACK)
     opens = [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in OPENED_PACKAGES]
     return cluster.spawn(name, ["env", f"ROCKETMQ_HOME={home}", tool("java"), "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-                                *opens, f"-Duser.home={home}", "-cp", f"{LIBRARIES}/*", f"org.apache.rocketmq.{main}",
+                                *opens, f"-Duser.home={home}", "-cp", f"{libraries}/*", f"org.apache.rocketmq.{main}",
                                 "-c", cluster.write_properties(name, properties)])

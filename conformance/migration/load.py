@@ -12,6 +12,8 @@ WORKLOADS = ("plain", "transaction", "delayed", "retry", ORDERED)
 PREFIX = "migration"
 # About 100 sends per second in total.
 INTERVAL_MS = 45
+# Without retries, sends to a killed leader fail until an election and up to two route refreshes have passed.
+FAILOVER_S = 75
 
 
 def topic_of(workload: str) -> str:
@@ -22,11 +24,11 @@ def topic_of(workload: str) -> str:
 class Load:
     """The client process and the history of each workload."""
 
-    def __init__(self, client: Client, namesrv: str, home: pathlib.Path) -> None:
+    def __init__(self, client: Client, namesrv: str, home: pathlib.Path, workloads: tuple[str, ...]) -> None:
         self.home = home
-        self.histories = {workload: History(workload) for workload in WORKLOADS}
+        self.histories = {workload: History(workload) for workload in workloads}
         self.events_read = 0
-        options = {"namesrv": namesrv, "topic": PREFIX, "group": PREFIX, "workloads": ",".join(WORKLOADS),
+        options = {"namesrv": namesrv, "topic": PREFIX, "group": PREFIX, "workloads": ",".join(workloads),
                    "interval-ms": INTERVAL_MS, "retries": 0}
         environment = client.environment(home)
         self.program = Program("drill", client.name, client.command("drill", options, home), environment, home, home / "output.log")
@@ -41,19 +43,16 @@ class Load:
             if event.number >= 0:
                 self.histories[event.words[0]].record(event.at, event.kind, event.number, 0, event.words[1:])
 
-    def set_paused(self, workload: str, is_paused: bool) -> None:
-        """Pauses or resumes the workload's producer."""
-        marker = self.home / f"{workload}.pause"
-        if is_paused:
-            marker.touch()
-        else:
-            marker.unlink()
+    def stop_producers(self) -> None:
+        """Leaves only the consumers running."""
+        for workload in self.histories:
+            (self.home / f"{workload}.pause").touch()
 
-    def has_delivered(self, broker: str, since: float, workloads: tuple[str, ...] = WORKLOADS) -> bool:
+    def has_delivered(self, broker: str, since: float) -> bool:
         """Whether that broker has delivered a message of each workload that was sent after `since`."""
         self.update()
         return all(any(delivery.position.broker == broker and history.tried[delivery.number] > since for delivery in history.deliveries)
-                   for history in map(self.histories.__getitem__, workloads))
+                   for history in self.histories.values())
 
     def is_complete(self) -> bool:
         """Whether every acknowledged message has been delivered."""
@@ -61,9 +60,10 @@ class Load:
         return not any(history.undelivered(0, math.inf) for history in self.histories.values())
 
 
-def violations(history: History) -> list[str]:
+def violations(history: History, killed_at: float) -> list[str]:
     """What the migration must not cause. Redeliveries are allowed, since delivery is at least once."""
-    found = [f"a send failed: {text}" for _, text in history.failures[:3]] + [text for _, text in history.errors[:3]]
+    found = [f"a send failed: {text}" for at, text in history.failures if not killed_at <= at <= killed_at + FAILOVER_S][:3]
+    found += [text for _, text in history.errors[:3]]
     if lost := history.undelivered(0, math.inf):
         found.append(f"{len(lost)} acknowledged messages were not delivered, the first is {lost[0]}")
     found += [f"message {number} was rolled back but delivered" for number in history.first_delivery if history.is_rolled_back(number)]

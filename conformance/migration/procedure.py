@@ -1,6 +1,7 @@
 """The procedure of docs/migrating.md, with the same `trireme admin` commands."""
 
 import json
+import math
 import time
 import typing
 
@@ -8,15 +9,14 @@ from servers.cluster import Cluster
 from servers.process import Process
 from suite.waiting import wait_for
 
-from .brokers import NEW, OLD, start_new, stop_old
-from .load import ORDERED, WORKLOADS, Load, topic_of
+from .brokers import NEW, OLD, node_index, start_new, stop_old
+from .load import ORDERED, Load, topic_of
 
 QUEUES = "4"
 TIMEOUT_S = 300
 POLL_INTERVAL_S = 1
 # Clients refresh their routes every 30 s.
-QUIET_S = 35
-UNORDERED = tuple(workload for workload in WORKLOADS if workload != ORDERED)
+SIDES = ("--from", OLD, "--to", NEW, "--quietSeconds", "35", "--wait", str(TIMEOUT_S - 30))
 
 
 class Procedure:
@@ -25,6 +25,7 @@ class Procedure:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.started_at = time.monotonic()
+        self.killed_at = math.inf
 
     def log(self, step: str) -> None:
         """Prints the progress."""
@@ -45,71 +46,66 @@ class Procedure:
         """A group's leader, which leaves the routes briefly if its lease lapses on a busy machine."""
         return str(wait_for(f"the leader of {broker}", lambda: self.cluster.master(broker), TIMEOUT_S))
 
-    def create_topics(self, broker: str, perm: str) -> None:
-        """Creates every consumer group and topic on one broker group."""
-        leader = self.master(broker)
-        for topic in map(topic_of, WORKLOADS):
-            self.admin("updateSubGroup", "-b", leader, "-g", topic)
-            self.admin("updateTopic", "-b", leader, "-t", topic, "-r", QUEUES, "-w", QUEUES, "-p", perm)
-
-    def queues(self, broker: str, *words: str) -> list[dict[str, typing.Any]]:
-        """The rows of a verb's queue table that belong to one broker group."""
-        return [row for row in self.admin(*words)["queues"] if row["brokerName"] == broker]
-
-    def wait_for_consumers(self) -> None:
-        """Waits until a consumer owns each new queue."""
-        def is_assigned(topic: str) -> bool:
-            rows = self.queues(NEW, "consumerProgress", "-g", topic, "-t", topic, "-s", "true")
-            return len(rows) == int(QUEUES) and all(row["clientId"] for row in rows)
-        self.wait_until("a consumer on each new queue", lambda: all(is_assigned(topic_of(workload)) for workload in WORKLOADS))
-
-    def switch(self, workloads: tuple[str, ...], source: str, target: str) -> None:
-        """Opens the target's queues for producers, then closes the source's."""
+    def create_topics(self, workloads: tuple[str, ...]) -> None:
+        """Creates every consumer group and topic on RocketMQ."""
+        leader = self.master(OLD)
         for topic in map(topic_of, workloads):
-            self.admin("updateTopicPerm", "-b", self.master(target), "-t", topic, "-p", "6")
-            self.admin("updateTopicPerm", "-b", self.master(source), "-t", topic, "-p", "4")
+            self.admin("updateSubGroup", "-b", leader, "-g", topic)
+            self.admin("updateTopic", "-b", leader, "-t", topic, "-r", QUEUES, "-w", QUEUES)
+        if "pop" in workloads:
+            self.admin("setConsumeMode", "-b", leader, "-t", topic_of("pop"), "-g", topic_of("pop"), "-m", "POP")
 
-    def drain(self, workloads: tuple[str, ...], broker: str) -> None:
-        """Waits until the broker's queues, retry topics included, have stopped growing and have no lag."""
-        last_ends: list[int] = []
-        changed_at = time.monotonic()
+    def move(self, verb: str, *words: str) -> typing.Any:
+        """Runs a verb of `moveIn` to its end."""
+        self.log(f"moveIn {verb}")
+        return self.admin("moveIn", verb, *SIDES, *words)
 
-        def is_drained() -> bool:
-            nonlocal last_ends, changed_at
-            rows = [row for workload in workloads for row in self.queues(broker, "consumerProgress", "-g", topic_of(workload))]
-            ends = sorted(row["brokerOffset"] for row in rows)
-            if ends != last_ends:
-                last_ends, changed_at = ends, time.monotonic()
-            return bool(rows) and time.monotonic() - changed_at >= QUIET_S and not any(row["diff"] for row in rows)
-        self.wait_until(f"{broker} to drain", is_drained)
+    def begin(self, step: str, verb: str, *words: str) -> Process:
+        """Runs a verb of `moveIn` in the background, and returns once the plain or, if held, the ordered topic is at `step`."""
+        self.log(f"moveIn {verb}, until a topic is {step}")
+        command = [self.cluster.trireme, "admin", "moveIn", verb, *SIDES, *words, "-n", self.cluster.namesrv]
+        process = self.cluster.spawn(f"{verb}-{step}", command)
+        topic = topic_of(ORDERED if step == "held" else "plain")
+        self.wait_until(f"{topic} to be {step}", lambda: self.admin("moveIn", "status", *SIDES, "-t", topic)["topics"][0]["step"] == step)
+        return process
 
-    def wait_for_traffic(self, load: Load, broker: str, workloads: tuple[str, ...] = WORKLOADS) -> None:
+    def wait_for_traffic(self, load: Load, broker: str) -> None:
         """Waits until messages that are sent from now on arrive through the broker."""
         since = time.monotonic()
-        self.wait_until(f"messages through {broker}", lambda: load.has_delivered(broker, since, workloads))
+        self.wait_until(f"messages through {broker}", lambda: load.has_delivered(broker, since))
 
-    def run(self, load: Load, old_nodes: list[Process], first_port: int) -> None:
-        """Moves all topics, with one rollback on the way, and stops the old group."""
+    def kill_leader(self, broker: str, nodes: list[Process], first_port: int) -> None:
+        """Kills a group's leader, and removes it from `nodes`."""
+        self.log(f"kill the leader of {broker}")
+        nodes.pop(node_index(self.master(broker), first_port)).kill()
+
+    def run(self, load: Load, old_nodes: list[Process], first_port: int, has_kills: bool) -> None:
+        """Moves all topics, and stops the old group. On the way, it kills either both leaders, or the command and goes back once."""
         self.wait_for_traffic(load, OLD)
-        self.log("join the cluster")
-        start_new(self.cluster, first_port)
-        self.log("create the groups and the read-only topics")
-        self.create_topics(NEW, perm="4")
-        self.wait_for_consumers()
-        self.log("move the unordered topics")
-        self.switch(UNORDERED, OLD, NEW)
-        self.wait_for_traffic(load, NEW, UNORDERED)
-        self.log("roll back")
-        self.switch(UNORDERED, NEW, OLD)
-        self.drain(UNORDERED, NEW)
-        self.log("move them again; pause the ordered topic's producer")
-        self.switch(UNORDERED, OLD, NEW)
-        load.set_paused(ORDERED, True)
-        self.switch((ORDERED,), OLD, NEW)
-        self.drain((ORDERED,), OLD)
-        self.log("resume the ordered topic's producer")
-        load.set_paused(ORDERED, False)
-        self.drain(WORKLOADS, OLD)
-        self.log("stop the DLedger group")
+        concerns = [concern["name"] for concern in self.admin("moveIn", "plan", "--from", OLD)["concerns"]]
+        if concerns != [f"reorder:{topic_of(ORDERED)}"]:
+            raise RuntimeError(f"the plan has the concerns {concerns}")
+        new_nodes = start_new(self.cluster, first_port)
+        ordered = ("--ordered", topic_of(ORDERED))
+        if not has_kills:
+            self.begin("held", "start", *ordered).kill()
+            self.move("start")
+            self.wait_for_traffic(load, NEW)
+            self.move("back", *ordered)
+            self.wait_for_traffic(load, OLD)
+        self.move("start", *ordered)
+        closing = self.begin("closed", "close")
+        if has_kills:
+            self.killed_at = time.monotonic()
+            self.kill_leader(OLD, old_nodes, first_port)
+            self.kill_leader(NEW, new_nodes, first_port)
+            closing.wait(TIMEOUT_S)
+            if "Continue with" not in closing.log.read_text():
+                raise RuntimeError(f"moveIn close failed; see {closing.log}")
+        else:
+            closing.kill()
+            self.move("close")
+        self.log("moveIn finish")
+        self.wait_until("the old group to drain", lambda: self.admin("moveIn", "finish", *SIDES))
         stop_old(old_nodes)
         self.wait_for_traffic(load, NEW)

@@ -87,6 +87,12 @@ pub fn table(node: &Node) -> BTreeMap<String, String> {
     put("timerCongestNum", timer::pending_count(node).to_string());
     put("timerEnqueueTps", format!("{:.1}", stats.per_second(stat::TIMER_ENQUEUE_NUMS, 10)));
     put("timerDequeueTps", format!("{:.1}", stats.per_second(stat::TIMER_DEQUEUE_NUMS, 10)));
+    let tables = node.group.tables().clone();
+    put("halfMessageCount", tables.half_messages().by_topic().values().sum::<u64>().to_string());
+    put(
+        "popLeaseCount",
+        tables.popped_queues().map(|(_, popped)| popped.lease_count()).sum::<usize>().to_string(),
+    );
     put("raftRole", role_name(view.role).into());
     put("raftTerm", view.term.to_string());
     put("raftCommitIndex", view.commit_index.to_string());

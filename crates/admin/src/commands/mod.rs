@@ -27,6 +27,7 @@ mod kv_config;
 mod leader;
 mod log_level;
 mod members;
+mod move_in;
 mod namesrv_config;
 mod offset_moves;
 mod period;
@@ -100,6 +101,7 @@ commands! {
         members::ReplaceMember,
         members::RemoveMember,
         upgrade::Upgrade,
+        move_in::MoveIn,
         bootstrap::Bootstrap,
         log_level::LogLevel,
         ha_status::HaStatus,

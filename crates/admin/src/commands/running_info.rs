@@ -75,7 +75,7 @@ fn topics(info: &Value) -> Vec<(String, String)> {
 }
 
 /// The queues of a table, sorted. Each key is itself a JSON document.
-fn sorted_queues(table: &Value) -> Vec<([String; 3], &Value)> {
+pub(super) fn sorted_queues(table: &Value) -> Vec<([String; 3], &Value)> {
     let named = |(name, state): (&String, _)| {
         let queue = lenient::parse(name.as_bytes()).unwrap_or_default();
         (["topic", "brokerName", "queueId"].map(|name| plain(&queue[name])), state)

@@ -237,13 +237,13 @@ impl AdminCommand for ListAcl {
 pub(crate) struct CopyAcl {
     /// Source broker, as host:port
     #[arg(short = 'f', long = "fromBroker", value_name = "ADDR")]
-    from: String,
+    pub(crate) from: String,
     /// Destination broker, as host:port; the users must already exist there
     #[arg(short = 't', long = "toBroker", value_name = "ADDR")]
-    to: String,
+    pub(crate) to: String,
     /// Copy only these subjects (User:name), separated by commas
     #[arg(short = 's', long = "subjects", value_name = "SUBJECTS", value_delimiter = ',')]
-    subjects: Vec<String>,
+    pub(crate) subjects: Vec<String>,
 }
 
 impl AdminCommand for CopyAcl {

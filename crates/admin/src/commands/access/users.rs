@@ -247,13 +247,13 @@ impl AdminCommand for ListUser {
 pub(crate) struct CopyUser {
     /// Source broker, as host:port
     #[arg(short = 'f', long = "fromBroker", value_name = "ADDR")]
-    from: String,
+    pub(crate) from: String,
     /// Destination broker, as host:port
     #[arg(short = 't', long = "toBroker", value_name = "ADDR")]
-    to: String,
+    pub(crate) to: String,
     /// Copy only these users, separated by commas
     #[arg(short = 'u', long = "username", value_name = "NAMES", value_delimiter = ',')]
-    names: Vec<String>,
+    pub(crate) names: Vec<String>,
 }
 
 impl AdminCommand for CopyUser {

@@ -1,0 +1,121 @@
+"""The refusals of `moveIn`, between an idle RocketMQ 5 and a Trireme group."""
+
+import json
+import re
+import time
+
+import pytest
+from runner.installs import MAVEN, locked
+from servers.cluster import AdminError
+from suite import remoting
+from suite.waiting import wait_for
+
+from .brokers import NEW, OLD, fetch_rocketmq, start_master_and_slave, start_new
+
+pytestmark = pytest.mark.xdist_group("migration")
+SEND, COMMIT, ALL_OFFSETS, TOPIC_CONFIG, GROUP_CONFIG, POP = 10, 15, 43, 351, 352, 200050
+TIMEOUT_S = 90
+SKIPS = "skip:batch,skip:mixed"
+
+
+def move(cluster, verb, *words, source=OLD):
+    return cluster.query("moveIn", verb, "--from", source, "--to", NEW if source == OLD else OLD, "--quietSeconds", "0", *words)
+
+
+def refusal(cluster, verb, *words, source=OLD):
+    """The names of the concerns for which a verb fails."""
+    with pytest.raises(AdminError) as failure:
+        move(cluster, verb, *words, source=source)
+    return set(re.findall(r"^  \[(\S+)\]", str(failure.value), re.MULTILINE))
+
+
+def call(address, code, body=b"", **fields):
+    return remoting.exchange(address, code, {name: str(value) for name, value in fields.items()}, body, TIMEOUT_S)[0]
+
+
+def send(address, topic="orders", sys_flag=0, **properties):
+    return call(address, SEND, b"body", producerGroup="shop", topic=topic, defaultTopic="TBW102", defaultTopicQueueNums=1, queueId=0,
+                sysFlag=sys_flag, bornTimestamp=int(time.time() * 1000), flag=0, reconsumeTimes=0,
+                properties="".join(f"{name}\x01{value}\x02" for name, value in properties.items()))
+
+
+def pop(address):
+    call(address, POP, consumerGroup="billing", topic="orders", queueId=0, maxMsgNums=32, invisibleTime=20_000, pollTime=5_000,
+         bornTime=int(time.time() * 1000), initMode=0, expType="TAG", exp="*", order="false")
+
+
+@pytest.fixture(scope="module")
+def cluster(new_cluster, pytestconfig):
+    with locked(MAVEN):
+        fetch_rocketmq()
+    with new_cluster("refusals") as cluster:
+        start_master_and_slave(cluster, pytestconfig.option.first_port)
+        old = cluster.master(OLD)
+        for topic, attribute in {"orders": "message.type=NORMAL", "fifo": "message.type=FIFO", "mixed": "message.type=MIXED",
+                                 "batch": "queue.type=BatchCQ"}.items():
+            cluster.admin("updateTopic", "-b", old, "-t", topic, "-r", "1", "-w", "1", "-a", f"+{attribute}")
+        cluster.admin("updateSubGroup", "-b", old, "-g", "billing", "-r", "3")
+        cluster.admin("createUser", "-b", old, "-u", "shop", "-p", "oars")
+        cluster.admin("createAcl", "-b", old, "-s", "User:shop", "-r", "Topic:orders", "-a", "Pub", "-d", "Allow")
+        call(old, COMMIT, consumerGroup="billing", topic="orders", queueId=0, commitOffset=0)
+        start_new(cluster, pytestconfig.option.first_port)
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def moved(cluster):
+    move(cluster, "start", "--ordered", "fifo", "--accept", f"{SKIPS},paused:fifo")
+    with pytest.raises(AdminError, match="orders is open, not closed"):
+        move(cluster, "finish", "--accept", SKIPS)
+    move(cluster, "close")
+    return cluster
+
+
+def test_start_changes_nothing_until_the_concerns_of_the_plan_are_settled(cluster):
+    names = {concern["name"] for concern in cluster.query("moveIn", "plan", "--from", OLD)["concerns"]}
+    assert names == refusal(cluster, "start") == {*SKIPS.split(","), "reorder:fifo", "paused:fifo"}
+    cluster.admin("updateBrokerConfig", "-b", cluster.master(OLD), "-k", "fileReservedTime", "-v", "100")
+    assert refusal(cluster, "start", "-t", "orders") == {"fileReservedTime"}
+    cluster.admin("updateBrokerConfig", "-b", cluster.master(OLD), "-k", "fileReservedTime", "-v", "72")
+    assert {topic["step"] for topic in move(cluster, "status")["topics"]} == {"not started"}
+
+
+def test_the_metadata_is_copied(moved):
+    for address in map(moved.master, (OLD, NEW)):
+        assert "Topic:orders" in moved.admin("getAcl", "-b", address, "-s", "User:shop")
+        assert json.loads(remoting.call(address, GROUP_CONFIG, {"group": "billing"}))["retryMaxTimes"] == 3
+        assert b"FIFO" in remoting.call(address, TOPIC_CONFIG, {"topic": "fifo"})
+        assert remoting.read_lenient(remoting.call(address, ALL_OFFSETS))["offsetTable"]["orders@billing"] == {"0": 0}
+
+
+@pytest.mark.parametrize("source", [OLD, NEW])
+def test_each_kind_of_pending_message_alone_blocks_finish(moved, source):
+    address, accepted = moved.master(source), set(SKIPS.split(","))
+    if source == NEW:
+        move(moved, "back", "--accept", "reorder:fifo")
+
+    def pending():
+        return {concern["name"] for concern in move(moved, "status", source=source)["pending"]} - accepted
+
+    def blocks(name):
+        wait_for(name, lambda: pending() == {name}, TIMEOUT_S)
+        assert refusal(moved, "finish", "--accept", ",".join(accepted), source=source) == {name}
+
+    move(moved, "finish", "--accept", SKIPS, source=source)
+    send(address)
+    blocks("lag:billing")
+    pop(address)
+    # The lease turns into a retry, and no pass in between may look drained twice.
+    passes = []
+    wait_for("the retry", lambda: passes.append(pending()) or (passes[-1] and not passes[-1] & {"pops", "timers"}), TIMEOUT_S)
+    assert passes[0] & {"pops", "timers"}
+    assert passes.count(set()) <= 1
+    accepted |= passes[-1]
+    moved.admin("updateTopic", "-b", address, "-t", "%DLQ%billing", "-r", "1", "-w", "1")
+    for name, options in {"delays": {"DELAY": 18}, "timers": {"TIMER_DELAY_SEC": 7_200}, "unread:fifo": {"topic": "fifo"},
+                          "transactions": {"sys_flag": 4, "TRAN_MSG": "true", "PGROUP": "shop", "UNIQ_KEY": "AB"},
+                          "dead-letters:billing": {"topic": "%DLQ%billing"}}.items():
+        send(address, **options)
+        blocks(name)
+        accepted.add(name)
+    assert "has drained" in move(moved, "finish", "--accept", ",".join(accepted), source=source)["result"]

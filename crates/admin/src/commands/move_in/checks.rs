@@ -1,0 +1,169 @@
+//! The checks that precede any change: unsupported topics, differing settings and ordering.
+
+use client::protocol::perm;
+use client::protocol::route::TopicConfig;
+
+use super::concern::Concern;
+use super::consumers::Consumers;
+use super::mover::Mover;
+use super::side::{Side, concurrently};
+use super::step::Step;
+
+const MESSAGE_TYPE: &str = "message.type";
+const UNSUPPORTED_ATTRIBUTES: [(&str, &str); 4] = [
+    (MESSAGE_TYPE, "MIXED"),
+    (MESSAGE_TYPE, "LITE"),
+    ("queue.type", "BatchCQ"),
+    ("cleanup.policy", "COMPACTION"),
+];
+/// Limits that must not be lower on the target.
+pub(super) const LIMITS: [&str; 3] = ["maxMessageSize", "timerMaxDelaySec", "fileReservedTime"];
+/// Features that must not be off on the target.
+pub(super) const FEATURES: [&str; 3] = ["enablePropertyFilter", "timerWheelEnable", "traceTopicEnable"];
+pub(super) const DELAY_LEVELS: &str = "messageDelayLevel";
+
+/// The reason why a topic cannot move, if there is one.
+pub(super) fn obstacle(source: &Side, target: &Side, topic: &TopicConfig) -> Option<String> {
+    let has =
+        |(name, value): &&(&str, &str)| topic.attributes.get(*name).is_some_and(|actual| actual == value);
+    let existing = target.topics.get(&topic.topic_name);
+    if source.static_topics.contains(&topic.topic_name) {
+        Some("Trireme has no static topics".to_owned())
+    } else if let Some((name, value)) = UNSUPPORTED_ATTRIBUTES.iter().find(has) {
+        Some(format!("Trireme does not support {name}={value}"))
+    } else if topic.perm & perm::READ == 0 {
+        Some(format!("it is not readable on {}; if a move is holding it, complete that first", source.name))
+    } else if existing.unwrap_or(topic).write_queue_nums > existing.unwrap_or(topic).read_queue_nums {
+        Some("it has more write queues than read queues".to_owned())
+    } else if existing?.perm & perm::READ_WRITE == 0 || existing?.write_queue_nums == 0 {
+        Some(format!("it is disabled on {}", target.name))
+    } else {
+        let types = topic.attributes.get(MESSAGE_TYPE).zip(existing?.attributes.get(MESSAGE_TYPE));
+        types
+            .filter(|(old, new)| old != new)
+            .map(|(_, new)| format!("it has {MESSAGE_TYPE}={new} on {}", target.name))
+    }
+}
+
+/// The features of the source that no move carries over.
+pub(super) fn features(source: &Side) -> Vec<Concern> {
+    let all = [
+        (
+            source.is_on("aclEnable") && !source.is_trireme(),
+            "plain-acl",
+            "the users in plain_acl.yml are not copied; load them with importAcl, which drops address whitelists",
+        ),
+        (
+            source.is_on("authenticationEnabled") && !source.is_on("authorizationEnabled"),
+            "authorization",
+            "users may do anything on the old side, but only what their rules allow on Trireme",
+        ),
+        (source.is_on("enableLmq"), "light-queues", "enableLmq is on, and Trireme has no light queues"),
+        (
+            source.groups.forbidden_table.values().flat_map(|topics| topics.values()).any(|bits| *bits != 0),
+            "forbidden-reads",
+            "some groups are forbidden to read a topic, and that is not copied",
+        ),
+        (
+            source.setting("defaultMessageRequestMode") == "POP",
+            "defaultMessageRequestMode",
+            "Trireme's default is PULL; run setConsumeMode for each group that relies on POP",
+        ),
+    ];
+    all.into_iter().filter(|(applies, ..)| *applies).map(|(_, name, text)| Concern::new(name, text)).collect()
+}
+
+/// The settings under which the target would treat clients differently.
+pub(super) fn settings(source: &Side, target: &Side) -> Vec<Concern> {
+    let number = |side: &Side, name| side.setting(name).parse::<u64>().ok();
+    let lower = LIMITS.into_iter().filter(|name| number(target, name) < number(source, name));
+    let off = FEATURES.into_iter().filter(|name| source.is_on(name) && !target.is_on(name));
+    let unequal = ["brokerClusterName", DELAY_LEVELS]
+        .into_iter()
+        .filter(|name| source.setting(name) != target.setting(name));
+    let describe = |name| {
+        let [old, new] = [source, target].map(|side| format!("{:?} on {}", side.setting(name), side.name));
+        Concern::new(name, format!("it is {old}, but {new}"))
+    };
+    let mut concerns: Vec<_> = lower.chain(off).chain(unequal).map(describe).collect();
+    if target.is_on("secondName") {
+        concerns.push(Concern::new("secondName", "it adds queues to the routes, and so moves keys"));
+    }
+    concerns
+}
+
+pub(super) fn access(source: &Side, target: &Side) -> Option<Concern> {
+    let only = if source.enforces_access() { source } else { target };
+    (source.enforces_access() != target.enforces_access())
+        .then(|| Concern::new("access", format!("only {} enforces access control", only.name)))
+}
+
+/// The topics whose keys could be reordered.
+pub(super) async fn ordering(
+    mover: &Mover<'_>,
+    (source, target): (&Side, &Side),
+    consumers: &Consumers,
+    topics: &[&TopicConfig],
+) -> anyhow::Result<Vec<Concern>> {
+    let unswitched =
+        topics.iter().filter(|topic| topic.perm & perm::WRITE != 0 && target.step_of(topic) != Step::Held);
+    let checks = unswitched.map(async |topic| {
+        let (name, mut concerns) = (&topic.topic_name, Vec::new());
+        if !mover.options.is_ordered(name) {
+            let Some(sign) = sign_of_order(source, consumers, topic) else { return Ok(concerns) };
+            concerns.push(Concern::new(
+                format!("reorder:{name}"),
+                format!("{sign}; pass --ordered {name} to keep each key's order"),
+            ));
+            if mover.unaccepted(concerns.clone()).is_empty() {
+                return Ok(concerns);
+            }
+        }
+        let groups = mover.admin.topic_route(name).await?.queue_datas;
+        let reason = if is_fifo(topic) {
+            "gRPC producers may rehash its keys"
+        } else if groups.iter().any(|group| ![&source.name, &target.name].contains(&&group.broker_name)) {
+            "other broker groups have it too, and their queues may shift in the route"
+        } else if consumers.of(name).any(|group| group.is_broadcasting) {
+            "its broadcasting consumers would skip the held messages"
+        } else if target.step_of(topic) == Step::Open {
+            "it is already open on both sides"
+        } else if target.topics.get(name).is_some_and(|new| new.write_queue_nums != topic.write_queue_nums) {
+            "the two sides have different numbers of queues"
+        } else {
+            return Ok(concerns);
+        };
+        concerns.push(Concern::new(
+            format!("paused:{name}"),
+            format!("pause its producers while the command runs, since {reason}"),
+        ));
+        Ok(concerns)
+    });
+    Ok(concurrently(checks).await?.concat())
+}
+
+fn is_fifo(topic: &TopicConfig) -> bool {
+    topic.attributes.get(MESSAGE_TYPE).is_some_and(|kind| kind == "FIFO")
+}
+
+fn sign_of_order(source: &Side, consumers: &Consumers, topic: &TopicConfig) -> Option<String> {
+    if is_fifo(topic) || topic.order {
+        return Some("the topic is declared as ordered".to_owned());
+    }
+    let name = &topic.topic_name;
+    let locking =
+        consumers.of(name).filter(|group| group.members.iter().any(|member| member.is_orderly == Some(true)));
+    let fifo = consumers.clustering(source, name).into_iter().filter(|group| {
+        source
+            .groups
+            .subscription_group_table
+            .get(*group)
+            .is_some_and(|config| config.consume_message_orderly)
+    });
+    locking.map(|group| &group.name).chain(fifo).next().map(|group| format!("{group} consumes it in order"))
+}
+
+/// Accepting this leaves a topic with an [`obstacle`] where it is.
+pub(super) fn left_behind(topic: &str, obstacle: &str) -> Concern {
+    Concern::new(format!("skip:{topic}"), format!("it cannot move: {obstacle}"))
+}

@@ -1,0 +1,193 @@
+//! The messages that would be lost if a broker group stopped now. Lag is only a part of them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use anyhow::Context as _;
+use client::Admin;
+use client::protocol::command::offset::DelayOffsetTable;
+use client::protocol::{Command, RequestCode, json as lenient, names};
+
+use super::checks::DELAY_LEVELS;
+use super::concern::Concern;
+use super::consumers::Consumers;
+use super::side::{Side, call, concurrently};
+
+const TRANSACTION_GROUP: &str = "CID_RMQ_SYS_TRANS";
+const REVIVE_GROUP: &str = "CID_RMQ_SYS_REVIVE_GROUP";
+/// Java's hash of `ack` and `bAck`, the tags of the acknowledgments in the revive topic.
+const ACK_TAG_CODES: [i64; 2] = [96_393, 2_985_159];
+const REVIVE_PAGE: i32 = 1_000;
+
+/// The offsets of a topic's messages, by queue id.
+pub(super) type Queues = BTreeMap<i32, Range<i64>>;
+
+pub(super) async fn queues(admin: &Admin, side: &Side, topic: &str) -> anyhow::Result<Queues> {
+    let stats = admin.topic_stats_at(&side.addr, topic).await?.offset_table;
+    Ok(stats.into_iter().map(|(queue, ends)| (queue.queue_id, ends.min_offset..ends.max_offset)).collect())
+}
+
+/// The number of messages that the queues have ever stored.
+pub(super) fn total(queues: &Queues) -> i64 {
+    queues.values().fold(0, |sum, range| sum.saturating_add(range.end))
+}
+
+fn count_from(range: &Range<i64>, offset: Option<i64>) -> i64 {
+    range.end.saturating_sub(offset.unwrap_or(0).max(range.start)).max(0)
+}
+
+/// The messages of one topic that a consumer may still need.
+pub(super) fn unconsumed(side: &Side, consumers: &Consumers, topic: &str, queues: &Queues) -> Vec<Concern> {
+    let lag = |group: &str| {
+        queues
+            .iter()
+            .map(|(id, range)| count_from(range, side.offset(topic, group, *id)))
+            .fold(0, i64::saturating_add)
+    };
+    let (stored, groups) = (lag(""), consumers.clustering(side, topic));
+    let lagging = groups.iter().map(|group| (group, lag(group))).filter(|(_, lag)| *lag > 0);
+    let mut concerns: Vec<_> = lagging
+        .map(|(group, lag)| {
+            Concern::new(format!("lag:{group}"), format!("unconsumed messages in {topic}: {lag}"))
+        })
+        .collect();
+    for group in consumers.of(topic).filter(|group| group.is_broadcasting && stored > 0) {
+        let text = format!("its lag in {topic} is unknown, since its members keep their own offsets");
+        concerns.push(Concern::new(format!("broadcast:{}", group.name), text));
+    }
+    if stored > 0 && groups.is_empty() && concerns.is_empty() {
+        concerns.push(match names::group_of_dlq_topic(topic) {
+            Some(group) => Concern::new(format!("dead-letters:{group}"), format!("dead letters: {stored}")),
+            None => Concern::new(
+                format!("unread:{topic}"),
+                format!("messages for which no group has an offset: {stored}"),
+            ),
+        });
+    }
+    concerns
+}
+
+/// One pass over a broker group. Messages move between the kinds, so only two equal passes show that it has drained.
+pub(super) struct Pending {
+    pub concerns: Vec<Concern>,
+    /// The [`total`] of each topic.
+    pub totals: BTreeMap<String, i64>,
+}
+
+impl Pending {
+    pub async fn read(admin: &Admin, side: &Side) -> anyhow::Result<Self> {
+        let mut concerns = Vec::new();
+        for (name, what, count) in [
+            ("delays", "delayed messages and scheduled retries", delays(admin, side).await?),
+            ("timers", "timers, which include RocketMQ's pop leases", timers(admin, side).await?),
+            ("transactions", "transactions that may be open", transactions(admin, side).await?),
+            ("pops", "pops that may be unacknowledged", pops(admin, side).await?),
+            ("light-queues", "messages in light queues", (!side.is_on("enableLmq")).then_some(0)),
+        ] {
+            match count {
+                Some(0) => {}
+                Some(count) => concerns.push(Concern::new(name, format!("{what}: {count}"))),
+                None => concerns.push(Concern::new(
+                    name,
+                    format!("{what}: unknown, since this broker does not report them"),
+                )),
+            }
+        }
+        let consumers = Consumers::read(admin, side, &|_| false).await?;
+        let topics = side
+            .topics
+            .keys()
+            .filter(|topic| !side.is_built_in(topic) || *topic == names::TRANS_CHECK_MAX_TIME_TOPIC);
+        let mut totals = BTreeMap::new();
+        for (topic, queues) in
+            concurrently(topics.map(async |topic| Ok((topic, queues(admin, side, topic).await?)))).await?
+        {
+            concerns.extend(unconsumed(side, &consumers, topic, &queues));
+            totals.insert(topic.clone(), total(&queues));
+        }
+        Ok(Self { concerns, totals })
+    }
+}
+
+/// A queue of a system topic, which may have no configuration.
+async fn queue(admin: &Admin, side: &Side, topic: &str, queue_id: i32) -> anyhow::Result<Range<i64>> {
+    let end = async |name, code| -> anyhow::Result<i64> {
+        let request = Command::request(code).with("topic", topic).with("queueId", queue_id);
+        Ok(call(admin, &side.addr, name, request).await?.ext.required("offset")?.parse()?)
+    };
+    Ok(end("GET_MIN_OFFSET", RequestCode::GET_MIN_OFFSET).await?
+        ..end("GET_MAX_OFFSET", RequestCode::GET_MAX_OFFSET).await?)
+}
+
+fn statistic(side: &Side, name: &str) -> Option<i64> {
+    side.runtime.get(name)?.parse().ok().filter(|count| *count >= 0)
+}
+
+async fn delays(admin: &Admin, side: &Side) -> anyhow::Result<Option<i64>> {
+    let request = Command::request(RequestCode::GET_ALL_DELAY_OFFSET);
+    let offsets =
+        DelayOffsetTable::read(&call(admin, &side.addr, "GET_ALL_DELAY_OFFSET", request).await?.body)?
+            .offset_table;
+    let (levels, mut count) = (side.setting(DELAY_LEVELS).split_whitespace().count() as i32, 0_i64);
+    for level in 1..=levels {
+        let range = queue(admin, side, names::SCHEDULE_TOPIC, level - 1).await?;
+        count = count.saturating_add(count_from(&range, offsets.get(&level).copied()));
+    }
+    Ok((levels > 0).then_some(count))
+}
+
+async fn timers(admin: &Admin, side: &Side) -> anyhow::Result<Option<i64>> {
+    Ok(if side.is_version_4() {
+        Some(0)
+    } else if side.is_on("timerRocksDBEnable") {
+        None
+    } else if side.is_on("timerWheelEnable") || side.is_trireme() {
+        let counts = statistic(side, "timerCongestNum").zip(statistic(side, "timerOffsetBehind"));
+        counts.map(|(in_wheel, queued)| in_wheel.saturating_add(queued))
+    } else {
+        queue(admin, side, names::TIMER_TOPIC, 0).await?.is_empty().then_some(0)
+    })
+}
+
+/// RocketMQ passes the half messages that have ended only at its next check, so this is an upper bound.
+async fn transactions(admin: &Admin, side: &Side) -> anyhow::Result<Option<i64>> {
+    if side.is_trireme() {
+        return Ok(statistic(side, "halfMessageCount"));
+    }
+    let range = queue(admin, side, names::HALF_TOPIC, 0).await?;
+    Ok((!side.is_on("transRocksDBEnable"))
+        .then(|| count_from(&range, side.offset(names::HALF_TOPIC, TRANSACTION_GROUP, 0))))
+}
+
+/// RocketMQ keeps a lease as a timer until it is due, and then in the revive topic until it has been checked.
+async fn pops(admin: &Admin, side: &Side) -> anyhow::Result<Option<i64>> {
+    if side.is_trireme() {
+        return Ok(statistic(side, "popLeaseCount"));
+    } else if side.is_version_4() {
+        return Ok(Some(0));
+    } else if side.is_on("popConsumerKVServiceEnable") || side.is_on("popConsumerKVServiceInit") {
+        return Ok(None);
+    }
+    let (topic, mut count) = (format!("{}{}", names::REVIVE_LOG_PREFIX, side.cluster()), 0_i64);
+    for (id, range) in queues(admin, side, &topic).await? {
+        // The stored offset is that of the last lease, so the acknowledgments after it stay behind forever.
+        let mut offset =
+            side.offset(&topic, REVIVE_GROUP, id).map_or(0, |last| last.saturating_add(1)).max(range.start);
+        while offset < range.end {
+            let page = lenient::parse(
+                &admin.consume_queue_at(&side.addr, (&topic, id), offset, REVIVE_PAGE, None).await?,
+            )?;
+            let entries = page["queueData"].as_array().context("the revive topic is unreadable")?;
+            let acks = entries
+                .iter()
+                .take_while(|entry| ACK_TAG_CODES.iter().any(|code| entry["tagsCode"] == *code))
+                .count();
+            if acks == 0 {
+                break;
+            }
+            offset = offset.saturating_add(acks as i64);
+        }
+        count = count.saturating_add(count_from(&range, Some(offset)));
+    }
+    Ok(Some(count))
+}
