@@ -6,7 +6,7 @@ import time
 
 import pytest
 from runner.installs import MAVEN, locked
-from servers.cluster import AdminError
+from servers.cluster import SUPER_USER, AdminError, Cluster
 from suite import remoting
 from suite.waiting import wait_for
 
@@ -69,6 +69,21 @@ def moved(cluster):
         move(cluster, "finish", "--accept", SKIPS)
     move(cluster, "close")
     return cluster
+
+
+def test_a_trireme_group_passes_on_its_users_before_the_new_one_registers(new_cluster):
+    settings = ["accessMode=enforce", SUPER_USER]
+    with new_cluster("enforced") as old, Cluster(old.trireme, old.directory / "new", old.port_offset + 100) as new:
+        old.start([*settings, f"brokerName={OLD}"], direct=True, nodes=1)
+        new.start([*settings, f"brokerName={NEW}"], direct=True, nodes=1)
+        old.sign_in()
+        source, target = old.leader().remoting, new.leader().remoting
+        old.admin("updateTopic", "-b", source, "-t", "orders")
+        old.admin("createUser", "-b", source, "-u", "shop", "-p", "oars")
+        old.admin("createAcl", "-b", source, "-s", "User:shop", "-r", "Topic:orders", "-a", "Pub", "-d", "Allow")
+        with pytest.raises(AdminError, match="check that group's namesrvAddr"):
+            move(old, "start", "--toAddr", target, "--wait", "1")
+        assert "Topic:orders" in old.admin("getAcl", "-b", target, "-s", "User:shop")
 
 
 def test_start_changes_nothing_until_the_concerns_of_the_plan_are_settled(cluster):

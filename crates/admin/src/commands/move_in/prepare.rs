@@ -39,11 +39,14 @@ pub(super) async fn copy(mover: &Mover<'_>, topics: &BTreeSet<String>) -> anyhow
         admin.update_broker_config_at(&target.addr, &format!("{AUTO_CREATE}=false")).await?;
     }
     // The brokers also store the users of a proxy that does the checking.
+    let stores = |provider| {
+        !source.setting(provider).is_empty() || matches!(source.setting("accessMode"), "observe" | "enforce")
+    };
     let (from, to) = (|| source.addr.clone(), || target.addr.clone());
-    if source.is_on("authenticationEnabled") || !source.setting("authenticationMetadataProvider").is_empty() {
+    if source.is_on("authenticationEnabled") || stores("authenticationMetadataProvider") {
         CopyUser { from: from(), to: to(), names: Vec::new() }.run(mover.context).await?;
     }
-    if source.is_on("authorizationEnabled") || !source.setting("authorizationMetadataProvider").is_empty() {
+    if source.is_on("authorizationEnabled") || stores("authorizationMetadataProvider") {
         CopyAcl { from: from(), to: to(), subjects: Vec::new() }.run(mover.context).await?;
     }
     let mut missing = Vec::new();
