@@ -74,7 +74,7 @@ def moved(cluster):
 def test_a_trireme_group_passes_on_its_users_before_the_new_one_registers(new_cluster):
     settings = ["accessMode=enforce", SUPER_USER]
     with new_cluster("enforced") as old, Cluster(old.trireme, old.directory / "new", old.port_offset + 100) as new:
-        old.start([*settings, f"brokerName={OLD}"], direct=True, nodes=1)
+        old.start(settings, direct=True)
         new.start([*settings, f"brokerName={NEW}"], direct=True, nodes=1)
         old.sign_in()
         source, target = old.leader().remoting, new.leader().remoting
@@ -82,7 +82,8 @@ def test_a_trireme_group_passes_on_its_users_before_the_new_one_registers(new_cl
         old.admin("createUser", "-b", source, "-u", "shop", "-p", "oars")
         old.admin("createAcl", "-b", source, "-s", "User:shop", "-r", "Topic:orders", "-a", "Pub", "-d", "Allow")
         with pytest.raises(AdminError, match="check that group's namesrvAddr"):
-            move(old, "start", "--toAddr", target, "--wait", "1")
+            old.admin("moveIn", "start", "--from", old.group.state()["group"], "--to", NEW, "--toAddr", target, "-t", "orders",
+                      "--wait", "1")
         assert "Topic:orders" in old.admin("getAcl", "-b", target, "-s", "User:shop")
 
 
