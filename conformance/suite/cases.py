@@ -9,6 +9,7 @@ import time
 
 from . import remoting
 from .beside import GroupBesideJava
+from .connect_race import send_failed_while_connecting
 from .detour import Detour
 from .group import Group
 from .program import Program
@@ -402,7 +403,8 @@ def run_case(group, client, case, sizes, directory, count):
             result, complaints = cases_of(client)[case](stage)
         except Exception as error:  # noqa: BLE001 - one case that breaks must not take the others with it
             complaints = [str(error) if isinstance(error, Failed) else f"{type(error).__name__}: {error}"]
-    own_fault = client.own_fault(logged_by_clients(directory)) if complaints else None
+    logged = logged_by_clients(directory) if complaints else ""
+    own_fault = client.own_fault(logged) or send_failed_while_connecting(logged)
     return Result(client.name, case, result, complaints, time.monotonic() - started, str(directory), own_fault=own_fault)
 
 

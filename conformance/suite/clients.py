@@ -5,7 +5,6 @@ import hashlib
 import json
 import os
 import pathlib
-import re
 import shutil
 import sys
 import typing
@@ -181,13 +180,7 @@ def queue_skipped_by_cpp(logged):
 def send_given_up_by_cpp(logged):
     """The C++ core failed sends, and none of their tries left the process: each gave up on that same lock."""
     tries = logged.count("send failed of times:")
-    locked_out = logged.count("get timed_mutex timeout[CreateTransport")
-    # The other tries find the connection that the lock's holder is still opening, and fail without a message of their own.
-    is_connecting = False
-    if found := re.search(r"GetTransport of:(\S+) get timed_mutex timeout", logged):
-        connected_at = logged.find(f"connect server with addr:{found[1]} success")
-        is_connecting = found.start() < logged.find("send failed of times:") <= logged.rfind("send failed of times:") < connected_at
-    told_nobody = tries > 0 and (tries <= locked_out or is_connecting) and "loseTransport of" not in logged
+    told_nobody = 0 < tries <= logged.count("get timed_mutex timeout[CreateTransport") and "loseTransport of" not in logged
     return "it gave a send up while it connected to another node" if told_nobody else None
 
 

@@ -9,6 +9,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
 from suite import report  # noqa: E402
 from suite.cases import Late, Result, failures_of  # noqa: E402
 from suite.clients import queue_skipped_by_cpp, send_given_up_by_cpp  # noqa: E402
+from suite.connect_race import send_failed_while_connecting  # noqa: E402
 from suite.program import parse  # noqa: E402
 from suite.tally import Tally  # noqa: E402
 
@@ -59,8 +60,8 @@ class Complaints(unittest.TestCase):
         self.assertIsNone(send_given_up_by_cpp(locked + failed * 5), "a broker refused four tries")
         self.assertIsNone(send_given_up_by_cpp(locked))
         connected = "(info):connect server with addr:127.0.0.1:31911 success[CreateTransport:348]\n"
-        self.assertTrue(send_given_up_by_cpp(locked + failed * 3 + connected))
-        self.assertIsNone(send_given_up_by_cpp(locked + failed + connected + failed), "a broker refused the second try")
+        self.assertTrue(send_failed_while_connecting(locked + failed * 3 + connected))
+        self.assertIsNone(send_failed_while_connecting(locked + failed + connected + failed), "a broker refused the second try")
 
     def test_a_second_run_is_told(self):
         second = result()
