@@ -14,6 +14,8 @@ VERSION = "4.9.7"
 OLD, NEW = "broker-old", "broker-a"
 NODES = range(3)
 START_TIMEOUT_S = 180
+# On a busy machine, RocketMQ's default of 200 ms rejects sends without any move.
+SEND_WAIT_MS = 3_000
 LIBRARIES = CACHE / f"reference-{VERSION}" / "lib"
 # RocketMQ 4 predates the Java module system.
 OPENED_PACKAGES = ("java.lang", "java.nio", "jdk.internal.ref", "sun.nio.ch")
@@ -45,6 +47,7 @@ def start_dledger(cluster: Cluster, first_port: int) -> list[Process]:
         "storePathCommitLog": cluster.directory / f"{OLD}-n{node}" / "store" / "commitlog",
         "mappedFileSizeCommitLog": 64 << 20,
         "diskMaxUsedSpaceRatio": 95,
+        "waitTimeMillsInSendQueue": SEND_WAIT_MS,
         # The default of 60 s would only make the drill longer.
         "transactionCheckInterval": 10_000,
     }) for node in NODES]
@@ -65,6 +68,7 @@ def start_master_and_slave(cluster: Cluster, first_port: int) -> list[Process]:
         "haListenPort": first_port + 11 + 10 * node,
         "mappedFileSizeCommitLog": 64 << 20,
         "diskMaxUsedSpaceRatio": 95,
+        "waitTimeMillsInSendQueue": SEND_WAIT_MS,
         "transactionCheckInterval": 10_000,
         "enableMixedMessageType": "true",
         **{f"{step}MetadataProvider": f"org.apache.rocketmq.auth.{step}.provider.Local{step.title()}MetadataProvider"

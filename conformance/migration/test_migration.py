@@ -35,11 +35,11 @@ def test_move(new_cluster, pytestconfig, record_property, *, name, start_old, cl
         # The checks below report what is still missing.
         with contextlib.suppress(WaitedTooLong):
             wait_for("every acknowledged message", load.is_complete, TIMEOUT_S)
-    found = []
-    for workload, history in load.histories.items():
-        brokers = [delivery.position.broker for delivery in history.first_delivery.values()]
-        record_property("migration", f"| {name}, {workload} | {len(history.acked)} | {len(history.failures)} | {brokers.count(OLD)} "
-                                     f"| {brokers.count(NEW)} | {len(history.deliveries) - len(brokers)} |")
-        found += [f"{workload}: {text}" for text in violations(history, procedure.killed_at)[:5]]
-    if found:
-        pytest.fail("; ".join(found), pytrace=False)
+        found = []
+        for workload, history in load.histories.items():
+            brokers = [delivery.position.broker for delivery in history.first_delivery.values()]
+            record_property("migration", f"| {name}, {workload} | {len(history.acked)} | {len(history.failures)} | {brokers.count(OLD)} "
+                                         f"| {brokers.count(NEW)} | {len(history.deliveries) - len(brokers)} |")
+            found += [f"{workload}: {text}" for text in violations(history, procedure.killed_at)[:5]]
+        if found:
+            pytest.fail("; ".join(found), pytrace=False)
