@@ -49,7 +49,7 @@ DIFFERENCES = [
     Difference("consumerProgress", r"[-+] %RETRY%AdminGroup RaftNode00 0 0 0 ", RETRY_QUEUE),
     Difference("consumerStatus -i", r"[-+] %RETRY%AdminGroup RaftNode00 0 ", RETRY_QUEUE),
     Difference("brokerConsumeStats", r"[-+] %RETRY%AdminGroup AdminGroup RaftNode00 0 0 0 ", RETRY_QUEUE),
-    Difference("brokerStatus", r"\+ (getTransferedTps|raft\w+|remainHowManyDataToCommit|trireme)$", OWN_STATUS),
+    Difference("brokerStatus", r"\+ (getTransferedTps|halfMessageCount|popLeaseCount|raft\w+|remainHowManyDataToCommit|trireme)$", OWN_STATUS),
     Difference("getBrokerConfig|getNamesrvConfig", r"- [\w.]+( =|$)", OWN_PROPERTIES),
     Difference("getBrokerConfig|getNamesrvConfig", rf"\+ ({OURS})( =|$)", OWN_PROPERTIES),
     Difference("getBrokerConfig", rf"\+ ({OTHERWISE_SET}) = ", "the two groups are not set up alike"),
