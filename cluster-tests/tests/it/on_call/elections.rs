@@ -70,32 +70,42 @@ async fn each_way_to_lose_a_leader_is_told_apart() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_leader_whose_followers_hang_is_not_called_silent() {
-    let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("quorum-lost") };
+    let options = ClusterOptions { network: PeerNetwork::Proxies, ..ClusterOptions::new("quorum-lost") };
     let group = TestGroup::start_exclusive(options).await;
-    let cluster = &group.cluster;
-    // The followers may hear from the old leader before they start an election, and usually do.
-    for _ in 0..200 {
+    let (cluster, mut elections) = (&group.cluster, Vec::new());
+    // The winner waits only briefly for the old leader's account. If the links heal too late, it really was silent.
+    for _ in 0..20 {
         let old = cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
-        let term = cluster.status(old).await.unwrap().term;
-        for follower in group.followers(old) {
+        let (term, followers) = (cluster.status(old).await.unwrap().term, group.followers(old));
+        for follower in followers {
             cluster.pause(follower).await.unwrap();
+            // Otherwise, it would almost always hear from the old leader before it starts an election.
+            cluster.links().cut_one_way(old, follower);
         }
         eventually("the loss of the quorum", WAIT_TIMEOUT, async || {
             cluster.status(old).await.ok()?.quorum_ack_age_ms.is_none_or(|ms| ms > 2_000).then_some(())
         })
         .await;
-        cluster.heal().await.unwrap();
-        expect(cluster, "health --wait 20", 0, "").await;
-        let election = eventually("the cause", WAIT_TIMEOUT, async || {
-            cluster.query_leader(old, Consistency::Quorum).await.ok()?.election
+        for follower in followers {
+            cluster.resume(follower).await.unwrap();
+        }
+        eventually("an election", WAIT_TIMEOUT, async || {
+            (cluster.status(followers[0]).await.ok()?.term > term).then_some(())
         })
         .await;
-        if election.term > term {
-            assert_eq!((election.cause, election.from), (QuorumLost, Some(node_name(old))));
+        cluster.links().heal();
+        expect(cluster, "health --wait 20", 0, "").await;
+        let election = eventually("the cause", WAIT_TIMEOUT, async || {
+            let leader = cluster.query_leader(followers[0], Consistency::Quorum).await.ok()?;
+            leader.election.filter(|election| election.term > term)
+        })
+        .await;
+        if election.cause == QuorumLost && election.from == Some(node_name(old)) {
             return group.cluster.finish().await.unwrap();
         }
+        elections.push(election);
     }
-    panic!("no round caused an election");
+    panic!("no election was put down to the lost quorum: {elections:?}");
 }
 
 #[tokio::test]
