@@ -87,9 +87,10 @@ pub fn dispatch(
                 .inspect(|(request, _)| reply::register_requester(node, connection.id(), request));
             executor.execute_batch(node, handler, &mut batch);
         } else if let Some((spec, request, sink)) = authorizer.authorize(first) {
-            let is_ack = request.code == RequestCode::ACK_MESSAGE;
+            let shares_task =
+                request.code == RequestCode::ACK_MESSAGE && (!acks.is_empty() || requests.peek().is_some());
             match executor.execute(node, spec, request, sink) {
-                Some(waiting) if is_ack => acks.push(waiting),
+                Some(waiting) if shares_task => acks.push(waiting),
                 waiting => execute::spawn(node, waiting),
             }
         }

@@ -169,7 +169,7 @@ pub async fn ack(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let (queue, held) = held.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?;
     check_queue(&node, &queue)?;
     let states = ack::ack(&node, request.ticket(), vec![(queue, vec![held])]).await?;
-    Ok(ack_response(&request, &states.concat()).into())
+    Ok(ack_response(&request, &states[0]).into())
 }
 
 /// Handles `DEAD_LETTER_POPPED` (7144), which has the header and the response of an acknowledgement.

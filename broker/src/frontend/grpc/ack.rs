@@ -53,10 +53,7 @@ pub async fn change_invisible(
     let invisible_ms = check_invisible_time(request.invisible_duration, 0)?;
     let receipt = consumer.parse(&request.receipt_handle)?;
     let receipt = consumer.change_invisible(receipt, invisible_ms, request.suspend()).await?;
-    Ok(ChangeInvisibleDurationResponse {
-        status: Some(Status::ok()),
-        receipt_handle: receipt.handle.to_string(),
-    })
+    Ok(ChangeInvisibleDurationResponse { status: Some(Status::ok()), receipt_handle: receipt.text() })
 }
 
 /// Moves a message to its group's dead-letter topic. This also succeeds if the lease has ended, and the message

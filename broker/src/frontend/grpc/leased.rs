@@ -12,6 +12,7 @@ use tracing::warn;
 use super::delivered::{self, ConvertError};
 use super::receipt::{Consumer, Receipt};
 use super::renewal::Renewals;
+use super::sdk::Sdk;
 
 /// gRPC's default limit on a received message, less room for the envelope.
 const SMALL_LIMIT_BYTES: usize = (4 << 20) - 8;
@@ -28,6 +29,7 @@ pub struct LeasedMessage {
 /// attempt.
 pub struct Leased {
     consumer: Consumer,
+    sdk: Sdk,
     pending: vec::IntoIter<LeasedMessage>,
     yielded: Vec<Receipt>,
     /// Takes over the leases of a push consumer.
@@ -47,16 +49,16 @@ enum Undeliverable {
 impl Leased {
     pub fn new(consumer: Consumer, messages: Vec<LeasedMessage>, renewals: Option<Renewals>) -> Self {
         let granted_at = consumer.caller.node.monotonic();
-        Self { consumer, pending: messages.into_iter(), yielded: Vec::new(), renewals, granted_at }
+        let (sdk, yielded) = (consumer.caller.sdk(), Vec::with_capacity(messages.len()));
+        Self { consumer, sdk, pending: messages.into_iter(), yielded, renewals, granted_at }
     }
 
     fn convert(&self, leased: &LeasedMessage) -> Result<Message, Undeliverable> {
-        let sdk = self.consumer.caller.sdk();
-        let mut message = delivered::message(&leased.unit, &self.consumer.topic, sdk)?;
+        let mut message = delivered::message(&leased.unit, &self.consumer.topic, self.sdk)?;
         let system = message.system_properties.get_or_insert_default();
-        system.receipt_handle = Some(leased.receipt.handle.to_string());
+        system.receipt_handle = Some(leased.receipt.text());
         system.delivery_attempt = Some(leased.attempt);
-        if sdk.has_small_limit && message.wire_bytes() > SMALL_LIMIT_BYTES {
+        if self.sdk.has_small_limit && message.wire_bytes() > SMALL_LIMIT_BYTES {
             return Err(Undeliverable::TooLarge(message.wire_bytes()));
         }
         Ok(message)

@@ -17,6 +17,8 @@ const USER_PROPERTIES_MAX: usize = 128;
 const USER_BYTES_MAX: usize = 16 << 10;
 /// Limit on all properties. It leaves room for those that retries and dead letters add.
 const PROPERTIES_BYTES_MAX: usize = 30 << 10;
+/// Room for the tag, the keys and the system properties of most messages.
+const SYSTEM_BYTES_USUAL: usize = 128;
 const MESSAGE_GROUP_BYTES_MAX: usize = 63;
 const RECOVERY_S_MAX: i64 = 3_600;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -44,6 +46,9 @@ pub struct Outgoing {
 impl Outgoing {
     /// The message group of a FIFO message.
     pub fn group(&self) -> Option<&str> {
+        if self.kind == MessageType::Normal {
+            return None;
+        }
         properties::get(&self.properties, properties::SHARDING_KEY)
     }
 }
@@ -137,6 +142,7 @@ fn user_properties(user: &BTreeMap<String, String>, system: &SystemProperties) -
         return Err(Status::new(Code::MessagePropertiesTooLarge, text));
     }
     let mut text = properties::to_text(user.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    text.reserve(SYSTEM_BYTES_USUAL);
     for (name, value) in [(properties::TAGS, tag), (properties::KEYS, &keys.join(" "))] {
         if !value.is_empty() {
             properties::append(&mut text, name, value);

@@ -4,6 +4,8 @@
 //! works at any node and after a failover. The time in it is never compared with a clock: only the lease table says
 //! whether a lease has ended.
 
+use std::fmt::Write;
+
 use grpc::messages::{Code, Status};
 use protocol::command::pop::{AckRequest, ChangeInvisibleRequest, ChangeInvisibleResponse};
 use protocol::pop::Handle;
@@ -29,6 +31,13 @@ pub struct Receipt {
 impl Receipt {
     pub fn new(handle: Handle, offset: i64) -> Self {
         Self { handle: Handle { offset: Some(offset), ..handle }, offset }
+    }
+
+    /// The receipt handle. Unlike `to_string`, this allocates only once.
+    pub fn text(&self) -> String {
+        let mut text = String::with_capacity(self.handle.broker_name.len() + 64);
+        let _ = write!(text, "{}", self.handle);
+        text
     }
 
     /// The lease's key in the table.
@@ -133,7 +142,7 @@ impl Consumer {
             topic: self.topic.clone(),
             queue_id: receipt.handle.queue_id,
             offset: receipt.offset,
-            handle: receipt.handle.to_string(),
+            handle: receipt.text(),
         }
     }
 

@@ -392,10 +392,11 @@ impl Poll {
 
     /// A pop compares only the hashes of tags, and these SDKs do not check the tag again.
     fn has_colliding_tag(&self, view: &MessageView<'_>) -> bool {
-        let (tags, tag) = (&self.subscription.tags_set, view.property(properties::TAGS).unwrap_or_default());
+        let tags = &self.subscription.tags_set;
+        let is_wanted = |tag| tags.iter().any(|wanted| wanted == tag);
         !tags.is_empty()
             && self.subscription.matches(view.tag_hash())
-            && !tags.iter().any(|wanted| wanted == tag)
+            && !is_wanted(view.property(properties::TAGS).unwrap_or_default())
     }
 }
 
