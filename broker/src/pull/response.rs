@@ -19,6 +19,11 @@ use crate::stats::name as stat;
 pub fn send(node: &Node, pull: HeldPull, result: ReadResult, term: Option<u64>) {
     let PullContext { request, header, mut sink, .. } = *pull.context;
     record_stats(node, &header, &result.messages);
+    if pull.may_be_on_probation {
+        let key = (&*header.consumer_group, &*header.topic, header.queue_id);
+        let probations = &mut node.services.takeover.consumers.lock().probations;
+        probations.record_response(key, request.origin.client(), header.queue_offset, result.next);
+    }
     let mut head = Command::response_to(&request, result.code())
         .with_header(&response_header(node, &header, &pull.filter, &result))
         .with_remark(result.status.name());
@@ -41,7 +46,7 @@ pub fn send(node: &Node, pull: HeldPull, result: ReadResult, term: Option<u64>) 
 
 fn record_stats(node: &Node, header: &PullRequest, batch: &MessageBatch) {
     if batch.count > 0 {
-        let key = format!("{}@{}", header.topic, header.consumer_group);
+        let key = [&header.topic, "@", &header.consumer_group].concat();
         node.stats.counter(stat::GROUP_GET_NUMS, &key).add(batch.count);
         node.stats.counter(stat::GROUP_GET_SIZE, &key).add(batch.bytes);
         node.stats.counter(stat::BROKER_GET_NUMS, &node.config.identity.cluster).add(batch.count);

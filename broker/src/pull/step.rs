@@ -124,8 +124,11 @@ async fn check_position(node: Arc<Node>, pull: HeldPull) -> Step {
         Claim::Read
     };
     let (key, client) = (queue_key(header), origin.client());
-    match takeover::check(&node, key, client, claim, header.queue_offset).await {
-        Ok(()) => accept(&node, pull),
+    // The requests of Go's pull consumer look like those of its push consumer.
+    let may_seek =
+        header.sys_flag & sys_flag::LITE_PULL != 0 || pull.context.request.language == Language::Go;
+    match takeover::check(&node, key, client, claim, may_seek, header.queue_offset).await {
+        Ok(()) => accept(&node, HeldPull { may_be_on_probation: may_seek, ..pull }),
         Err(Doubt::ResumeAt(next)) if node.group.is_ready() => move_to(&node, pull, next),
         Err(_) => fail(&node, pull.context, PullError::NeedsLeader),
     }

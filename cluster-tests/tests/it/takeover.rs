@@ -382,6 +382,32 @@ async fn a_restarted_name_server_confirms_a_rollback_after_the_start_was_recorde
 }
 
 /// Checks that no node lets an application seek to the offset that it had before the rollback.
+#[tokio::test]
+async fn an_application_that_seeks_after_its_clients_first_pulls_goes_back() {
+    let (group, _) = roll_back_stores("rollback-late-seek").await;
+    let (cluster, client, queue) = (&group.cluster, RawClient::new(GROUP), &TestGroup::queues()[0]);
+    start_and_send(cluster, 10).await;
+    let leader = cluster.wait_until_idle().await;
+    let addr = cluster.broker_addr(leader);
+    for (offset, id) in (5..12).zip(cluster.members().into_iter().cycle()) {
+        assert_eq!(lite_pull(&client, &cluster.broker_addr(id), offset).await, offset + 1);
+    }
+    client.store_offset(&addr, queue, 6, REQUEST_TIMEOUT).await.unwrap();
+    client.store_offset(&addr, queue, 15, REQUEST_TIMEOUT).await.unwrap_err();
+    for id in cluster.members() {
+        assert_eq!(lite_pull(&client, &cluster.broker_addr(id), 15).await, 6);
+    }
+    // Java drops the messages that it has fetched, even if it seeks to their end.
+    let seek = Command::request(RequestCode::GET_MIN_OFFSET).with("topic", TOPIC).with("queueId", 0);
+    client.call_ok(&addr, seek, REQUEST_TIMEOUT).await.unwrap();
+    assert_eq!([lite_pull(&client, &addr, 12).await, lite_pull(&client, &addr, 6).await], [6, 7]);
+
+    cluster.kill(leader).await.unwrap();
+    let addr = cluster.broker_addr(group.wait_for_new_leader(leader).await);
+    assert_eq!(lite_pull(&client, &addr, 15).await, 6);
+    group.cluster.finish().await.unwrap();
+}
+
 async fn assert_seeks_go_back(cluster: &Cluster) {
     let queue = &TestGroup::queues()[0];
     cluster.wait_until_idle().await;

@@ -69,7 +69,7 @@ pub async fn check_commit(
         return Err(Doubt::ResumeAt(node.group.tables().consumer_offset(key.0, key.1, key.2).unwrap_or(0)));
     }
     if needs_check(node, key, client) {
-        check(node, key, client, Claim::Commit, queue_offset).await
+        check(node, key, client, Claim::Commit, false, queue_offset).await
     } else {
         Ok(())
     }
@@ -116,7 +116,7 @@ pub fn needs_check(node: &Node, key: QueueKey<'_>, client: SocketAddr) -> bool {
         && !names::SYSTEM_GROUPS.contains(&key.0)
 }
 
-/// Checks a client's offset. A pull that passes verifies its consumer.
+/// Checks a client's offset. A pull that passes verifies its consumer, unless it `may_seek` and is on probation.
 ///
 /// # Errors
 /// See [`Doubt`].
@@ -125,6 +125,7 @@ pub async fn check(
     key: QueueKey<'_>,
     client: SocketAddr,
     claim: Claim,
+    may_seek: bool,
     queue_offset: i64,
 ) -> Result<(), Doubt> {
     if node.group.tables().topic(key.1).is_none() {
@@ -142,7 +143,7 @@ pub async fn check(
         return Ok(());
     }
     stash::load(node);
-    while !try_check(node, key, client, position(node, key, claim, queue_offset, stored)).await? {}
+    while !try_check(node, key, client, position(node, key, claim, may_seek, queue_offset, stored)).await? {}
     Ok(())
 }
 
@@ -158,10 +159,15 @@ async fn try_check(
     let (queue_offset, is_pull) = (position.queue_offset, position.claim != Claim::Commit);
     let now = Occurrence { commitlog_offset: node.group.applied_end().0, queue_offset };
     let mut evidence = Evidence::of(node, key, client, queue_offset);
+    let is_on_course = if is_pull {
+        consumers.lock().probations.is_continuation(key, client, queue_offset)
+    } else {
+        consumers.lock().probations.allows_commit(key, client, queue_offset, evidence.has_queried_stored)
+    };
     let mut points = fork_points::current(node);
     points.retain(|point| !point.precedes(evidence.group_verified));
-    let is_ahead = queue_offset > position.stored.unwrap_or(0);
-    let ends = if is_ahead { queue_ends_at(node, key, &points).await } else { Vec::new() };
+    let may_skip = queue_offset > position.stored.unwrap_or(0) && !is_on_course;
+    let ends = if may_skip { queue_ends_at(node, key, &points).await } else { Vec::new() };
     let is_excused = |evidence: &Evidence| is_pull && position.is_excused(&ends, evidence);
     let needs_peers = if is_excused(&evidence) {
         // Its lookup may have been at another node.
@@ -180,7 +186,10 @@ async fn try_check(
     }
     if is_excused(&evidence) {
         record_lookup(node, key.1, key.2, Lookup::Excused(client, key.0.to_owned()));
-    } else if is_pull {
+    } else if is_pull
+        && !(position.needs_probation(&points, &evidence)
+            && is_on_probation(node, key, client, queue_offset, epoch)?)
+    {
         let client = (!position.verifies_group(&points, &evidence)).then_some(client);
         if consumers.lock().verify(key, client, epoch) {
             record_verification(node, key, client, now);
@@ -189,10 +198,27 @@ async fn try_check(
     Ok(consumers.lock().epoch() == epoch)
 }
 
+/// Notes a pull that has passed. Only the leader serves a consumer on probation, so that one node sees all of its pulls.
+fn is_on_probation(
+    node: &Node,
+    key: QueueKey<'_>,
+    client: SocketAddr,
+    queue_offset: i64,
+    epoch: u64,
+) -> Result<bool, Doubt> {
+    if !node.group.is_ready() {
+        return Err(Doubt::NotLeader);
+    }
+    let mut consumers = node.services.takeover.consumers.lock();
+    Ok(consumers.epoch() != epoch
+        || consumers.probations.record_pull(key, client, queue_offset, node.monotonic()))
+}
+
 fn position(
     node: &Node,
     key: QueueKey<'_>,
     claim: Claim,
+    may_seek: bool,
     queue_offset: i64,
     stored: Option<i64>,
 ) -> Position {
@@ -200,7 +226,7 @@ fn position(
     let model = node.clients().consumers.message_model(key.0);
     let has_members = node.clients().consumers.clients(key.0).next().is_some();
     let is_takeover_unknown = fork_points::is_takeover_unknown(node);
-    Position { claim, queue_offset, stored, min, max, model, has_members, is_takeover_unknown }
+    Position { claim, may_seek, queue_offset, stored, min, max, model, has_members, is_takeover_unknown }
 }
 
 /// Records that all consumers of a queue are verified, or only `client`.

@@ -22,6 +22,8 @@ pub enum Claim {
 #[derive(Clone, Copy, Debug)]
 pub struct Position {
     pub claim: Claim,
+    /// Whether the client may have sent this pull on its own, before its application seeks.
+    pub may_seek: bool,
     pub queue_offset: i64,
     pub stored: Option<i64>,
     pub min: i64,
@@ -123,6 +125,12 @@ impl Position {
             || (point.precedes(evidence.host_verified) && (!may_be_another || is_second_connection))
     }
 
+    /// Whether a pull that has passed verifies its consumer only after a probation.
+    pub fn needs_probation(&self, points: &[ForkPoint], evidence: &Evidence) -> bool {
+        let verified = evidence.group_verified.max(evidence.host_verified);
+        self.may_seek && points.iter().any(|point| point.is_takeover && !point.precedes(verified))
+    }
+
     /// Whether a pull that has passed also verifies the group's other members on its queue.
     pub fn verifies_group(&self, points: &[ForkPoint], evidence: &Evidence) -> bool {
         let keeps_own_offsets = self.model == Some(MessageModel::Broadcasting)
@@ -151,7 +159,17 @@ mod tests {
 
     fn position(claim: Claim, stored: Option<i64>, queue_offset: i64) -> Position {
         let (model, has_members, is_takeover_unknown) = (None, false, false);
-        Position { claim, queue_offset, stored, min: 2, max: 20, model, has_members, is_takeover_unknown }
+        Position {
+            claim,
+            may_seek: false,
+            queue_offset,
+            stored,
+            min: 2,
+            max: 20,
+            model,
+            has_members,
+            is_takeover_unknown,
+        }
     }
 
     /// The queue ended at 10 at the fork point, and now holds 2 to 20.

@@ -10,6 +10,7 @@ pub mod backups;
 pub mod lag_cache;
 pub mod notices;
 pub mod pop;
+pub mod probations;
 pub mod profiles;
 pub mod pull;
 pub mod queue_sizes;

@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 
 use crate::node::clients::QueueKey;
+use crate::node::services::probations::Probations;
 
 /// The size of one generation of lookups.
 const LOOKUPS_MAX: usize = 16_384;
@@ -57,6 +58,7 @@ pub struct VerifiedConsumers {
     queues: BTreeMap<String, BTreeMap<String, BTreeMap<i32, Box<QueueRecord>>>>,
     /// Each with the topic and the queue id.
     lookups: Recent<(String, i32, Lookup), LOOKUPS_MAX>,
+    pub probations: Probations,
     epoch: u64,
 }
 
@@ -127,8 +129,12 @@ impl VerifiedConsumers {
     }
 
     pub fn record_lookup(&mut self, topic: &str, queue_id: i32, lookup: Lookup) {
-        if let Lookup::Stored(client, group) = &lookup {
-            self.record_lookup(topic, queue_id, Lookup::StoredByHost(client.ip(), group.clone()));
+        match &lookup {
+            Lookup::Stored(client, group) => {
+                self.record_lookup(topic, queue_id, Lookup::StoredByHost(client.ip(), group.clone()));
+            }
+            Lookup::Start(client) => self.probations.record_seek(topic, queue_id, *client),
+            _ => {}
         }
         self.lookups.insert((topic.to_owned(), queue_id, lookup));
     }

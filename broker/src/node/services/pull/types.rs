@@ -41,11 +41,20 @@ pub struct HeldPull {
     pub deadline: Option<Duration>,
     /// Whether this node is known to have applied everything that was committed when the pull arrived.
     pub has_caught_up: bool,
+    /// Whether the takeover guard must learn where the response leaves the consumer.
+    pub may_be_on_probation: bool,
 }
 
 impl HeldPull {
     pub fn new(context: Box<PullContext>, filter: Filter) -> Self {
-        Self { next: context.header.queue_offset, context, filter, deadline: None, has_caught_up: false }
+        Self {
+            next: context.header.queue_offset,
+            context,
+            filter,
+            deadline: None,
+            has_caught_up: false,
+            may_be_on_probation: false,
+        }
     }
 }
 
