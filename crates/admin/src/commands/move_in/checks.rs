@@ -119,6 +119,12 @@ pub(super) async fn ordering(
                 return Ok(concerns);
             }
         }
+        let mut offline = consumers.clustering(source, name);
+        offline.retain(|group| !consumers.of(name).any(|online| online.name == **group));
+        for group in offline.into_iter().filter(|group| !mover.options.accepts(&format!("lag:{group}"))) {
+            let text = format!("unless it is consuming through a proxy, {name} would stay held; accept lag:{group} not to wait for it");
+            concerns.push(Concern::new(format!("offline:{group}"), text));
+        }
         let groups = mover.admin.topic_route(name).await?.queue_datas;
         let reason = if is_fifo(topic) {
             "gRPC producers may rehash its keys"

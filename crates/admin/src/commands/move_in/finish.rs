@@ -6,8 +6,12 @@ use super::pending::Pending;
 use super::prepare::AUTO_CREATE;
 use super::side::{Side, concurrently};
 use super::step::Step;
+use super::users::Comparison;
 use crate::report::Report;
 use crate::terminal::{print_error, shell_quote};
+
+/// How often clients refresh their routes by default.
+const ROUTE_REFRESH_S: u32 = 30;
 
 pub(super) async fn run(mover: &Mover<'_>) -> anyhow::Result<Report> {
     mover.check_names().await?;
@@ -62,6 +66,15 @@ async fn pass(mover: &Mover<'_>) -> anyhow::Result<(Side, Pending)> {
         })
     });
     let mut reasons = concurrently(checks).await?.concat();
+    if mover.options.quiet_s < ROUTE_REFRESH_S {
+        let text = format!(
+            "two checks less than {ROUTE_REFRESH_S} s apart can miss stale producers, and messages in transit"
+        );
+        reasons.extend(mover.unaccepted([Concern::new("quietSeconds", text)]));
+    }
+    if target.is_trireme() {
+        reasons.extend(mover.unaccepted(Comparison::read(mover, &source, &target).await?.concerns));
+    }
     let pending = Pending::read(mover.admin, &source).await?;
     reasons.extend(mover.unaccepted(pending.concerns.clone()));
     refuse(&summary(&source), &reasons)?;

@@ -15,6 +15,7 @@ mod report;
 mod side;
 mod step;
 mod switch;
+mod users;
 
 use self::mover::Mover;
 pub(crate) use self::options::MoveIn;

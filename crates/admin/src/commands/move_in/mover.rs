@@ -100,7 +100,7 @@ impl<'a> Mover<'a> {
 
     /// The concerns that the operator has not accepted.
     pub fn unaccepted(&self, concerns: impl IntoIterator<Item = Concern>) -> Waits {
-        let open = concerns.into_iter().filter(|concern| !self.options.accept.contains(&concern.name));
+        let open = concerns.into_iter().filter(|concern| !self.options.accepts(&concern.name));
         open.map(|concern| concern.to_string()).collect()
     }
 

@@ -70,6 +70,10 @@ impl MoveIn {
         self.topics.is_empty() || self.topics.iter().any(|name| name == topic)
     }
 
+    pub(super) fn accepts(&self, concern: &str) -> bool {
+        self.accept.iter().any(|name| name == concern)
+    }
+
     pub(super) fn is_ordered(&self, topic: &str) -> bool {
         self.ordered.iter().any(|name| name == topic)
     }

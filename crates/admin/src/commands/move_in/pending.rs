@@ -17,6 +17,9 @@ const TRANSACTION_GROUP: &str = "CID_RMQ_SYS_TRANS";
 const REVIVE_GROUP: &str = "CID_RMQ_SYS_REVIVE_GROUP";
 /// Java's hash of `ack` and `bAck`, the tags of the acknowledgments in the revive topic.
 const ACK_TAG_CODES: [i64; 2] = [96_393, 2_985_159];
+/// RocketMQ's proxies tell each other of their clients here.
+const PROXY_TOPIC: &str = "DefaultHeartBeatSyncerTopic";
+const QUEUES_MAX: i32 = 65_536;
 const REVIVE_PAGE: i32 = 1_000;
 
 /// The offsets of a topic's messages, by queue id.
@@ -94,13 +97,10 @@ impl Pending {
             }
         }
         let consumers = Consumers::read(admin, side, &|_| false).await?;
-        let topics = side
-            .topics
-            .keys()
-            .filter(|topic| !side.is_built_in(topic) || *topic == names::TRANS_CHECK_MAX_TIME_TOPIC);
+        let topics = side.topics.keys().filter(|topic| takes_clients_messages(side, topic));
         let mut totals = BTreeMap::new();
         for (topic, queues) in
-            concurrently(topics.map(async |topic| Ok((topic, queues(admin, side, topic).await?)))).await?
+            concurrently(topics.map(async |topic| Ok((topic, all_queues(admin, side, topic).await?)))).await?
         {
             concerns.extend(unconsumed(side, &consumers, topic, &queues));
             totals.insert(topic.clone(), total(&queues));
@@ -109,7 +109,31 @@ impl Pending {
     }
 }
 
-/// A queue of a system topic, which may have no configuration.
+/// Whether a topic can hold anything but RocketMQ's own records, and replies that were already pushed.
+fn takes_clients_messages(side: &Side, topic: &str) -> bool {
+    let is_internal = names::is_not_sendable(topic)
+        || topic.starts_with(names::SYSTEM_TOPIC_PREFIX)
+        || topic == PROXY_TOPIC;
+    topic == names::TRANS_CHECK_MAX_TIME_TOPIC
+        || (!is_internal && topic != names::reply_topic(side.cluster()))
+}
+
+/// Like [`queues`], with those that a topic had before it shrank. RocketMQ's statistics may cover only the write queues.
+pub(super) async fn all_queues(admin: &Admin, side: &Side, topic: &str) -> anyhow::Result<Queues> {
+    let mut queues = queues(admin, side, topic).await?;
+    let consumed = side.offsets_of(topic).filter_map(|(_, offsets)| offsets.keys().last().copied());
+    let last_known = consumed.fold(side.topic(topic)?.read_queue_nums.saturating_sub(1), i32::max);
+    for queue_id in queues.keys().last().map_or(0, |last| last.saturating_add(1))..QUEUES_MAX {
+        let range = queue(admin, side, topic, queue_id).await?;
+        if range.end <= 0 && queue_id > last_known {
+            break;
+        }
+        queues.insert(queue_id, range);
+    }
+    Ok(queues)
+}
+
+/// One queue, which no configuration has to list.
 async fn queue(admin: &Admin, side: &Side, topic: &str, queue_id: i32) -> anyhow::Result<Range<i64>> {
     let end = async |name, code| -> anyhow::Result<i64> {
         let request = Command::request(code).with("topic", topic).with("queueId", queue_id);

@@ -14,9 +14,7 @@ use super::mover::{Mover, Waits};
 use super::options::Verb;
 use super::side::{Side, call, concurrently, is_user_group};
 use super::step::Step;
-use crate::command::AdminCommand;
-use crate::commands::access::acls::CopyAcl;
-use crate::commands::access::users::CopyUser;
+use super::users::Comparison;
 
 pub(super) const AUTO_CREATE: &str = "autoCreateTopicEnable";
 const TOPICS_PER_REQUEST: usize = 1_000;
@@ -32,23 +30,13 @@ pub(super) async fn copy(mover: &Mover<'_>, topics: &BTreeSet<String>) -> anyhow
     });
     concurrently(groups.map(async |group| Ok(admin.create_group_at(&target.addr, group).await?))).await?;
     if is_back {
-        return Ok(());
+        return copy_request_modes(mover, &source, &target, topics).await;
     }
     // A topic that a send creates would skip the steps that keep consumers from missing its first messages.
     if target.is_on(AUTO_CREATE) {
         admin.update_broker_config_at(&target.addr, &format!("{AUTO_CREATE}=false")).await?;
     }
-    // The brokers also store the users of a proxy that does the checking.
-    let stores = |provider| {
-        !source.setting(provider).is_empty() || matches!(source.setting("accessMode"), "observe" | "enforce")
-    };
-    let (from, to) = (|| source.addr.clone(), || target.addr.clone());
-    if source.is_on("authenticationEnabled") || stores("authenticationMetadataProvider") {
-        CopyUser { from: from(), to: to(), names: Vec::new() }.run(mover.context).await?;
-    }
-    if source.is_on("authorizationEnabled") || stores("authorizationMetadataProvider") {
-        CopyAcl { from: from(), to: to(), subjects: Vec::new() }.run(mover.context).await?;
-    }
+    Comparison::read(mover, &source, &target).await?.copy(mover, &source, &target).await?;
     let mut missing = Vec::new();
     for name in topics.iter().filter(|name| !target.topics.contains_key(*name)) {
         let topic = source.topic(name)?;
@@ -57,7 +45,17 @@ pub(super) async fn copy(mover: &Mover<'_>, topics: &BTreeSet<String>) -> anyhow
     for batch in missing.chunks(TOPICS_PER_REQUEST) {
         admin.create_topics_at(&target.addr, batch).await?;
     }
-    if !source.is_version_4() {
+    copy_request_modes(mover, &source, &target, topics).await
+}
+
+async fn copy_request_modes(
+    mover: &Mover<'_>,
+    source: &Side,
+    target: &Side,
+    topics: &BTreeSet<String>,
+) -> anyhow::Result<()> {
+    let admin = mover.admin;
+    if !source.is_version_4() && !target.is_version_4() {
         let request = Command::request(RequestCode::GET_ALL_MESSAGE_REQUEST_MODE);
         let response = call(admin, &source.addr, "GET_ALL_MESSAGE_REQUEST_MODE", request).await?;
         let table = lenient::parse(&response.body)?;

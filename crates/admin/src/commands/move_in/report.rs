@@ -11,6 +11,7 @@ use super::consumers::Consumers;
 use super::mover::Mover;
 use super::pending::{self, Pending};
 use super::side::{Side, concurrently, is_user_group};
+use super::users::Comparison;
 use super::{checks, concern};
 use crate::report::{Report, Table};
 
@@ -24,6 +25,7 @@ pub(super) async fn plan(mover: &Mover<'_>) -> anyhow::Result<Report> {
         target = mover.target().await?;
         concerns
             .extend(checks::settings(&source, &target).into_iter().chain(checks::access(&source, &target)));
+        concerns.extend(Comparison::read(mover, &source, &target).await?.concerns);
     }
     let consumers = Consumers::read(mover.admin, &source, &|topic| mover.options.covers(topic)).await?;
     let mut table = Table::new(&[

@@ -12,6 +12,7 @@ use super::mover::{Mover, Waits, refuse};
 use super::options::Verb;
 use super::side::{Side, concurrently};
 use super::step::{Action, Step, next_action};
+use super::users::Comparison;
 use super::{checks, pending, prepare};
 use crate::report::Report;
 use crate::terminal::shell_quote;
@@ -69,6 +70,7 @@ async fn select(mover: &Mover<'_>) -> anyhow::Result<BTreeSet<String>> {
     let consumers = Consumers::read(mover.admin, &source, &|topic| names.contains(topic)).await?;
     let mut concerns = checks::ordering(mover, (&source, &target), &consumers, &topics).await?;
     concerns.extend(checks::access(&source, &target));
+    concerns.extend(Comparison::read(mover, &source, &target).await?.concerns);
     if options.verb != Verb::Back {
         concerns.extend(checks::features(&source).into_iter().chain(checks::settings(&source, &target)));
     }
@@ -91,7 +93,13 @@ impl Switch<'_> {
     async fn round(&self, topics: &BTreeSet<String>) -> anyhow::Result<Waits> {
         let result = async {
             let (source, target) = self.mover.sides().await?;
-            let consumers = Consumers::read(self.mover.admin, &source, &|_| false).await?;
+            let has_order = !self.mover.options.ordered.is_empty()
+                || source.user_topics().any(|topic| target.step_of(topic) == Step::Held);
+            let consumers = if has_order {
+                Consumers::read(self.mover.admin, &source, &|_| false).await?
+            } else {
+                Consumers::default()
+            };
             let steps = topics.iter().map(async |name| {
                 let mut waits = self.advance(name, &source, &target, &consumers).await?;
                 if target.step_of(source.topic(name)?) == Step::Held {
@@ -132,13 +140,16 @@ impl Switch<'_> {
             Action::SetSource(perm) => return self.set(source, old, perm, is_ordered).await,
             Action::AwaitQuiet | Action::Release(_) => {}
         }
-        let queues = pending::queues(mover.admin, source, name).await?;
+        let queues = pending::all_queues(mover.admin, source, name).await?;
         let (total, now) = (pending::total(&queues), mover.context.monotonic());
-        let since = earlier.filter(|(before, _)| *before == total).map_or(now, |(_, since)| since);
+        // Timers that fall due can keep a closed topic active for days.
+        let may_grow = mover.options.accepts(&format!("active:{name}"));
+        let since =
+            earlier.filter(|(before, _)| may_grow || *before == total).map_or(now, |(_, since)| since);
         self.quiet_since.borrow_mut().insert(name.to_owned(), (total, since));
         if now < since + mover.quiet_period() {
             return Ok(vec![format!(
-                "{name} has yet to go {} s without a message on {}",
+                "[active:{name}] it has yet to go {} s without a message on {}",
                 mover.options.quiet_s, source.name
             )]);
         }
