@@ -109,6 +109,9 @@ fn inline_filter(node: &Node, header: &PullRequest) -> Result<Filter, InvalidPul
     if let Some(kind) = header.expression_type.as_deref().filter(|kind| is_sql(Some(kind))) {
         return sql_filter(node, kind, expression, code::SUBSCRIPTION_PARSE_FAILED);
     }
+    if expression == "*" {
+        return Ok(Filter::All);
+    }
     match filter::parse_tags(&header.topic, expression) {
         Ok(subscription) => Ok(Filter::Tags(subscription)),
         Err(error) => {
