@@ -38,7 +38,7 @@ def fetch_rocketmq() -> None:
         done.touch()
 
 
-def start_dledger(cluster: Cluster, first_port: int) -> list[Process]:
+def start_dledger(cluster: Cluster, first_port: int, **settings: object) -> list[Process]:
     """Starts the name server and the DLedger group; returns the group's nodes once it has a leader."""
     start_java(cluster, "namesrv", "namesrv.NamesrvStartup", {"listenPort": first_port})
     cluster.namesrv = f"127.0.0.1:{first_port}"
@@ -50,12 +50,14 @@ def start_dledger(cluster: Cluster, first_port: int) -> list[Process]:
         "waitTimeMillsInSendQueue": SEND_WAIT_MS,
         # The default of 60 s would only make the drill longer.
         "transactionCheckInterval": 10_000,
+        **settings,
     }) for node in NODES]
     wait_for("a leader of the DLedger group", lambda: cluster.master(OLD), START_TIMEOUT_S)
     return nodes
 
 
-def start_master_and_slave(cluster: Cluster, first_port: int) -> list[Process]:
+def start_master_and_slave(cluster: Cluster, first_port: int, libraries: pathlib.Path = reference.LIBRARIES,
+                           **settings: object) -> list[Process]:
     """Starts RocketMQ 5's name server, and a master and a slave that store users."""
     start_java(cluster, "namesrv", "namesrv.NamesrvStartup", {"listenPort": first_port}, reference.LIBRARIES)
     cluster.namesrv = f"127.0.0.1:{first_port}"
@@ -73,7 +75,8 @@ def start_master_and_slave(cluster: Cluster, first_port: int) -> list[Process]:
         "enableMixedMessageType": "true",
         **{f"{step}MetadataProvider": f"org.apache.rocketmq.auth.{step}.provider.Local{step.title()}MetadataProvider"
            for step in ("authentication", "authorization")},
-    }, reference.LIBRARIES) for node, role in enumerate(("ASYNC_MASTER", "SLAVE"))]
+        **settings,
+    }, libraries) for node, role in enumerate(("ASYNC_MASTER", "SLAVE"))]
     wait_for("RocketMQ's master", lambda: cluster.master(OLD), START_TIMEOUT_S)
     return nodes
 
@@ -86,17 +89,19 @@ def stop_old(nodes: list[Process]) -> None:
         node.wait(START_TIMEOUT_S)
 
 
-def start_new(cluster: Cluster, first_port: int) -> list[Process]:
+def start_new(cluster: Cluster, first_port: int, **settings: object) -> list[Process]:
     """Starts the Trireme group from the shipped samples, as the manual does, and waits until every node is ready."""
     http_ports = [first_port + 90 + node for node in NODES]
     nodes = []
     for node in NODES:
-        properties = {**node_properties(cluster, NEW, node, first_port + 50), "httpPort": http_ports[node], "grpcServerPort": 0}
+        properties = {**node_properties(cluster, NEW, node, first_port + 50), "httpPort": http_ports[node], "grpcServerPort": 0,
+                      **settings}
         overrides = [f"--set={name}={value}" for name, value in properties.items()]
         command = [cluster.trireme, "broker", "-c", ROOT / "conf" / f"{NEW}-n{node}.conf", *overrides]
         nodes.append(cluster.spawn(f"{NEW}-n{node}", ["env", f"ROCKETMQ_HOME={cluster.directory}", *command]))
     wait_for("the Trireme nodes", lambda: all(is_ready(f"127.0.0.1:{port}") for port in http_ports), START_TIMEOUT_S)
-    wait_for("a leader of the Trireme group", lambda: cluster.master(NEW), START_TIMEOUT_S)
+    if properties["namesrvAddr"]:
+        wait_for("a leader of the Trireme group", lambda: cluster.master(str(properties["brokerName"])), START_TIMEOUT_S)
     return nodes
 
 

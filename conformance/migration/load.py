@@ -34,9 +34,13 @@ class Load:
         self.program = Program("drill", client.name, client.command("drill", options, home), environment, home, home / "output.log")
 
     def update(self) -> None:
-        """Moves new output into the histories; raises RuntimeError if the process has exited."""
+        """Reads new events; raises RuntimeError if the process has exited."""
         if self.program.ended:
             raise RuntimeError(f"the client exited with status {self.program.process.returncode}; see {self.program.log}")
+        self.read_events()
+
+    def read_events(self) -> None:
+        """Moves new output into the histories."""
         events = self.program.events[self.events_read:]
         self.events_read += len(events)
         for event in events:

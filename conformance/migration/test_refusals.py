@@ -2,7 +2,6 @@
 
 import json
 import re
-import time
 
 import pytest
 from runner.installs import MAVEN, locked
@@ -11,15 +10,16 @@ from suite import remoting
 from suite.waiting import wait_for
 
 from .brokers import NEW, OLD, fetch_rocketmq, start_master_and_slave, start_new
+from .raw import COMMIT, TIMEOUT_S, call, pop, send
 
 pytestmark = pytest.mark.xdist_group("migration")
-SEND, COMMIT, ALL_OFFSETS, TOPIC_CONFIG, GROUP_CONFIG, POP = 10, 15, 43, 351, 352, 200050
-TIMEOUT_S = 90
+ALL_OFFSETS, TOPIC_CONFIG, GROUP_CONFIG = 43, 351, 352
 SKIPS = "skip:batch,skip:mixed"
 
 
 def move(cluster, verb, *words, source=OLD):
-    return cluster.query("moveIn", verb, "--from", source, "--to", NEW if source == OLD else OLD, "--quietSeconds", "0", *words)
+    return cluster.query("moveIn", verb, "--from", source, "--to", NEW if source == OLD else OLD, "--quietSeconds", "0",
+                         "--accept", "quietSeconds", *words)
 
 
 def refusal(cluster, verb, *words, source=OLD):
@@ -27,21 +27,6 @@ def refusal(cluster, verb, *words, source=OLD):
     with pytest.raises(AdminError) as failure:
         move(cluster, verb, *words, source=source)
     return set(re.findall(r"^  \[(\S+)\]", str(failure.value), re.MULTILINE))
-
-
-def call(address, code, body=b"", **fields):
-    return remoting.exchange(address, code, {name: str(value) for name, value in fields.items()}, body, TIMEOUT_S)[0]
-
-
-def send(address, topic="orders", sys_flag=0, **properties):
-    return call(address, SEND, b"body", producerGroup="shop", topic=topic, defaultTopic="TBW102", defaultTopicQueueNums=1, queueId=0,
-                sysFlag=sys_flag, bornTimestamp=int(time.time() * 1000), flag=0, reconsumeTimes=0,
-                properties="".join(f"{name}\x01{value}\x02" for name, value in properties.items()))
-
-
-def pop(address):
-    call(address, POP, consumerGroup="billing", topic="orders", queueId=0, maxMsgNums=32, invisibleTime=20_000, pollTime=5_000,
-         bornTime=int(time.time() * 1000), initMode=0, expType="TAG", exp="*", order="false")
 
 
 @pytest.fixture(scope="module")
@@ -92,6 +77,7 @@ def test_start_changes_nothing_until_the_concerns_of_the_plan_are_settled(cluste
     assert names == refusal(cluster, "start") == {*SKIPS.split(","), "reorder:fifo", "paused:fifo"}
     cluster.admin("updateBrokerConfig", "-b", cluster.master(OLD), "-k", "fileReservedTime", "-v", "100")
     assert refusal(cluster, "start", "-t", "orders") == {"fileReservedTime"}
+    assert "offline:billing" in refusal(cluster, "start", "--ordered", "orders")
     cluster.admin("updateBrokerConfig", "-b", cluster.master(OLD), "-k", "fileReservedTime", "-v", "72")
     assert {topic["step"] for topic in move(cluster, "status")["topics"]} == {"not started"}
 
@@ -102,6 +88,29 @@ def test_the_metadata_is_copied(moved):
         assert json.loads(remoting.call(address, GROUP_CONFIG, {"group": "billing"}))["retryMaxTimes"] == 3
         assert b"FIFO" in remoting.call(address, TOPIC_CONFIG, {"topic": "fifo"})
         assert remoting.read_lenient(remoting.call(address, ALL_OFFSETS))["offsetTable"]["orders@billing"] == {"0": 0}
+
+
+def test_no_step_undoes_a_revocation(moved):
+    old, new = map(moved.master, (OLD, NEW))
+    moved.admin("deleteUser", "-b", new, "-u", "shop")
+    for verb in ("start", "close", "back", "finish"):
+        assert refusal(moved, verb, "--accept", f"{SKIPS},reorder:fifo") == {"user:shop"}
+    move(moved, "close", "--accept", "user:shop")
+    assert "shop" not in moved.admin("listUser", "-b", new)
+    for verb in ("copyUser", "copyAcl"):
+        moved.admin(verb, "-f", old, "-t", new)
+
+
+def test_finish_needs_time_and_sees_the_queues_that_a_topic_no_longer_has(moved):
+    with pytest.raises(AdminError, match=r"\[quietSeconds\]"):
+        moved.admin("moveIn", "finish", "--from", OLD, "--to", NEW, "--quietSeconds", "0", "--accept", SKIPS)
+    old = moved.master(OLD)
+    moved.admin("updateTopic", "-b", old, "-t", "shrunk", "-r", "2", "-w", "2")
+    send(old, "shrunk", queue_id=1)
+    call(old, remoting.UPDATE_AND_CREATE_TOPIC, topic="shrunk", defaultTopic="TBW102", readQueueNums=1, writeQueueNums=1, perm=6,
+         topicFilterType="SINGLE_TAG", order="false")
+    assert refusal(moved, "finish", "--accept", SKIPS) == {"skip:shrunk", "unread:shrunk"}
+    moved.admin("deleteTopic", "-c", "DefaultCluster", "-t", "shrunk")
 
 
 @pytest.mark.parametrize("source", [OLD, NEW])
@@ -130,7 +139,7 @@ def test_each_kind_of_pending_message_alone_blocks_finish(moved, source):
     moved.admin("updateTopic", "-b", address, "-t", "%DLQ%billing", "-r", "1", "-w", "1")
     for name, options in {"delays": {"DELAY": 18}, "timers": {"TIMER_DELAY_SEC": 7_200}, "unread:fifo": {"topic": "fifo"},
                           "transactions": {"sys_flag": 4, "TRAN_MSG": "true", "PGROUP": "shop", "UNIQ_KEY": "AB"},
-                          "dead-letters:billing": {"topic": "%DLQ%billing"}}.items():
+                          "dead-letters:billing": {"topic": "%DLQ%billing"}, "unread:BenchmarkTest": {"topic": "BenchmarkTest"}}.items():
         send(address, **options)
         blocks(name)
         accepted.add(name)

@@ -14,7 +14,7 @@ use platform::Platform;
 use store::{
     AppendError, Checkpoint, CheckpointError, CheckpointKind, Checkpoints, CommitLog, CommitlogOffset,
     DraftEntry, EffectList, EntryKind, FlushMode, LogOptions, LogPoint, LogReader, OpenError, PendingEntry,
-    StoredEntry, codec,
+    SealState, StoredEntry, codec,
 };
 
 use crate::membership::level::{self, GroupChange};
@@ -131,16 +131,34 @@ impl RestoredLog {
     /// # Errors
     /// If the disk fails.
     pub fn start_anew(&mut self, feature_level: u16) -> Result<(), RebuildError> {
-        let voters = BTreeSet::from([1]);
-        let members =
-            Membership::new(vec![voters.clone()], initial_members(voters)).map_err(io::Error::other)?;
         let raise = codec::encode(&GroupChange::RaiseLevel(feature_level)).map_err(io::Error::other)?;
-        let payloads = [Payload::Membership(members), Payload::Proposed(Proposed::Group(raise.into()))];
+        let payloads =
+            [Payload::Membership(sole_member()?), Payload::Proposed(Proposed::Group(raise.into()))];
         for (log_index, payload) in (0..).zip(payloads) {
             let entry = Entry::new(log_id(LogPoint { term: log_index, log_index }), payload);
             self.append_own(entry.into_pending(1), log_index)?;
         }
         Ok(())
+    }
+
+    /// Makes the empty log start at `offset` and its queues at the ends in `seal`, as if a group at `feature_level` had purged
+    /// all earlier entries.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn start_at(
+        &mut self,
+        offset: CommitlogOffset,
+        seal: &SealState,
+        feature_level: u16,
+    ) -> Result<(), RebuildError> {
+        let last = LogPoint { term: 1, log_index: 1 };
+        self.membership = StoredMembership::new(Some(log_id(last)), sole_member()?);
+        (self.applied, self.next_offset, self.feature_level) = (Some(last), offset, feature_level);
+        let checkpoint =
+            self.write_checkpoint(last, offset, Some(seal.clone()), CheckpointKind::Installed)?;
+        self.apply.install(&checkpoint)?;
+        Ok(self.log.reset_to(&checkpoint)?)
     }
 
     /// Appends and applies the next entries.
@@ -164,12 +182,12 @@ impl RestoredLog {
         self.append_draft(EntryKind::Command, 0, BytesMut::from(Bytes::from(command)))
     }
 
-    /// Appends and applies `count` message units, which get new offsets but keep the store time `stored_ms`.
+    /// Appends and applies `count` message units, which get new offsets but keep their store times, unless those decrease.
     ///
     /// # Errors
     /// If the disk fails, or the units are invalid.
-    pub fn append_units(&mut self, units: BytesMut, count: u32, stored_ms: u64) -> Result<(), RebuildError> {
-        self.log.backdate(stored_ms);
+    pub fn append_units(&mut self, units: BytesMut, count: u32) -> Result<(), RebuildError> {
+        self.log.keep_store_times();
         self.append_draft(EntryKind::Units, count, units)
     }
 
@@ -261,17 +279,34 @@ impl RestoredLog {
         let Some(last) = self.applied.filter(|last| self.checkpoints.find(*last).is_none()) else {
             return Ok(());
         };
+        self.write_checkpoint(last, next_offset, None, kind).map(drop)
+    }
+
+    /// `seal` replaces the application's queue ends.
+    fn write_checkpoint(
+        &mut self,
+        last: LogPoint,
+        next_offset: CommitlogOffset,
+        seal: Option<SealState>,
+        kind: CheckpointKind,
+    ) -> Result<Checkpoint, RebuildError> {
         let feature_level = self.feature_level;
         let raft = RaftState {
             membership: StoredMembershipRecord::of(&self.membership, feature_level),
             feature_level,
         };
-        let (seal, write) = self.apply.checkpoint();
-        let staged = self.checkpoints.dir().write(last, next_offset, &seal(), |sections| {
-            sections.put(&raft)?;
-            write(sections)
-        })?;
-        self.checkpoints.publish(staged, kind)?;
-        Ok(())
+        let (read_seal, write) = self.apply.checkpoint();
+        let staged =
+            self.checkpoints.dir().write(last, next_offset, &seal.unwrap_or_else(read_seal), |sections| {
+                sections.put(&raft)?;
+                write(sections)
+            })?;
+        Ok(self.checkpoints.publish(staged, kind)?)
     }
+}
+
+/// A stand-in, which the first start replaces with the configured members.
+fn sole_member() -> io::Result<Membership> {
+    let voters = BTreeSet::from([1]);
+    Membership::new(vec![voters.clone()], initial_members(voters)).map_err(io::Error::other)
 }

@@ -7,6 +7,7 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::backup::BackupArgs;
 use crate::help::with_examples;
+use crate::import::ImportArgs;
 
 /// The release number and the commit that the binary was built from.
 pub(crate) const VERSION: &str = env!("TRIREME_VERSION");
@@ -69,6 +70,12 @@ Options:
     Bench(ForwardedArgs),
     /// Back up a running group, and restore it to any second
     Backup(BackupArgs),
+    /// Convert a stopped RocketMQ store, with its messages and offsets
+    #[command(help_template = with_examples("\
+Examples:
+  trireme import /home/rocketmq/store --into /var/lib/trireme/store --plan
+  trireme import /home/rocketmq/store -c broker-a-n0.conf"))]
+    Import(ImportArgs),
     /// Convert a version 1 store to the current format
     Migrate(MigrateArgs),
     /// Print a sample configuration, systemd unit, monitoring file or shell completion

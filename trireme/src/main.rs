@@ -1,14 +1,16 @@
 //! The `trireme` binary. It parses the command line and dispatches to the other crates. Only `up`, `ready`,
-//! `backup`, `migrate`, `conf` and process concerns such as signals and logging live here.
+//! `backup`, `import`, `migrate`, `conf` and process concerns such as signals and logging live here.
 
 mod backup;
 mod cli;
 mod help;
+mod import;
 mod java_options;
 mod log;
 mod machine;
 mod migrate;
 mod mqproxy;
+mod new_store;
 mod parent_watch;
 mod property_file;
 mod proxy_file;
@@ -77,6 +79,7 @@ fn run(command: &Command) -> anyhow::Result<ExitCode> {
         Command::Chaos(forwarded) => Ok(jepsen::run(forwarded.args.clone())),
         Command::Bench(forwarded) => Ok(bench::run(forwarded.args.clone())),
         Command::Backup(args) => backup::run(args),
+        Command::Import(args) => import::run(args),
         Command::Migrate(args) => migrate::run(args),
         Command::Conf { name } => samples::run(name.as_deref()),
         Command::Version => {

@@ -11,7 +11,6 @@ use raft::RestoreMark;
 use store::{LogPoint, SlotFile};
 
 use super::error::{RestoreError, io_at};
-use super::plan::Plan;
 use crate::config::Storage;
 
 /// The file that a running node has locked.
@@ -32,6 +31,21 @@ pub enum Found {
     Restored,
 }
 
+/// An estimate of a new store's size.
+#[derive(Clone, Copy, Debug)]
+pub struct SpaceNeeded {
+    pub(super) log_bytes: u64,
+    /// For the consume queues and the key index.
+    pub(super) derived_bytes: u64,
+}
+
+impl SpaceNeeded {
+    /// The total.
+    pub fn bytes(self) -> u64 {
+        self.log_bytes.saturating_add(self.derived_bytes)
+    }
+}
+
 /// The store to restore into.
 pub struct Destination<'a> {
     disk: &'a dyn Disk,
@@ -39,7 +53,7 @@ pub struct Destination<'a> {
 }
 
 /// A locked destination that is being written to.
-pub(super) struct Claim {
+struct Claim {
     _lock: Box<dyn DiskLock>,
     /// The directories that did not exist before, innermost first.
     created: Vec<PathBuf>,
@@ -51,15 +65,15 @@ impl<'a> Destination<'a> {
         Self { disk, storage }
     }
 
-    /// Checks that the log of the group `source`, up to `last`, may be restored here. Writes nothing.
+    /// Checks that a store may be built here. `restored` is a backup's group and the last entry to restore. Writes nothing.
     ///
     /// # Errors
     /// If the destination holds anything else, or cannot be read.
-    pub fn inspect(&self, source: u128, last: LogPoint) -> Result<Found, RestoreError> {
+    pub fn inspect(&self, restored: Option<(u128, LogPoint)>) -> Result<Found, RestoreError> {
         let Storage { root, commitlog, .. } = self.storage;
         match RestoreMark::read(self.disk, commitlog).map_err(io_at(&RestoreMark::path_in(commitlog)))? {
             Some(RestoreMark::Started) => Ok(Found::Unfinished),
-            Some(RestoreMark::Finished { source: id, last: end, .. }) if (id, end) == (source, last) => {
+            Some(RestoreMark::Finished { source, last, .. }) if restored == Some((source, last)) => {
                 Ok(Found::Restored)
             }
             _ => self.check_empty(root).and_then(|()| self.check_empty(commitlog)).map(|()| Found::Empty),
@@ -70,14 +84,14 @@ impl<'a> Destination<'a> {
     ///
     /// # Errors
     /// If it does not fit.
-    pub fn check_space(&self, plan: &Plan) -> Result<u64, RestoreError> {
+    pub fn check_space(&self, needed: SpaceNeeded) -> Result<u64, RestoreError> {
         let Storage { root, commitlog, .. } = self.storage;
         // Two directories with the same capacity are taken to share a file system too.
         let is_shared = commitlog.starts_with(root)
             || self.space(root)?.total_bytes == self.space(commitlog)?.total_bytes;
-        let log_bytes = if is_shared { plan.space_bytes() } else { plan.log_space_bytes };
+        let log_bytes = if is_shared { needed.bytes() } else { needed.log_bytes };
         let mut used_percent = 0;
-        for (dir, needed) in [(commitlog, log_bytes), (root, plan.derived_space_bytes)] {
+        for (dir, needed) in [(commitlog, log_bytes), (root, needed.derived_bytes)] {
             let space = self.space(dir)?;
             let (dir, available) = (dir.clone(), space.available_bytes);
             let left = available.checked_sub(needed).ok_or(RestoreError::Space { dir, available, needed })?;
@@ -111,8 +125,40 @@ impl<'a> Destination<'a> {
         file.sync_data()
     }
 
+    /// Deletes the remains of a restore that was killed, if there are any.
+    ///
+    /// # Errors
+    /// If the destination is in use, or holds anything else.
+    pub fn discard_unfinished(&self) -> Result<(), RestoreError> {
+        let _claim = self.claim()?;
+        if self.inspect(None)? == Found::Unfinished { self.clear() } else { Ok(()) }
+    }
+
+    /// Builds the store with `write`, or deletes what that wrote. Returns `None` if `restored` is already there.
+    pub(super) fn fill<T, E: From<RestoreError>>(
+        &self,
+        restored: Option<(u128, LogPoint)>,
+        space: SpaceNeeded,
+        write: impl FnOnce() -> Result<(T, RestoreMark), E>,
+    ) -> Result<Option<T>, E> {
+        // Not even a lock file goes into a directory that is in use for something else.
+        self.inspect(restored)?;
+        let claim = self.claim()?;
+        match self.inspect(restored)? {
+            Found::Restored => return Ok(None),
+            Found::Unfinished => self.clear()?,
+            Found::Empty => {}
+        }
+        let written =
+            self.check_space(space).and_then(|_| self.start()).map_err(E::from).and_then(|()| write());
+        // If the cleanup fails too, the mark keeps nodes off the store, and the next restore clears it.
+        let (result, mark) = written.inspect_err(|_| drop(self.abandon(&claim)))?;
+        self.finish(&claim, mark)?;
+        Ok(Some(result))
+    }
+
     /// Creates and locks the store.
-    pub(super) fn claim(&self) -> Result<Claim, RestoreError> {
+    fn claim(&self) -> Result<Claim, RestoreError> {
         let Storage { root, commitlog, .. } = self.storage;
         let dirs = commitlog.ancestors().chain(root.ancestors()).filter(|dir| !dir.as_os_str().is_empty());
         let created = dirs.filter(|dir| !self.disk.exists(dir)).map(Path::to_owned).collect();
@@ -122,7 +168,7 @@ impl<'a> Destination<'a> {
     }
 
     /// Marks the store as unfinished. The log holds passwords, so its directory becomes private.
-    pub(super) fn start(&self) -> Result<(), RestoreError> {
+    fn start(&self) -> Result<(), RestoreError> {
         let dir = &self.storage.commitlog;
         let created = self.disk.create_dir_all(dir).and_then(|()| self.disk.make_private(dir));
         let marked = created.and_then(|()| RestoreMark::Started.write(self.disk, dir));
@@ -130,7 +176,7 @@ impl<'a> Destination<'a> {
     }
 
     /// Makes the store's directories durable, and then lets a node start on it.
-    pub(super) fn finish(&self, claim: &Claim, mark: RestoreMark) -> Result<(), RestoreError> {
+    fn finish(&self, claim: &Claim, mark: RestoreMark) -> Result<(), RestoreError> {
         let Storage { root, commitlog, .. } = self.storage;
         claim.created.iter().try_for_each(|dir| self.sync_parent(dir).map_err(io_at(dir)))?;
         self.record_log_path().and_then(|()| self.disk.sync_dir(root)).map_err(io_at(root))?;
@@ -138,7 +184,7 @@ impl<'a> Destination<'a> {
     }
 
     /// Deletes everything that a restore writes, except the mark.
-    pub(super) fn clear(&self) -> Result<(), RestoreError> {
+    fn clear(&self) -> Result<(), RestoreError> {
         let Storage { root, commitlog, consume_queues, key_index, .. } = self.storage;
         let log_dirs = ["commitlog", "checkpoints", "archive"].map(|name| commitlog.join(name));
         let derived = [consume_queues.clone(), consume_queues.with_extension("removed"), key_index.clone()];
@@ -151,7 +197,7 @@ impl<'a> Destination<'a> {
     }
 
     /// Leaves the destination as empty as it was.
-    pub(super) fn abandon(&self, claim: &Claim) -> Result<(), RestoreError> {
+    fn abandon(&self, claim: &Claim) -> Result<(), RestoreError> {
         let Storage { root, commitlog, .. } = self.storage;
         self.clear()?;
         self.remove_dir(&commitlog.join("raft"))?;

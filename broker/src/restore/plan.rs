@@ -12,6 +12,7 @@ use store::{Checkpoint, CommitlogOffset, LogPoint, UNIT_BYTES, codec};
 use super::archive::ArchivePlan;
 use super::changes::{ChangeEntry, Effects};
 use super::cut::{self, Target};
+use super::destination::SpaceNeeded;
 use super::error::RestoreError;
 use super::survey::{Survey, newest_checkpoint};
 use crate::config::AccessMode;
@@ -23,9 +24,9 @@ use crate::state::{AdvanceLogStart, Change, Effect};
 /// The topics in which messages wait until they are delivered or committed.
 pub(super) const PENDING_TOPICS: [&str; 3] = [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC];
 /// A node preallocates the next segment, and accepts sends only while another one fits.
-const SPARE_SEGMENTS: u64 = 2;
+pub(super) const SPARE_SEGMENTS: u64 = 2;
 /// What a message typically needs outside the log: a queue unit, and index entries for its id and one key.
-const DERIVED_BYTES_PER_MESSAGE: u64 = 3 * UNIT_BYTES as u64;
+pub(super) const DERIVED_BYTES_PER_MESSAGE: u64 = 3 * UNIT_BYTES as u64;
 
 /// Where one queue ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -229,8 +230,8 @@ impl Plan {
     }
 
     /// An estimate of the disk space that the restored node needs.
-    pub fn space_bytes(&self) -> u64 {
-        self.log_space_bytes.saturating_add(self.derived_space_bytes)
+    pub fn space(&self) -> SpaceNeeded {
+        SpaceNeeded { log_bytes: self.log_space_bytes, derived_bytes: self.derived_space_bytes }
     }
 }
 

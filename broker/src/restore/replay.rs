@@ -13,9 +13,9 @@ use store::archive::PartDir;
 use store::backup::{Backup, SegmentCopy};
 use store::{Boundary, LogReader, QueueOffset, SearchError};
 
-use super::destination::{Destination, Found};
+use super::destination::Destination;
 use super::error::{RestoreError, io_at};
-use super::new_store::NewStore;
+use super::new_store::{FromBackup, NewStore};
 use super::plan::Plan;
 use super::salvage::{after_gap, before_gap};
 use crate::config::BrokerConfig;
@@ -52,47 +52,39 @@ pub fn run(
     plan: &Plan,
     on_progress: &mut dyn FnMut(u64) -> ControlFlow<()>,
 ) -> Result<Option<Outcome>, RestoreError> {
-    let (destination, source) =
-        (Destination::new(&*platform.disk, &config.storage), backup.manifest().group.id);
-    // Not even a lock file goes into a directory that is in use for something else.
-    destination.inspect(source, plan.last)?;
-    let claim = destination.claim()?;
-    match destination.inspect(source, plan.last)? {
-        Found::Restored => return Ok(None),
-        Found::Unfinished => destination.clear()?,
-        Found::Empty => {}
-    }
-    let mut restore = || {
-        destination.check_space(plan)?;
-        destination.start()?;
-        let outcome = NewStore::open(platform, config, backup, plan, on_progress)?.fill()?;
+    let group = &backup.manifest().group;
+    let restore = || {
+        let outcome =
+            NewStore::open(platform, config, group.segment_bytes, FromBackup { backup, plan }, on_progress)?
+                .fill()?;
         let term = plan.last_in_backup.term.saturating_add(1);
-        Ok((outcome, RestoreMark::Finished { source, last: plan.last, term }))
+        Ok((outcome, RestoreMark::Finished { source: group.id, last: plan.last, term }))
     };
-    // If the cleanup fails too, the mark keeps nodes off the store, and the next restore clears it.
-    let (outcome, mark) = restore().inspect_err(|_: &RestoreError| drop(destination.abandon(&claim)))?;
-    destination.finish(&claim, mark)?;
-    Ok(Some(outcome))
+    Destination::new(&*platform.disk, &config.storage).fill(
+        Some((group.id, plan.last)),
+        plan.space(),
+        restore,
+    )
 }
 
 impl NewStore<'_> {
     fn fill(mut self) -> Result<Outcome, RestoreError> {
-        let (plan, storage) = (self.plan, &self.config.storage);
+        let (plan, storage) = (self.source.plan, &self.config.storage);
         if let Some((copy, checkpoint)) = &plan.base
             && !before_gap::prepend(&mut self, checkpoint)?
         {
-            self.log.start_after(checkpoint).map_err(replay_error(copy.path_in(self.backup.dir())))?;
+            self.log.start_after(checkpoint).map_err(replay_error(copy.path_in(self.source.backup.dir())))?;
         }
         if plan.lacks_state() {
             self.log
-                .start_anew(self.backup.manifest().group.feature_level)
+                .start_anew(self.source.backup.manifest().group.feature_level)
                 .map_err(io_at(&storage.commitlog))?;
         }
         for segment in &plan.segments {
             self.copy(segment)?;
         }
         let parts = PartDir::within(Arc::clone(&self.platform.disk), &storage.commitlog);
-        for change in plan.archive.write(self.backup, &parts, |bytes| self.advance(bytes))? {
+        for change in plan.archive.write(self.source.backup, &parts, |bytes| self.advance(bytes))? {
             self.append_effect(&change)?;
         }
         after_gap::append(&mut self)?;
@@ -102,12 +94,7 @@ impl NewStore<'_> {
             open_transactions: self.tables.read().half_messages().count() as u64,
         };
         self.amend(outcome)?;
-        let end = self.log.reader().ends().appended;
-        self.log.close().map_err(io_at(&storage.commitlog))?;
-        self.queues.advance_covered(end);
-        self.index.advance_covered(end);
-        self.queues.flush().map_err(io_at(&storage.consume_queues))?;
-        self.index.flush().map_err(io_at(&storage.key_index))?;
+        self.close()?;
         Ok(outcome)
     }
 
@@ -117,12 +104,13 @@ impl NewStore<'_> {
         if first > self.tables.read().log_start() && self.log.feature_level() >= LOG_START_SINCE {
             self.append_effect(&AdvanceLogStart { offset: first.0 })?;
         }
-        let mut properties = self.plan.properties.clone();
+        let mut properties = self.source.plan.properties.clone();
         properties.retain(|name, value| self.tables.read().properties().get(name) != Some(value));
         let has_retention =
             self.tables.read().topics().any(|topic| Retention::of(&topic.attributes).is_promised());
-        let may_expire = outcome.open_transactions > 0 || has_retention || self.plan.archive.bytes() > 0;
-        let time = self.plan.restored_at_ms.filter(|_| may_expire);
+        let may_expire =
+            outcome.open_transactions > 0 || has_retention || self.source.plan.archive.bytes() > 0;
+        let time = self.source.plan.restored_at_ms.filter(|_| may_expire);
         properties.extend(time.map(|ms| (RESTORED_AT.to_owned(), ms.to_string())));
         if properties.is_empty() {
             return Ok(());
@@ -133,14 +121,14 @@ impl NewStore<'_> {
     /// Copies the entries of one file up to the cut. It reads on to the end, where the file's checksum is verified.
     fn copy(&mut self, segment: &SegmentCopy) -> Result<(), RestoreError> {
         let (mut batch, mut batch_bytes) = (Vec::new(), 0);
-        let mut entries = self.backup.entries(segment)?.peekable();
+        let mut entries = self.source.backup.entries(segment)?.peekable();
         while let Some(entry) = entries.next().transpose()? {
-            if entry.header.log_index <= self.plan.last.log_index {
+            if entry.header.log_index <= self.source.plan.last.log_index {
                 batch_bytes += entry.bytes.len() as u64;
                 batch.push(entry);
             }
             if batch_bytes >= BATCH_BYTES || entries.peek().is_none() {
-                self.log.append(&batch).map_err(replay_error(segment.path_in(self.backup.dir())))?;
+                self.log.append(&batch).map_err(replay_error(segment.path_in(self.source.backup.dir())))?;
                 batch.clear();
                 self.advance(std::mem::take(&mut batch_bytes))?;
             }

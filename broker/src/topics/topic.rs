@@ -26,7 +26,7 @@ const ATTRIBUTES_BYTES_MAX: usize = 4_096;
 /// The defined permission bits: 8 priority, 4 read, 2 write and 1 inherit.
 const PERM_BITS: i32 = 0xf;
 /// Limit on the queues of a topic.
-const QUEUES_MAX: i32 = 65_536;
+pub const QUEUES_MAX: i32 = 65_536;
 
 /// The reason why a topic operation failed.
 #[derive(Debug, thiserror::Error)]

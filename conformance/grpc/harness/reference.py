@@ -42,12 +42,13 @@ def start(process: Process, log: pathlib.Path, on_retry: Callable[[str], None]) 
 
 
 @contextlib.contextmanager
-def rocketmq_proxy(cluster: Cluster, home: pathlib.Path, options: Sequence[str], on_retry: Callable[[str], None]) -> Iterator[str]:
-    """Runs the proxy with its default settings and these JVM options, and yields its gRPC address."""
+def rocketmq_proxy(cluster: Cluster, home: pathlib.Path, options: Sequence[str], on_retry: Callable[[str], None],
+                   **settings: object) -> Iterator[str]:
+    """Runs the proxy with these JVM options and settings, and yields its gRPC address."""
     home.mkdir(parents=True)
     port, conf, log = GRPC_PORT + cluster.port_offset, home / "rmq-proxy.json", home / "proxy.log"
     conf.write_text(json.dumps({"rocketMQClusterName": cluster.name, "namesrvAddr": cluster.namesrv, "proxyMode": "CLUSTER",
-                                "grpcServerPort": port, "remotingListenPort": REMOTING_PORT + cluster.port_offset}))
+                                "grpcServerPort": port, "remotingListenPort": REMOTING_PORT + cluster.port_offset, **settings}))
     process = Process(["env", f"RMQ_PROXY_HOME={home}", *map(str, jvm.java(PROXY, home, MAIN, options)), "-pc", str(conf)], log)
     try:
         start(process, log, on_retry)

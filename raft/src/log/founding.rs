@@ -29,7 +29,9 @@ use crate::types::{Entry, Membership, Payload, initial_members, log_id};
 /// Why a node does not start on a restored directory.
 #[derive(Debug, thiserror::Error)]
 enum Refusal {
-    #[error("the restore into it did not finish; run `trireme backup restore` again, or empty the store")]
+    #[error(
+        "the restore into it did not finish; run `trireme backup restore` or `trireme import` again, or empty the store"
+    )]
     Unfinished,
     #[error(
         "it was restored from a backup, so it founds a new group and cannot join one; remove joinGroup, or \

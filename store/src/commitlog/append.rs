@@ -194,7 +194,7 @@ impl CommitLog {
         assert!(effects.is_empty() || kind == EntryKind::Units, "effects in an entry of kind {kind:?}");
         if kind == EntryKind::Units {
             let at = offset + ENTRY_HEADER_BYTES as u64;
-            let now_ms = self.backdated_ms.unwrap_or_else(|| self.clock.wall_ms());
+            let now_ms = self.clock.wall_ms();
             self.sealer
                 .seal(log_index, &mut parts, at, unit_count, now_ms)
                 .map_err(|source| AppendError::Units { log_index, source })?;

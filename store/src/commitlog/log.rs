@@ -29,8 +29,6 @@ pub struct CommitLog {
     pub(super) shared: Arc<Shared>,
     pub(super) options: LogOptions,
     pub(super) clock: Arc<dyn Clock>,
-    /// Replaces the clock as the store time of drafts.
-    pub(super) backdated_ms: Option<u64>,
     pub(super) sealer: Sealer,
     /// Set while a hole prevents rebuilding the queue offsets. `sealer` must not be used until then.
     pub(super) offset_rebuild: Option<OffsetRebuild>,
@@ -126,9 +124,9 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Gives all further drafts this store time, or that of the previous message if it is later. Only for restores.
-    pub fn backdate(&mut self, stored_ms: u64) {
-        self.backdated_ms = Some(stored_ms);
+    /// Lets further messages keep their store times, unless the previous one's is later. Only for restores.
+    pub fn keep_store_times(&mut self) {
+        self.sealer.keeps_times = true;
     }
 
     /// The flush mode of the next append.

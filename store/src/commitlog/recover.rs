@@ -137,7 +137,6 @@ fn open(
         shared,
         options,
         clock,
-        backdated_ms: None,
         sealer,
         offset_rebuild,
         flusher,

@@ -87,6 +87,8 @@ pub(crate) struct Sealer {
     last_store_timestamp_ms: u64,
     /// Undo records for the entries that may still be truncated, oldest first.
     undo: VecDeque<Undo>,
+    /// Whether each unit's own store timestamp replaces the clock.
+    pub(crate) keeps_times: bool,
 }
 
 struct Undo {
@@ -104,6 +106,7 @@ impl Sealer {
             next: Vec::new(),
             last_store_timestamp_ms: state.last_store_timestamp_ms,
             undo: VecDeque::new(),
+            keeps_times: false,
         };
         for (topic, queue_id, next) in &state.queue_ends {
             let slot = sealer.slot(topic, *queue_id);
@@ -139,7 +142,6 @@ impl Sealer {
         now_ms: u64,
     ) -> Result<(), SealError> {
         self.start_entry(log_index);
-        let store_timestamp_ms = now_ms.max(self.last_store_timestamp_ms);
         let mut count = 0;
         let mut offset = offset;
         for part in parts {
@@ -154,6 +156,8 @@ impl Sealer {
                 let view = message::parse(unit).map_err(invalid)?;
                 let queue_offset =
                     if is_queued(view.sys_flag) { self.next_queue_offset(&view, count)? } else { 0 };
+                let stored_ms = if self.keeps_times { view.store_timestamp_ms.max(0) as u64 } else { now_ms };
+                let store_timestamp_ms = stored_ms.max(self.last_store_timestamp_ms);
                 message::seal_unit(unit, queue_offset as i64, offset as i64, store_timestamp_ms as i64);
                 self.last_store_timestamp_ms = store_timestamp_ms;
                 start += bytes;

@@ -5,7 +5,7 @@ mod copy;
 mod inspect;
 mod restore;
 mod source;
-mod text;
+pub(crate) mod text;
 mod to;
 
 use std::process::ExitCode;

@@ -19,7 +19,7 @@ pub(super) fn exact_time(ms: u64) -> String {
 }
 
 /// A time in the local zone, to the second, in a form that `restore --at` accepts.
-pub(super) fn time(ms: u64) -> String {
+pub(crate) fn time(ms: u64) -> String {
     match i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()) {
         Some(time) => time.to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S %:z").to_string(),
         None => format!("{ms} ms after 1970"),
@@ -28,7 +28,7 @@ pub(super) fn time(ms: u64) -> String {
 
 /// Prints `json` on one line, or else `lines`. File names and a node's words may contain anything, so control
 /// characters are replaced. A closed pipe does not stop a backup.
-pub(super) fn print(is_json: bool, json: &Value, lines: &[String]) {
+pub(crate) fn print(is_json: bool, json: &Value, lines: &[String]) {
     let printable = |line: &String| line.replace(char::is_control, "?");
     let text =
         if is_json { json.to_string() } else { lines.iter().map(printable).collect::<Vec<_>>().join("\n") };

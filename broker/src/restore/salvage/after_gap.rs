@@ -47,7 +47,7 @@ impl Losses {
 
 /// Appends the entries after the chain.
 pub fn append(store: &mut NewStore<'_>) -> Result<(), RestoreError> {
-    let (mut losses, plan, dir) = (Losses::default(), store.plan, store.backup.dir());
+    let (mut losses, plan, dir) = (Losses::default(), store.source.plan, store.source.backup.dir());
     // The relocated messages whose originals are lost, by their old positions. They go last, to keep the offsets simple.
     let mut orphans = BTreeMap::new();
     units::for_each_entry(store, &plan.after_gap, |store, entry, messages| {

@@ -18,11 +18,11 @@ use crate::state::{COPY_QUEUE, HalfEnded, HalfState, Tables, TimersCompleted, Tr
 
 /// Starts the log with the ordinary messages before `base`. Returns `false`, and does nothing, if the group retained none.
 pub fn prepend(store: &mut NewStore<'_>, base: &Checkpoint) -> Result<bool, RestoreError> {
-    let (files, dir) = (&store.plan.before_gap, &store.config.storage.commitlog);
-    if !store.plan.starts_late {
+    let (files, dir) = (&store.source.plan.before_gap, &store.config.storage.commitlog);
+    if !store.source.plan.starts_late {
         return Ok(false);
     }
-    let tables = Tables::read(&base.sections).map_err(io_at(store.backup.dir()))?;
+    let tables = Tables::read(&base.sections).map_err(io_at(store.source.backup.dir()))?;
     let is_kept = |view: &MessageView<'_>| {
         !PENDING_TOPICS.contains(&view.topic)
             && view.queue_offset >= tables.queue_start(view.topic, view.queue_id)
@@ -37,7 +37,8 @@ pub fn prepend(store: &mut NewStore<'_>, base: &Checkpoint) -> Result<bool, Rest
         Ok(())
     })?;
     let misfit = || io_at(dir)(io::Error::other("the messages before the gap do not fit ahead of the chain"));
-    let layout = PrefixLayout::new(&payloads, base.next_offset, store.backup.manifest().group.segment_bytes);
+    let layout =
+        PrefixLayout::new(&payloads, base.next_offset, store.source.backup.manifest().group.segment_bytes);
     let PrefixLayout { start, padding } = layout.ok_or_else(misfit)?;
     let mut early = Checkpoint { next_offset: start, ..base.clone() };
     early.last.log_index =
@@ -52,7 +53,7 @@ pub fn prepend(store: &mut NewStore<'_>, base: &Checkpoint) -> Result<bool, Rest
         let ordinary =
             early.seal.queue_ends.iter().filter(|(topic, ..)| !PENDING_TOPICS.contains(&topic.as_str()));
         // The archive has an earlier start.
-        let archive = &store.plan.archive.table;
+        let archive = &store.source.plan.archive.table;
         for (topic, queue_id, start) in
             ordinary.filter(|(topic, id, _)| archive.offsets(topic, *id).is_empty())
         {
@@ -72,7 +73,7 @@ pub fn prepend(store: &mut NewStore<'_>, base: &Checkpoint) -> Result<bool, Rest
 /// Stores the messages before the chain again that are still delayed, half or popped. Returns the number of open
 /// transactions whose half messages are lost.
 pub fn append_pending(store: &mut NewStore<'_>) -> Result<u64, RestoreError> {
-    let (tables, plan) = (store.tables.read().clone(), store.plan);
+    let (tables, plan) = (store.tables.read().clone(), store.source.plan);
     let first = |topic, queue_id| store.queues.get(topic, queue_id).map_or(0, |queue| queue.min().0);
     let (first_half, first_copy) =
         (first(names::HALF_TOPIC, 0) as i64, first(names::TIMER_TOPIC, COPY_QUEUE));
@@ -98,7 +99,7 @@ pub fn append_pending(store: &mut NewStore<'_>) -> Result<u64, RestoreError> {
     units::for_each_entry(store, &plan.before_gap, |store, _, messages| {
         for mut view in messages {
             if (view.topic, view.queue_id) == (names::TIMER_TOPIC, COPY_QUEUE as i32) {
-                view = message::parse(view.body).map_err(io_at(store.backup.dir()))?;
+                view = message::parse(view.body).map_err(io_at(store.source.backup.dir()))?;
             }
             if is_waiting(&tables, &view)
                 || wanted.remove(&(view.topic.to_owned(), view.queue_id, view.queue_offset))

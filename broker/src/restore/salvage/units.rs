@@ -1,13 +1,12 @@
 //! Reading messages from a backup, and writing them as new entries.
 
 use bytes::BytesMut;
-use protocol::message::{self, MessageView, UnitFields, sys_flag};
+use protocol::message::{self, MessageView, sys_flag};
 use store::StoredEntry;
 use store::backup::SegmentCopy;
 
 use crate::restore::error::{RestoreError, io_at};
-use crate::restore::new_store::NewStore;
-use crate::state::legacy_delivery;
+use crate::restore::new_store::{NewStore, copy_unit};
 
 /// Calls `visit` with each entry of `files`, and with its messages that belong to a queue.
 pub(super) fn for_each_entry(
@@ -16,8 +15,8 @@ pub(super) fn for_each_entry(
     mut visit: impl FnMut(&mut NewStore<'_>, &StoredEntry, Vec<MessageView<'_>>) -> Result<(), RestoreError>,
 ) -> Result<(), RestoreError> {
     for file in files {
-        let path = file.path_in(store.backup.dir());
-        for entry in store.backup.entries(file)? {
+        let path = file.path_in(store.source.backup.dir());
+        for entry in store.source.backup.entries(file)? {
             let entry = entry?;
             let units = entry.units().map_err(io_at(&path))?;
             let views = message::walk(&units).map(|unit| unit.and_then(message::parse));
@@ -37,16 +36,10 @@ pub(super) fn for_each_entry(
 
 /// Appends `messages` as one entry of the same payload size, unless there are none.
 pub(super) fn append(store: &mut NewStore<'_>, messages: &[MessageView<'_>]) -> Result<(), RestoreError> {
-    let Some(last) = messages.last() else { return Ok(()) };
-    let (mut units, dir) = (BytesMut::new(), &store.config.storage.commitlog);
-    for view in messages {
-        if legacy_delivery::deliveries(view.unit).is_ok_and(|deliveries| deliveries.is_empty()) {
-            units.extend_from_slice(view.unit);
-        } else {
-            let fields =
-                UnitFields { prepared_transaction_offset: 0, ..UnitFields::copy_of(view, &view.properties) };
-            message::encode_unit(&fields, &mut units).map_err(io_at(dir))?;
-        }
+    if messages.is_empty() {
+        return Ok(());
     }
-    store.log.append_units(units, messages.len() as u32, last.store_timestamp_ms as u64).map_err(io_at(dir))
+    let (mut units, dir) = (BytesMut::new(), &store.config.storage.commitlog);
+    messages.iter().try_for_each(|view| copy_unit(view, &mut units)).map_err(io_at(dir))?;
+    store.log.append_units(units, messages.len() as u32).map_err(io_at(dir))
 }

@@ -2,6 +2,8 @@ import java.util.Base64;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import org.apache.rocketmq.acl.common.AclClientRPCHook;
+import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
@@ -11,16 +13,22 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageConst;
 import org.apache.rocketmq.common.message.MessageExt;
+import org.apache.rocketmq.remoting.RPCHook;
+import org.apache.rocketmq.remoting.protocol.heartbeat.MessageModel;
 
 /**
  * Drives the remoting client, for the cases in which messages cross between the protocols. Its `endpoints` is a name
- * server, and `producer` also takes the `compression` to use for large bodies.
+ * server, and `producer` also takes the `compression` to use for large bodies. A group whose name ends in `-broadcast` broadcasts.
  */
 public final class RemotingProgram extends Program {
     /** This client is not under test, and a cold JVM on a busy machine exceeds its default of 3 s. */
     private static final int TIMEOUT_MS = 30_000;
 
     private static final class Producer extends DefaultMQProducer implements AutoCloseable {
+        Producer(RPCHook hook) {
+            super(hook);
+        }
+
         @Override
         public void close() {
             shutdown();
@@ -45,8 +53,13 @@ public final class RemotingProgram extends Program {
         }
     }
 
+    private static RPCHook hook(Fields command) {
+        return command.has("access_key")
+            ? new AclClientRPCHook(new SessionCredentials(command.text("access_key"), command.text("secret_key"))) : null;
+    }
+
     private static Producer producer(Fields command) throws Exception {
-        Producer producer = new Producer();
+        Producer producer = new Producer(hook(command));
         producer.setProducerGroup(command.text("client"));
         producer.setNamesrvAddr(command.text("endpoints"));
         producer.setMqClientApiTimeout(TIMEOUT_MS);
@@ -59,7 +72,11 @@ public final class RemotingProgram extends Program {
     }
 
     private DefaultMQPushConsumer push(Fields command) throws Exception {
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(command.text("group"));
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(hook(command));
+        consumer.setConsumerGroup(command.text("group"));
+        if (command.text("group").endsWith("-broadcast")) {
+            consumer.setMessageModel(MessageModel.BROADCASTING);
+        }
         consumer.setNamesrvAddr(command.text("endpoints"));
         consumer.setMqClientApiTimeout(TIMEOUT_MS);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);

@@ -2,26 +2,21 @@
 
 mod report;
 
-use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use admin::progress::Progress;
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{anyhow, ensure};
 use broker::BrokerConfig;
 use broker::restore::{self, Destination, Found, Outcome, Plan, RestoreError, Target};
 use clap::{ArgGroup, Args};
 use platform::Platform;
-use settings::Place;
 use store::backup::{Backup, BackupError, Chain, Manifest};
 
 use super::inspect::with_advice;
 use super::source::CLOCK_SKEW_MS_MAX;
 use super::text;
-use crate::up::signals::StopSignals;
-use crate::{machine, property_file, volume};
+use crate::new_store::{self, Interruption};
 use report::{Report, Status};
 
 /// `trireme backup restore`.
@@ -76,13 +71,14 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         plan.clear_group_address();
     }
     let destination = Destination::new(&*platform.disk, &config.storage);
-    let found = destination.inspect(backup.manifest().group.id, plan.last)?;
+    let found = destination.inspect(Some((backup.manifest().group.id, plan.last)))?;
     ensure!(
         found != Found::Restored || backup.manifest().tail().is_empty(),
         "the store holds another restore of this damaged backup; move it away, or choose an empty directory"
     );
     // The remains of a killed restore hold space that the new one gets back.
-    let used_percent = if found == Found::Empty { Some(destination.check_space(&plan)?) } else { None };
+    let used_percent =
+        if found == Found::Empty { Some(destination.check_space(plan.space())?) } else { None };
     let status = match found {
         Found::Restored => Status::AlreadyRestored,
         Found::Empty | Found::Unfinished if args.plan => Status::Planned,
@@ -113,16 +109,7 @@ fn future_store_time(manifest: &Manifest, now_ms: u64) -> Option<u64> {
 
 /// The configuration of the node that will start on the store.
 fn read_config(platform: &Platform, args: &RestoreArgs, backup: &Backup) -> anyhow::Result<BrokerConfig> {
-    let mut properties = property_file::read(&*platform.disk, args.config.as_deref())?;
-    if let Some(into) = &args.into {
-        let into = std::path::absolute(into).context("invalid --into")?;
-        properties.set(
-            "storePathRootDir",
-            into.to_str().context("--into is not valid UTF-8")?,
-            Place::CommandLine,
-        );
-    }
-    let config = BrokerConfig::read(properties, &machine::detect())?;
+    let config = new_store::read_config(platform, args.config.as_deref(), args.into.as_deref())?;
     let (storage, segment_bytes) = (&config.storage, backup.manifest().group.segment_bytes);
     if let Some(path) = &args.config {
         ensure!(
@@ -133,19 +120,7 @@ fn read_config(platform: &Platform, args: &RestoreArgs, backup: &Backup) -> anyh
             storage.segment_bytes
         );
     }
-    let resolve = |path: &Path| std::path::absolute(broker::resolve_dir(&*platform.disk, path));
-    for (dir, setting) in [(&storage.root, "--into"), (&storage.commitlog, "storePathCommitLog")] {
-        ensure!(
-            !resolve(dir)?.starts_with(resolve(&args.dir)?),
-            "{} is inside the backup; choose another directory",
-            dir.display()
-        );
-        broker::check_not_rocketmq(&*platform.disk, dir).or_else(|error| match error {
-            broker::ForeignStore::RocketMq { .. } => Err(error),
-            _ => Ok(()), // the next check has a better message
-        })?;
-        volume::check_writable(&*platform.disk, dir, setting)?;
-    }
+    new_store::check_dirs(platform, &config, &args.dir, "the backup")?;
     Ok(config)
 }
 
@@ -156,27 +131,8 @@ fn copy(
     backup: &Backup,
     plan: &Plan,
 ) -> Result<Option<Outcome>, RestoreError> {
-    // The log keeps every segment open.
-    machine::raise_file_limit();
-    let is_stopped = Arc::new(AtomicBool::new(false));
-    // Without handlers, a signal ends the process, which leaves a store that is marked as unfinished.
-    let _signals = watch_signals(Arc::clone(&is_stopped));
-    let mut progress = Progress::new("restoring");
-    restore::run(platform, config, backup, plan, &mut |done| {
-        progress.set(done, plan.log_bytes + plan.archive.bytes());
-        if is_stopped.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })
-}
-
-/// Sets `is_stopped` at the first signal, for as long as the returned runtime lives.
-fn watch_signals(is_stopped: Arc<AtomicBool>) -> std::io::Result<tokio::runtime::Runtime> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_io().build()?;
-    let mut signals = runtime.block_on(async { StopSignals::new() })?;
-    runtime.spawn(async move {
-        signals.recv().await;
-        is_stopped.store(true, Ordering::Relaxed);
-    });
-    Ok(runtime)
+    let (interruption, total_bytes) = (Interruption::watch(), plan.log_bytes + plan.archive.bytes());
+    restore::run(platform, config, backup, plan, &mut interruption.progress("restoring", total_bytes))
 }
 
 /// Adds what the operator can do next.

@@ -9,12 +9,11 @@ use serde_json::{Value, json};
 use store::backup::GroupInfo;
 
 use crate::backup::{changes, text};
+use crate::new_store::FORCED_DELETION_PERCENT;
 
 /// The text shows this many topics, and this many queues of each.
 const TOPICS_MAX: usize = 10;
 const QUEUES_MAX: usize = 8;
-/// Above this disk usage, a node deletes its oldest messages even if they have not expired.
-const FORCED_DELETION_PERCENT: u64 = 85;
 
 /// How far the command went.
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +55,7 @@ impl Report<'_> {
             "lastIndexInBackup": plan.last_in_backup.log_index,
             "logBytes": plan.log_bytes,
             "archiveBytes": plan.archive.bytes(),
-            "spaceBytes": plan.space_bytes(),
+            "spaceBytes": plan.space().bytes(),
             "segmentBytes": self.group.segment_bytes,
             "messagesBehindCut": plan.messages_behind_cut,
             "pendingBehindCut": plan.pending_behind_cut,
@@ -93,7 +92,10 @@ impl Report<'_> {
         let time = plan.time_ms.map(|ms| format!("; the last time in the log is {}", text::exact_time(ms)));
         let (last, end) = (plan.last.log_index, plan.last_in_backup.log_index);
         row("cut", format!("after entry {last} of {end}{}", time.unwrap_or_default()));
-        row("size", format!("{} of log, about {} on disk", bytes(plan.log_bytes), bytes(plan.space_bytes())));
+        row(
+            "size",
+            format!("{} of log, about {} on disk", bytes(plan.log_bytes), bytes(plan.space().bytes())),
+        );
         row(
             "behind the cut",
             match plan.messages_behind_cut.zip(plan.pending_behind_cut) {
