@@ -291,7 +291,8 @@ fn open_store(
         },
     );
     let takeover = Takeover::default();
-    if matches!(raft::RestoreMark::read(&*platform.disk, &config.storage.commitlog), Ok(Some(_))) {
+    let mark = raft::RestoreMark::read(&*platform.disk, &config.storage.commitlog);
+    if matches!(mark, Ok(Some(mark)) if !crate::restore::import::keeps_offsets(mark)) {
         takeover.begin(store::CommitlogOffset(0));
     }
     let tls_client =

@@ -72,6 +72,7 @@ def start_master_and_slave(cluster: Cluster, first_port: int, libraries: pathlib
         "diskMaxUsedSpaceRatio": 95,
         "waitTimeMillsInSendQueue": SEND_WAIT_MS,
         "transactionCheckInterval": 10_000,
+        "recallMessageEnable": "true",
         "enableMixedMessageType": "true",
         **{f"{step}MetadataProvider": f"org.apache.rocketmq.auth.{step}.provider.Local{step.title()}MetadataProvider"
            for step in ("authentication", "authorization")},

@@ -64,7 +64,7 @@ class Procedure:
         """Runs a verb of `moveIn` in the background, and returns once the plain or, if held, the ordered topic is at `step`."""
         self.log(f"moveIn {verb}, until a topic is {step}")
         command = [self.cluster.trireme, "admin", "moveIn", verb, *SIDES, *words, "-n", self.cluster.namesrv]
-        process = self.cluster.spawn(f"{verb}-{step}", command)
+        process = self.cluster.spawn(f"{verb}-{step}", command, env={"ROCKETMQ_HOME": str(self.cluster.directory)})
         topic = topic_of(ORDERED if step == "held" else "plain")
         self.wait_until(f"{topic} to be {step}", lambda: self.admin("moveIn", "status", *SIDES, "-t", topic)["topics"][0]["step"] == step)
         return process
@@ -89,7 +89,7 @@ class Procedure:
         ordered = ("--ordered", topic_of(ORDERED))
         if not has_kills:
             self.begin("held", "start", *ordered).kill()
-            self.move("start")
+            self.move("start", *ordered)
             self.wait_for_traffic(load, NEW)
             self.move("back", *ordered)
             self.wait_for_traffic(load, OLD)

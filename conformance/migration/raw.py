@@ -1,12 +1,15 @@
 """Single requests, for the states and the fields that a client library hides."""
 
+import json
+import socket
 import struct
 import time
 from typing import NamedTuple
 
 from suite import remoting
 
-SEND, PULL, COMMIT, MAX_OFFSET, MIN_OFFSET, POP, ACK = 10, 11, 15, 30, 31, 200050, 200051
+SEND, PULL, COMMIT, MAX_OFFSET, MIN_OFFSET, RECALL, POP, ACK = 10, 11, 15, 30, 31, 370, 200050, 200051
+HEARTBEAT = 34
 TIMEOUT_S = 90
 
 
@@ -43,6 +46,19 @@ def pop(address: str, invisible_ms: int = 20_000) -> tuple[dict[str, str], list[
     fields, units = exchange(address, POP, consumerGroup="billing", topic="orders", queueId=0, maxMsgNums=32, invisibleTime=invisible_ms,
                              pollTime=5_000, bornTime=int(time.time() * 1000), initMode=0, expType="TAG", exp="*", order="false")
     return fields, parse(units)
+
+
+def join_without_subscription(address: str, group: str) -> socket.socket:
+    """Connects like a pull consumer with fixed queues, which is online until the socket closes."""
+    head = json.dumps({"code": HEARTBEAT, "language": "JAVA", "version": 0, "opaque": 1, "flag": 0}).encode()
+    consumer = {"groupName": group, "consumeType": "CONSUME_ACTIVELY", "messageModel": "CLUSTERING",
+                "consumeFromWhere": "CONSUME_FROM_LAST_OFFSET", "subscriptionDataSet": []}
+    body = json.dumps({"clientID": group, "consumerDataSet": [consumer]}).encode()
+    host, _, port = address.rpartition(":")
+    connection = socket.create_connection((host, int(port)), TIMEOUT_S)
+    connection.sendall(struct.pack(">II", 4 + len(head) + len(body), len(head)) + head + body)
+    remoting.read_frame(connection)
+    return connection
 
 
 def parse(units: bytes) -> list[Stored]:

@@ -1,6 +1,7 @@
 """`trireme import` of real stores, compared with what their brokers served."""
 
 import collections
+import contextlib
 import hashlib
 import json
 import math
@@ -12,15 +13,15 @@ import pytest
 from runner.installs import MAVEN, install_client, locked
 from suite import remoting
 from suite.clients import choose
-from suite.waiting import wait_for
+from suite.waiting import WaitedTooLong, wait_for
 
 from .brokers import NEW, OLD, fetch_rocketmq, node_index, start_dledger, start_master_and_slave, start_new, stop_old
 from .load import WORKLOADS, Load, topic_of, violations
 from .procedure import QUEUES, TIMEOUT_S, Procedure
-from .raw import ACK, call, pop, read_queue, send
+from .raw import ACK, RECALL, call, pop, read_queue, send
 
 pytestmark = pytest.mark.xdist_group("migration")
-ALL_OFFSETS, RECALL = 43, 370
+ALL_OFFSETS = 43
 FILE_BYTES = 256 << 10
 HOUR_MS = 3_600_000
 
@@ -111,14 +112,18 @@ def resume(cluster, client, earlier):
     load = Load(client, cluster.namesrv, earlier.home, tuple(earlier.histories))
     cluster.callback(load.program.kill)
     load.histories = earlier.histories
-    wait_for("every acknowledged message", load.is_complete, TIMEOUT_S)
-    assert [text for history in load.histories.values() for text in violations(history, math.inf)] == []
+    # The next check reports what is still missing.
+    with contextlib.suppress(WaitedTooLong):
+        wait_for("every acknowledged message", load.is_complete, TIMEOUT_S / 2)
+    assert [(name, text) for name, history in load.histories.items() for text in violations(history, math.inf)] == []
     for workload in ("delayed", "transaction"):
         assert set(collections.Counter(bodies(cluster.master(OLD), topic_of(workload), int(QUEUES))).values()) == {1}
 
 
 @pytest.mark.parametrize("is_dledger", [True, False], ids=["dledger", "master"])
-def test_import(new_cluster, pytestconfig, is_dledger):
+def test_import(new_cluster, pytestconfig, monkeypatch, is_dledger):
+    # A producer that has not sent anything gets check-backs only if it shares a consumer's connection.
+    monkeypatch.setenv("JDK_JAVA_OPTIONS", "-Drocketmq.client.name=drill")
     client, first_port = install_client(*choose(["java-4.9.8" if is_dledger else "java-5.3.3"])), pytestconfig.option.first_port
     workloads = WORKLOADS if is_dledger else (*WORKLOADS, "pop")
     with locked(MAVEN):
@@ -126,7 +131,7 @@ def test_import(new_cluster, pytestconfig, is_dledger):
     with new_cluster(f"import-{client.name}") as cluster:
         procedure = Procedure(cluster)
         nodes = (start_dledger if is_dledger else start_master_and_slave)(
-            cluster, first_port, mappedFileSizeCommitLog=FILE_BYTES, recallMessageEnable="true", transactionCheckInterval=20_000)
+            cluster, first_port, mappedFileSizeCommitLog=FILE_BYTES, transactionCheckInterval=20_000)
         fill(procedure)
         procedure.create_topics(workloads)
         load = Load(client, cluster.namesrv, cluster.directory / "client", workloads)
@@ -165,6 +170,8 @@ def test_import(new_cluster, pytestconfig, is_dledger):
         # The others must have it all, so the node that was imported into goes.
         first, *_ = start_new(cluster, first_port, brokerName=OLD, dLegerGroup=OLD)
         procedure.admin("health", "--wait", "60")
+        if not is_dledger:
+            assert procedure.admin("events", "--kind", "takeover") == []
         first.kill()
         shutil.rmtree(cluster.directory / f"{NEW}-n0")
         wait_for("another leader", lambda: node_index(cluster.master(OLD), first_port), TIMEOUT_S)

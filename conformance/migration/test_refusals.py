@@ -10,10 +10,10 @@ from suite import remoting
 from suite.waiting import wait_for
 
 from .brokers import NEW, OLD, fetch_rocketmq, start_master_and_slave, start_new
-from .raw import COMMIT, TIMEOUT_S, call, pop, send
+from .raw import COMMIT, RECALL, TIMEOUT_S, call, join_without_subscription, pop, send
 
 pytestmark = pytest.mark.xdist_group("migration")
-ALL_OFFSETS, TOPIC_CONFIG, GROUP_CONFIG = 43, 351, 352
+RUNTIME_INFO, ALL_OFFSETS, TOPIC_CONFIG, GROUP_CONFIG = 28, 43, 351, 352
 SKIPS = "skip:batch,skip:mixed"
 
 
@@ -101,6 +101,25 @@ def test_no_step_undoes_a_revocation(moved):
         moved.admin(verb, "-f", old, "-t", new)
 
 
+def test_close_lifts_no_restriction_of_the_new_side(moved):
+    new = moved.master(NEW)
+    moved.admin("updateSubGroup", "-b", moved.master(OLD), "-g", "paused")
+    moved.admin("updateSubGroup", "-b", new, "-g", "paused", "-s", "false")
+    moved.admin("updateTopicPerm", "-b", new, "-t", "orders", "-p", "2")
+    assert refusal(moved, "close") == {"held:orders"}
+    move(moved, "close", "--accept", "held:orders")
+    assert not json.loads(remoting.call(new, GROUP_CONFIG, {"group": "paused"}))["consumeEnable"]
+
+
+def test_start_waits_for_a_consumer_with_fixed_queues(moved):
+    old = moved.master(OLD)
+    moved.admin("updateTopic", "-b", old, "-t", "assigned", "-r", "1", "-w", "1")
+    with join_without_subscription(old, "fixed"):
+        call(old, COMMIT, consumerGroup="fixed", topic="assigned", queueId=0, commitOffset=0)
+        wait_for("the concern", lambda: refusal(moved, "start", "-t", "assigned", "--wait", "0") == {"queues:fixed"}, TIMEOUT_S)
+    moved.admin("deleteTopic", "-c", "DefaultCluster", "-t", "assigned")
+
+
 def test_finish_needs_time_and_sees_the_queues_that_a_topic_no_longer_has(moved):
     with pytest.raises(AdminError, match=r"\[quietSeconds\]"):
         moved.admin("moveIn", "finish", "--from", OLD, "--to", NEW, "--quietSeconds", "0", "--accept", SKIPS)
@@ -144,3 +163,16 @@ def test_each_kind_of_pending_message_alone_blocks_finish(moved, source):
         blocks(name)
         accepted.add(name)
     assert "has drained" in move(moved, "finish", "--accept", ",".join(accepted), source=source)["result"]
+
+
+def test_a_repeated_recall_hides_no_timer(moved):
+    old = moved.master(OLD)
+    handle = send(old, TIMER_DELAY_SEC=7_200, UNIQ_KEY="AC")["recallHandle"]
+
+    def count():
+        table = json.loads(remoting.call(old, RUNTIME_INFO, timeout_s=TIMEOUT_S))["table"]
+        return [int(table["timerCongestNum"])] if table["timerOffsetBehind"] == "0" else None
+
+    while wait_for("the timer wheel", count, TIMEOUT_S)[0] > 0:
+        call(old, RECALL, producerGroup="shop", topic="orders", recallHandle=handle)
+    assert "timers" in {concern["name"] for concern in move(moved, "status")["pending"]}

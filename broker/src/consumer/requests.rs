@@ -111,12 +111,7 @@ impl From<StoreOffsetError> for RequestError {
 pub fn max_offset(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = QueueOffsetRequest::read(request)?;
     let (_, max) = node.group.queue_ends(&header.topic, header.queue_id);
-    takeover::record_lookup(
-        node,
-        &header.topic,
-        header.queue_id,
-        Lookup::Offset(request.origin.client().ip(), max),
-    );
+    takeover::record_end_lookup(node, &header.topic, header.queue_id, request.origin.client(), max);
     Ok(success(request).with("offset", max).into())
 }
 

@@ -401,6 +401,12 @@ async fn an_application_that_seeks_after_its_clients_first_pulls_goes_back() {
     let seek = Command::request(RequestCode::GET_MIN_OFFSET).with("topic", TOPIC).with("queueId", 0);
     client.call_ok(&addr, seek, REQUEST_TIMEOUT).await.unwrap();
     assert_eq!([lite_pull(&client, &addr, 12).await, lite_pull(&client, &addr, 6).await], [6, 7]);
+    // The first lookup of the end belongs to that seek.
+    for next in [6, 20] {
+        let end = Command::request(RequestCode::GET_MAX_OFFSET).with("topic", TOPIC).with("queueId", 0);
+        client.call_ok(&addr, end, REQUEST_TIMEOUT).await.unwrap();
+        assert_eq!(lite_pull(&client, &addr, 20).await, next);
+    }
 
     cluster.kill(leader).await.unwrap();
     let addr = cluster.broker_addr(group.wait_for_new_leader(leader).await);

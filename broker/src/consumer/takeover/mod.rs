@@ -55,6 +55,16 @@ pub fn record_lookup(node: &Node, topic: &str, queue_id: i32, lookup: Lookup) {
     }
 }
 
+/// Notes that a client has learned a queue's end. Java asks for that in every seek, and an old offset may happen to equal it.
+/// To seek to the end, it asks once more beforehand.
+pub fn record_end_lookup(node: &Node, topic: &str, queue_id: i32, client: SocketAddr, end: i64) {
+    let state = &node.services.takeover;
+    let is_seek = state.is_active() && state.consumers.lock().end_seek(topic, queue_id, client);
+    if !(is_seek && fork_points::current(node).iter().any(|point| point.is_takeover)) {
+        record_lookup(node, topic, queue_id, Lookup::Offset(client.ip(), end));
+    }
+}
+
 /// Checks that an offset may be stored. A periodic commit looks like any other: Go and the proxy do not mark it as one-way.
 ///
 /// # Errors

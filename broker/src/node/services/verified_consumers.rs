@@ -20,6 +20,8 @@ pub enum Lookup {
     Offset(IpAddr, i64),
     /// The start of the queue, which Java's `seek` asks for.
     Start(SocketAddr),
+    /// The same, until it has asked for the end too.
+    Seeking(SocketAddr),
     /// The stored offset of this group.
     Stored(SocketAddr, String),
     /// The same, from any connection of a host.
@@ -133,10 +135,19 @@ impl VerifiedConsumers {
             Lookup::Stored(client, group) => {
                 self.record_lookup(topic, queue_id, Lookup::StoredByHost(client.ip(), group.clone()));
             }
-            Lookup::Start(client) => self.probations.record_seek(topic, queue_id, *client),
+            Lookup::Start(client) => {
+                self.probations.record_seek(topic, queue_id, *client);
+                self.record_lookup(topic, queue_id, Lookup::Seeking(*client));
+            }
             _ => {}
         }
         self.lookups.insert((topic.to_owned(), queue_id, lookup));
+    }
+
+    /// Returns whether a connection's previous lookup was of the queue's start, as when Java checks the range of a seek.
+    pub fn end_seek(&mut self, topic: &str, queue_id: i32, client: SocketAddr) -> bool {
+        let lookup = (topic.to_owned(), queue_id, Lookup::Seeking(client));
+        self.lookups.0.each_mut().map(|generation| generation.remove(&lookup)).contains(&true)
     }
 
     pub fn has_lookup(&self, (_, topic, queue_id): QueueKey<'_>, lookup: Lookup) -> bool {

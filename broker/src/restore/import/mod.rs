@@ -22,4 +22,5 @@ pub use concerns::Concern;
 pub use error::ImportError;
 pub use source::Source;
 pub use survey::{Counts, Survey};
+pub(crate) use write::keeps_offsets;
 pub use write::run;

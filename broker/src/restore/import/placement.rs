@@ -13,6 +13,7 @@ use super::consume_queue::OldQueue;
 use super::error::{ImportError, damaged};
 use super::metadata::is_internal;
 use super::source::Source;
+use crate::restore::plan::PENDING_TOPICS;
 
 pub(super) enum Place {
     At(u64),
@@ -43,22 +44,31 @@ impl<'a> Placement<'a> {
             .iter()
             .chain(source.queues.keys())
             .filter(|topic| is_internal(topic));
-        let topics = source.metadata.topics.keys().chain(internal).map(|topic| {
-            let cursors = source.queues.get(topic).into_iter().flatten().map(|(id, queue)| {
-                (*id, Cursor { queue: Some(queue), offsets: queue.offsets.start..queue.offsets.start })
-            });
-            (topic.as_str(), cursors.collect())
-        });
+        let topics =
+            source.metadata.topics.keys().chain(internal).map(String::as_str).chain(PENDING_TOPICS).map(
+                |topic| {
+                    let cursors = source.queues.get(topic).into_iter().flatten().map(|(id, queue)| {
+                        (
+                            *id,
+                            Cursor { queue: Some(queue), offsets: queue.offsets.start..queue.offsets.start },
+                        )
+                    });
+                    (topic, cursors.collect())
+                },
+            );
         Self { source, topics: topics.collect() }
     }
 
     /// Places the next message, which is at the commitlog offset `at`.
     pub fn place(&mut self, at: u64, view: &MessageView<'_>) -> Result<Place, ImportError> {
         let Some(cursors) = self.topics.get_mut(view.topic) else { return Ok(Place::NoTopic) };
-        let span = cursors.get(&view.queue_id).and_then(|cursor| cursor.queue?.span);
-        // The broker would have queued the messages after the last queued one at its next start.
-        let is_queued = span.map_or(Some(at) > self.source.last_queued, |(first, _)| at >= first)
-            && sys_flag::transaction(view.sys_flag) & sys_flag::TRANSACTION_PREPARED == 0;
+        let is_listed = match cursors.get(&view.queue_id) {
+            Some(cursor) => cursor.queue.and_then(|queue| queue.span).is_none_or(|(first, _)| at >= first),
+            // Deleting a topic deletes its queues. The broker would have queued the last messages at its next start.
+            None => is_internal(view.topic) || Some(at) > self.source.last_queued,
+        };
+        let is_queued =
+            is_listed && sys_flag::transaction(view.sys_flag) & sys_flag::TRANSACTION_PREPARED == 0;
         let stated = view.queue_offset as u64;
         if !is_queued || view.queue_id < 0 {
             return Ok(Place::Unqueued);

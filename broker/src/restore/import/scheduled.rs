@@ -7,15 +7,22 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use protocol::message::{MessageView, properties};
 
+use super::metadata::is_internal;
+
 fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 /// A hash of what stays the same when RocketMQ stores a message again, or delivers it to its real topic.
 pub(super) fn identity(view: &MessageView<'_>) -> u64 {
-    let names =
-        [properties::REAL_TOPIC, properties::REAL_QUEUE_ID, properties::UNIQ_KEY, properties::TIMER_OUT_MS];
-    hash((names.map(|name| view.property(name)), view.born_timestamp_ms, view.body_crc, view.reconsume_times))
+    let destination = if is_internal(view.topic) {
+        let queue_id = view.property(properties::REAL_QUEUE_ID).and_then(|id| id.parse().ok());
+        (view.property(properties::REAL_TOPIC).unwrap_or_default(), queue_id.unwrap_or(0))
+    } else {
+        (view.topic, view.queue_id)
+    };
+    let values = [properties::UNIQ_KEY, properties::TIMER_OUT_MS].map(|name| view.property(name));
+    hash((destination, values, view.born_timestamp_ms, view.body_crc, view.reconsume_times))
 }
 
 /// A hash of what a recall has in common with its timer.
@@ -49,12 +56,13 @@ impl Scheduled {
     /// Adds a record of the timer topic, which may also recall a timer, or replace one that is not due yet.
     pub fn add_timer(&mut self, commitlog_offset: u64, view: &MessageView<'_>, is_pending: bool) {
         if let Some(key) = view.property(properties::TIMER_DEL_UNIQKEY) {
-            // Before 5.3.2, the key lacks the topic.
+            // Only some versions put the topic in the key.
             let prefix = format!("{}+", view.property(properties::REAL_TOPIC).unwrap_or_default());
             self.recalls.insert(recall_key(view, key.strip_prefix(&prefix).unwrap_or(key)));
             return;
         }
-        if view.property(properties::TIMER_ROLL_TIMES).is_some() {
+        if [properties::TIMER_ROLL_TIMES, "TIMER_ROLL_LABEL"].iter().any(|name| view.property(name).is_some())
+        {
             self.remove(identity(view));
         }
         self.add(commitlog_offset, view, is_pending);

@@ -87,6 +87,13 @@ impl Source {
         }
         let metadata = Metadata::read(&*disk, &root.join("config"), now_ms, &mut concerns)?;
         let log = Commitlog::open(&disk, if log_dirs.is_empty() { &default_dirs } else { log_dirs })?;
+        if log.is_empty() {
+            let path = log_dirs.first().map_or(root.join("commitlog"), PathBuf::clone).join("*");
+            return Err(ImportError::Missing {
+                path,
+                advice: "if the commitlog is elsewhere, pass its directory with --commitlog",
+            });
+        }
         let is_unclean = disk.exists(&root.join("abort"));
         let mut source = Self {
             disk,
@@ -99,13 +106,6 @@ impl Source {
             now_ms,
         };
         source.read_queues(&root.join("consumequeue"))?;
-        if source.log.is_empty() && source.last_queued.is_some() {
-            let path = log_dirs.first().map_or(root.join("commitlog"), PathBuf::clone).join("*");
-            return Err(ImportError::Missing {
-                path,
-                advice: "pass the commitlog's directory with --commitlog",
-            });
-        }
         Ok(source)
     }
 
@@ -121,7 +121,7 @@ impl Source {
     fn read_queues(&mut self, root: &Path) -> Result<(), ImportError> {
         let disk = &*self.disk;
         let topics = if disk.exists(root) { children(disk, root)? } else { Vec::new() };
-        if topics.is_empty() && !self.log.is_empty() {
+        if topics.is_empty() {
             return Err(ImportError::Missing {
                 path: root.join("*"),
                 advice: "the import needs the whole store",

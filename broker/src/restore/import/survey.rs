@@ -145,7 +145,7 @@ impl Surveyor<'_> {
             Place::NoTopic => self.leave_behind(view.topic),
             Place::Unqueued => self.found.concerns.count(
                 &format!("unqueued:{}", view.topic),
-                "messages that no consume queue lists stay behind, as is right if the topic was deleted and created again",
+                "messages that no consume queue lists stay behind, which is right only if the topic was deleted and created again; otherwise, its directory in consumequeue is damaged",
                 1,
             ),
             Place::At(queue_offset) if is_internal(view.topic) => return self.visit_internal(at, queue_offset, view),
@@ -158,16 +158,21 @@ impl Surveyor<'_> {
                 self.found.last_message = Some((self.found.latest_ms, view.store_host));
             }
         }
-        if view.property(properties::REAL_TOPIC) == Some(view.topic) {
-            let identity = identity(view);
-            if !self.found.delays.remove(identity)
-                && !self.found.timers.remove(identity)
-                && sys_flag::transaction(view.sys_flag) == sys_flag::TRANSACTION_COMMIT
-            {
-                self.found.halves.commit(identity);
-            }
+        if !is_internal(view.topic) {
+            self.cancel_delivered(view);
         }
         Ok(())
+    }
+
+    /// Cancels the delayed, timer or half message of which this one is the delivery, if any.
+    fn cancel_delivered(&mut self, view: &MessageView<'_>) {
+        let found = &mut self.found;
+        let is_canceled = (view.property(properties::REAL_TOPIC) == Some(view.topic)
+            && found.delays.remove(identity(view)))
+            || (view.property(properties::TIMER_OUT_MS).is_some() && found.timers.remove(identity(view)));
+        if !is_canceled && sys_flag::transaction(view.sys_flag) == sys_flag::TRANSACTION_COMMIT {
+            found.halves.commit(identity(view));
+        }
     }
 
     fn visit_internal(
@@ -269,7 +274,12 @@ impl Surveyor<'_> {
     }
 
     fn leave_behind(&mut self, topic: &str) {
-        let (name, text) = if self.source.metadata.other_topics.contains(topic) {
+        let (name, text) = if topic.starts_with("RMQ_SYS_ROCKSDB_TRANS_") {
+            (
+                "transactions".to_owned(),
+                "transactions are kept in RocksDB, so any that are still open are lost",
+            )
+        } else if self.source.metadata.other_topics.contains(topic) {
             (format!("skip:{topic}"), "the topic stays behind: it is internal to RocketMQ")
         } else if self.source.queues.contains_key(topic) {
             (format!("skip:{topic}"), "the topic stays behind: config/topics.json lacks it")

@@ -230,6 +230,8 @@ fn a_damaged_or_missing_file_is_named() {
         assert!(store.error().contains(&format!("{path} is missing")), "{}", store.error());
     }
     let mut store = intact;
+    store.files.retain(|path, _| path.starts_with("config"));
+    assert!(store.error().contains("commitlog/* is missing"));
     store.config("topics/CURRENT", "");
     assert!(store.error().contains("RocksDB"));
 }
@@ -245,14 +247,15 @@ fn with_pending_messages(is_dledger: bool) -> OldStore {
         (TIMER_TOPIC, "rolled recalled delivered waiting", "TIMER_OUT_MS=5000"),
         (TIMER_TOPIC, "rolled", "TIMER_OUT_MS=5000 TIMER_ROLL_TIMES=1"),
         (TIMER_TOPIC, "0", "TIMER_OUT_MS=5000 TIMER_DEL_UNIQKEY=T+recalled"),
-        ("T", "delivered", "TIMER_OUT_MS=5000"),
         (HALF_TOPIC, "ended committed open open", ""),
         (OP_HALF_TOPIC, "0,", ""),
-        ("T", "committed", ""),
         ("%RETRY%G_T", "consumed retried", ""),
     ] {
         bodies.split(' ').for_each(|body| store.put(topic, body, &format!("REAL_TOPIC=T {properties}")));
     }
+    // Some versions deliver these without `REAL_TOPIC`.
+    store.put("T", "delivered", "TIMER_OUT_MS=5000");
+    store.put("T", "committed", "");
     let record = |fields| format!(r#"{{"c":"G","t":"T","q":0,"pt":7,"so":0,{fields}}}"#);
     store.put(REVIVE_TOPIC, &record(r#""n":4,"bm":1"#), "TAGS=ck");
     store.put(
@@ -265,7 +268,11 @@ fn with_pending_messages(is_dledger: bool) -> OldStore {
 
 #[test]
 fn each_pending_message_is_imported_once() {
-    let imported = with_pending_messages(false).import().unwrap();
+    let mut store = with_pending_messages(false);
+    // The log makes up for these.
+    store.queue("T").clear();
+    store.files.retain(|path, _| !path.contains(TIMER_TOPIC));
+    let imported = store.import().unwrap();
     assert_eq!(imported.bodies(SCHEDULE_TOPIC), ["twin"]);
     assert_eq!(imported.bodies(TIMER_TOPIC), ["waiting", "rolled"]);
     assert_eq!(imported.bodies(HALF_TOPIC), ["open"]);

@@ -29,6 +29,8 @@ use crate::state::{self, AdvanceLogStart, Change, OffsetRow, PoppedQueue, TopicC
 const ENTRY_BYTES: usize = 48 << 10;
 /// Topics, groups or offsets in one entry.
 const ROWS_MAX: usize = 50;
+/// The concerns under which consumers may have seen messages that the import lacks.
+const LOST_END: [&str; 3] = ["unclean-stop", "torn-end", "follower"];
 
 /// Imports `source` into the store that `config` names, whatever the survey's concerns. `on_progress` receives the bytes
 /// that are done, and can stop the import.
@@ -45,12 +47,18 @@ pub fn run(
     let fill = || {
         let store = NewStore::open(platform, config, config.storage.segment_bytes, source, on_progress)?;
         let last = Writer { store, survey, units: BytesMut::new(), unit_count: 0 }.fill()?;
-        Ok((
-            (),
-            RestoreMark::Finished { source: platform.rng.rng("import").random(), last, term: last.term + 1 },
-        ))
+        let may_lack_end = survey.concerns.iter().any(|concern| LOST_END.contains(&concern.name.as_str()));
+        let source =
+            u128::from(may_lack_end) << u64::BITS | u128::from(platform.rng.rng("import").random::<u64>());
+        Ok(((), RestoreMark::Finished { source, last, term: last.term + 1 }))
     };
     Destination::new(&*platform.disk, &config.storage).fill(None, survey.space, fill).map(drop)
+}
+
+/// Whether the offsets that consumers remember are valid in this store, unlike after a restore. An import says so by clearing
+/// the upper half of the source's id, which the new group does not inherit.
+pub(crate) fn keeps_offsets(mark: RestoreMark) -> bool {
+    matches!(mark, RestoreMark::Finished { source, .. } if source >> u64::BITS == 0)
 }
 
 struct Writer<'a> {

@@ -60,11 +60,6 @@ pub(super) fn features(source: &Side) -> Vec<Concern> {
         ),
         (source.is_on("enableLmq"), "light-queues", "enableLmq is on, and Trireme has no light queues"),
         (
-            source.groups.forbidden_table.values().flat_map(|topics| topics.values()).any(|bits| *bits != 0),
-            "forbidden-reads",
-            "some groups are forbidden to read a topic, and that is not copied",
-        ),
-        (
             source.setting("defaultMessageRequestMode") == "POP",
             "defaultMessageRequestMode",
             "Trireme's default is PULL; run setConsumeMode for each group that relies on POP",
@@ -90,6 +85,25 @@ pub(super) fn settings(source: &Side, target: &Side) -> Vec<Concern> {
         concerns.push(Concern::new("secondName", "it adds queues to the routes, and so moves keys"));
     }
     concerns
+}
+
+pub(super) fn forbidden_reads(source: &Side) -> Option<Concern> {
+    let has_any =
+        source.groups.forbidden_table.values().flat_map(|topics| topics.values()).any(|bits| *bits != 0);
+    has_any.then(|| {
+        Concern::new("forbidden-reads", "some groups are forbidden to read a topic, and that is not copied")
+    })
+}
+
+/// A topic that an operator has made write-only looks like one that a killed command was holding.
+pub(super) fn held(mover: &Mover<'_>, target: &Side, topic: &TopicConfig) -> Option<Concern> {
+    let name = &topic.topic_name;
+    let text = format!(
+        "it is write-only on {}; if a move is holding it, pass --ordered {name} to release it",
+        target.name
+    );
+    (target.step_of(topic) == Step::Held && !mover.options.is_ordered(name))
+        .then(|| Concern::new(format!("held:{name}"), text))
 }
 
 pub(super) fn access(source: &Side, target: &Side) -> Option<Concern> {

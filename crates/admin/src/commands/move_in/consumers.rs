@@ -62,7 +62,17 @@ impl Consumers {
                 Err(error) if error.code() == Some(ResponseCode::CONSUMER_NOT_ONLINE) => return Ok(None),
                 result => result?,
             };
-            let is_wanted = connection.subscription_table.keys().any(|topic| is_wanted(topic));
+            let mut topics: BTreeSet<_> = connection.subscription_table.into_keys().collect();
+            // A pull consumer that is assigned fixed queues subscribes to nothing.
+            if connection.consume_type == ConsumeType::ConsumeActively {
+                topics.extend(
+                    side.offsets
+                        .iter()
+                        .filter(|(_, groups)| groups.contains_key(name))
+                        .map(|(topic, _)| topic.clone()),
+                );
+            }
+            let is_wanted = topics.iter().any(|topic| is_wanted(topic));
             let clients = connection.connection_set.iter().filter(|_| is_wanted);
             let members = clients
                 .map(async |client| Ok(ask(admin, side, name, &client.client_id).await.unwrap_or_default()));
@@ -72,14 +82,12 @@ impl Consumers {
                 consume_type: connection.consume_type,
                 members: concurrently(members).await?,
             };
-            Ok(Some((group, connection.subscription_table)))
+            Ok(Some((group, topics)))
         };
         let names = side.groups.subscription_group_table.keys().filter(|name| is_user_group(name));
         let mut all = Self::default();
-        for (group, subscriptions) in
-            concurrently(names.map(|name| read_group(name))).await?.into_iter().flatten()
-        {
-            for topic in subscriptions.into_keys() {
+        for (group, topics) in concurrently(names.map(|name| read_group(name))).await?.into_iter().flatten() {
+            for topic in topics {
                 all.by_topic.entry(topic).or_default().push(all.groups.len());
             }
             all.groups.push(group);

@@ -75,7 +75,7 @@ async fn pass(mover: &Mover<'_>) -> anyhow::Result<(Side, Pending)> {
     if target.is_trireme() {
         reasons.extend(mover.unaccepted(Comparison::read(mover, &source, &target).await?.concerns));
     }
-    let pending = Pending::read(mover.admin, &source).await?;
+    let pending = Pending::read(mover, &source).await?;
     reasons.extend(mover.unaccepted(pending.concerns.clone()));
     refuse(&summary(&source), &reasons)?;
     Ok((source, pending))

@@ -6,11 +6,14 @@ use std::ops::Range;
 use anyhow::Context as _;
 use client::Admin;
 use client::protocol::command::offset::DelayOffsetTable;
+use client::protocol::command::pull::{PullRequest, sys_flag};
+use client::protocol::message::{self, Timing};
 use client::protocol::{Command, RequestCode, json as lenient, names};
 
 use super::checks::DELAY_LEVELS;
 use super::concern::Concern;
 use super::consumers::Consumers;
+use super::mover::Mover;
 use super::side::{Side, call, concurrently};
 
 const TRANSACTION_GROUP: &str = "CID_RMQ_SYS_TRANS";
@@ -20,6 +23,7 @@ const ACK_TAG_CODES: [i64; 2] = [96_393, 2_985_159];
 /// RocketMQ's proxies tell each other of their clients here.
 const PROXY_TOPIC: &str = "DefaultHeartBeatSyncerTopic";
 const QUEUES_MAX: i32 = 65_536;
+const RECALL_SCAN_UNITS: i32 = 100_000;
 const REVIVE_PAGE: i32 = 1_000;
 
 /// The offsets of a topic's messages, by queue id.
@@ -78,11 +82,15 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    pub async fn read(admin: &Admin, side: &Side) -> anyhow::Result<Self> {
-        let mut concerns = Vec::new();
+    pub async fn read(mover: &Mover<'_>, side: &Side) -> anyhow::Result<Self> {
+        let (admin, mut concerns) = (mover.admin, Vec::new());
         for (name, what, count) in [
             ("delays", "delayed messages and scheduled retries", delays(admin, side).await?),
-            ("timers", "timers, which include RocketMQ's pop leases", timers(admin, side).await?),
+            (
+                "timers",
+                "timers, which include RocketMQ's pop leases",
+                timers(admin, side, mover.context.now_ms() as u64).await?,
+            ),
             ("transactions", "transactions that may be open", transactions(admin, side).await?),
             ("pops", "pops that may be unacknowledged", pops(admin, side).await?),
             ("light-queues", "messages in light queues", (!side.is_on("enableLmq")).then_some(0)),
@@ -92,7 +100,7 @@ impl Pending {
                 Some(count) => concerns.push(Concern::new(name, format!("{what}: {count}"))),
                 None => concerns.push(Concern::new(
                     name,
-                    format!("{what}: unknown, since this broker does not report them"),
+                    format!("{what}: unknown, since this broker does not count them reliably"),
                 )),
             }
         }
@@ -160,17 +168,55 @@ async fn delays(admin: &Admin, side: &Side) -> anyhow::Result<Option<i64>> {
     Ok((levels > 0).then_some(count))
 }
 
-async fn timers(admin: &Admin, side: &Side) -> anyhow::Result<Option<i64>> {
+async fn timers(admin: &Admin, side: &Side, now_ms: u64) -> anyhow::Result<Option<i64>> {
     Ok(if side.is_version_4() {
         Some(0)
     } else if side.is_on("timerRocksDBEnable") {
         None
     } else if side.is_on("timerWheelEnable") || side.is_trireme() {
         let counts = statistic(side, "timerCongestNum").zip(statistic(side, "timerOffsetBehind"));
-        counts.map(|(in_wheel, queued)| in_wheel.saturating_add(queued))
+        let count = counts.map(|(in_wheel, queued)| in_wheel.saturating_add(queued));
+        if count == Some(0) && !side.is_trireme() && has_waiting_recall(admin, side, now_ms).await? {
+            None
+        } else {
+            count
+        }
     } else {
         queue(admin, side, names::TIMER_TOPIC, 0).await?.is_empty().then_some(0)
     })
+}
+
+/// RocketMQ subtracts each recall from its count of timers until it is due, so a repeated one hides another timer.
+async fn has_waiting_recall(admin: &Admin, side: &Side, now_ms: u64) -> anyhow::Result<bool> {
+    // The versions that do not list this topic have no recalls.
+    if !side.topics.contains_key(names::TIMER_TOPIC) {
+        return Ok(false);
+    }
+    let read_ms =
+        now_ms.saturating_sub((statistic(side, "timerReadBehind").unwrap_or(0) as u64).saturating_mul(1_000));
+    let mut rest = queue(admin, side, names::TIMER_TOPIC, 0).await?;
+    while !rest.is_empty() {
+        let header = PullRequest {
+            consumer_group: "TOOLS_CONSUMER".to_owned(),
+            topic: names::TIMER_TOPIC.to_owned(),
+            queue_offset: rest.start,
+            max_msg_nums: RECALL_SCAN_UNITS,
+            sys_flag: sys_flag::SUBSCRIPTION,
+            subscription: Some("_RECALL_TAG_".to_owned()),
+            ..PullRequest::default()
+        };
+        let response = admin
+            .ask_at(&side.addr, Command::request(RequestCode::PULL_MESSAGE).with_header(&header))
+            .await?;
+        let is_waiting = message::walk(&response.body).any(|unit| {
+            unit.and_then(message::parse).map_or(true, |recall| Timing::of(&recall).due_ms >= read_ms)
+        });
+        match response.ext.get("nextBeginOffset").and_then(|text| text.parse().ok()) {
+            Some(next) if next > rest.start && !is_waiting => rest.start = next,
+            _ => return Ok(true),
+        }
+    }
+    Ok(false)
 }
 
 /// RocketMQ passes the half messages that have ended only at its next check, so this is an upper bound.

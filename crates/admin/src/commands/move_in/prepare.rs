@@ -23,12 +23,19 @@ const TOPICS_PER_REQUEST: usize = 1_000;
 pub(super) async fn copy(mover: &Mover<'_>, topics: &BTreeSet<String>) -> anyhow::Result<()> {
     let (admin, (source, target)) = (mover.admin, mover.sides().await?);
     let is_back = mover.options.verb == Verb::Back;
-    // The old side stays authoritative until the move is finished.
-    let groups = source.groups.subscription_group_table.values().filter(|group| {
-        let existing = target.groups.subscription_group_table.get(&group.group_name);
-        is_user_group(&group.group_name) && existing.is_none_or(|existing| !is_back && existing != *group)
+    let groups =
+        source.groups.subscription_group_table.values().filter(|group| is_user_group(&group.group_name));
+    let changed = groups.filter_map(|group| {
+        let Some(existing) = target.groups.subscription_group_table.get(&group.group_name) else {
+            return Some(group.clone());
+        };
+        // The old side stays authoritative until the move is finished, but lifts no restriction.
+        let mut merged = if is_back { existing } else { group }.clone();
+        merged.consume_enable = group.consume_enable && existing.consume_enable;
+        merged.consume_broadcast_enable = group.consume_broadcast_enable && existing.consume_broadcast_enable;
+        (merged != *existing).then_some(merged)
     });
-    concurrently(groups.map(async |group| Ok(admin.create_group_at(&target.addr, group).await?))).await?;
+    concurrently(changed.map(async |group| Ok(admin.create_group_at(&target.addr, &group).await?))).await?;
     if is_back {
         return copy_request_modes(mover, &source, &target, topics).await;
     }

@@ -21,6 +21,7 @@ pub(super) async fn plan(mover: &Mover<'_>) -> anyhow::Result<Report> {
     mover.check_names().await?;
     let (source, mut target) = (mover.source().await?, Side::default());
     let mut concerns = checks::features(&source);
+    concerns.extend(checks::forbidden_reads(&source));
     if mover.options.to.is_some() {
         target = mover.target().await?;
         concerns
@@ -123,7 +124,7 @@ fn clients(source: &Side, consumers: &Consumers, topics: &[&TopicConfig]) -> Rep
 pub(super) async fn status(mover: &Mover<'_>) -> anyhow::Result<Report> {
     mover.check_names().await?;
     let (source, target) = mover.sides().await?;
-    let pending = Pending::read(mover.admin, &source).await?;
+    let pending = Pending::read(mover, &source).await?;
     let topics: Vec<_> =
         source.user_topics().filter(|topic| mover.options.covers(&topic.topic_name)).collect();
     let (old, new) = tokio::try_join!(rates(mover, &source, &topics), rates(mover, &target, &topics))?;

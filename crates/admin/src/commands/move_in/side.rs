@@ -93,6 +93,7 @@ impl Side {
     /// Whether the broker creates this topic for itself.
     pub fn is_built_in(&self, topic: &str) -> bool {
         names::is_system_topic(topic)
+            || topic.starts_with("RMQ_SYS_ROCKSDB_")
             || [&self.name, self.cluster(), &names::reply_topic(self.cluster())].contains(&topic)
     }
 

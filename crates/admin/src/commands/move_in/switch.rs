@@ -69,7 +69,8 @@ async fn select(mover: &Mover<'_>) -> anyhow::Result<BTreeSet<String>> {
     let names: BTreeSet<_> = topics.iter().map(|topic| topic.topic_name.clone()).collect();
     let consumers = Consumers::read(mover.admin, &source, &|topic| names.contains(topic)).await?;
     let mut concerns = checks::ordering(mover, (&source, &target), &consumers, &topics).await?;
-    concerns.extend(checks::access(&source, &target));
+    concerns.extend(checks::access(&source, &target).into_iter().chain(checks::forbidden_reads(&source)));
+    concerns.extend(topics.iter().filter_map(|topic| checks::held(mover, &target, topic)));
     concerns.extend(Comparison::read(mover, &source, &target).await?.concerns);
     if options.verb != Verb::Back {
         concerns.extend(checks::features(&source).into_iter().chain(checks::settings(&source, &target)));
@@ -104,7 +105,7 @@ impl Switch<'_> {
                 let mut waits = self.advance(name, &source, &target, &consumers).await?;
                 if target.step_of(source.topic(name)?) == Step::Held {
                     for wait in &mut waits {
-                        wait.push_str("; its new messages are held meanwhile");
+                        wait.push_str("; its new messages have been held so far");
                     }
                 }
                 Ok(waits)

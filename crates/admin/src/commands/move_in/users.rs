@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::Admin;
+use client::protocol::command::access::UserInfo;
 
 use super::concern::Concern;
 use super::mover::Mover;
@@ -58,8 +59,15 @@ impl Comparison {
             missing
         };
         if stores("authentication") {
-            result.missing_accounts =
-                compare("account", accounts(admin, source).await?, accounts(admin, target).await?);
+            let mut sides =
+                [admin.users_at(&source.addr, "").await?, admin.users_at(&target.addr, "").await?];
+            // Trireme shows passwords only to a super user, and a side that checks none may not have one.
+            let is_enforced = source.enforces_access() && target.enforces_access();
+            if !is_enforced && sides.iter().flatten().any(|user| user.password.is_none()) {
+                sides.iter_mut().flatten().for_each(|user| user.password = None);
+            }
+            let [from, to] = sides.map(accounts);
+            result.missing_accounts = compare("account", from, to);
         }
         if stores("authorization") {
             result.missing_rules = compare("rules", rules(admin, source).await?, rules(admin, target).await?);
@@ -86,13 +94,13 @@ fn is(field: Option<&String>, value: &str) -> bool {
     field.is_some_and(|actual| actual.eq_ignore_ascii_case(value))
 }
 
-async fn accounts(admin: &Admin, side: &Side) -> anyhow::Result<ByUser> {
-    let accounts = admin.users_at(&side.addr, "").await?.into_iter().map(|user| {
+fn accounts(users: Vec<UserInfo>) -> ByUser {
+    let accounts = users.into_iter().map(|user| {
         let account =
             (user.password, is(user.user_type.as_ref(), "Super"), is(user.user_status.as_ref(), "disable"));
         (user.username.unwrap_or_default(), [format!("{account:?}")].into())
     });
-    Ok(accounts.collect())
+    accounts.collect()
 }
 
 async fn rules(admin: &Admin, side: &Side) -> anyhow::Result<ByUser> {
