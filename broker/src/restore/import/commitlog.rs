@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Buf;
 use platform::{Disk, DiskFile, OpenMode};
-use protocol::message::{self, MessageView, PHYSICAL_OFFSET_AT};
+use protocol::message::{self, MessageView, PHYSICAL_OFFSET_AT, UnitError};
 
 use super::error::{ImportError, damaged};
 use crate::restore::error::io_at;
@@ -154,7 +154,7 @@ impl Commitlog {
                             break Some("zeros, although the log goes on".to_owned());
                         }
                         Ok(Frame::Blank | Frame::Zeros) => break None,
-                        Err(reason) => break Some(reason),
+                        Err(error) => break Some(error.to_string()),
                     };
                 match message::parse(&reader.read(at, bytes)?[header_bytes..]) {
                     Ok(view) => {
@@ -187,6 +187,24 @@ impl Commitlog {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+enum FrameError {
+    #[error("the file is truncated")]
+    Truncated,
+    #[error("the blank does not end with the file")]
+    Blank,
+    #[error("the record's size is invalid")]
+    Size,
+    #[error("the record goes past the end of the file")]
+    PastEnd,
+    #[error("the entry does not follow the previous one")]
+    Order,
+    #[error("the record belongs at another offset")]
+    Offset,
+    #[error(transparent)]
+    Unit(#[from] UnitError),
+}
+
 enum Frame {
     /// `bytes` includes the header, which only DLedger has.
     Record {
@@ -204,32 +222,28 @@ fn frame(
     commitlog_offset: u64,
     left: u64,
     last_entry: &mut Option<(u64, u64)>,
-) -> Result<Frame, String> {
-    let check = |is_valid: bool, reason: &str| if is_valid { Ok(()) } else { Err(reason.to_owned()) };
+) -> Result<Frame, FrameError> {
+    let check = |is_valid: bool, error| if is_valid { Ok(()) } else { Err(error) };
     let mut fields = head;
-    check(head.len() >= PREFIX_BYTES, "the file is truncated")?;
+    check(head.len() >= PREFIX_BYTES, FrameError::Truncated)?;
     let (header_bytes, bytes) = match (fields.get_u32(), fields.get_u32()) {
         (0, 0) => return Ok(Frame::Zeros),
         (rest, BLANK_MAGIC) | (ENTRY_BLANK_MAGIC, rest) => {
-            return check(u64::from(rest) == left, "the blank does not end with the file")
-                .map(|()| Frame::Blank);
+            return check(u64::from(rest) == left, FrameError::Blank).map(|()| Frame::Blank);
         }
         (ENTRY_MAGIC, bytes) => (ENTRY_HEADER_BYTES, bytes as usize),
-        _ => (0, message::unit_size(head).map_err(|error| error.to_string())?),
+        _ => (0, message::unit_size(head)?),
     };
-    check((ENTRY_HEADER_BYTES..=RECORD_BYTES_MAX).contains(&bytes), "the record's size is invalid")?;
-    check(bytes as u64 <= left, "the record goes past the end of the file")?;
+    check((ENTRY_HEADER_BYTES..=RECORD_BYTES_MAX).contains(&bytes), FrameError::Size)?;
+    check(bytes as u64 <= left, FrameError::PastEnd)?;
     if header_bytes == 0 {
         fields = &head[PHYSICAL_OFFSET_AT..];
     } else {
         let (index, term) = (fields.get_u64(), fields.get_u64());
         let follows = |(last, last_term): (u64, u64)| index == last.wrapping_add(1) && term >= last_term;
-        check(
-            last_entry.replace((index, term)).is_none_or(follows),
-            "the entry does not follow the previous one",
-        )?;
+        check(last_entry.replace((index, term)).is_none_or(follows), FrameError::Order)?;
     }
-    check(fields.get_u64() == commitlog_offset, "the record belongs at another offset")?;
+    check(fields.get_u64() == commitlog_offset, FrameError::Offset)?;
     Ok(Frame::Record { header_bytes, bytes })
 }
 

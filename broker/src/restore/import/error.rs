@@ -19,7 +19,7 @@ pub enum ImportError {
         /// What to do.
         advice: &'static str,
     },
-    /// The broker kept its queues or its metadata in this RocksDB directory.
+    /// The broker kept its queues or its metadata in the database at this path.
     #[error("{} is a RocksDB database, which cannot be imported; use `trireme admin moveIn` instead", .0.display())]
     RocksDb(PathBuf),
     /// A file is malformed, or contradicts another.

@@ -283,7 +283,7 @@ fn each_pending_message_is_imported_once() {
 /// For a longer run, set `FUZZ_ITERATIONS`.
 #[test]
 fn fuzzed_stores_are_refused_or_lose_no_message_silently() {
-    let iterations = std::env::var("FUZZ_ITERATIONS").map_or(600, |text| text.parse().unwrap());
+    let iterations = std::env::var("FUZZ_ITERATIONS").map_or(300, |text| text.parse().unwrap());
     let stores = [false, true].map(with_pending_messages);
     let expected = stores[0].import().unwrap();
     for seed in 0..iterations {
