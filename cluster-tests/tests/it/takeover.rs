@@ -400,7 +400,9 @@ async fn an_application_that_seeks_after_its_clients_first_pulls_goes_back() {
     // Java drops the messages that it has fetched, even if it seeks to their end.
     let seek = Command::request(RequestCode::GET_MIN_OFFSET).with("topic", TOPIC).with("queueId", 0);
     client.call_ok(&addr, seek, REQUEST_TIMEOUT).await.unwrap();
+    let sought_at = tokio::time::Instant::now();
     assert_eq!([lite_pull(&client, &addr, 12).await, lite_pull(&client, &addr, 6).await], [6, 7]);
+    assert!(sought_at.elapsed().as_secs() >= 1, "a background pull must not overtake the seek");
     // The first lookup of the end belongs to that seek.
     for next in [6, 20] {
         let end = Command::request(RequestCode::GET_MAX_OFFSET).with("topic", TOPIC).with("queueId", 0);

@@ -35,6 +35,10 @@ use crate::state::verifications::{Fact, Occurrence};
 /// How long consumers wait for a name server to say whether there was a takeover. It is less than their timeouts.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long the first pull of a probation, or after a seek has begun, is delayed. Otherwise, a client's background pulls could
+/// reach the very offset that it is about to seek to. It is less than the timeout of a forwarded pull.
+const SEEK_GRACE: Duration = Duration::from_secs(1);
+
 /// Why an offset was not accepted.
 pub enum Doubt {
     /// The consumer must go back to this queue offset.
@@ -197,9 +201,13 @@ async fn try_check(
     if is_excused(&evidence) {
         record_lookup(node, key.1, key.2, Lookup::Excused(client, key.0.to_owned()));
     } else if is_pull
-        && !(position.needs_probation(&points, &evidence)
-            && is_on_probation(node, key, client, queue_offset, epoch)?)
+        && position.needs_probation(&points, &evidence)
+        && is_on_probation(node, key, client, queue_offset, epoch)?
     {
+        if !is_on_course {
+            tokio::time::sleep(SEEK_GRACE).await;
+        }
+    } else if is_pull {
         let client = (!position.verifies_group(&points, &evidence)).then_some(client);
         if consumers.lock().verify(key, client, epoch) {
             record_verification(node, key, client, now);
