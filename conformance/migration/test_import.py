@@ -107,7 +107,7 @@ def workload_offsets(address):
     return {key: offsets for key, offsets in table.items() if key.partition("@")[2] in map(topic_of, WORKLOADS)}
 
 
-def resume(cluster, client, earlier):
+def resume(cluster, client, earlier, served):
     """Starts the client again without sending, and checks that everything that was pending arrives once."""
     load = Load(client, cluster.namesrv, earlier.home, tuple(earlier.histories))
     cluster.callback(load.program.kill)
@@ -116,8 +116,11 @@ def resume(cluster, client, earlier):
     with contextlib.suppress(WaitedTooLong):
         wait_for("every acknowledged message", load.is_complete, TIMEOUT_S / 2)
     assert [(name, text) for name, history in load.histories.items() for text in violations(history, math.inf)] == []
-    for workload in ("delayed", "transaction"):
-        assert set(collections.Counter(bodies(cluster.master(OLD), topic_of(workload), int(QUEUES))).values()) == {1}
+    for topic in map(topic_of, ("delayed", "transaction")):
+        # RocketMQ itself may check back a committed transaction, and so store it twice.
+        before = collections.Counter(message.body for queue in range(int(QUEUES)) for message in served[topic, queue])
+        after = collections.Counter(bodies(cluster.master(OLD), topic, int(QUEUES)))
+        assert [body for body, count in after.items() if count != max(before[body], 1)] == []
 
 
 @pytest.mark.parametrize("is_dledger", [True, False], ids=["dledger", "master"])
@@ -176,6 +179,6 @@ def test_import(new_cluster, pytestconfig, monkeypatch, is_dledger):
         shutil.rmtree(cluster.directory / f"{NEW}-n0")
         wait_for("another leader", lambda: node_index(cluster.master(OLD), first_port), TIMEOUT_S)
         check_history(procedure, served, offsets, counts)
-        resume(cluster, client, load)
+        resume(cluster, client, load, served)
         if not is_dledger:
             check_timers_and_pops(procedure.master(OLD))
