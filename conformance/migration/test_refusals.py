@@ -95,6 +95,7 @@ def test_no_step_undoes_a_revocation(moved):
     moved.admin("deleteUser", "-b", new, "-u", "shop")
     for verb in ("start", "close", "back", "finish"):
         assert refusal(moved, verb, "--accept", f"{SKIPS},reorder:fifo") == {"user:shop"}
+    assert "user:shop" in refusal(moved, "finish", source=NEW)
     move(moved, "close", "--accept", "user:shop")
     assert "shop" not in moved.admin("listUser", "-b", new)
     for verb in ("copyUser", "copyAcl"):
@@ -111,13 +112,24 @@ def test_close_lifts_no_restriction_of_the_new_side(moved):
     assert not json.loads(remoting.call(new, GROUP_CONFIG, {"group": "paused"}))["consumeEnable"]
 
 
-def test_start_waits_for_a_consumer_with_fixed_queues(moved):
+def test_a_consumer_with_fixed_queues_is_seen_although_it_never_commits(moved):
     old = moved.master(OLD)
     moved.admin("updateTopic", "-b", old, "-t", "assigned", "-r", "1", "-w", "1")
     with join_without_subscription(old, "fixed"):
-        call(old, COMMIT, consumerGroup="fixed", topic="assigned", queueId=0, commitOffset=0)
         wait_for("the concern", lambda: refusal(moved, "start", "-t", "assigned", "--wait", "0") == {"queues:fixed"}, TIMEOUT_S)
+        assert "queues:fixed" in refusal(moved, "finish")
     moved.admin("deleteTopic", "-c", "DefaultCluster", "-t", "assigned")
+
+
+def test_an_ordered_topic_stays_held_while_a_stale_producer_sends(moved):
+    old = moved.master(OLD)
+    moved.admin("updateTopic", "-b", old, "-t", "stale", "-r", "1", "-w", "1")
+    command = moved.spawn("stale", [moved.trireme, "admin", "moveIn", "start", "-n", moved.namesrv, "--from", OLD, "--to", NEW,
+                                    "-t", "stale", "--ordered", "stale", "--quietSeconds", "3", "--wait", "25",
+                                    "--accept", "active:stale,unread:stale"])
+    wait_for("the command to give up", lambda: send(old, "stale") and command.has_exited(), TIMEOUT_S)
+    assert "\n  [overtake:stale]" in command.log.read_text()
+    moved.admin("deleteTopic", "-c", "DefaultCluster", "-t", "stale")
 
 
 def test_finish_needs_time_and_sees_the_queues_that_a_topic_no_longer_has(moved):

@@ -8,6 +8,7 @@ use client::protocol::command::heartbeat::{ConsumeType, MessageModel};
 use client::protocol::route::TopicConfig;
 use client::protocol::{Command, RequestCode, ResponseCode, json as lenient};
 
+use super::concern::Concern;
 use super::side::{Side, call, concurrently, is_user_group};
 use crate::commands::running_info::sorted_queues;
 use crate::report::plain;
@@ -49,13 +50,15 @@ impl OnlineGroup {
 
 #[derive(Debug, Default)]
 pub(super) struct Consumers {
+    /// The groups that may be reading any topic.
+    pub concerns: Vec<Concern>,
     groups: Vec<OnlineGroup>,
     /// Indexes into `groups`.
     by_topic: BTreeMap<String, Vec<usize>>,
 }
 
 impl Consumers {
-    /// Lists the groups, and asks those members for their queues whose group subscribes to a topic that `is_wanted`.
+    /// Lists the groups, and asks those members for their queues whose group may read a topic that `is_wanted`.
     pub async fn read(admin: &Admin, side: &Side, is_wanted: &dyn Fn(&str) -> bool) -> anyhow::Result<Self> {
         let read_group = async |name: &String| {
             let connection = match admin.consumer_connection_at(&side.addr, name).await {
@@ -64,7 +67,9 @@ impl Consumers {
             };
             let mut topics: BTreeSet<_> = connection.subscription_table.into_keys().collect();
             // A pull consumer that is assigned fixed queues subscribes to nothing.
-            if connection.consume_type == ConsumeType::ConsumeActively {
+            let is_pulling = connection.consume_type == ConsumeType::ConsumeActively;
+            let has_fixed_queues = is_pulling && topics.is_empty();
+            if is_pulling {
                 topics.extend(
                     side.offsets
                         .iter()
@@ -72,23 +77,32 @@ impl Consumers {
                         .map(|(topic, _)| topic.clone()),
                 );
             }
-            let is_wanted = topics.iter().any(|topic| is_wanted(topic));
+            let is_wanted = has_fixed_queues || topics.iter().any(|topic| is_wanted(topic));
             let clients = connection.connection_set.iter().filter(|_| is_wanted);
             let members = clients
                 .map(async |client| Ok(ask(admin, side, name, &client.client_id).await.unwrap_or_default()));
+            let members: Vec<Member> = concurrently(members).await?;
+            let is_opaque = has_fixed_queues && members.iter().any(|member| member.queues.is_empty());
+            topics.extend(members.iter().flat_map(|member| &member.queues).map(|[topic, ..]| topic.clone()));
             let group = OnlineGroup {
                 name: name.clone(),
                 is_broadcasting: connection.message_model == MessageModel::Broadcasting,
                 consume_type: connection.consume_type,
-                members: concurrently(members).await?,
+                members,
             };
-            Ok(Some((group, topics)))
+            Ok(Some((group, topics, is_opaque)))
         };
         let names = side.groups.subscription_group_table.keys().filter(|name| is_user_group(name));
         let mut all = Self::default();
-        for (group, topics) in concurrently(names.map(|name| read_group(name))).await?.into_iter().flatten() {
+        for (group, topics, is_opaque) in
+            concurrently(names.map(|name| read_group(name))).await?.into_iter().flatten()
+        {
             for topic in topics {
                 all.by_topic.entry(topic).or_default().push(all.groups.len());
+            }
+            if is_opaque {
+                let text = "it pulls fixed queues without reporting them, so it may not read the new ones";
+                all.concerns.push(Concern::new(format!("queues:{}", group.name), text));
             }
             all.groups.push(group);
         }

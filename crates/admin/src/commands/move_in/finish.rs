@@ -72,9 +72,7 @@ async fn pass(mover: &Mover<'_>) -> anyhow::Result<(Side, Pending)> {
         );
         reasons.extend(mover.unaccepted([Concern::new("quietSeconds", text)]));
     }
-    if target.is_trireme() {
-        reasons.extend(mover.unaccepted(Comparison::read(mover, &source, &target).await?.concerns));
-    }
+    reasons.extend(mover.unaccepted(Comparison::read(mover, &source, &target).await?.concerns));
     let pending = Pending::read(mover, &source).await?;
     reasons.extend(mover.unaccepted(pending.concerns.clone()));
     refuse(&summary(&source), &reasons)?;

@@ -86,11 +86,7 @@ impl Pending {
         let (admin, mut concerns) = (mover.admin, Vec::new());
         for (name, what, count) in [
             ("delays", "delayed messages and scheduled retries", delays(admin, side).await?),
-            (
-                "timers",
-                "timers, which include RocketMQ's pop leases",
-                timers(admin, side, mover.context.now_ms() as u64).await?,
-            ),
+            ("timers", "timers, which include RocketMQ's pop leases", timers(admin, side).await?),
             ("transactions", "transactions that may be open", transactions(admin, side).await?),
             ("pops", "pops that may be unacknowledged", pops(admin, side).await?),
             ("light-queues", "messages in light queues", (!side.is_on("enableLmq")).then_some(0)),
@@ -113,6 +109,7 @@ impl Pending {
             concerns.extend(unconsumed(side, &consumers, topic, &queues));
             totals.insert(topic.clone(), total(&queues));
         }
+        concerns.extend(consumers.concerns);
         Ok(Self { concerns, totals })
     }
 }
@@ -168,7 +165,7 @@ async fn delays(admin: &Admin, side: &Side) -> anyhow::Result<Option<i64>> {
     Ok((levels > 0).then_some(count))
 }
 
-async fn timers(admin: &Admin, side: &Side, now_ms: u64) -> anyhow::Result<Option<i64>> {
+async fn timers(admin: &Admin, side: &Side) -> anyhow::Result<Option<i64>> {
     Ok(if side.is_version_4() {
         Some(0)
     } else if side.is_on("timerRocksDBEnable") {
@@ -176,7 +173,7 @@ async fn timers(admin: &Admin, side: &Side, now_ms: u64) -> anyhow::Result<Optio
     } else if side.is_on("timerWheelEnable") || side.is_trireme() {
         let counts = statistic(side, "timerCongestNum").zip(statistic(side, "timerOffsetBehind"));
         let count = counts.map(|(in_wheel, queued)| in_wheel.saturating_add(queued));
-        if count == Some(0) && !side.is_trireme() && has_waiting_recall(admin, side, now_ms).await? {
+        if count == Some(0) && !side.is_trireme() && has_waiting_recall(admin, side).await? {
             None
         } else {
             count
@@ -187,13 +184,14 @@ async fn timers(admin: &Admin, side: &Side, now_ms: u64) -> anyhow::Result<Optio
 }
 
 /// RocketMQ subtracts each recall from its count of timers until it is due, so a repeated one hides another timer.
-async fn has_waiting_recall(admin: &Admin, side: &Side, now_ms: u64) -> anyhow::Result<bool> {
+async fn has_waiting_recall(admin: &Admin, side: &Side) -> anyhow::Result<bool> {
     // The versions that do not list this topic have no recalls.
     if !side.topics.contains_key(names::TIMER_TOPIC) {
         return Ok(false);
     }
-    let read_ms =
-        now_ms.saturating_sub((statistic(side, "timerReadBehind").unwrap_or(0) as u64).saturating_mul(1_000));
+    let request = Command::request(RequestCode::GET_TIMER_CHECK_POINT);
+    let checkpoint = call(admin, &side.addr, "GET_TIMER_CHECK_POINT", request).await?.body;
+    let read_ms = u64::from_be_bytes(*checkpoint.first_chunk().context("the timer checkpoint is too short")?);
     let mut rest = queue(admin, side, names::TIMER_TOPIC, 0).await?;
     while !rest.is_empty() {
         let header = PullRequest {

@@ -51,6 +51,7 @@ pub(super) async fn plan(mover: &Mover<'_>) -> anyhow::Result<Report> {
             None => movable.push(topic),
         }
     }
+    concerns.extend_from_slice(&consumers.concerns);
     concerns.extend(checks::ordering(mover, (&source, &target), &consumers, &movable).await?);
     Ok(Report::Sections(vec![
         ("source", describe(&source)),

@@ -69,6 +69,7 @@ async fn select(mover: &Mover<'_>) -> anyhow::Result<BTreeSet<String>> {
     let names: BTreeSet<_> = topics.iter().map(|topic| topic.topic_name.clone()).collect();
     let consumers = Consumers::read(mover.admin, &source, &|topic| names.contains(topic)).await?;
     let mut concerns = checks::ordering(mover, (&source, &target), &consumers, &topics).await?;
+    concerns.extend(consumers.concerns);
     concerns.extend(checks::access(&source, &target).into_iter().chain(checks::forbidden_reads(&source)));
     concerns.extend(topics.iter().filter_map(|topic| checks::held(mover, &target, topic)));
     concerns.extend(Comparison::read(mover, &source, &target).await?.concerns);
@@ -143,14 +144,16 @@ impl Switch<'_> {
         }
         let queues = pending::all_queues(mover.admin, source, name).await?;
         let (total, now) = (pending::total(&queues), mover.context.monotonic());
-        // Timers that fall due can keep a closed topic active for days.
-        let may_grow = mover.options.accepts(&format!("active:{name}"));
+        // Timers that fall due can keep a closed topic active for days. So can a stale producer, whose keys a release would reorder.
+        let (kind, risk) =
+            if is_ordered { ("overtake", ", which newer ones could overtake") } else { ("active", "") };
+        let may_grow = mover.options.accepts(&format!("{kind}:{name}"));
         let since =
             earlier.filter(|(before, _)| may_grow || *before == total).map_or(now, |(_, since)| since);
         self.quiet_since.borrow_mut().insert(name.to_owned(), (total, since));
         if now < since + mover.quiet_period() {
             return Ok(vec![format!(
-                "[active:{name}] it has yet to go {} s without a message on {}",
+                "[{kind}:{name}] it has yet to go {} s without a message on {}{risk}",
                 mover.options.quiet_s, source.name
             )]);
         }

@@ -30,7 +30,8 @@ pub(super) struct Comparison {
 
 impl Comparison {
     pub async fn read(mover: &Mover<'_>, source: &Side, target: &Side) -> anyhow::Result<Self> {
-        let (admin, old) = (mover.admin, if mover.options.verb == Verb::Back { target } else { source });
+        let is_back = mover.options.verb == Verb::Back || !target.is_trireme();
+        let (admin, old) = (mover.admin, if is_back { target } else { source });
         // The brokers also store the users of a proxy that does the checking.
         let stores = |step| {
             old.is_on(&format!("{step}Enabled"))
