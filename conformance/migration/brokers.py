@@ -95,8 +95,8 @@ def start_new(cluster: Cluster, first_port: int, **settings: object) -> list[Pro
     http_ports = [first_port + 90 + node for node in NODES]
     nodes = []
     for node in NODES:
-        properties = {**node_properties(cluster, NEW, node, first_port + 50), "httpPort": http_ports[node], "grpcServerPort": 0,
-                      **settings}
+        properties = {**node_properties(cluster, NEW, node, first_port + 50), "httpPort": http_ports[node],
+                      "grpcServerPort": first_port + 95 + node, **settings}
         overrides = [f"--set={name}={value}" for name, value in properties.items()]
         command = [cluster.trireme, "broker", "-c", ROOT / "conf" / f"{NEW}-n{node}.conf", *overrides]
         nodes.append(cluster.spawn(f"{NEW}-n{node}", ["env", f"ROCKETMQ_HOME={cluster.directory}", *command]))

@@ -2,6 +2,8 @@
 
 import json
 import math
+import pathlib
+import subprocess
 import time
 import typing
 
@@ -17,6 +19,12 @@ TIMEOUT_S = 300
 POLL_INTERVAL_S = 1
 # Clients refresh their routes every 30 s.
 SIDES = ("--from", OLD, "--to", NEW, "--quietSeconds", "35", "--wait", str(TIMEOUT_S - 30))
+
+
+def run_import(cluster: Cluster, store: pathlib.Path, *words: str) -> subprocess.CompletedProcess[str]:
+    """Imports a store into that of the first new node."""
+    command = [cluster.trireme, "import", store, "--into", cluster.directory / f"{NEW}-n0" / "store", "--json", *words]
+    return subprocess.run(list(map(str, command)), capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
 
 
 class Procedure:

@@ -6,7 +6,6 @@ import hashlib
 import json
 import math
 import shutil
-import subprocess
 import time
 
 import pytest
@@ -17,18 +16,13 @@ from suite.waiting import WaitedTooLong, wait_for
 
 from .brokers import NEW, OLD, fetch_rocketmq, node_index, start_dledger, start_master_and_slave, start_new, stop_old
 from .load import WORKLOADS, Load, topic_of, violations
-from .procedure import QUEUES, TIMEOUT_S, Procedure
-from .raw import ACK, RECALL, call, pop, read_queue, send
+from .procedure import QUEUES, TIMEOUT_S, Procedure, run_import
+from .raw import ACK, MIN_OFFSET, RECALL, call, pop, read_queue, send
 
 pytestmark = pytest.mark.xdist_group("migration")
 ALL_OFFSETS = 43
 FILE_BYTES = 256 << 10
 HOUR_MS = 3_600_000
-
-
-def run_import(cluster, store, *words):
-    command = [cluster.trireme, "import", store, "--into", cluster.directory / f"{NEW}-n0" / "store", "--json", *words]
-    return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
 
 
 def fingerprint(store):
@@ -162,8 +156,10 @@ def test_import(new_cluster, pytestconfig, monkeypatch, is_dledger):
         check_damage_is_named(cluster, store, files[1])
         before = fingerprint(store)
         if not is_dledger:
-            assert json.loads(run_import(cluster, store).stdout)["unaccepted"] == ["users"]
-        done = run_import(cluster, store, "--accept", "users,follower")
+            assert json.loads(run_import(cluster, store).stdout)["unaccepted"] == ["users", "last-leader"]
+            of_slave = run_import(cluster, cluster.directory / f"{OLD}-n1" / "store", "--accept", "users")
+            assert (of_slave.returncode, f"last message is from {address}" in of_slave.stdout) == (1, True), of_slave
+        done = run_import(cluster, store, "--accept", "users,follower,last-leader")
         assert done.returncode == 0, done
         assert fingerprint(store) == before
         counts = json.loads(done.stdout)["counts"]
@@ -182,3 +178,6 @@ def test_import(new_cluster, pytestconfig, monkeypatch, is_dledger):
         resume(cluster, client, load, served)
         if not is_dledger:
             check_timers_and_pops(procedure.master(OLD))
+        address = procedure.master(OLD)
+        procedure.admin("updateTopic", "-b", address, "-t", "bulk", "-r", "1", "-w", "1", "-a", "+retention.time=10s")
+        wait_for("the messages to expire", lambda: call(address, MIN_OFFSET, topic="bulk", queueId=0)["offset"] == "30", TIMEOUT_S)

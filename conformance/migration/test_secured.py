@@ -1,5 +1,6 @@
-"""A move under enforced access control, with gRPC clients behind RocketMQ's proxy and a broadcasting consumer."""
+"""A move and an import under enforced access control, with gRPC clients behind RocketMQ's proxy and a broadcasting consumer."""
 
+import contextlib
 import itertools
 import json
 import signal
@@ -19,7 +20,7 @@ from suite.waiting import wait_for
 
 from .brokers import NEW, OLD, fetch_rocketmq, start_master_and_slave, start_new, stop_old
 from .load import FAILOVER_S, topic_of
-from .procedure import SIDES, TIMEOUT_S, Procedure
+from .procedure import SIDES, TIMEOUT_S, Procedure, run_import
 from .raw import send
 
 pytestmark = pytest.mark.xdist_group("migration")
@@ -97,20 +98,28 @@ def join(procedure, first_port):
     return start_new(procedure.cluster, first_port, **settings)
 
 
-def test_secured(new_cluster, pytestconfig):
-    first_port = pytestconfig.option.first_port
+@contextlib.contextmanager
+def secured_rocketmq(new_cluster, name, first_port):
+    """Yields the procedure, the brokers and the proxy's address."""
     with locked(MAVEN):
         fetch_rocketmq()
         for sdk in (jvm.SDKS[0], jvm.REMOTING, PROXY):
             sdk.prepare()
-    with new_cluster("secured") as cluster:
+    with new_cluster(name) as cluster:
         cluster.name, procedure = "DefaultCluster", Procedure(cluster)
         cluster.sign_in()
         # This proxy's pops get nothing from 5.3.3, so the brokers are of its own version.
-        old_nodes = start_master_and_slave(cluster, first_port, PROXY.home / "lib", initAuthenticationUser=ADMIN, **ENFORCED)
+        nodes = start_master_and_slave(cluster, first_port, PROXY.home / "lib", initAuthenticationUser=ADMIN, **ENFORCED)
         set_up(procedure)
         options = [*jvm.LIGHT, f"-Drocketmq.home.dir={cluster.directory}"]
-        proxy = cluster.enter_context(rocketmq_proxy(cluster, cluster.directory / "proxy", options, procedure.log, **PROXY_SETTINGS))
+        with rocketmq_proxy(cluster, cluster.directory / "proxy", options, procedure.log, **PROXY_SETTINGS) as proxy:
+            yield procedure, nodes, proxy
+
+
+def test_secured_move(new_cluster, pytestconfig):
+    first_port = pytestconfig.option.first_port
+    with secured_rocketmq(new_cluster, "secured-move", first_port) as (procedure, old_nodes, proxy):
+        cluster = procedure.cluster
         clients = Clients(cluster, proxy)
         clients.wait_for_all_messages()
         clients.failures.clear()
@@ -134,3 +143,67 @@ def test_secured(new_cluster, pytestconfig):
         assert [text for at, text in clients.failures if not killed_at <= at <= killed_at + FAILOVER_S] == []
         with pytest.raises(remoting.Refused, match="with 16"):
             send(procedure.master(NEW), TOPIC)
+
+
+def start_program(cluster, name):
+    program = Program(jvm.SDKS[0], cluster.directory / name, TIMEOUT_S)
+    cluster.callback(program.kill)
+    return program
+
+
+def leave_backlog(cluster, proxy):
+    """Returns what the push consumer got, and the labels that the simple consumer has yet to acknowledge."""
+    program, connection = start_program(cluster, "before"), Connection(proxy, "shop", "oars")
+    push = wait_for("the proxy to warm up", lambda: Clients.try_push(program, connection, Subscription(GROUPS[0], TOPIC)), TIMEOUT_S)
+    simple = SimpleConsumer(program, "simple", connection, Subscription(GROUPS[1], TOPIC))
+    producer = Producer(program, "grpc", connection, TOPIC)
+    labels = {f"order-{number}" for number in range(40)}
+    for label in labels:
+        producer.send(Message(TOPIC, f"订单 {label}".encode(), (label,), {"label": label}))
+    wait_for("the push consumer", lambda: push.labels() == labels, TIMEOUT_S)
+    wait_for("some leases", lambda: simple.receive(4, 3_600_000) and len(simple.deliveries) >= 12, TIMEOUT_S)
+    for delivery in simple.deliveries[:6]:
+        simple.change_invisible(delivery, 7_200_000)
+    for delivery in simple.deliveries[::2]:
+        simple.ack(delivery)
+        labels.discard(delivery.message.label)
+    push.close()
+    program.kill()
+    return push.deliveries, labels
+
+
+def copy_users(procedure, old_node, first_port):
+    """Step 5 of the manual."""
+    with open(old_node.command[-1], "a", encoding="utf-8") as file:
+        file.write(f"namesrvAddr=\nlistenPort={first_port + 40}\n")
+    old_node.start()
+    for verb in ("copyUser", "copyAcl"):
+        procedure.wait_until(verb, lambda verb=verb: procedure.admin(verb, "-f", f"127.0.0.1:{first_port + 40}", "-t", procedure.master(OLD)))
+    stop_old([old_node])
+
+
+def test_secured_import(new_cluster, pytestconfig):
+    first_port = pytestconfig.option.first_port
+    with secured_rocketmq(new_cluster, "secured-import", first_port) as (procedure, old_nodes, proxy):
+        cluster = procedure.cluster
+        served, unacked = leave_backlog(cluster, proxy)
+        stop_old(old_nodes)
+        done = run_import(cluster, cluster.directory / f"{OLD}-n0" / "store", "--accept", "users,last-leader")
+        assert done.returncode == 0, done
+        procedure.log(f"imported {json.loads(done.stdout)['counts']}")
+        start_new(cluster, first_port, brokerName=OLD, dLegerGroup=OLD, accessMode="enforce", initAuthenticationUser=ADMIN)
+        with pytest.raises(remoting.Refused, match="with 16"):
+            send(procedure.master(OLD), TOPIC)
+        copy_users(procedure, old_nodes[0], first_port)
+
+        program, connection = start_program(cluster, "after"), Connection(f"127.0.0.1:{first_port + 95}", "shop", "oars")
+        push = wait_for("a warm JVM", lambda: Clients.try_push(program, connection, Subscription(GROUPS[0], TOPIC)), TIMEOUT_S)
+        simple = SimpleConsumer(program, "simple", connection, Subscription(GROUPS[1], TOPIC)).run()
+        Producer(program, "grpc", connection, TOPIC).send(Message(TOPIC, b"body", ("new",), {"label": "new"}))
+        wait_for("the backlog", lambda: "new" in push.labels() and simple.labels() >= {"new", *unacked}, TIMEOUT_S)
+        assert (push.labels(), simple.labels()) == ({"new"}, {"new", *unacked})
+
+        procedure.admin("resetOffsetByTime", "-g", GROUPS[0], "-t", TOPIC, "-s", "0")
+        wait_for("the history", lambda: push.labels() > {old.message.label for old in served}, TIMEOUT_S)
+        replayed = {new.message_id: new.message for new in push.deliveries}
+        assert [replayed[old.message_id] for old in served] == [old.message for old in served]

@@ -65,6 +65,7 @@ pub(crate) fn run(args: &ImportArgs) -> anyhow::Result<ExitCode> {
     if found == Found::Empty || !args.plan {
         survey.concerns.extend(disk_concern(&config, destination.check_space(survey.space)?));
     }
+    survey.concerns.push(leader_concern(&survey));
     let names = survey.concerns.iter().map(|concern| &concern.name);
     let open: Vec<_> = names.filter(|name| !args.accept.contains(name)).collect();
     let is_imported = open.is_empty() && !args.plan;
@@ -106,6 +107,21 @@ fn lock(platform: &Platform, dir: &Path) -> anyhow::Result<Option<Arc<dyn DiskFi
         }
         // On a file system without locks, a running broker still shows as an unclean stop.
         _ => Ok(Some(file)),
+    }
+}
+
+/// No file says whether a store was the leader's, so only the operator can.
+fn leader_concern(survey: &Survey) -> Concern {
+    let host = survey
+        .last_message
+        .map(|(_, host)| format!(" (its last message is from {host})"))
+        .unwrap_or_default();
+    Concern {
+        name: "last-leader".to_owned(),
+        text: format!(
+            "confirm that this store is the last master's or leader's{host}; another node's looks the same, but may lack messages"
+        ),
+        messages: None,
     }
 }
 
