@@ -76,13 +76,15 @@ class Clients:
             wait_for(f"the messages of {consumer.name}", lambda consumer=consumer: acked <= consumer.labels(), TIMEOUT_S)
 
 
-def set_up(procedure):
+def set_up(procedure, first_port):
     old = procedure.master(OLD)
     procedure.admin("updateTopic", "-b", old, "-t", TOPIC, "-r", "2", "-w", "2", "-a", "+message.type=NORMAL")
     for group in GROUPS:
         procedure.admin("updateSubGroup", "-b", old, "-g", group, "-d", "true")
-    procedure.admin("createUser", "-b", old, "-u", "shop", "-p", "oars")
-    procedure.admin("createAcl", "-b", old, "-s", "User:shop", "-r", f"Topic:{TOPIC},Group:shop-*", "-a", "Pub,Sub", "-d", "Allow")
+    # RocketMQ does not replicate users, and its proxy asks the slave while the master is down.
+    for node in (old, f"127.0.0.1:{first_port + 20}"):
+        procedure.wait_until("the user", lambda node=node: procedure.admin("createUser", "-b", node, "-u", "shop", "-p", "oars"))
+        procedure.admin("createAcl", "-b", node, "-s", "User:shop", "-r", f"Topic:{TOPIC},Group:shop-*", "-a", "Pub,Sub", "-d", "Allow")
 
 
 def join(procedure, first_port):
@@ -110,7 +112,7 @@ def secured_rocketmq(new_cluster, name, first_port):
         cluster.sign_in()
         # This proxy's pops get nothing from 5.3.3, so the brokers are of its own version.
         nodes = start_master_and_slave(cluster, first_port, PROXY.home / "lib", initAuthenticationUser=ADMIN, **ENFORCED)
-        set_up(procedure)
+        set_up(procedure, first_port)
         options = [*jvm.LIGHT, f"-Drocketmq.home.dir={cluster.directory}"]
         with rocketmq_proxy(cluster, cluster.directory / "proxy", options, procedure.log, **PROXY_SETTINGS) as proxy:
             yield procedure, nodes, proxy
