@@ -77,6 +77,10 @@ impl ToArgs {
 }
 
 pub(super) fn run(args: &ToArgs) -> anyhow::Result<ExitCode> {
+    // It would pass for a relative path, and the backup would end up on this machine.
+    if args.dir.to_string_lossy().contains("://") {
+        bail!("a backup goes to a directory; URLs such as archiveUrl's are not supported");
+    }
     let (platform, advise) = (Platform::os(), |error| with_advice(error, &args.dir));
     let existing = match Backup::open(Arc::clone(&platform.disk), &args.dir) {
         Err(BackupError::NotFound { .. }) => None,
