@@ -16,6 +16,7 @@ pub(crate) mod network;
 pub(crate) mod quorum;
 pub(crate) mod safety;
 pub(crate) mod storage;
+pub(crate) mod units;
 mod vocabulary;
 
 use std::fmt::Write as _;

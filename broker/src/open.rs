@@ -37,6 +37,7 @@ use crate::node::second_name::SecondName;
 use crate::node::services::archiver::Archiver;
 use crate::node::services::backups::Backups;
 use crate::node::services::lag_cache::LagCache;
+use crate::node::services::object_storage::ObjectStorage;
 use crate::node::services::pop::claims::QueueClaims;
 use crate::node::services::pop::waiters::{FORWARDED_POLLS_MAX, PopWaiters};
 use crate::node::services::pull::throttle::Throttle;
@@ -338,6 +339,7 @@ fn open_store(
         quota_buckets: Buckets::default(),
         headroom: Headroom::default(),
         archiver: Archiver::default(),
+        object_storage: ObjectStorage::default(),
         tls_server: tls::Server::for_hosts(config.tls.clone(), config.network.hosts(), platform)?,
         tls_client: tls_client.clone(),
         user_changes: tokio::sync::Mutex::default(),
@@ -426,6 +428,7 @@ impl Store {
             memory_bytes: platform::memory_bytes(),
             clock_jumped_ms: AtomicI64::new(0),
             readers: ReaderPool::new(&platform.tasks),
+            archive_readers: ReaderPool::new(&platform.tasks),
             lookups: ReaderPool::new(&platform.tasks),
             services,
             clients: Mutex::new(Clients::default()),

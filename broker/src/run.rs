@@ -85,6 +85,7 @@ pub fn run(
 pub fn run_here(
     config: BrokerConfig,
     platform: Platform,
+    open_bucket: platform::OpenBucket,
     shutdown: watch::Receiver<bool>,
     on_serving: OnServing<()>,
 ) -> BoxFuture<'static, Result<(), RunError>> {
@@ -94,6 +95,7 @@ pub fn run_here(
     };
     Box::pin(async move {
         let opened = open_here(config, &platform).await?;
+        *opened.node.services.object_storage.opener.lock() = open_bucket;
         run_until_shutdown(opened, None, shutdown, Box::new(on_serving)).await
     })
 }

@@ -55,15 +55,12 @@ pub fn offset_by_time(
 ) -> Result<QueueOffset, SearchError> {
     let (min, max) = (queue.min().0, queue.max().0);
     let time_at = |at: u64| store_timestamp(queue, log, QueueOffset(at));
+    let is_before = |time| time < timestamp_ms || (time == timestamp_ms && boundary == Boundary::Upper);
+    let within = queue.archive_of(QueueOffset(min)).map_or(min..max, |(_, archive)| {
+        archive.narrow((queue.topic(), queue.queue_id()), min..max, is_before)
+    });
     // A unit that is trimmed during the search is older than all remaining ones.
-    let found = match boundary {
-        Boundary::Lower => {
-            partition_point(min, max, |at| Ok(time_at(at)?.is_none_or(|time| time < timestamp_ms)))
-        }
-        Boundary::Upper => {
-            partition_point(min, max, |at| Ok(time_at(at)?.is_none_or(|time| time <= timestamp_ms)))
-        }
-    };
+    let found = partition_point(within.start, within.end, |at| Ok(time_at(at)?.is_none_or(is_before)));
     let found = found.map_err(|error: SearchError| error)?;
     Ok(QueueOffset(match boundary {
         Boundary::Lower => found,

@@ -8,8 +8,10 @@ use serde_json::json;
 use store::codec::{LEVEL_ADVICE, USERS_SINCE};
 
 use crate::access::users;
+use crate::archive::bucket::link;
 use crate::config::live::SetError;
 use crate::config::network::GROUP_ADDRESS;
+use crate::config::storage::ARCHIVE_URL;
 use crate::config::{AccessMode, BrokerConfig};
 use crate::housekeeping::registration;
 use crate::node::Node;
@@ -70,6 +72,8 @@ pub enum ConfigError {
          one node of the group; to change a node's own address, edit its file and restart it"
     )]
     MemberAddress(String),
+    #[error("archiveUrl was not changed: {0}")]
+    Bucket(std::io::Error),
     #[error(transparent)]
     NotSettable(#[from] SetError),
     #[error(transparent)]
@@ -104,6 +108,10 @@ pub async fn set(
     }
     if let Some(mode) = properties.get("accessMode") {
         check_mode(node, mode)?;
+    }
+    if let Some(url) = properties.get(ARCHIVE_URL) {
+        let url = bucket::Location::parse(url.trim()).map(|location| location.to_string());
+        link::check_setting(node, url.as_deref(), request.is_dry_run()).await.map_err(ConfigError::Bucket)?;
     }
     if request.is_dry_run() {
         return Ok(());

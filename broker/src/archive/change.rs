@@ -1,4 +1,4 @@
-//! Changing the archive: the leader stores each new part on a majority, and then commits one entry that lists them.
+//! Changing the archive: the leader stores each new part on a majority or in the bucket, and then commits one entry that lists them.
 
 use std::io;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use store::archive::{BuiltPart, PartId};
 use store::codec::Record;
 use tokio::time::timeout;
 
+use super::bucket::objects;
 use super::transfer;
 use crate::housekeeping::log_start;
 use crate::node::Node;
@@ -20,6 +21,10 @@ use crate::state::archive::ChangeArchive;
 
 /// The size of the messages at which a part is complete. It may grow to twice that.
 pub(super) const PART_BYTES: u64 = 32 << 20;
+/// A bucket holds far more than a disk, and each part costs memory, so there they grow with the leader's memory.
+const OBJECT_MEMORY_DIVISOR: u64 = 64;
+const OBJECT_BYTES_MAX: u64 = 256 << 20;
+const FOOTER_TIMEOUT: Duration = Duration::from_secs(2);
 const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for the other members once a majority has a part, so that they rarely lack a listed one.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
@@ -29,6 +34,10 @@ const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(300);
 pub(super) enum ArchiveError {
     #[error(transparent)]
     Io(io::Error),
+    #[error("the bucket is not usable: {0}")]
+    Bucket(io::Error),
+    #[error("archiveUrl={0} is not usable: {1}")]
+    Link(String, io::Error),
     #[error("too few disks have room for the next archive file")]
     NoRoom,
     #[error("no majority has stored an archive file ({0})")]
@@ -69,12 +78,27 @@ impl Writer {
         Ok(self.node.group.tables().archive().next_change())
     }
 
-    /// Makes `part` durable here and on a majority, and adds it to `change`.
+    /// Call this before building a part.
+    pub async fn probe(&self) -> Result<(), ArchiveError> {
+        if self.node.group.has_bucket() {
+            objects::probe(&self.node).await.map_err(ArchiveError::Bucket)?;
+        }
+        Ok(())
+    }
+
+    /// Makes `part` durable in the bucket, or here and on a majority, and adds it to `change`.
     pub async fn add(&mut self, change: &mut ChangeArchive, part: BuiltPart) -> Result<(), ArchiveError> {
         let id = part.id;
-        transfer::store(&self.node, part).await?;
-        self.written_for = Some(change.version);
-        replicate(&self.node, id).await?;
+        if change.bucket.is_some() {
+            objects::upload(&self.node, part).await.map_err(ArchiveError::Bucket)?;
+            self.written_for = Some(change.version);
+            // It is durable already. A member that misses its footer now downloads it later.
+            let _ = timeout(FOOTER_TIMEOUT, replicate(&self.node, id)).await;
+        } else {
+            transfer::store(&self.node, part).await?;
+            self.written_for = Some(change.version);
+            replicate(&self.node, id).await?;
+        }
         change.added.push(id);
         Ok(())
     }
@@ -86,9 +110,18 @@ impl Writer {
     }
 }
 
+/// The size of the messages at which the next part is complete.
+pub(super) fn part_bytes(node: &Node) -> u64 {
+    if node.group.has_bucket() {
+        (node.memory_bytes / OBJECT_MEMORY_DIVISOR).clamp(PART_BYTES, OBJECT_BYTES_MAX)
+    } else {
+        PART_BYTES
+    }
+}
+
 async fn replicate(node: &Node, id: PartId) -> Result<(), ArchiveError> {
     let (view, own_id, request) = (node.group.raft.view(), node.group.node_id(), &PeerRequest::StorePart(id));
-    let ask = |peer| async move { (peer, transfer::call(node, peer, request, STORE_TIMEOUT).await) };
+    let ask = |peer| async move { (peer, node.call_peer(peer, request, STORE_TIMEOUT).await) };
     let mut responses: FuturesUnordered<_> =
         view.members.keys().copied().filter(|id| *id != own_id).map(ask).collect();
     let (mut copies, mut failures, mut lacks_room) =

@@ -3,14 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde_json::json;
 use tokio::time::sleep;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::arrivals::Arrivals;
+use super::bucket::{link, monitor, offload};
 use super::change::{ArchiveError, PART_BYTES, Writer};
 use super::pressure::Relief;
 use super::{expire, merge, step};
-use crate::housekeeping::retention::unpinned_bound;
+use crate::housekeeping::backup_hold;
+use crate::housekeeping::retention::{forced_bound, needed_by_learners, unpinned_bound};
 use crate::housekeeping::scrub::pause_after;
 use crate::node::Node;
 use crate::node::services::archiver::LeaderStatus;
@@ -30,6 +33,8 @@ struct Leader {
     relief: Relief,
     review_at: Duration,
     merge_at: Duration,
+    link_at: Duration,
+    offload_at: Duration,
     /// The first and the last failure of the current episode.
     failed_at: Option<(Duration, Duration)>,
 }
@@ -52,9 +57,11 @@ pub(super) async fn run(node: &Arc<Node>) {
             let leader = leader.get_or_insert_with(|| Leader::new(node, term));
             // One job that keeps failing must not stop the others.
             let results = [
+                leader.link().await,
                 leader.relief.run(&mut leader.writer).await,
                 leader.review(&arrivals).await,
                 leader.delete_expired_segment().await,
+                leader.offload().await,
                 leader.merge().await,
             ];
             leader.report(results.into_iter().find_map(Result::err)).await;
@@ -70,6 +77,8 @@ impl Leader {
             relief: Relief::default(),
             review_at: now + RETRY_INTERVAL,
             merge_at: now + REVIEW_INTERVAL,
+            link_at: now,
+            offload_at: now,
             failed_at: None,
         }
     }
@@ -109,6 +118,55 @@ impl Leader {
         result.map(drop)
     }
 
+    /// Links the archive to `archiveUrl`. A leader whose file lacks that property leaves the link as it is.
+    async fn link(&mut self) -> Result<(), ArchiveError> {
+        let node = Arc::clone(&self.writer.node);
+        let is_new =
+            |url: &String| node.group.tables().archive().bucket().is_none_or(|link| link.url != *url);
+        let url = node.live().storage.archive_url.clone();
+        let Some(url) = url.filter(|url| node.monotonic() >= self.link_at && is_new(url)) else {
+            return Ok(());
+        };
+        let mut change = self.writer.begin().await?;
+        let link = link::prepare(&node, &url).await;
+        self.link_at = node.monotonic() + REVIEW_INTERVAL;
+        let text = format!(
+            "the archive now uses {}",
+            change.bucket.insert(link.map_err(|error| ArchiveError::Link(url.clone(), error))?)
+        );
+        self.writer.commit(&change).await?;
+        info!("{text}");
+        node.events.record("retention", text, json!({"archiveUrl": url}));
+        Ok(())
+    }
+
+    /// Moves the oldest segment to the bucket, if it is due.
+    async fn offload(&mut self) -> Result<(), ArchiveError> {
+        let node = Arc::clone(&self.writer.node);
+        if node.monotonic() < self.offload_at || !node.group.has_bucket() {
+            return Ok(());
+        }
+        self.offload_at = node.monotonic() + RETRY_INTERVAL;
+        let is_urgent = offload::is_urgent(&node);
+        let find = move |node: &Node| {
+            if is_urgent {
+                return Ok(forced_bound(node)?.unwrap_or_default());
+            }
+            let next =
+                node.group.log_start().plus(node.group.log.segment_bytes()).min(offload::due_end(node));
+            if next <= node.group.log_start() {
+                return Ok(next);
+            }
+            Ok(unpinned_bound(node, needed_by_learners(node).map_or(next, |needed| needed.min(next)))?.0)
+        };
+        let to = backup_hold::group_limit(&node, node.run_blocking(find).await?).await;
+        if to > node.group.log_start() {
+            step::advance(&mut self.writer, to, "their messages are in the bucket", |_, _| true).await?;
+            self.offload_at = Duration::ZERO;
+        }
+        Ok(())
+    }
+
     async fn merge(&mut self) -> Result<(), ArchiveError> {
         let node = Arc::clone(&self.writer.node);
         if node.monotonic() < self.merge_at || node.services.archiver.leader.lock().stalled.is_some() {
@@ -141,8 +199,11 @@ impl Leader {
         }
         let since = self.failed_at.map_or(now, |(first, _)| first);
         self.failed_at = Some((since, now));
+        let node = &self.writer.node;
+        let outlook =
+            if node.wants_bucket() { format!("; {}", monitor::outlook(node)) } else { String::new() };
         status.lock().failure = (now >= since + FAILURE_TIME)
-            .then(|| format!("failed to archive or delete old messages: {error}"));
+            .then(|| format!("failed to archive or delete old messages: {error}{outlook}"));
         sleep(RETRY_INTERVAL).await;
     }
 }

@@ -35,24 +35,36 @@ pub(super) async fn compact(writer: &mut Writer, is_short: bool) -> Result<Optio
         let bytes_max = PART_BYTES.min(node.group.log.segment_bytes());
         let ids: Vec<_> = table.parts().iter().copied().collect();
         let fills: Vec<_> = ids.iter().map(|id| fill_of(node, &table, *id)).collect();
-        let Some(chosen) = choose(&fills, is_short, bytes_max) else { return Ok(None) };
+        // A rewrite moves a local part to the bucket.
+        let has_bucket = table.bucket().is_some();
+        let local =
+            (0..ids.len()).find(|at| has_bucket && !table.is_object(&ids[*at]) && fills[*at].is_some());
+        let Some(chosen) = local.map(|at| at..at + 1).or_else(|| choose(&fills, is_short, bytes_max)) else {
+            return Ok(None);
+        };
         let needed = chosen.clone().filter(|at| fills[*at].is_some_and(|fill| fill.retained > 0));
         let Some(sources) = needed.map(|at| node.group.archive.intact(ids[at])).collect::<Option<Vec<_>>>()
         else {
             return Ok(None);
         };
-        if !is_short && !sources.is_empty() && !disk::has_room_for(node, bytes_max) {
+        if !is_short && !has_bucket && !sources.is_empty() && !disk::has_room_for(node, bytes_max) {
             return Ok(None);
         }
         let range = ids[chosen.start].from..ids[chosen.end - 1].to;
         let builder = PartBuilder::merge(&sources, &range, |topic, queue_id| table.offsets(topic, queue_id))
-            .inspect_err(|_| sources.iter().for_each(|part| node.group.archive.verify(part.id())))?;
+            .inspect_err(|_| {
+                sources
+                    .iter()
+                    .filter(|part| !part.is_remote())
+                    .for_each(|part| node.group.archive.verify(part.id()));
+            })?;
         let part = (!builder.is_empty()).then(|| builder.finish(range, version)).transpose()?;
         Ok(Some((ids[chosen].to_vec(), part)))
     };
     let Some((removed, part)) = node.run_blocking(build).await? else { return Ok(None) };
     change.removed = removed;
     if let Some(part) = part {
+        writer.probe().await?;
         writer.add(&mut change, part).await?;
     }
     writer.commit(&change).await?;
@@ -75,6 +87,8 @@ fn fill_of(node: &Node, table: &ArchiveTable, id: PartId) -> Option<Fill> {
     for (topic, run) in part.runs() {
         let (kept, held) = (table.offsets(topic, run.queue_id), run.offsets());
         let count = kept.end.min(held.end).saturating_sub(kept.start.max(held.start));
+        // The rest of a run that has begun to expire will soon follow, so downloading it would be a waste.
+        let count = if part.is_remote() && count > 0 { held.end - held.start } else { count };
         fill.retained += (u64::from(run.bytes) * count).div_ceil(held.end - held.start);
         fill.total += u64::from(run.bytes);
     }

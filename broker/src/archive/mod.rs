@@ -11,8 +11,10 @@
 //! | `headroom.rs` | finds the log end at which the disks are full |
 //! | `change.rs` | stores new parts on a majority, and commits a change |
 //! | `transfer.rs`, `upkeep.rs` | keep each node's files in line with the table |
+//! | `bucket/` | keeps the parts in object storage instead |
 
 mod arrivals;
+pub mod bucket;
 mod change;
 mod expire;
 mod headroom;
@@ -33,6 +35,8 @@ use std::time::Duration;
 use platform::watch;
 use web::health::{AlarmKind, Finding};
 
+pub use self::bucket::monitor::backlog_bytes as upload_backlog_bytes;
+use self::bucket::{monitor, sweep};
 use crate::node::Node;
 use crate::node::services::send::headroom::Block;
 
@@ -43,7 +47,14 @@ const REFUSAL_ALARMS_MAX: usize = 10;
 /// Runs the tasks until shutdown.
 pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
     let tasks = async {
-        tokio::join!(leader::run(&node), headroom::watch(&node), upkeep::run(&node), upkeep::scrub(&node))
+        tokio::join!(
+            leader::run(&node),
+            headroom::watch(&node),
+            upkeep::run(&node),
+            upkeep::scrub(&node),
+            monitor::run(&node),
+            sweep::run(&node)
+        )
     };
     tokio::select! {
         biased;
@@ -59,9 +70,14 @@ pub fn is_copying(node: &Node) -> bool {
 
 /// The alarms of retention by topic.
 pub fn alarms(node: &Node) -> Vec<Finding> {
+    let mut alarms = monitor::alarms(node);
+    let table = node.group.tables().archive().clone();
     let (archive, status) = (&node.group.archive, node.services.archiver.leader.lock());
     let lacking = archive.lacking();
     let lacking = lacking.first().map(|first| {
+        if let Some(link) = table.bucket().filter(|_| table.is_object(first)) {
+            return format!("this node has yet to open {} objects, starting with {link}/{}", lacking.len(), first.object_name());
+        }
         format!(
             "{} archive files are missing or damaged on this node, starting with {}; it copies them if it has room and \
              another node has them",
@@ -78,7 +94,7 @@ pub fn alarms(node: &Node) -> Vec<Finding> {
             format!("half or delayed messages fill the disks; rejecting those of topic {topic}")
         }
     });
-    let mut alarms = Vec::from_iter(lacking.map(|text| AlarmKind::PartialCopy.with(text)));
+    alarms.extend(lacking.map(|text| AlarmKind::PartialCopy.with(text)));
     alarms.extend(status.failure.iter().map(|text| AlarmKind::Retention.with(text)));
     alarms.extend(status.warnings.iter().map(|text| AlarmKind::UnreadAtRisk.with(text)));
     alarms.extend(refused.map(|text| AlarmKind::Flood.with(text)));

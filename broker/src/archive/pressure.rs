@@ -1,26 +1,22 @@
 //! Frees space while a majority of the disks is short of it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::NodeId;
 use store::{CommitlogOffset, ConsumeQueue, QueueOffset};
 
 use super::change::{ArchiveError, Writer};
 use super::victims::{self, Candidate, LogSize};
 use super::{expire, merge, overfill, step, warnings};
-use crate::housekeeping::shortage;
+use crate::housekeeping::shortage::{self, WARNING_PERCENT, seems_above};
 use crate::housekeeping::{log_start, profiles, retention};
 use crate::node::Node;
-use crate::node::services::profiles::Profile;
 use crate::state::archive::ByQueue;
 use crate::state::retention::Retention;
 use crate::usage::topics;
 
-/// Disk usage from which the leader warns.
-const WARNING_PERCENT: u64 = 80;
 /// Messages per queue from which its recent bytes are estimated.
 const SAMPLE_MESSAGES: usize = 256;
 /// How long the disks take to show that a segment's worth of space was freed.
@@ -113,7 +109,10 @@ impl Relief {
     /// Raises or clears the warnings.
     pub async fn review(&self, node: &Arc<Node>) -> io::Result<()> {
         let is_blocked = self.blocked_since.is_some();
-        if node.live().storage.clean_forcibly && (is_blocked || seems_above(node, WARNING_PERCENT)) {
+        if node.live().storage.clean_forcibly
+            && !node.wants_bucket()
+            && (is_blocked || seems_above(node, WARNING_PERCENT))
+        {
             return node.run_blocking(move |node| find_victims(node, is_blocked)).await.map(drop);
         }
         node.services.archiver.leader.lock().warnings.clear();
@@ -123,18 +122,6 @@ impl Relief {
 
 fn refused_topics(node: &Node) -> Vec<String> {
     node.services.headroom.refused_since(node.monotonic().saturating_sub(REFUSAL_TIME))
-}
-
-/// Whether half of the disks are more than `percent` full, going by the last survey and the log's growth since.
-fn seems_above(node: &Node, percent: u64) -> bool {
-    let (own, mut all): (_, BTreeMap<NodeId, Profile>) =
-        (profiles::own(node), node.services.profiles.lock().latest.clone());
-    let log_bytes = own.log_end.saturating_sub(node.group.log_start().0);
-    all.insert(node.group.node_id(), own);
-    let above = all
-        .values()
-        .filter(|profile| profile.used_percent_with(log_bytes + profile.lacking_bytes) > Some(percent));
-    2 * above.count() >= node.group.views.borrow().voters.len()
 }
 
 async fn shortage_reason(node: &Node) -> Option<String> {
@@ -158,13 +145,21 @@ async fn free_space(
     is_blocked: bool,
 ) -> Result<Progress, ArchiveError> {
     let (node, is_last_resort) = (Arc::clone(&writer.node), urgency == Urgency::LastResort);
-    if !is_last_resort && let Some(freed) = merge::compact(writer, true).await? {
+    let has_bucket = node.group.has_bucket();
+    if node.wants_bucket() && !has_bucket {
+        return Ok(Progress::Waiting);
+    }
+    if !is_last_resort
+        && !has_bucket
+        && let Some(freed) = merge::compact(writer, true).await?
+    {
         return Ok(Progress::Trimmed(freed));
     }
     // Relocating nearly the whole log, over and over, would gain nothing.
     let pending_percent = node.run_blocking(overfill::pending_percent).await?;
     node.group.reserve.pause_relocation(urgency == Urgency::Short && pending_percent >= 85);
     let mut victims = match urgency {
+        _ if has_bucket => BTreeSet::new(),
         Urgency::Lossless if node.run_blocking(is_log_sparse).await? => BTreeSet::new(),
         Urgency::Lossless => return Ok(Progress::Waiting),
         _ => {

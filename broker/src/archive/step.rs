@@ -9,7 +9,7 @@ use bytes::Bytes;
 use store::archive::{BuiltPart, PartBuilder};
 use store::{CommitlogOffset, ConsumeQueue, QueueOffset, QueueUnit};
 
-use super::change::{ArchiveError, PART_BYTES, Writer};
+use super::change::{ArchiveError, PART_BYTES, Writer, part_bytes};
 use crate::access::HOLDING_TOPICS;
 use crate::housekeeping::{log_start, retention};
 use crate::node::Node;
@@ -55,6 +55,7 @@ pub(super) async fn advance(
             .insert(queue.queue_id(), offsets.clone());
     }
     while !source.queues.is_empty() {
+        writer.probe().await?;
         let part;
         let version = change.version;
         (part, source) =
@@ -68,7 +69,8 @@ pub(super) async fn advance(
     writer.commit(&change).await?;
     let archived_bytes = change.added.iter().map(|id| id.bytes).sum();
     retention::record_deletion(&node, node.group.node_id(), to, reason, archived_bytes);
-    Ok(to.0.saturating_sub(from.0).saturating_sub(archived_bytes))
+    let local_bytes = if change.bucket.is_some() { 0 } else { archived_bytes };
+    Ok(to.0.saturating_sub(from.0).saturating_sub(local_bytes))
 }
 
 /// The messages that have yet to be archived.
@@ -97,7 +99,7 @@ impl Source {
 
     fn next_part(&mut self, node: &Node, version: u64) -> io::Result<BuiltPart> {
         let from = self.range.start;
-        let mut selected = self.select()?;
+        let mut selected = self.select(part_bytes(node))?;
         // In log order, each entry is read and verified once.
         selected.sort_unstable_by_key(|(_, unit)| unit.offset);
         let (range, mut verified, mut messages) =
@@ -119,9 +121,9 @@ impl Source {
     }
 
     /// Takes slices of the range until they have enough messages for a part.
-    fn select(&mut self) -> io::Result<Vec<Selected>> {
+    fn select(&mut self, part_bytes: u64) -> io::Result<Vec<Selected>> {
         let (mut selected, mut bytes) = (Vec::new(), 0);
-        while bytes < PART_BYTES && !self.range.is_empty() {
+        while bytes < part_bytes && !self.range.is_empty() {
             self.range.start = self.range.start.plus(PART_BYTES).min(self.range.end);
             for (index, (queue, offsets)) in
                 self.queues.iter_mut().enumerate().filter(|(_, (_, left))| !left.is_empty())

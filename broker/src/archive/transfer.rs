@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::NodeId;
 use store::archive::{BuiltPart, PartId, Spare};
-use store::codec;
 use tokio::sync::MutexGuard;
 use tokio::time::{sleep, timeout};
 
+use super::bucket::objects;
 use crate::housekeeping::{disk, log_start};
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
@@ -22,17 +22,6 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(20);
 const CHUNK_PAUSE: Duration = Duration::from_millis(4);
 /// A partial copy with no more segments than this cannot make room for a part.
 const SEGMENTS_MIN: usize = 3;
-
-/// Calls a peer. Returns `None` if it does not respond.
-pub(super) async fn call(
-    node: &Node,
-    peer: NodeId,
-    request: &PeerRequest,
-    limit: Duration,
-) -> Option<PeerResponse> {
-    let response = node.group.raft.call_peer(peer, codec::encode(request).ok()?.into(), limit).await;
-    codec::decode(&response.ok()?).ok()
-}
 
 /// Reads the intact pages of this node's copy from the file position `at`.
 ///
@@ -50,10 +39,15 @@ pub async fn handle_read(node: &Node, id: PartId, at: u64) -> PeerResponse {
         .map_or_else(|error| PeerResponse::Failed(error.to_string()), PeerResponse::PartChunk)
 }
 
-/// Copies a new part from the leader that has built it.
+/// Copies a new part from the leader that has built it, or its footer from the bucket.
 pub async fn handle_store(node: &Arc<Node>, from: NodeId, id: PartId) -> PeerResponse {
     if PartId::parse(&id.to_string()).is_none() {
         return PeerResponse::Failed(format!("{id} is not a valid part"));
+    }
+    if node.group.tables().archive().is_object(&id) {
+        let result = objects::add(node, id).await;
+        return result
+            .map_or_else(|error| PeerResponse::Failed(error.to_string()), |()| PeerResponse::Accepted);
     }
     let is_exhausted =
         node.group.lacks_retained_messages() && node.group.log.segments().len() <= SEGMENTS_MIN;
@@ -118,7 +112,7 @@ async fn chunk_from_any(node: &Node, id: PartId, at: u64, sources: &mut [NodeId]
         let response = if sources[0] == node.group.node_id() {
             Some(handle_read(node, id, at).await)
         } else {
-            call(node, sources[0], &PeerRequest::ReadPart { id, at }, CHUNK_TIMEOUT).await
+            node.call_peer(sources[0], &PeerRequest::ReadPart { id, at }, CHUNK_TIMEOUT).await
         };
         if let Some(PeerResponse::PartChunk(chunk)) = response {
             return Ok(chunk);

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use remoting::LogLimit;
 use store::archive::{PartId, Spare};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
+use super::bucket::objects;
 use super::transfer;
 use crate::housekeeping::scrub::{PAUSE, pause_after};
 use crate::housekeeping::shortage::SHORT_PERCENT;
@@ -21,6 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The spare file takes at most this share of the disk.
 const SPARE_PERCENT_MAX: u64 = 5;
+const FOOTERS_IN_FLIGHT: usize = 32;
 
 pub(super) async fn run(node: &Arc<Node>) {
     let (mut seen, mut due, log_limit) = (None, Duration::ZERO, LogLimit::default());
@@ -32,7 +35,7 @@ pub(super) async fn run(node: &Arc<Node>) {
         if (seen.replace(current) == Some(current) && node.monotonic() < due) || !node.group.has_archive() {
             continue;
         }
-        if let Err(error) = tidy(node).await.and(repair_all(node).await)
+        if let Err(error) = tidy(node).await.and(repair_all(node).await).and(fetch_footers(node).await)
             && let Some(suppressed) = log_limit.admit()
         {
             warn!(%error, suppressed, "failed to update this node's archive files; retrying");
@@ -46,6 +49,7 @@ pub(super) async fn run(node: &Arc<Node>) {
 fn needs_spare(node: &Node) -> bool {
     node.group.log.ends().appended.0 >= 2 * node.group.log.segment_bytes()
         && node.live().storage.clean_forcibly
+        && !node.wants_bucket()
 }
 
 async fn tidy(node: &Arc<Node>) -> io::Result<()> {
@@ -73,7 +77,8 @@ async fn repair_all(node: &Arc<Node>) -> io::Result<()> {
     let (mut result, mut parts) = (Ok(()), 0);
     for id in node.group.archive.lacking() {
         // A node that is behind lists parts that were merged long ago.
-        if node.group.tables().archive().parts().contains(&id) {
+        let table = node.group.tables().archive().clone();
+        if table.parts().contains(&id) && !table.is_object(&id) {
             match transfer::repair(node, id).await {
                 Ok(()) => parts += 1,
                 Err(error) => result = Err(io::Error::other(format!("{id}: {error}"))),
@@ -86,21 +91,37 @@ async fn repair_all(node: &Arc<Node>) -> io::Result<()> {
     result
 }
 
-/// Reads all parts over and over, at the pace of the log's scrubber.
+/// A node that is behind may still see the link of the group that its own was restored from, so it waits.
+async fn fetch_footers(node: &Arc<Node>) -> io::Result<()> {
+    let (is_caught_up, mut result) = (node.group.is_caught_up(), Ok(()));
+    let (table, mut ids) = (node.group.tables().archive().clone(), node.group.archive.lacking());
+    ids.retain(|id| is_caught_up && table.is_object(id));
+    let mut results = stream::iter(ids).map(|id| objects::add(node, id)).buffer_unordered(FOOTERS_IN_FLIGHT);
+    while let Some(next) = results.next().await {
+        // A missing object does not hold up the others, but an unusable bucket would fail them all.
+        if next.is_err() {
+            objects::probe(node).await?;
+        }
+        result = result.and(next);
+    }
+    result
+}
+
+/// Reads all local parts over and over, at the pace of the log's scrubber.
 pub(super) async fn scrub(node: &Node) {
     let (rate, mut last) = (node.config.storage.scrub_bytes_per_second, PartId::default());
     if rate == 0 {
         return;
     }
     loop {
-        let next = node
-            .group
-            .tables()
-            .archive()
-            .parts()
-            .range((Bound::Excluded(last), Bound::Unbounded))
-            .next()
-            .copied();
+        let next = {
+            let table = node.group.tables().archive().clone();
+            table
+                .parts()
+                .range((Bound::Excluded(last), Bound::Unbounded))
+                .find(|id| !table.is_object(id))
+                .copied()
+        };
         last = next.unwrap_or_default();
         let mut at = 0;
         while at < last.bytes

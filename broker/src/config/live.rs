@@ -16,8 +16,10 @@ use super::safety::{self, SafetySettings};
 use super::{AccessMode, BrokerConfig};
 
 /// The properties that may be set at runtime. Code must read them from the live configuration on every use.
-pub const CHANGEABLE: [&str; 24] = [
+pub const CHANGEABLE: [&str; 27] = [
     "accessMode",
+    "archiveDeleteDelay",
+    "archiveUrl",
     "autoCreateSubscriptionGroup",
     "autoCreateTopicEnable",
     "brokerPermission",
@@ -27,6 +29,7 @@ pub const CHANGEABLE: [&str; 24] = [
     "diskMaxUsedSpaceRatio",
     "fileReservedTime",
     "groupAddress",
+    "localRetentionTime",
     "longPollingEnable",
     "maxMessageSize",
     "maxTransferBytesOnMessageInDisk",

@@ -2,11 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use bucket::Location;
 use platform::{Disk, OsDisk};
 use settings::Reader;
 
 use super::Machine;
+use super::units::parse_time;
 
+pub const ARCHIVE_URL: &str = "archiveUrl";
 /// Size of a consume queue record. From RocketMQ's `ConsumeQueue.CQ_STORE_UNIT_SIZE`.
 const UNIT_BYTES: u64 = 20;
 /// Segments are mapped, so their size is a whole number of pages.
@@ -61,6 +64,12 @@ pub struct Storage {
     /// `backupBytesPerSecond` (extension): by how much backups may exceed the write rate while the group takes
     /// writes; 0 removes the limit. Default 32 MiB.
     pub backup_bytes_per_second: u64,
+    /// `archiveUrl` (extension): the bucket for the messages that leave the log. Default `none`.
+    pub archive_url: Option<String>,
+    /// `localRetentionTime` (extension): the age at which a segment moves to the bucket. Default 24 hours.
+    pub local_retention_ms: u64,
+    /// `archiveDeleteDelay` (extension): how long an obsolete object stays in the bucket, at least. Default 1 hour.
+    pub archive_delete_delay_ms: u64,
 }
 
 impl Storage {
@@ -107,6 +116,9 @@ impl Storage {
                 0..=1 << 40,
                 "bytes",
             ),
+            archive_url: read_archive_url(reader),
+            local_retention_ms: read_time(reader, "localRetentionTime", "24h"),
+            archive_delete_delay_ms: read_time(reader, "archiveDeleteDelay", "1h"),
         };
         read_ignored(reader);
         storage
@@ -129,6 +141,22 @@ impl Storage {
         ];
         others.into_iter().chain(in_log).collect()
     }
+}
+
+fn read_archive_url(reader: &mut Reader) -> Option<String> {
+    let parse = |text: &str| match text.trim() {
+        "" | "none" => Some(None),
+        url => Location::parse(url).map(|location| Some(location.to_string())),
+    };
+    reader
+        .parsed(ARCHIVE_URL, None, Location::SYNTAX, parse, |url| url.as_deref().unwrap_or("none").to_owned())
+}
+
+fn read_time(reader: &mut Reader, name: &'static str, default: &str) -> u64 {
+    parse_time(reader.text(name, default).trim()).unwrap_or_else(|| {
+        reader.reject_value(name, "a time such as 90s, 15m, 6h or 30d, or forever");
+        u64::MAX
+    })
 }
 
 fn read_path(reader: &mut Reader, name: &'static str, default: &Path) -> PathBuf {

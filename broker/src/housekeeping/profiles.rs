@@ -63,7 +63,7 @@ pub fn own(node: &Node) -> Profile {
     let (storage, ends) = (&node.config.storage, node.group.log.ends());
     let [log_disk, queue_disk] =
         [&storage.commitlog, &storage.root].map(|dir| DiskUsage::of(&*node.platform.disk, dir));
-    let archive_bytes = node.group.tables().archive().file_bytes();
+    let archive = node.group.tables().archive().clone();
     let unreachable = peers::unreachable(&node.group.raft.view());
     let name_servers = node.config.network.namesrv_addrs.iter().enumerate();
     Profile {
@@ -72,8 +72,15 @@ pub fn own(node: &Node) -> Profile {
         log_disk,
         log_min: ends.min.0,
         log_end: ends.appended.0,
-        archive_bytes,
-        lacking_bytes: node.group.archive.lacking().iter().map(|id| id.bytes).sum(),
+        archive_bytes: archive.local_bytes(),
+        lacking_bytes: node
+            .group
+            .archive
+            .lacking()
+            .iter()
+            .filter(|id| !archive.is_object(id))
+            .map(|id| id.bytes)
+            .sum(),
         headroom_end: node.group.reserve.headroom_end(),
         registered_at: name_servers
             .filter(|(index, _)| node.registrar.is_registered(*index))

@@ -33,7 +33,7 @@ use crate::node::ticks::Ticks;
 use crate::timer;
 
 /// Segments that are always kept: the active one and the one before it.
-const SEGMENTS_MIN: usize = 2;
+pub const SEGMENTS_MIN: usize = 2;
 /// How long a node waits for the leader's decision. Longer than the leader's own commit timeout.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(6);
 
@@ -179,7 +179,8 @@ pub fn is_due(node: &Node) -> io::Result<bool> {
 /// messages, and the others may drop them only while it does.
 async fn may_drop_ahead(node: &Node, bound: CommitlogOffset) -> bool {
     let tables = node.group.tables().clone();
-    let promised = tables.topics().filter(|topic| tables.retention(&topic.name).is_promised());
+    let keeps_all = node.wants_bucket();
+    let promised = tables.topics().filter(|topic| keeps_all || tables.retention(&topic.name).is_promised());
     let queues: Vec<_> = promised.flat_map(|topic| node.group.queues_of(&topic.name)).collect();
     if queues.iter().all(|queue| queue.in_log_below(bound).is_ok_and(|offsets| offsets.is_empty())) {
         return true;
@@ -332,7 +333,7 @@ async fn short_majority(node: &Node, from: NodeId, before: CommitlogOffset) -> O
 }
 
 /// The first offset that a learner has yet to copy. Deleting it would force that learner to start over.
-fn needed_by_learners(node: &Node) -> Option<CommitlogOffset> {
+pub fn needed_by_learners(node: &Node) -> Option<CommitlogOffset> {
     let index = copied_by_learners(&node.group.views.borrow())?;
     Some(node.group.log.position(index).ok().flatten().map(|position| position.offset).unwrap_or_default())
 }

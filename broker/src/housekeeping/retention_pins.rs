@@ -95,7 +95,11 @@ impl Backlog {
     pub fn estimate_bytes(&self, node: &Node) -> io::Result<u64> {
         let queue = node.group.queues.get(&self.topic, self.queue_id);
         let sample = match queue.filter(|queue| self.first >= queue.min().0) {
-            Some(queue) => queue.read(QueueOffset(self.first), SAMPLE_MESSAGES.min(self.count as usize))?,
+            // Archived messages pin nothing, and may be in a bucket.
+            Some(queue) => queue.read_in_log(
+                QueueOffset(self.first).max(queue.min_in_log()),
+                SAMPLE_MESSAGES.min(self.count as usize),
+            )?,
             None => Vec::from_iter(
                 locate(&node.group, &self.topic, self.queue_id, self.first)?.map(|location| location.unit),
             ),

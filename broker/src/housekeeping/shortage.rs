@@ -20,6 +20,8 @@ use crate::node::ticks::Ticks;
 
 /// Disk usage above which a node is short of space. From RocketMQ's `diskSpaceCleanForciblyRatio`.
 pub const SHORT_PERCENT: u64 = 85;
+/// Disk usage from which the leader warns.
+pub const WARNING_PERCENT: u64 = 80;
 /// A partial copy is refilled if the whole log leaves its disk at most this full.
 const REFILL_PERCENT: u64 = 80;
 /// How long the log must fit before a refill. Retention runs meanwhile, and may make the copy unnecessary.
@@ -189,4 +191,16 @@ async fn may_refill(node: &Node) -> bool {
         && !node.services.routes.is_draining()
         && leader.is_some_and(|leader| leader.log_min <= node.group.log_start().0)
         && profiles.iter().find(|(_, profile)| is_due(profile)).is_some_and(|(id, _)| *id == own_id)
+}
+
+/// Whether half of the disks are more than `percent` full, going by the last survey and the log's growth since.
+pub fn seems_above(node: &Node, percent: u64) -> bool {
+    let (own, mut all): (_, BTreeMap<NodeId, Profile>) =
+        (profiles::own(node), node.services.profiles.lock().latest.clone());
+    let log_bytes = own.log_end.saturating_sub(node.group.log_start().0);
+    all.insert(node.group.node_id(), own);
+    let above = all
+        .values()
+        .filter(|profile| profile.used_percent_with(log_bytes + profile.lacking_bytes) > Some(percent));
+    2 * above.count() >= node.group.views.borrow().voters.len()
 }

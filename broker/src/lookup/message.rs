@@ -24,8 +24,15 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the message that starts at a commitlog offset, or `None` if there is none or it is damaged.
 pub fn unit_at(node: &Node, offset: i64) -> Option<Bytes> {
-    let offset = CommitlogOffset(u64::try_from(offset).ok()?);
-    logged_unit(node, offset).or_else(|| archived_unit(node, offset).ok()?)
+    try_unit_at(node, CommitlogOffset(u64::try_from(offset).ok()?)).ok()?
+}
+
+/// Like [`unit_at`].
+///
+/// # Errors
+/// If the archive is unavailable.
+pub fn try_unit_at(node: &Node, offset: CommitlogOffset) -> io::Result<Option<Bytes>> {
+    logged_unit(node, offset).map_or_else(|| archived_unit(node, offset), |unit| Ok(Some(unit)))
 }
 
 /// Returns the retained message that the archive has for a commitlog offset.
@@ -103,11 +110,20 @@ pub fn named_unit(node: &Node, offset: i64) -> Option<Bytes> {
     is_listed.then_some(unit)
 }
 
-/// Returns the store time in milliseconds of the message at a queue offset, if there is one.
+/// Returns the store time in milliseconds of the message at a queue offset, if there is one. It serves
+/// statistics, which must not wait for a bucket, so the time of a message there is an estimate.
 pub fn store_time_at(node: &Node, topic: &str, queue_id: i32, offset: i64) -> Option<i64> {
     let queue = node.group.queues.get(topic, queue_id as u32)?;
-    Some(store::store_timestamp(&queue, &node.group.log, QueueOffset(u64::try_from(offset).ok()?)).ok()??
-        as i64)
+    let offset = u64::try_from(offset).ok()?;
+    let is_archived = queue.archived().contains(&offset);
+    let estimate =
+        is_archived.then(|| node.group.archive.estimate_stored_ms((topic, queue_id as u32), offset));
+    Some(
+        estimate
+            .flatten()
+            .or_else(|| store::store_timestamp(&queue, &node.group.log, QueueOffset(offset)).ok()?)?
+            as i64,
+    )
 }
 
 /// Returns the messages with a key, in log order.
@@ -136,11 +152,11 @@ pub fn search_by_key(node: &Node, query: &QueryMessage) -> io::Result<(Vec<Bytes
     offsets.sort_unstable();
     let (mut units, mut any_unreadable) = (Vec::new(), false);
     for offset in offsets {
-        match unit_at(node, offset.0 as i64) {
+        match try_unit_at(node, offset)? {
             Some(unit) if has_key(&unit, query) && !is_expired(node, &unit) => units.push(unit),
             Some(_) => {}
-            // The index keeps entries for purged messages for a while. Only an unreadable part is an error.
-            None if offset < log_start => drop(archived_unit(node, offset)?),
+            // The index keeps entries for purged messages for a while.
+            None if offset < log_start => {}
             None => any_unreadable = true,
         }
     }

@@ -19,16 +19,14 @@ const RESPONSE_BODY_BYTES_MAX: usize = protocol::FRAME_BYTES_MAX - 4_096;
 /// Handles `VIEW_MESSAGE_BY_ID` (33).
 pub fn message_by_id(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let offset = ViewMessage::read(request)?.offset;
-    let missing = || match lookup::archived_unit(node, store::CommitlogOffset(offset.max(0) as u64)) {
-        Err(error) => RequestError::rejected(code::SERVICE_NOT_AVAILABLE, error),
-        Ok(_) => RequestError::rejected(
-            code::SYSTEM_ERROR,
-            format!("can not find message by the offset, {offset}"),
-        ),
+    let unit = match lookup::named_unit(node, offset) {
+        None => lookup::archived_unit(node, store::CommitlogOffset(offset.max(0) as u64))
+            .map_err(|error| RequestError::rejected(code::SERVICE_NOT_AVAILABLE, error))?,
+        found => found,
     };
-    let unit = lookup::named_unit(node, offset)
-        .filter(|unit| !lookup::is_expired(node, unit))
-        .ok_or_else(missing)?;
+    let unit = unit.filter(|unit| !lookup::is_expired(node, unit)).ok_or_else(|| {
+        RequestError::rejected(code::SYSTEM_ERROR, format!("can not find message by the offset, {offset}"))
+    })?;
     access::permit_message(node, request, &[Action::Get], &unit)?;
     Ok(Reply { head: success(request), chunks: vec![unit], shared_bytes: 0 }.into())
 }

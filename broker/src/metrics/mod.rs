@@ -3,6 +3,7 @@
 //! Values are read from their owners at scrape time; there is no registry. Measurements on the send path go
 //! into atomics in `stats`.
 
+mod bucket;
 mod clients;
 mod health;
 mod lag;

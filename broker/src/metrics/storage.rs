@@ -36,6 +36,7 @@ pub(super) fn collect(node: &Node, out: &mut Families<'_>) -> fmt::Result {
     out.gauge("rocketmq_archive_size_bytes", "Size of the archive's files.", archive_bytes)?;
     let help = "Archive files that are missing or damaged on this node.";
     out.gauge("rocketmq_archive_lacking_files", help, node.group.archive.lacking().len() as u64)?;
+    super::bucket::collect(node, out)?;
     let help = "Log ranges repaired from other nodes.";
     out.counter("rocketmq_storage_repaired", help, node.group.log.repair_count())?;
     let help = "Consume queue and key index bytes buffered in memory.";

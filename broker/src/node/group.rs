@@ -120,6 +120,11 @@ impl Group {
         self.views.borrow().group_feature_level >= ARCHIVE_SINCE
     }
 
+    /// Whether new parts of the archive go to a bucket.
+    pub fn has_bucket(&self) -> bool {
+        self.tables().archive().bucket().is_some()
+    }
+
     /// Whether this node has all that the group retains, in its log and in its archive.
     pub fn is_full_copy(&self) -> bool {
         !self.lacks_retained_messages() && self.archive.is_complete()

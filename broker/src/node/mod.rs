@@ -48,14 +48,14 @@ use remoting::{Client, Connection};
 use sql92::Cache;
 use store::codec;
 
+use crate::config::units::HOUR_MS;
 use crate::config::{AccessMode, BrokerConfig, LiveConfig};
 use crate::node::clients::ConnectionId;
 use crate::node::events::Events;
 use crate::node::group::Group;
-use crate::node::peer_call::PeerInfo;
+use crate::node::peer_call::{PeerInfo, PeerRequest, PeerResponse};
 use crate::node::reader_pool::ReaderPool;
 use crate::node::registrar::Registrar;
-use crate::state::retention::HOUR_MS;
 use crate::stats::Stats;
 use crate::stats::rpc_times::RpcTimes;
 
@@ -100,6 +100,8 @@ pub struct Node {
     pub(crate) clock_jumped_ms: AtomicI64,
     /// The reader pool for pulls of cold data.
     pub readers: ReaderPool,
+    /// The reader pool for pulls from the archive, which may wait for a bucket.
+    pub archive_readers: ReaderPool,
     /// The reader pool for all other cold reads.
     pub lookups: ReaderPool,
     /// The state of individual features.
@@ -136,6 +138,22 @@ impl Node {
     pub(crate) fn has_long_history(&self, topic: &str, queue_id: i32, min: i64) -> bool {
         let first = self.group.archive.run_from((topic, queue_id as u32), min as u64);
         first.is_some_and(|(.., stored_ms)| stored_ms < self.now_ms().saturating_sub(self.log_retention_ms()))
+    }
+
+    /// Whether the archive is or should be in a bucket. No shortage of space may then delete a message.
+    pub fn wants_bucket(&self) -> bool {
+        self.group.has_bucket() || self.live().storage.archive_url.is_some()
+    }
+
+    /// Calls a peer. Returns `None` if it does not respond.
+    pub(crate) async fn call_peer(
+        &self,
+        peer: NodeId,
+        request: &PeerRequest,
+        limit: Duration,
+    ) -> Option<PeerResponse> {
+        let response = self.group.raft.call_peer(peer, codec::encode(request).ok()?.into(), limit).await;
+        codec::decode(&response.ok()?).ok()
     }
 
     /// Runs `work`, which may block on the disk, on a thread of its own.
@@ -222,7 +240,7 @@ impl Node {
 
     /// The number of cold reads that are running or queued.
     pub fn cold_reads(&self) -> usize {
-        self.readers.pending() + self.lookups.pending()
+        self.readers.pending() + self.archive_readers.pending() + self.lookups.pending()
     }
 
     /// The number of open client connections.

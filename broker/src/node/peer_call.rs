@@ -12,6 +12,7 @@ use store::codec::{self, Record};
 use crate::node::clients::wire::{PushError, PushRequest, SyncRequest, SyncResponse};
 use crate::node::grpc_addresses::AddressTable;
 use crate::node::member_call::{MemberRequest, MemberResponse};
+use crate::state::archive::BucketLink;
 use crate::state::{Change, ChangeId, Outcome};
 
 /// A call from one node's broker to another's.
@@ -86,6 +87,8 @@ pub enum PeerRequest {
     Rates { since_ms: Option<u64> },
     /// Requests the called node's `/status`. Its build must support feature level 10.
     HttpStatus,
+    /// Asks the called node to read the object that a check has written. Requires feature level 10.
+    CheckBucket { link: BucketLink, number: u64 },
 }
 
 /// A node's request to advance the log start.

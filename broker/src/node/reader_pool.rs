@@ -11,6 +11,8 @@ use tokio::sync::{Semaphore, oneshot};
 
 /// Number of concurrent reads. More would not make a single disk faster, and would take CPU time from sends.
 const CONCURRENCY: usize = 2;
+/// The same for reads that mostly wait for the network.
+const WIDE_CONCURRENCY: usize = 32;
 /// Maximum number of reads that are running or queued.
 const PENDING_MAX: usize = 100_000;
 
@@ -32,6 +34,11 @@ impl ReaderPool {
     fn with_limits(tasks: &Tasks, concurrency: usize, pending_max: usize) -> Self {
         let (permits, tasks) = (Arc::new(Semaphore::new(concurrency)), tasks.clone());
         Self { permits, pending: Arc::default(), pending_max, tasks }
+    }
+
+    /// Allows enough concurrent reads for a bucket. Call it at most once.
+    pub fn widen(&self) {
+        self.permits.add_permits(WIDE_CONCURRENCY - CONCURRENCY);
     }
 
     /// The number of reads that are running or queued.

@@ -101,7 +101,8 @@ async fn read_from(
         queue_read.read(&node.group, filter, &limits)
     } else {
         let (reader, filter) = (Arc::clone(node), filter.clone());
-        let result = node.readers.run(move || queue_read.read(&reader.group, &filter, &limits)).await;
+        let result =
+            queue_read.pool(node).run(move || queue_read.read(&reader.group, &filter, &limits)).await;
         result.ok_or(PopError::TooManyReads)?
     };
     result.map_err(|error| PopError::Read(error.to_string()))

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use protocol::message::{self, properties};
 use sql92::Expression;
-use store::{CommitlogOffset, ConsumeQueue, QueueMessage, QueueOffset, QueueUnit};
+use store::{CommitlogOffset, ConsumeQueue, QueueMessage, QueueOffset, QueueUnit, ReadError};
 
 use crate::node::group::Group;
 use crate::node::services::pull::types::Filter;
@@ -36,18 +36,24 @@ impl<'a> Matcher<'a> {
 
     /// Whether the pull should return this message. Unreadable messages are accepted, so that a consumer
     /// never skips a damaged or lost message silently.
-    pub fn accepts(&mut self, at: QueueOffset, unit: &QueueUnit) -> bool {
-        match self.filter {
+    ///
+    /// # Errors
+    /// If the archive is unavailable. The next read of it may succeed, and deliver a message that does not match.
+    pub fn accepts(&mut self, at: QueueOffset, unit: &QueueUnit) -> Result<bool, ReadError> {
+        Ok(match self.filter {
             _ if unit.is_lost() => true,
             // Only the leader's state is recent enough to move a consumer past messages.
             _ if unit.is_gap() => !self.group.is_ready(),
-            Filter::Sql(expression) => self.matches_sql(expression, at, unit),
+            Filter::Sql(expression) => match QueueMessage::read(self.queue, &self.group.log, at, unit) {
+                Ok(stored) => self.matches_sql(expression, &stored, unit),
+                Err(error @ ReadError::Archive(_)) => return Err(error),
+                Err(_) => true,
+            },
             filter => filter.matches_tag(unit.tag_hash),
-        }
+        })
     }
 
-    fn matches_sql(&mut self, expression: &Expression, at: QueueOffset, unit: &QueueUnit) -> bool {
-        let Ok(stored) = QueueMessage::read(self.queue, &self.group.log, at, unit) else { return true };
+    fn matches_sql(&mut self, expression: &Expression, stored: &QueueMessage, unit: &QueueUnit) -> bool {
         let Ok(message) = message::parse(stored.bytes()) else { return true };
         self.work += expression.cost(message.properties.len());
         expression.matches(properties::parse(&message.properties))

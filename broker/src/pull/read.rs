@@ -9,6 +9,7 @@ use store::{ConsumeQueue, QueueOffset, QueueUnit, ReadError};
 
 use crate::node::Node;
 use crate::node::group::Group;
+use crate::node::reader_pool::ReaderPool;
 use crate::node::services::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
 use crate::node::services::pull::types::Filter;
 use crate::pull::matcher::Matcher;
@@ -161,6 +162,11 @@ impl QueueRead {
         self.from < self.queue.min_in_log().0 as i64
     }
 
+    /// The pool to run it on, unless it is fresh.
+    pub fn pool<'a>(&self, node: &'a Node) -> &'a ReaderPool {
+        if self.is_before_log() { &node.archive_readers } else { &node.readers }
+    }
+
     /// Retries after a trim, which may have moved the start of the queue past `from`.
     fn replan_and_read(
         &self,
@@ -191,7 +197,11 @@ impl QueueRead {
             if matcher.is_exhausted() {
                 break;
             }
-            if matcher.accepts(QueueOffset(next as u64), &unit) {
+            let is_accepted = match matcher.accepts(QueueOffset(next as u64), &unit) {
+                Err(_) if next > *from => break,
+                result => result?,
+            };
+            if is_accepted {
                 // Always return the first message, whatever its size.
                 if !selected.is_empty()
                     && limits.is_full(selected.len() as u64, selected_bytes, &unit, log_end)

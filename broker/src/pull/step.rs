@@ -166,7 +166,7 @@ pub fn read(node: &Arc<Node>, pull: HeldPull, attempt: Attempt) -> Step {
         }
         ReadPlan::Read(planned) if planned.is_fresh => read_messages(node, pull, &planned, term, attempt),
         ReadPlan::Read(planned) => {
-            let Some(slot) = node.readers.reserve() else {
+            let Some(slot) = planned.pool(node).reserve() else {
                 return fail(node, pull.context, PullError::TooManyReads);
             };
             let node = Arc::clone(node);

@@ -87,6 +87,11 @@ impl NewStore<'_> {
         for change in plan.archive.write(self.source.backup, &parts, |bytes| self.advance(bytes))? {
             self.append_effect(&change)?;
         }
+        // The objects belong to the original group, and this one has its own copies.
+        let mut unlink = self.tables.read().archive().next_change();
+        if unlink.bucket.take().is_some() {
+            self.append_effect(&unlink)?;
+        }
         after_gap::append(&mut self)?;
         let outcome = Outcome {
             lost_transactions: before_gap::append_pending(&mut self)?,

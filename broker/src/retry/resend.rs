@@ -182,9 +182,10 @@ impl Resend<'_> {
             let candidates =
                 lookup::candidates(self.node, (&topic, &key), CANDIDATES_MAX, (stored_ms, u64::MAX))?;
             // The copy is nearly always the oldest message with this key that is newer than the letter.
-            let offsets = candidates.iter().rev().map(|offset| offset.0 as i64);
-            for offset in offsets.filter(|offset| *offset > letter.physical_offset) {
-                if let Some(unit) = lookup::unit_at(self.node, offset)
+            for offset in
+                candidates.into_iter().rev().filter(|offset| offset.0 as i64 > letter.physical_offset)
+            {
+                if let Some(unit) = lookup::try_unit_at(self.node, offset)?
                     && let Ok(copy) = message::parse(&unit)
                     && copy.property(RESENT_FROM) == Some(&mark)
                 {

@@ -4,11 +4,12 @@
 //! its queues start and never moves a consumer past it.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use store::archive::PartId;
-use store::codec::Record;
+use store::codec::{self, CodecError, Record};
 
 use super::section::{ENTRY_BYTES, FIXED_BYTES, SECTION_BYTES_MAX, Section, string_bytes};
 use super::shared::{Shared, Table};
@@ -18,6 +19,23 @@ pub const ARCHIVE_SINCE: u16 = 10;
 
 /// By topic and queue id.
 pub type ByQueue<T> = BTreeMap<String, BTreeMap<u32, T>>;
+
+/// The place in object storage that holds the group's parts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketLink {
+    /// The value of `archiveUrl`.
+    pub url: String,
+    /// The group's own directory below that, which is named after its id.
+    pub dir: String,
+    /// The parts of earlier versions of the table are on the disks.
+    pub first_version: u64,
+}
+
+impl fmt::Display for BucketLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.url, self.dir)
+    }
+}
 
 /// The effect that changes the parts, and deletes the segments that they replace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,13 +48,23 @@ pub struct ChangeArchive {
     pub archived: ByQueue<Range<u64>>,
     /// The new log start, unless it is lower than the current one.
     pub log_start: u64,
+    /// Replaces the table's link. Only a restore removes one.
+    pub bucket: Option<BucketLink>,
 }
 
 impl Record for ChangeArchive {
     const KIND: u16 = 0x0362;
     const NAME: &'static str = "change-archive";
+    const VERSION: u16 = 2;
+    const OLDEST: u16 = 1;
     const SINCE: u16 = ARCHIVE_SINCE;
     const BYTES_MAX: usize = 16 << 20;
+
+    fn decode_old(_: u16, body: &[u8]) -> Result<Self, CodecError> {
+        let (version, added, removed, archived, log_start) =
+            codec::decode_body(Self::NAME, body, Self::BYTES_MAX)?;
+        Ok(Self { version, added, removed, archived, log_start, bucket: None })
+    }
 }
 
 /// The effect that deletes the oldest messages of queues, in the archive and in the log.
@@ -60,13 +88,21 @@ pub struct ArchiveTable {
     parts: Shared<std::collections::BTreeSet<PartId>>,
     /// A queue's messages before its range have expired, and those within it are archived.
     queues: Table<String, BTreeMap<u32, Range<u64>>>,
+    bucket: Option<BucketLink>,
 }
 
 impl Record for ArchiveTable {
     const KIND: u16 = 0x0364;
     const NAME: &'static str = "archive";
+    const VERSION: u16 = 2;
+    const OLDEST: u16 = 1;
     const SINCE: u16 = ARCHIVE_SINCE;
     const BYTES_MAX: usize = SECTION_BYTES_MAX;
+
+    fn decode_old(_: u16, body: &[u8]) -> Result<Self, CodecError> {
+        let (version, parts, queues) = codec::decode_body(Self::NAME, body, Self::BYTES_MAX)?;
+        Ok(Self { version, parts, queues, bucket: None })
+    }
 }
 
 impl Section for ArchiveTable {
@@ -75,7 +111,11 @@ impl Section for ArchiveTable {
             .queues
             .iter()
             .map(|(topic, queues)| string_bytes(topic) + 2 * ENTRY_BYTES * queues.len() as u64);
-        queues.sum::<u64>() + FIXED_BYTES * self.parts.len() as u64
+        let link = self
+            .bucket
+            .as_ref()
+            .map_or(0, |link| string_bytes(&link.url) + string_bytes(&link.dir) + ENTRY_BYTES);
+        link + queues.sum::<u64>() + FIXED_BYTES * self.parts.len() as u64
     }
 
     fn drop_topic(&mut self, topic: &str) {
@@ -86,14 +126,33 @@ impl Section for ArchiveTable {
 impl ArchiveTable {
     /// A change that does nothing but raise the version.
     pub fn next_change(&self) -> ChangeArchive {
-        ChangeArchive { version: self.version + 1, ..ChangeArchive::default() }
+        ChangeArchive { version: self.version + 1, bucket: self.bucket.clone(), ..ChangeArchive::default() }
     }
 
     pub fn parts(&self) -> &std::collections::BTreeSet<PartId> {
         &self.parts
     }
 
-    /// The size of the parts' files.
+    pub fn bucket(&self) -> Option<&BucketLink> {
+        self.bucket.as_ref()
+    }
+
+    /// Whether the part is in the bucket, rather than on the disks.
+    pub fn is_object(&self, id: &PartId) -> bool {
+        self.bucket.as_ref().is_some_and(|link| id.version >= link.first_version)
+    }
+
+    /// The parts in the bucket.
+    pub fn objects(&self) -> impl DoubleEndedIterator<Item = PartId> {
+        self.parts.iter().copied().filter(|id| self.is_object(id))
+    }
+
+    /// The size of the parts on each disk.
+    pub fn local_bytes(&self) -> u64 {
+        self.parts.iter().filter(|id| !self.is_object(id)).map(|id| id.bytes).sum()
+    }
+
+    /// The size of all parts.
     pub fn file_bytes(&self) -> u64 {
         self.parts.iter().map(|id| id.bytes).sum()
     }
@@ -127,6 +186,7 @@ impl ArchiveTable {
             return false;
         }
         self.version = change.version;
+        self.bucket.clone_from(&change.bucket);
         for id in &change.removed {
             self.parts.remove(id);
         }
@@ -170,7 +230,7 @@ mod tests {
     fn adding(version: u64, offsets: Range<u64>) -> ChangeArchive {
         let added = vec![PartId { version, bytes: 9, ..PartId::default() }];
         let archived = [("T".to_owned(), [(1, offsets)].into())].into();
-        ChangeArchive { version, added, archived, removed: Vec::new(), log_start: 7 }
+        ChangeArchive { version, added, archived, removed: Vec::new(), log_start: 7, bucket: None }
     }
 
     fn expiring(start: u64) -> ExpireMessages {
@@ -181,9 +241,10 @@ mod tests {
     fn encoding_is_stable() {
         let mut table = ArchiveTable::default();
         table.change(&adding(1, 2..5), |_, _| 0);
-        golden(&[adding(1, 2..5)], &[]);
+        let bucket = Some(BucketLink { url: "s3://b".into(), dir: "d".into(), first_version: 1 });
+        golden(&[ChangeArchive { bucket: bucket.clone(), ..adding(1, 2..5) }], &[(1, &[adding(1, 2..5)])]);
         golden(&[expiring(3)], &[]);
-        golden(&[table], &[]);
+        golden(&[ArchiveTable { bucket, ..table.clone() }], &[(1, &[table])]);
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::config::units::parse_count;
+
 pub const MESSAGES_ATTRIBUTE: &str = "quota.send.messages";
 pub const BYTES_ATTRIBUTE: &str = "quota.send.bytes";
 /// The first feature level with quotas. An older leader would keep them, but not apply them.
@@ -21,12 +23,6 @@ impl Quota {
         let bytes = attributes.get(BYTES_ATTRIBUTE).and_then(|text| parse_size(text));
         messages.or(bytes).map(|_| Self { messages, bytes })
     }
-}
-
-/// Parses a positive number. Zero could mean "nothing" as well as "no limit".
-pub fn parse_count(text: &str) -> Option<u64> {
-    // JSON readers hold numbers in an `i64`.
-    text.parse::<i64>().ok().filter(|count| *count > 0).map(i64::unsigned_abs)
 }
 
 /// Parses a positive size such as `512`, `20M` or `20MiB`. Units are powers of 1,024.

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::quota::{parse_count, parse_size};
+use super::quota::parse_size;
+use crate::config::units::{HOUR_MS, parse_count, parse_time};
 
 pub const TIME_ATTRIBUTE: &str = "retention.time";
 pub const SIZE_ATTRIBUTE: &str = "retention.bytes";
 /// RocketMQ's attribute, in hours.
 pub const RESERVE_ATTRIBUTE: &str = "reserve.time";
-
-pub const HOUR_MS: u64 = 3_600_000;
 
 /// By default, messages expire with the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,27 +44,5 @@ impl Retention {
     /// Whether it may keep messages of a segment that has reached the age `log_ms`.
     pub fn outlives(self, log_ms: u64) -> bool {
         self.is_promised() || self.reserve_ms > log_ms
-    }
-}
-
-/// Parses `90s`, `15m`, `6h`, `30d` or `forever` to milliseconds. A bare number or a capital `M` could mean much more.
-pub fn parse_time(text: &str) -> Option<u64> {
-    if text == "forever" {
-        return Some(u64::MAX);
-    }
-    let units = [('s', 1_000), ('m', 60_000), ('h', HOUR_MS), ('d', 24 * HOUR_MS)];
-    units.into_iter().find_map(|(unit, ms)| parse_count(text.strip_suffix(unit)?)?.checked_mul(ms))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_time_needs_a_positive_number_and_a_unit() {
-        assert_eq!(["90s", "2d", "forever"].map(parse_time), [90_000, 48 * HOUR_MS, u64::MAX].map(Some));
-        for text in ["", "72", "0s", "-1h", "6M", "1.5h", "5ms", "d", "999999999999999d", "６h"] {
-            assert_eq!(parse_time(text), None, "{text}");
-        }
     }
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::state::quota::{BYTES_ATTRIBUTE, MESSAGES_ATTRIBUTE, parse_count, parse_size};
-use crate::state::retention::{RESERVE_ATTRIBUTE, SIZE_ATTRIBUTE, TIME_ATTRIBUTE, parse_time};
+use crate::config::units::{parse_count, parse_time};
+use crate::state::quota::{BYTES_ATTRIBUTE, MESSAGES_ATTRIBUTE, parse_size};
+use crate::state::retention::{RESERVE_ATTRIBUTE, SIZE_ATTRIBUTE, TIME_ATTRIBUTE};
 use crate::state::{GroupConfig, TopicConfig, WINDOW_ATTRIBUTE};
 
 /// The definition of a topic or group attribute.

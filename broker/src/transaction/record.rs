@@ -37,8 +37,10 @@ pub async fn read_at(
     commitlog_offset: i64,
 ) -> Result<Option<Bytes>, TooManyReads> {
     let is_intact = |unit: &Bytes| message::parse(unit).is_ok_and(|view| view.verify_body().is_ok());
+    let ends = node.group.log.ends();
     let is_fresh = u64::try_from(commitlog_offset)
-        .is_ok_and(|offset| CommitlogOffset(offset).plus(FRESH_BYTES) >= node.group.log.ends().appended);
+        .map(CommitlogOffset)
+        .is_ok_and(|offset| offset >= ends.min && offset.plus(FRESH_BYTES) >= ends.appended);
     if is_fresh {
         return Ok(lookup::named_unit(node, commitlog_offset).filter(is_intact));
     }

@@ -53,12 +53,14 @@ fn start_by_age(
                 && store::store_timestamp(queue, &node.group.log, QueueOffset(at)).ok()?? < before_ms,
         )
     };
-    let (mut low, mut high) = (from, queue.max().0);
-    if is_old(low) == Some(false) {
+    let (archive, key) = (&node.group.archive, (queue.topic(), queue.queue_id()));
+    // This spares requests to a bucket.
+    let (mut low, mut high) = (from, archive.narrow(key, from..queue.max().0, |ms| ms < before_ms).end);
+    if low >= high || is_old(low) == Some(false) {
         return low;
     }
     // This reaches past a part that no node has, which may fill most of the queue.
-    for end in [high, queue.min_in_log().0] {
+    for end in [high, queue.min_in_log().0.min(high)] {
         if end > low && is_old(end - 1) == Some(true) {
             low = end;
         }

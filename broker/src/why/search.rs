@@ -196,7 +196,7 @@ fn search_index(
             cut_at = Some(offset.plus(1));
             break;
         }
-        match lookup::unit_at(node, offset.0 as i64) {
+        match lookup::try_unit_at(node, offset)? {
             Some(unit) => {
                 if let Some(record) = visible_record(inquiry, &unit).filter(|record| wanted.matches(record)) {
                     findings.insert(record);

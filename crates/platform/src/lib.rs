@@ -5,6 +5,7 @@
 //! logs or nodes.
 
 mod aligned_timer;
+mod bucket;
 mod clock;
 mod disk;
 mod file_budget;
@@ -26,6 +27,7 @@ mod work;
 use std::sync::Arc;
 
 pub use aligned_timer::AlignedTimer;
+pub use bucket::{Bucket, BucketRequest, OpenBucket};
 pub use clock::{Clock, ManualClock, OsClock};
 pub use disk::{Disk, DiskFile, DiskLock, FileIdentity, OpenMode, OsDisk, Space};
 pub use file_budget::{FileBudget, open_files_max};

@@ -4,7 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::BufMut;
+use bytes::{BufMut, Bytes};
 use protocol::message;
 
 use super::id::{PART_BYTES_MAX, PartId};
@@ -36,6 +36,13 @@ pub struct BuiltPart {
     /// Its id.
     pub id: PartId,
     pub(super) contents: Vec<u8>,
+}
+
+impl BuiltPart {
+    /// The bytes of its file.
+    pub fn into_object(self) -> Bytes {
+        pages::encode_in_place(&self.id, self.contents).into()
+    }
 }
 
 impl PartBuilder {
@@ -113,13 +120,13 @@ impl PartBuilder {
         for ((topic, run), part) in runs {
             let (kept, held) = (kept(topic, run.queue_id), run.offsets());
             for queue_offset in kept.start.max(held.start)..kept.end.min(held.end) {
-                let entry = part.entry(run.entry_of(queue_offset))?;
+                let entry = part.entry_in(run, queue_offset)?;
                 if within.contains(&entry.unit.offset) {
                     builder.push(
                         (topic, run.queue_id),
                         queue_offset,
                         entry.unit,
-                        part.message(&entry)?.as_deref(),
+                        part.message(&entry, Some(run))?.as_deref(),
                     )?;
                 }
             }
@@ -132,8 +139,9 @@ impl PartBuilder {
         let mut builder = Self::default();
         for (topic, run) in part.runs() {
             for at in run.offsets() {
-                let read =
-                    part.entry(run.entry_of(at)).and_then(|entry| Ok((entry.unit, part.message(&entry)?)));
+                let read = part
+                    .entry(run.entry_of(at))
+                    .and_then(|entry| Ok((entry.unit, part.message(&entry, None)?)));
                 if let Some((unit, stored)) = pages::unless_damaged(read)? {
                     builder.push((topic, run.queue_id), at, unit, stored.as_deref())?;
                 }

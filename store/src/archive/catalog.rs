@@ -37,6 +37,18 @@ pub(super) fn unavailable(id: PartId) -> io::Error {
 }
 
 impl Catalog {
+    pub fn load(&mut self, part: Part) {
+        let id = part.id();
+        self.loaded.insert(id, Arc::new(part));
+        if self.listed.contains(&id) {
+            self.list(id);
+        }
+    }
+
+    pub fn is_remote(&self, id: PartId) -> bool {
+        self.loaded.get(&id).is_some_and(|part| part.is_remote())
+    }
+
     pub fn list(&mut self, id: PartId) {
         self.listed.insert(id);
         let Some(part) = self.loaded.get(&id) else {

@@ -10,7 +10,7 @@ use super::build::{BuiltPart, PartBuilder};
 use super::cache::ExtentCache;
 use super::id::PartId;
 use super::pages::{self, PAGE_BYTES};
-use super::part::Part;
+use super::part::{Part, Source};
 
 /// The size of the chunks in which parts are copied and verified.
 pub const CHUNK_BYTES: u64 = 64 * PAGE_BYTES;
@@ -21,7 +21,7 @@ const INCOMING: &str = "incoming";
 pub struct PartDir {
     pub(super) disk: Arc<dyn Disk>,
     path: PathBuf,
-    cache: Arc<ExtentCache>,
+    pub(super) cache: Arc<ExtentCache>,
 }
 
 /// A part that is being received. Dropping it frees its space.
@@ -64,7 +64,9 @@ impl PartDir {
     /// # Errors
     /// If it is missing or damaged.
     pub fn open(&self, id: PartId) -> io::Result<Part> {
-        Part::open(id, Arc::clone(&self.disk), self.path_of(id), Arc::clone(&self.cache))
+        let file = self.disk.open(&self.path_of(id), OpenMode::Read)?;
+        let source = Source::File(Arc::clone(&self.disk), self.path_of(id));
+        Part::open(id, &|pages| pages::read_file(&*file, pages), source, Arc::clone(&self.cache))
     }
 
     /// Collects the intact messages of a damaged part. There are none if its directory is damaged.
@@ -184,11 +186,8 @@ pub(crate) fn list_parts(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PartId>>
 
 /// See [`PartDir::read_chunk`].
 pub(crate) fn read_chunk(file: &dyn DiskFile, id: PartId, at: u64) -> io::Result<Vec<u8>> {
-    if at >= id.bytes || !at.is_multiple_of(PAGE_BYTES) {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("no page starts at byte {at}")));
-    }
-    let mut chunk = vec![0; file.len()?.min(id.bytes).saturating_sub(at).min(CHUNK_BYTES) as usize];
-    file.read_exact_at(&mut chunk, at)?;
+    let end = pages::starting_at(&id, at, CHUNK_BYTES)?.end;
+    let mut chunk = pages::read_file(file, at..file.len()?.clamp(at, end))?;
     file.drop_cache(at, CHUNK_BYTES);
     chunk.truncate(pages::intact_bytes(&id, &chunk, at));
     if chunk.is_empty() { Err(pages::damaged_page(at)) } else { Ok(chunk) }

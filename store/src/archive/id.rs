@@ -25,6 +25,19 @@ pub struct PartId {
 }
 
 impl PartId {
+    /// The directory of the parts within a group's prefix in a bucket.
+    pub const OBJECT_DIR: &str = "parts";
+
+    /// Its name in a bucket.
+    pub fn object_name(&self) -> String {
+        format!("{}/{self}", Self::OBJECT_DIR)
+    }
+
+    /// The inverse of [`Self::object_name`].
+    pub fn parse_object_name(name: &str) -> Option<Self> {
+        Self::parse(name.strip_prefix(Self::OBJECT_DIR)?.strip_prefix('/')?)
+    }
+
     /// Parses a file name.
     pub fn parse(name: &str) -> Option<Self> {
         let mut fields = name.strip_suffix(".part")?.split('-');

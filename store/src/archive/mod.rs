@@ -1,4 +1,4 @@
-//! The archive: messages that outlive their log segments, in immutable files called *parts*.
+//! The archive: messages that outlive their log segments, in immutable files or objects called *parts*.
 //!
 //! A part holds messages from one range of the commitlog, byte for byte and sorted by queue. The replicated tables list
 //! the parts that count, and the offsets that each queue keeps in them. A node may lack a listed part, so reads tell
@@ -8,11 +8,14 @@ mod build;
 mod cache;
 mod catalog;
 mod dir;
+mod footer;
 mod id;
 mod layout;
+mod objects;
 mod pages;
 mod part;
 mod reader;
+mod remote;
 mod spare;
 #[cfg(test)]
 mod tests;
@@ -20,6 +23,7 @@ mod tests;
 pub use build::{BuiltPart, PartBuilder};
 pub use dir::{CHUNK_BYTES, IncomingPart, PartDir};
 pub(crate) use dir::{list_parts, read_chunk};
+pub use footer::Footer;
 pub use id::PartId;
 pub use layout::Run;
 pub use part::Part;

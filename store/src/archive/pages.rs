@@ -52,6 +52,21 @@ pub(super) fn encode(id: &PartId, contents: &[u8], at: u64, bytes: u64) -> Vec<u
     chunk
 }
 
+/// Turns `contents` into the whole file, without a second copy in memory.
+pub(super) fn encode_in_place(id: &PartId, mut contents: Vec<u8>) -> Vec<u8> {
+    let mut end = contents.len();
+    contents.reserve_exact(id.bytes as usize - end);
+    contents.resize(id.bytes as usize, 0);
+    for page in (0..id.bytes.div_ceil(PAGE_BYTES)).rev() {
+        let (from, to) = ((page * PAYLOAD_BYTES) as usize, (page * PAGE_BYTES) as usize);
+        let crc = checksum(id, page, &contents[from..end]);
+        contents.copy_within(from..end, to);
+        contents[to + end - from..][..crc.len()].copy_from_slice(&crc);
+        end = from;
+    }
+    contents
+}
+
 /// The length of the intact pages at the start of `chunk`, which was read at the file position `at`.
 pub(super) fn intact_bytes(id: &PartId, chunk: &[u8], at: u64) -> usize {
     let pages = chunk.chunks(PAGE_BYTES as usize).zip(at / PAGE_BYTES..).take_while(|(bytes, page)| {
@@ -65,18 +80,40 @@ pub(super) fn damaged_page(at: u64) -> io::Error {
     damaged(format!("the page at byte {at} is damaged"))
 }
 
-/// Reads and verifies a range of the contents.
-pub(super) fn read(id: &PartId, file: &dyn DiskFile, range: Range<u64>) -> io::Result<Vec<u8>> {
+/// Reads a range of a part's file or object.
+pub(super) type ReadPages<'a> = &'a dyn Fn(Range<u64>) -> io::Result<Vec<u8>>;
+
+pub(super) fn read_file(file: &dyn DiskFile, range: Range<u64>) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; (range.end - range.start) as usize];
+    file.read_exact_at(&mut bytes, range.start)?;
+    Ok(bytes)
+}
+
+/// The file positions of the pages that hold a range of the contents.
+pub(super) fn covering(id: &PartId, range: &Range<u64>) -> io::Result<Range<u64>> {
     if range.is_empty() || range.end > content_bytes(id) {
         return Err(damaged(format!("the range {range:?} is outside the part")));
     }
-    let at = range.start / PAYLOAD_BYTES * PAGE_BYTES;
-    let mut chunk = vec![0; (id.bytes.min(range.end.div_ceil(PAYLOAD_BYTES) * PAGE_BYTES) - at) as usize];
-    file.read_exact_at(&mut chunk, at)?;
-    let intact = intact_bytes(id, &chunk, at);
-    if intact < chunk.len() {
-        return Err(damaged_page(at + intact as u64));
+    Ok(range.start / PAYLOAD_BYTES * PAGE_BYTES..id.bytes.min(range.end.div_ceil(PAYLOAD_BYTES) * PAGE_BYTES))
+}
+
+/// The file positions of up to `bytes` from `at`, which must be the start of a page.
+pub(super) fn starting_at(id: &PartId, at: u64, bytes: u64) -> io::Result<Range<u64>> {
+    if at >= id.bytes || !at.is_multiple_of(PAGE_BYTES) {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("no page starts at byte {at}")));
     }
+    Ok(at..id.bytes.min(at + bytes))
+}
+
+pub(super) fn verified(id: &PartId, chunk: Vec<u8>, at: u64) -> io::Result<Vec<u8>> {
+    let intact = intact_bytes(id, &chunk, at);
+    if intact < chunk.len() { Err(damaged_page(at + intact as u64)) } else { Ok(chunk) }
+}
+
+/// Reads and verifies a range of the contents.
+pub(super) fn read(id: &PartId, source: ReadPages<'_>, range: Range<u64>) -> io::Result<Vec<u8>> {
+    let pages = covering(id, &range)?;
+    let chunk = verified(id, source(pages.clone())?, pages.start)?;
     let payloads = chunk.chunks(PAGE_BYTES as usize).map(|page| &page[..page.len() - CRC_BYTES as usize]);
     let mut contents = payloads.collect::<Vec<_>>().concat();
     contents.drain(..(range.start % PAYLOAD_BYTES) as usize);

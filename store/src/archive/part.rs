@@ -1,7 +1,7 @@
 //! Reading one part. It holds no open file, because a node may have many thousands.
 
 use std::io;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use platform::{Disk, OpenMode};
 use super::cache::{Extent, ExtentCache};
 use super::id::PartId;
 use super::layout::{Array, Directory, Entry, Run, TRAILER_BYTES};
-use super::pages::{self, damaged};
+use super::pages::{self, ReadPages, damaged};
+use super::remote::{LARGE_WINDOW_BYTES, Remote, SMALL_WINDOW_BYTES};
 use crate::bisect::partition_point;
 use crate::commitlog::layout::{u32_at, u64_at};
 use crate::{CommitlogOffset, codec};
@@ -21,36 +22,47 @@ const SLICE_ITEMS: u64 = 128;
 /// LZ4 cannot compress better than this.
 const RATIO_MAX: usize = 256;
 
+/// Where a part's pages are.
+pub(super) enum Source {
+    File(Arc<dyn Disk>, PathBuf),
+    Bucket(Arc<Remote>),
+}
+
 /// A part whose directory is in memory.
 pub struct Part {
     id: PartId,
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
+    source: Source,
     cache: Arc<ExtentCache>,
     directory: Directory,
+}
+
+pub(super) fn directory_range(id: PartId, footer: ReadPages<'_>) -> io::Result<Range<u64>> {
+    let trailer_at = pages::content_bytes(&id).saturating_sub(TRAILER_BYTES);
+    Ok(u32_at(&pages::read(&id, footer, trailer_at..trailer_at + TRAILER_BYTES)?, 0).into()..trailer_at)
 }
 
 impl Part {
     pub(super) fn open(
         id: PartId,
-        disk: Arc<dyn Disk>,
-        path: PathBuf,
+        footer: ReadPages<'_>,
+        source: Source,
         cache: Arc<ExtentCache>,
     ) -> io::Result<Self> {
-        let file = disk.open(&path, OpenMode::Read)?;
-        let trailer_at = pages::content_bytes(&id).saturating_sub(TRAILER_BYTES);
-        let directory_at = u32_at(&pages::read(&id, &*file, trailer_at..trailer_at + TRAILER_BYTES)?, 0);
-        let directory: Directory =
-            codec::decode(&pages::read(&id, &*file, directory_at.into()..trailer_at)?)?;
+        let directory: Directory = codec::decode(&pages::read(&id, footer, directory_range(id, footer)?)?)?;
         if directory.runs.values().flatten().any(|run| run.offsets().is_empty()) {
             return Err(damaged("a run is empty"));
         }
-        Ok(Self { id, disk, path, cache, directory })
+        Ok(Self { id, source, cache, directory })
     }
 
     /// Its id.
     pub fn id(&self) -> PartId {
         self.id
+    }
+
+    /// Whether it is read from a bucket.
+    pub fn is_remote(&self) -> bool {
+        matches!(self.source, Source::Bucket(_))
     }
 
     /// Its runs, each with its topic.
@@ -65,17 +77,31 @@ impl Part {
     }
 
     pub(super) fn entry(&self, number: u64) -> io::Result<Entry> {
-        Ok(Entry::read(&self.item(self.directory.entries(), number)?))
+        Ok(Entry::read(&self.item(self.directory.entries(), number, 0)?))
     }
 
-    /// Returns `None` for a placeholder.
-    pub(super) fn message(&self, entry: &Entry) -> io::Result<Option<Bytes>> {
+    /// Like [`Self::entry`], for a reader that will continue with the rest of the run.
+    pub(super) fn entry_in(&self, run: &Run, queue_offset: u64) -> io::Result<Entry> {
+        Ok(Entry::read(&self.item(
+            self.directory.entries(),
+            run.entry_of(queue_offset),
+            run.entry_of(run.offsets().end),
+        )?))
+    }
+
+    /// Returns `None` for a placeholder. With the entry's `run`, it reads ahead in that.
+    pub(super) fn message(&self, entry: &Entry, run: Option<&Run>) -> io::Result<Option<Bytes>> {
         if entry.unit.is_lost() {
             return Ok(None);
         }
         let range = u64::from(entry.block_at)..u64::from(entry.block_at) + u64::from(entry.block_bytes);
         let block = self.cache.get(self.id, Extent::Decompressed(range.clone()), || {
-            decompress(&self.read(range)?).ok_or_else(|| damaged("a block cannot be decompressed"))
+            // An upper bound, since the size of a run counts before compression.
+            let run_end = run
+                .map_or(0, |run| entry.block_at.saturating_add(run.bytes.saturating_sub(entry.bytes_before)));
+            let block =
+                self.read(range, LARGE_WINDOW_BYTES, run_end.min(self.directory.entries_at).into())?;
+            decompress(&block).ok_or_else(|| damaged("a block cannot be decompressed"))
         })?;
         let message =
             block.get(entry.message_at as usize..).and_then(|rest| rest.get(..entry.unit.size as usize));
@@ -92,10 +118,10 @@ impl Part {
 
     fn find(&self, index: Array, key: u64) -> io::Result<Vec<Entry>> {
         let first =
-            partition_point(0, index.count, |at| self.item(index, at).map(|slot| u64_at(&slot, 0) < key))?;
+            partition_point(0, index.count, |at| self.item(index, at, 0).map(|slot| u64_at(&slot, 0) < key))?;
         let mut entries = Vec::new();
         for at in first..index.count {
-            let slot = self.item(index, at)?;
+            let slot = self.item(index, at, 0)?;
             if u64_at(&slot, 0) != key {
                 break;
             }
@@ -104,19 +130,25 @@ impl Part {
         Ok(entries)
     }
 
-    fn item(&self, array: Array, number: u64) -> io::Result<Bytes> {
+    fn item(&self, array: Array, number: u64, ahead_to: u64) -> io::Result<Bytes> {
         if number >= array.count {
             return Err(damaged(format!("item {number} of {} does not exist", array.count)));
         }
         let first = number - number % SLICE_ITEMS;
         let range = array.position(first)..array.position(first + SLICE_ITEMS);
-        let slice = self.cache.get(self.id, Extent::Raw(range.clone()), || self.read(range))?;
+        let slice = self.cache.get(self.id, Extent::Raw(range.clone()), || {
+            self.read(range, SMALL_WINDOW_BYTES, array.position(ahead_to))
+        })?;
         let at = ((number - first) * array.item_bytes) as usize;
         Ok(slice.slice(at..at + array.item_bytes as usize))
     }
 
-    fn read(&self, range: std::ops::Range<u64>) -> io::Result<Vec<u8>> {
-        pages::read(&self.id, &*self.disk.open(&self.path, OpenMode::Read)?, range)
+    fn read(&self, range: Range<u64>, window_bytes: u64, ahead_to: u64) -> io::Result<Vec<u8>> {
+        let read_pages = |pages| match &self.source {
+            Source::File(disk, path) => pages::read_file(&*disk.open(path, OpenMode::Read)?, pages),
+            Source::Bucket(remote) => remote.read(self.id, pages, window_bytes, pages::file_bytes(ahead_to)),
+        };
+        pages::read(&self.id, &read_pages, range)
     }
 }
 

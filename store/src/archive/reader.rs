@@ -11,9 +11,11 @@ use parking_lot::RwLock;
 use tracing::warn;
 
 use super::catalog::{Catalog, Neighbors, unavailable};
-use super::dir::PartDir;
+use super::dir::{CHUNK_BYTES, PartDir};
 use super::id::PartId;
+use super::pages;
 use super::part::Part;
+use super::remote::{LARGE_WINDOW_BYTES, Remote};
 use crate::CommitlogOffset;
 use crate::QueueUnit;
 use crate::key_index::{Candidates, hash};
@@ -23,8 +25,9 @@ type Queue<'a> = (&'a str, u32);
 
 /// A node's copy of the archive. Thread-safe; its lock is never held across disk I/O.
 pub struct Archive {
-    dir: PartDir,
-    catalog: RwLock<Catalog>,
+    pub(super) dir: PartDir,
+    pub(super) remote: Arc<Remote>,
+    pub(super) catalog: RwLock<Catalog>,
 }
 
 impl Archive {
@@ -39,7 +42,8 @@ impl Archive {
             // The previous process may have been killed right after a rename.
             dir.sync()?;
         }
-        let archive = Self { dir, catalog: RwLock::default() };
+        let archive = Self { dir, remote: Arc::default(), catalog: RwLock::default() };
+        archive.load_saved_footers()?;
         for id in ids {
             if let Err(error) = archive.load(id) {
                 warn!(part = %id, %error, "failed to open an archive file");
@@ -58,12 +62,8 @@ impl Archive {
     /// # Errors
     /// If it cannot be read.
     pub fn load(&self, id: PartId) -> io::Result<()> {
-        let part = Arc::new(self.dir.open(id)?);
-        let mut catalog = self.catalog.write();
-        catalog.loaded.insert(id, part);
-        if catalog.listed.contains(&id) {
-            catalog.list(id);
-        }
+        let part = self.dir.open(id)?;
+        self.catalog.write().load(part);
         Ok(())
     }
 
@@ -80,6 +80,7 @@ impl Archive {
     /// # Errors
     /// If the disk fails.
     pub fn remove(&self, is_obsolete: impl Fn(&PartId) -> bool) -> io::Result<()> {
+        self.remove_footers(&is_obsolete)?;
         for id in self.dir.list()?.into_iter().filter(is_obsolete) {
             let mut catalog = self.catalog.write();
             if !catalog.listed.contains(&id) {
@@ -104,7 +105,11 @@ impl Archive {
     /// The part, unless it is missing or known to be damaged.
     pub fn intact(&self, id: PartId) -> Option<Arc<Part>> {
         let catalog = self.catalog.read();
-        catalog.loaded.get(&id).filter(|_| !catalog.lacking.contains(&id)).cloned()
+        catalog
+            .loaded
+            .get(&id)
+            .filter(|_| !catalog.lacking.contains(&id) && !self.remote.damaged().contains_key(&id))
+            .cloned()
     }
 
     /// See [`PartDir::read_chunk`].
@@ -112,7 +117,13 @@ impl Archive {
     /// # Errors
     /// If there is no intact page at `at`. Damage is also recorded.
     pub fn read_chunk(&self, id: PartId, at: u64) -> io::Result<Vec<u8>> {
-        self.checked(id, self.dir.read_chunk(id, at))
+        let is_remote = self.catalog.read().is_remote(id);
+        let result = if is_remote {
+            self.remote.read(id, pages::starting_at(&id, at, CHUNK_BYTES)?, LARGE_WINDOW_BYTES, id.bytes)
+        } else {
+            self.dir.read_chunk(id, at)
+        };
+        self.checked(id, result)
     }
 
     /// Reads a whole part, and records any damage.
@@ -134,7 +145,7 @@ impl Archive {
             let Some(id) = id.filter(|id| id.covers(offset)) else { return Ok(None) };
             catalog.part(*id)?
         };
-        let read = || part.find_offset(offset)?.map_or(Ok(None), |entry| part.message(&entry));
+        let read = || part.find_offset(offset)?.map_or(Ok(None), |entry| part.message(&entry, None));
         self.checked(part.id(), read())
     }
 
@@ -182,9 +193,12 @@ impl Archive {
             (catalog.runs_from(queue, offset).next().cloned(), bytes)
         };
         let cut = first.filter(|(run, _)| run.first_offset < offset);
-        let entry =
-            cut.and_then(|(run, part)| self.checked(part.id(), part.entry(run.entry_of(offset))).ok());
-        bytes.saturating_sub(entry.map_or(0, |entry| entry.bytes_before.into()))
+        // Retention by size would delete too much for an overestimate.
+        let expired = cut.map_or(0, |(run, part)| {
+            self.checked(part.id(), part.entry(run.entry_of(offset)))
+                .map_or(run.bytes, |entry| entry.bytes_before)
+        });
+        bytes.saturating_sub(expired.into())
     }
 
     /// The first run of a queue that ends after `offset`: its part, offsets and first store time. Does no I/O.
@@ -194,6 +208,27 @@ impl Archive {
             .runs_from(queue, offset)
             .next()
             .map(|(run, part)| (part.id(), run.offsets(), run.first_stored_ms))
+    }
+
+    /// Narrows `offsets` to those among which `is_before` stops holding for the store times. Does no I/O.
+    pub fn narrow(
+        &self,
+        queue: Queue<'_>,
+        mut offsets: Range<u64>,
+        is_before: impl Fn(u64) -> bool,
+    ) -> Range<u64> {
+        // A run that starts with a placeholder has no first time.
+        for (run, _) in
+            self.catalog.read().runs_from(queue, offsets.start).filter(|(run, _)| run.first_stored_ms > 0)
+        {
+            let held = run.offsets();
+            if !is_before(run.last_stored_ms) {
+                let end = if is_before(run.first_stored_ms) { held.end - 1 } else { held.start };
+                return offsets.start..end.min(offsets.end).max(offsets.start);
+            }
+            offsets.start = held.end.min(offsets.end);
+        }
+        offsets
     }
 
     /// The leading units of `offsets`, at least one. Those that no part has are gaps.
@@ -230,16 +265,22 @@ impl Archive {
     pub(crate) fn message(&self, queue: Queue<'_>, offset: u64) -> io::Result<Option<Bytes>> {
         let from = self.catalog.read().neighbors(queue, offset)?.from;
         let Some((run, part)) = from.filter(|(run, _)| run.first_offset <= offset) else { return Ok(None) };
-        self.checked(part.id(), part.entry(run.entry_of(offset)).and_then(|entry| part.message(&entry)))
+        self.checked(
+            part.id(),
+            part.entry_in(&run, offset).and_then(|entry| part.message(&entry, Some(&run))),
+        )
     }
 
-    /// Marks the part as lacking if a read of it has failed.
+    /// Marks a local part as lacking if a read of it has failed.
     fn checked<T>(&self, id: PartId, result: io::Result<T>) -> io::Result<T> {
         result.map_err(|error| {
             if error.kind() == io::ErrorKind::InvalidInput {
                 return error;
             }
             let mut catalog = self.catalog.write();
+            if catalog.is_remote(id) {
+                return io::Error::other(format!("failed to read {id} from the bucket: {error}"));
+            }
             if catalog.listed.contains(&id) && catalog.lacking.insert(id) {
                 warn!(part = %id, %error, "failed to read an archive file; repairing it");
             }

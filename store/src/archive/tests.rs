@@ -12,6 +12,8 @@ use crate::sim::SimDisk;
 use crate::testing::{seed, unit};
 use crate::{Candidates, CommitlogOffset, QueueUnit};
 
+mod objects;
+
 const QUEUE: (&str, u32) = ("T", 1);
 
 fn offset_of(at: u64) -> CommitlogOffset {

@@ -277,7 +277,10 @@ impl ConsumeQueue {
         if end.0 <= min || is_before(end.0 - 1)? {
             return Ok(end);
         }
-        partition_point(min, end.0, is_before).map(QueueOffset)
+        // The archive may be in a bucket, so search it only if the log does not reach back far enough.
+        let logged = self.min_in_log().0;
+        let start = if (min + 1..end.0).contains(&logged) && is_before(logged)? { logged } else { min };
+        partition_point(start, end.0, is_before).map(QueueOffset)
     }
 
     /// The offsets of the retained messages that the log holds below `bound`.

@@ -7,6 +7,7 @@ use crate::tree::{assert_none, code_lines, read, split_tests, texts};
 /// Every crate's directory, from the bottom up, with the workspace crates that it may use.
 pub const LAYERS: &[(&str, &[&str])] = &[
     ("crates/platform", &[]),
+    ("crates/bucket", &["platform"]),
     ("crates/settings", &["platform"]),
     ("crates/tls", &["platform", "settings"]),
     ("crates/protocol", &[]),
@@ -21,6 +22,7 @@ pub const LAYERS: &[(&str, &[&str])] = &[
     (
         "broker",
         &[
+            "bucket",
             "grpc",
             "platform",
             "protocol",

@@ -167,7 +167,7 @@ fn disk_problem(node: &Node, candidate: &Profile, members: &BTreeMap<NodeId, Pro
     let emptiest = members.values().filter_map(|member| member.used_percent_with(log_bytes)).min();
     let limit = SHORT_PERCENT.max(emptiest.unwrap_or(0).saturating_add(DISK_TOLERANCE_PERCENT));
     let copied_bytes = candidate.archive_bytes.saturating_sub(candidate.lacking_bytes);
-    let archive_bytes = node.group.tables().archive().file_bytes().saturating_sub(copied_bytes);
+    let archive_bytes = node.group.tables().archive().local_bytes().saturating_sub(copied_bytes);
     match candidate.used_percent_with(log_bytes + archive_bytes) {
         None => Some("it cannot read its disk's usage".to_owned()),
         Some(used) => {

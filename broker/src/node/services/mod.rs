@@ -9,6 +9,7 @@ pub mod archiver;
 pub mod backups;
 pub mod lag_cache;
 pub mod notices;
+pub mod object_storage;
 pub mod pop;
 pub mod probations;
 pub mod profiles;
@@ -148,6 +149,8 @@ pub struct Services {
     pub headroom: Headroom,
     /// The state of the archive's tasks.
     pub archiver: Archiver,
+    /// The bucket, if any.
+    pub object_storage: object_storage::ObjectStorage,
     /// TLS for this node's ports.
     pub tls_server: Arc<tls::Server>,
     /// TLS for connections to name servers, if enabled.

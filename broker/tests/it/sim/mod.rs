@@ -10,6 +10,7 @@ mod full_disks;
 mod joins;
 mod ledger;
 mod liveness;
+mod object_storage;
 mod pops;
 mod process;
 mod replacement;

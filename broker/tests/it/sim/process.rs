@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::ledger::Position;
+use super::object_storage::ObjectStorage;
 
 /// How long the group may take to recover after the last fault.
 pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -37,6 +38,7 @@ pub type Cluster = simulator::Cluster<Brokers>;
 pub struct Brokers {
     /// Additional lines for each broker's property file.
     pub properties: &'static str,
+    pub storage: ObjectStorage,
 }
 
 /// A running broker.
@@ -117,10 +119,10 @@ impl System for Brokers {
         let group = TaskGroup::new(platform.rng.rng("broker-tasks"));
         let (shutdown, shutdown_rx) = watch::channel(false);
         let (serving, serving_rx) = oneshot::channel();
-        let config = self.config(id);
+        let (config, open_bucket) = (self.config(id), self.storage.opener(id));
         let mut main = group.spawn(&Handle::current(), async move {
             let on_serving = |node: &Arc<Node>| drop(serving.send(Arc::clone(node)));
-            run_here(config, platform, shutdown_rx, Box::new(on_serving)).await
+            run_here(config, platform, open_bucket, shutdown_rx, Box::new(on_serving)).await
         });
         let starting = async {
             tokio::select! {

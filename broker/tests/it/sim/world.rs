@@ -95,7 +95,8 @@ impl simulator::Scenario for Scenario {
             Faults::Replacement => super::replacement::PROPERTIES,
             _ => "",
         };
-        let mut cluster = Cluster::new(seed, Brokers { properties }, ledger.sends.clone());
+        let mut cluster =
+            Cluster::new(seed, Brokers { properties, ..Brokers::default() }, ledger.sends.clone());
         for machine in cluster.machines.values().filter(|_| self.lying_disks) {
             machine.disk.ignore_syncs_in(Path::new(Brokers::LOG_DIR));
         }

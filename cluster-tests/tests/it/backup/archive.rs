@@ -152,3 +152,46 @@ async fn a_part_that_no_node_has_fails_the_backup_but_the_others_are_copied() {
     assert!(parts_in(&cluster.dir().join("b/archive")).is_superset(&parts));
     group.cluster.finish().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_restored_group_neither_needs_nor_deletes_the_objects_of_the_original() {
+    let options = options("bucket").with("fileReservedTime", 72).with("localRetentionTime", "1s");
+    let group = TestGroup::start_with(options.with("archiveDeleteDelay", "1s")).await;
+    let (cluster, audit) = (&group.cluster, Queue { topic: "audit".into(), queue_id: 0 });
+    cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    let [bucket, hidden] = ["bucket", "hidden"].map(|name| cluster.dir().join(name));
+    let set = format!(
+        "updateBrokerConfig -b {} -k archiveUrl -v file://{}",
+        group.leader_addr().await,
+        bucket.display()
+    );
+    admin(cluster, &set, 1, &["No such file"]).await;
+    OsDisk.create_dir_all(&bucket).unwrap();
+    admin(cluster, &set, 0, &[]).await;
+    update(&group, "-t audit", 0, &[]).await;
+    send(&group, &audit, 140).await;
+    wait_for_usage(&group, "audit", |usage| usage["topics"][0]["archivedBytes"].as_u64() > Some(200_000))
+        .await;
+    assert_fails(cluster, "to s3://bucket", "goes to a directory").await;
+    json(cluster, "to b").await;
+    let original = OsDisk.list(&bucket).unwrap().remove(0);
+    let objects = parts_in(&original.join("parts"));
+    assert!(objects.len() >= 2 && parts_in(&cluster.dir().join("b/archive")) == objects);
+
+    OsDisk.rename(&original, &hidden).unwrap();
+    restore(&group, "b").await;
+    let own = eventually("the new group's uploads", WAIT_TIMEOUT, async || {
+        let own = OsDisk.list(&bucket).unwrap().pop()?.join("parts");
+        (parts_in(&own).len() >= objects.len()).then_some(own)
+    })
+    .await;
+    assert_eq!(
+        eventually("the messages", WAIT_TIMEOUT, async || read(&group, &audit, 0).await).await[0],
+        "0"
+    );
+    OsDisk.rename(&hidden, &original).unwrap();
+    update(&group, "-t audit -a +retention.bytes=8K", 0, &[]).await;
+    eventually("the expiry", 2 * WAIT_TIMEOUT, async || parts_in(&own).is_empty().then_some(())).await;
+    assert_eq!(parts_in(&original.join("parts")), objects);
+    group.cluster.finish().await.unwrap();
+}

@@ -14,7 +14,7 @@ use super::{FLOOD, Fixture, QUIET, wait};
 use crate::sim::process::peer_addr;
 
 impl Fixture {
-    fn first_part(&self) -> PartId {
+    pub(super) fn first_part(&self) -> PartId {
         *self.nodes().next().unwrap().group.tables().archive().parts().first().unwrap()
     }
 
@@ -24,7 +24,7 @@ impl Fixture {
             .corrupt(&self.node(id).group.archive.dir().path_of(part), page * 4_096 + 9);
     }
 
-    async fn recover_and_check(mut self) {
+    pub(super) async fn recover_and_check(mut self) {
         // A power cut that is still scheduled would strike during the checks.
         for machine in self.cluster.machines.values().filter(|machine| !machine.is_broken()) {
             machine.disk.cut_power_after(u32::MAX.into());

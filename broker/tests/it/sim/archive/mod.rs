@@ -1,5 +1,6 @@
 //! Retention by topic: a group with small disks, a flooded topic, and a quiet one that must lose nothing.
 
+mod bucket;
 mod faults;
 mod floods;
 mod limits;
@@ -44,7 +45,7 @@ impl Fixture {
     async fn start_with(seed: u64, properties: &'static str) -> Self {
         simulator::init_logging();
         println!("seed {seed}");
-        let mut cluster = Cluster::new(seed, Brokers { properties }, Ledger::default());
+        let mut cluster = Cluster::new(seed, Brokers { properties, ..Brokers::default() }, Ledger::default());
         let client = Client::new(client_platform(&cluster, 0), ClientConfig::default(), None);
         cluster.start_all().await;
         let fixture = Self { cluster, client, quiet: BTreeMap::new() };
@@ -161,10 +162,11 @@ impl Fixture {
     async fn settle(&self) {
         sleep(Duration::from_secs(15)).await;
         let is_settled = |node: &Arc<Node>| {
-            let files = node.group.archive.dir().list().unwrap();
+            let (files, table) =
+                (node.group.archive.dir().list().unwrap(), node.group.tables().archive().clone());
             node.group.is_caught_up()
                 && node.group.archive.is_complete()
-                && files.iter().eq(node.group.tables().archive().parts())
+                && files.iter().eq(table.parts().iter().filter(|id| !table.is_object(id)))
         };
         wait("all nodes have the archive", || self.nodes().all(is_settled)).await;
     }

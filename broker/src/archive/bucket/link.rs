@@ -1,0 +1,141 @@
+//! Checks a bucket before the group relies on it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use platform::Bucket;
+use raft::node_name;
+use rand::Rng;
+use store::archive::{Footer, PartId};
+use store::codec::LEVEL_ADVICE;
+use tokio::time::timeout;
+
+use super::objects::{MARKER, MARKER_TEXT, read_marker};
+use crate::node::Node;
+use crate::node::peer_call::{PeerRequest, PeerResponse};
+use crate::state::archive::{ARCHIVE_SINCE, BucketLink};
+
+/// Holds the objects that a check writes.
+const CHECK_DIR: &str = "checks";
+/// An operator's tool waits for 5 s.
+const SETTING_TIMEOUT: Duration = Duration::from_secs(4);
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Checks a new value of `archiveUrl`. Setting the current one again restores a missing marker.
+///
+/// # Errors
+/// If any member cannot use it, or it lacks the parts that the group has uploaded so far.
+pub async fn check_setting(node: &Node, url: Option<&str>, is_dry_run: bool) -> io::Result<()> {
+    let table = node.group.tables().archive().clone();
+    let Some(url) = url else {
+        return table.bucket().map_or(Ok(()), |link| {
+            Err(io::Error::other(format!(
+                "the archive is in {}, and cannot move back to the disks",
+                link.url
+            )))
+        });
+    };
+    let link = link_to(node, url)?;
+    let bucket = node.services.object_storage.open(&link)?;
+    let check = async {
+        check_access(node, &link, &*bucket, true).await?;
+        if table.bucket() != Some(&link) {
+            // `prepare` checks them all, which takes too long here.
+            for id in [table.objects().next(), table.objects().next_back()].into_iter().flatten() {
+                Footer::download(&*bucket, id).await.map_err(|_| not_copied(id))?;
+            }
+        } else if !is_dry_run {
+            bucket.put(MARKER, MARKER_TEXT.into()).await?;
+        }
+        Ok(())
+    };
+    timeout(SETTING_TIMEOUT, check).await.map_err(|_| no_response(SETTING_TIMEOUT))?
+}
+
+/// Returns the link to `url` once it is safe to commit. No part may be added meanwhile.
+pub(in crate::archive) async fn prepare(node: &Node, url: &str) -> io::Result<BucketLink> {
+    let (link, table) = (link_to(node, url)?, node.group.tables().archive().clone());
+    let bucket = node.services.object_storage.open(&link)?;
+    check_access(node, &link, &*bucket, false).await?;
+    let sizes = BTreeMap::from_iter(bucket.list(PartId::OBJECT_DIR).await?);
+    if let Some(id) = table.objects().find(|id| sizes.get(&id.object_name()) != Some(&id.bytes)) {
+        return Err(not_copied(id));
+    }
+    bucket.put(MARKER, MARKER_TEXT.into()).await?;
+    Ok(link)
+}
+
+/// Serves [`PeerRequest::CheckBucket`].
+pub async fn handle_check(node: &Node, link: &BucketLink, number: u64) -> PeerResponse {
+    let read = async { read_marker(&*node.services.object_storage.open(link)?, &check_name(number)).await };
+    match timeout(READ_TIMEOUT, read).await.unwrap_or_else(|_| Err(no_response(READ_TIMEOUT))) {
+        Ok(()) => PeerResponse::Accepted,
+        Err(error) => PeerResponse::Failed(error.to_string()),
+    }
+}
+
+fn link_to(node: &Node, url: &str) -> io::Result<BucketLink> {
+    let group_id = node.group.views.borrow().group_id;
+    let Some(group_id) = group_id.filter(|_| node.group.has_archive()) else {
+        return Err(io::Error::other(format!("it requires feature level {ARCHIVE_SINCE}; {LEVEL_ADVICE}")));
+    };
+    let (next, url) = (node.group.tables().archive().next_change(), url.to_owned());
+    Ok(match next.bucket {
+        Some(current) => BucketLink { url, ..current },
+        None => BucketLink { url, dir: format!("{:032x}", group_id.0), first_version: next.version },
+    })
+}
+
+/// Tries each kind of request. The members read a new object, which shows that they all see the same place.
+async fn check_access(
+    node: &Node,
+    link: &BucketLink,
+    bucket: &dyn Bucket,
+    needs_all: bool,
+) -> io::Result<()> {
+    let (number, own_id) = (node.rng.lock().random(), node.group.node_id());
+    let failed =
+        |verb| move |error| io::Error::other(format!("{} failed to {verb}: {error}", node_name(own_id)));
+    bucket.put(&check_name(number), MARKER_TEXT.into()).await.map_err(failed("write an object"))?;
+    let request = &PeerRequest::CheckBucket { link: link.clone(), number };
+    let read_at = |id| async move {
+        let response = if id == own_id {
+            Some(handle_check(node, link, number).await)
+        } else {
+            node.call_peer(id, request, PEER_TIMEOUT).await
+        };
+        match response {
+            Some(PeerResponse::Accepted) => None,
+            Some(PeerResponse::Failed(reason)) => {
+                Some(format!("{} failed to read a new object: {reason}", node_name(id)))
+            }
+            _ => needs_all.then(|| format!("{} did not respond, so its access is unknown", node_name(id))),
+        }
+    };
+    let failures: Vec<_> = join_all(node.group.raft.view().members.into_keys().map(read_at))
+        .await
+        .into_iter()
+        .flatten()
+        .collect();
+    bucket.delete(&check_name(number)).await.map_err(failed("delete an object"))?;
+    bucket.list(CHECK_DIR).await.map_err(failed("list objects"))?;
+    if failures.is_empty() { Ok(()) } else { Err(io::Error::other(failures.join("; "))) }
+}
+
+fn check_name(number: u64) -> String {
+    format!("{CHECK_DIR}/{number:016x}")
+}
+
+fn no_response(limit: Duration) -> io::Error {
+    io::Error::other(format!("the bucket did not respond within {} s", limit.as_secs()))
+}
+
+fn not_copied(id: PartId) -> io::Error {
+    io::Error::other(format!(
+        "it lacks {}; first copy everything below the current URL there",
+        id.object_name()
+    ))
+}

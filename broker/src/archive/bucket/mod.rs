@@ -1,0 +1,15 @@
+//! Keeping the archive in object storage. Once the archive table is *linked* to a bucket, every new part goes there.
+//!
+//! | file | job |
+//! |---|---|
+//! | `link.rs` | checks `archiveUrl` from every node, and links the table to it |
+//! | `objects.rs` | uploads parts, and downloads their footers |
+//! | `offload.rs` | finds the segments that are due to leave the disks |
+//! | `sweep.rs` | deletes obsolete objects, and finds missing ones |
+//! | `monitor.rs` | probes the bucket, and raises the alarms |
+
+pub mod link;
+pub(super) mod monitor;
+pub(super) mod objects;
+pub(super) mod offload;
+pub(super) mod sweep;

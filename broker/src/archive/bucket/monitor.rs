@@ -1,0 +1,114 @@
+//! Every node's view of the bucket: whether it responds, which objects are damaged, and how much waits to be uploaded.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use store::codec::LEVEL_ADVICE;
+use tracing::{info, warn};
+use web::health::{AlarmKind, Finding};
+
+use super::{objects, offload};
+use crate::housekeeping::disk::fullest_space;
+use crate::node::Node;
+use crate::state::archive::ARCHIVE_SINCE;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
+/// Replaces [`PROBE_INTERVAL`] while anything is wrong.
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
+/// How many damaged objects are read again at each probe.
+const RECHECKS_MAX: usize = 16;
+
+pub async fn run(node: &Arc<Node>) {
+    let (storage, mut probed, mut rounds) = (&node.services.object_storage, None, 0);
+    loop {
+        if node.group.has_bucket() {
+            // A change of the link must reach the readers before the next probe does.
+            let _ = objects::linked(node);
+            let errors = || storage.counters.errors.load(Ordering::Relaxed);
+            let is_due = probed.is_none_or(|(at, earlier_errors)| {
+                let is_suspect =
+                    errors() > earlier_errors || !node.group.archive.damaged_objects().is_empty();
+                node.monotonic() >= at + if is_suspect { RETRY_INTERVAL } else { PROBE_INTERVAL }
+            });
+            if is_due {
+                (probed, rounds) = (Some((node.monotonic(), errors())), rounds + 1);
+                check(node, rounds).await;
+            }
+        }
+        node.timer.tick(POLL_INTERVAL).await;
+    }
+}
+
+async fn check(node: &Node, round: usize) {
+    let failure = objects::probe(node).await.err().map(|error| error.to_string());
+    {
+        let mut status = node.services.object_storage.status.lock();
+        match (&status.probe_failure, &failure) {
+            (None, Some(error)) => warn!(error, "failed to read the bucket; retrying"),
+            (Some(_), None) => info!("the bucket is readable again"),
+            _ => {}
+        }
+        (status.is_up, status.probe_failure) = (failure.is_none(), failure.clone());
+    }
+    let (None, Ok(bucket)) = (failure, objects::linked(node)) else { return };
+    node.group.archive.end_outage();
+    let damaged = node.group.archive.damaged_objects();
+    let mut batches = damaged.chunks(RECHECKS_MAX);
+    let batch = batches.nth(round % batches.len().max(1)).unwrap_or_default();
+    futures_util::future::join_all(batch.iter().map(|id| node.group.archive.recheck(&*bucket, *id))).await;
+}
+
+/// The size of the segments and local parts that are due to move to the bucket. Blocks on the disk.
+pub fn backlog_bytes(node: &Node) -> u64 {
+    let table = node.group.tables().archive().clone();
+    offload::due_end(node).0.saturating_sub(node.group.log_start().0) + table.local_bytes()
+}
+
+/// Says how long the group can go without uploading. An alarm's text should rarely change, so this is coarse.
+pub fn outlook(node: &Node) -> String {
+    if node.group.is_disk_full() {
+        return "the disks are full".to_owned();
+    }
+    let growth = node.stats.log_growth.bytes_per_second(node.monotonic(), node.group.log.ends().appended.0);
+    let room =
+        fullest_space(node).ok().map(|space| space.available_bytes.saturating_sub(space.total_bytes / 10));
+    let spans = [
+        (600, "10 minutes"),
+        (3_600, "an hour"),
+        (6 * 3_600, "6 hours"),
+        (86_400, "a day"),
+        (7 * 86_400, "a week"),
+    ];
+    let seconds = room.and_then(|room| room.checked_div(growth));
+    match spans.into_iter().find(|(limit, _)| seconds.is_some_and(|seconds| seconds < *limit)) {
+        Some((_, span)) => format!("at this rate, the disks fill up within {span}"),
+        None => "sends continue until the disks fill up".to_owned(),
+    }
+}
+
+pub fn alarms(node: &Node) -> Vec<Finding> {
+    let (link, status) =
+        (node.group.tables().archive().bucket().cloned(), node.services.object_storage.status.lock().clone());
+    let Some(link) = link else {
+        let is_blocked = node.wants_bucket() && node.group.is_caught_up() && !node.group.has_archive();
+        let text = format!("archiveUrl has no effect below feature level {ARCHIVE_SINCE}; {LEVEL_ADVICE}");
+        return Vec::from_iter(is_blocked.then(|| AlarmKind::Configuration.with(text)));
+    };
+    let unreadable = status.probe_failure.map(|error| {
+        format!("failed to read {link}: {error}; consumers of its messages wait, and {}", outlook(node))
+    });
+    let damaged = node.group.archive.damaged_objects();
+    let damaged = damaged.first().map(|first| {
+        format!(
+            "{} objects are missing or damaged, starting with {link}/{}; their consumers wait until they are restored",
+            damaged.len(),
+            first.object_name()
+        )
+    });
+    let unswept =
+        status.sweep_failure.map(|error| format!("failed to delete the obsolete objects in {link}: {error}"));
+    // The first one explains the others.
+    Vec::from_iter(unreadable.or(damaged).or(unswept).map(|text| AlarmKind::Retention.with(text)))
+}

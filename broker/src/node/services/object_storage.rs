@@ -1,0 +1,107 @@
+//! The node's access to object storage, with counters of the requests, for which users pay.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use platform::{Bucket, BucketRequest, OpenBucket};
+
+use crate::state::archive::BucketLink;
+
+pub struct ObjectStorage {
+    /// A simulation replaces it before the node's tasks start.
+    pub opener: Mutex<OpenBucket>,
+    /// The bucket that the archive reads.
+    pub attached: Mutex<Option<(BucketLink, Arc<dyn Bucket>)>>,
+    pub counters: Arc<RequestCounters>,
+    pub status: Mutex<BucketStatus>,
+}
+
+#[derive(Clone, Default)]
+pub struct BucketStatus {
+    /// Whether the last probe succeeded.
+    pub is_up: bool,
+    pub probe_failure: Option<String>,
+    pub sweep_failure: Option<String>,
+}
+
+/// A listing counts once, whatever its length, and so does a request with its quick retries.
+#[derive(Default)]
+pub struct RequestCounters {
+    pub gets: AtomicU64,
+    pub puts: AtomicU64,
+    pub deletes: AtomicU64,
+    pub lists: AtomicU64,
+    pub errors: AtomicU64,
+}
+
+impl Default for ObjectStorage {
+    fn default() -> Self {
+        Self {
+            opener: Mutex::new(Arc::new(bucket::open)),
+            attached: Mutex::default(),
+            counters: Arc::default(),
+            status: Mutex::default(),
+        }
+    }
+}
+
+impl ObjectStorage {
+    /// Does no I/O.
+    ///
+    /// # Errors
+    /// If the URL is invalid.
+    pub fn open(&self, link: &BucketLink) -> io::Result<Arc<dyn Bucket>> {
+        Ok(Arc::new(Counted {
+            bucket: self.opener.lock()(&link.url, &link.dir)?,
+            counters: Arc::clone(&self.counters),
+        }))
+    }
+}
+
+struct Counted {
+    bucket: Arc<dyn Bucket>,
+    counters: Arc<RequestCounters>,
+}
+
+impl Counted {
+    fn count<T: 'static>(&self, counter: &AtomicU64, request: BucketRequest<T>) -> BucketRequest<T> {
+        counter.fetch_add(1, Ordering::Relaxed);
+        let counters = Arc::clone(&self.counters);
+        Box::pin(async move {
+            let result = request.await;
+            counters.errors.fetch_add(result.is_err().into(), Ordering::Relaxed);
+            result
+        })
+    }
+}
+
+impl Bucket for Counted {
+    fn get(&self, name: &str, range: Range<u64>) -> BucketRequest<Bytes> {
+        self.count(&self.counters.gets, self.bucket.get(name, range))
+    }
+
+    fn put(&self, name: &str, contents: Bytes) -> BucketRequest<()> {
+        self.count(&self.counters.puts, self.bucket.put(name, contents))
+    }
+
+    fn delete(&self, name: &str) -> BucketRequest<()> {
+        self.count(&self.counters.deletes, self.bucket.delete(name))
+    }
+
+    fn list(&self, dir: &str) -> BucketRequest<Vec<(String, u64)>> {
+        self.count(&self.counters.lists, self.bucket.list(dir))
+    }
+
+    fn spawn(&self, request: BucketRequest<()>) {
+        self.bucket.spawn(request);
+    }
+
+    fn blocking_limit(&self) -> Duration {
+        self.bucket.blocking_limit()
+    }
+}

@@ -1,0 +1,324 @@
+//! The archive in object storage, through faults of the bucket and of the nodes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use parking_lot::MutexGuard;
+use protocol::{Command, RequestCode, ResponseCode};
+use rand::Rng;
+use simulator::{SEGMENT_BYTES, Stop};
+use store::archive::PartId;
+use tokio::time::sleep;
+
+use super::{DISK_SEGMENTS, FLOOD, Fixture, LARGE_BYTES, QUIET, pull_quiet, queue_offsets, wait};
+use crate::sim::object_storage::{Fault, State};
+
+const LINKED: &str =
+    "cleanFileForciblyEnable=true\nenablePropertyFilter=true\narchiveUrl=s3://a\narchiveDeleteDelay=10s\n";
+const SLOW: Fault = Fault::Slow(Duration::from_secs(5));
+
+impl Fixture {
+    async fn linked(seed: u64) -> Self {
+        let fixture = Self::start_with(seed, LINKED).await;
+        wait("the link", || fixture.nodes().all(|node| node.group.has_bucket())).await;
+        fixture
+    }
+
+    /// A group with a few objects of the quiet topic, which no node has read yet.
+    async fn with_objects() -> Self {
+        let mut fixture = Self::linked(1).await;
+        fixture.set("localRetentionTime=1s").await.unwrap();
+        fixture.send_all(QUIET, 80).await;
+        fixture.settle().await;
+        assert!(fixture.stored_parts().len() > 2);
+        fixture
+    }
+
+    fn storage(&self) -> MutexGuard<'_, State> {
+        self.cluster.system.storage.lock()
+    }
+
+    async fn set(&self, properties: &'static str) -> anyhow::Result<()> {
+        let response =
+            self.call(Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body(properties)).await;
+        anyhow::ensure!(response.code == ResponseCode::SUCCESS, response.remark.unwrap_or_default());
+        Ok(())
+    }
+
+    fn url_of(&self, id: PartId) -> String {
+        format!("{}/{}", self.node(1).group.tables().archive().bucket().unwrap(), id.object_name())
+    }
+
+    fn stored_parts(&self) -> BTreeSet<PartId> {
+        self.storage().objects.keys().filter_map(|url| PartId::parse(url.rsplit('/').next()?)).collect()
+    }
+
+    async fn await_sweep(&self) {
+        wait("only the listed objects remain", || {
+            self.stored_parts() == *self.node(1).group.tables().archive().parts()
+        })
+        .await;
+    }
+
+    async fn assert_first_message_is_unavailable(&self) {
+        for id in 1..=3 {
+            assert_eq!(self.pull_at(id, 0).await.code, ResponseCode::SYSTEM_ERROR);
+        }
+    }
+
+    /// Returns how many sends were refused.
+    async fn send_segments(&mut self, count: u64) -> u64 {
+        let mut refused = 0;
+        for _ in 0..15 * count {
+            match self.send(QUIET, LARGE_BYTES).await {
+                Err(None) => break,
+                result => refused += u64::from(result.is_err()),
+            }
+        }
+        refused
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_group_moves_its_archive_and_then_outgrows_its_disks() {
+    let mut fixture = Fixture::with_archive(1).await;
+    fixture.set("archiveUrl=s3://a/prefix/").await.unwrap();
+    wait("the parts have moved", || {
+        fixture.nodes().all(|node| node.group.archive.dir().list().unwrap().is_empty())
+    })
+    .await;
+    let flood_min = fixture.node(1).group.queue_ends(FLOOD, 0).0;
+    while fixture.node(1).group.tables().archive().file_bytes() < 2 * DISK_SEGMENTS * SEGMENT_BYTES {
+        if fixture.send(QUIET, 7 * LARGE_BYTES).await.is_err() {
+            sleep(Duration::from_secs(2)).await;
+            fixture.send(QUIET, LARGE_BYTES).await.expect("the uploads make room");
+        }
+    }
+    assert_eq!(fixture.node(1).group.queue_ends(FLOOD, 0).0, flood_min);
+    fixture.cluster.stop(2, Stop::Kill).await;
+    fixture.cluster.replace_disk(2);
+    fixture.recover_and_check().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_url_is_refused_unless_every_node_can_use_it_and_it_has_the_objects() {
+    let fixture = Fixture::with_objects().await;
+    let refusal = async |setting| fixture.set(setting).await.unwrap_err().to_string();
+    for id in 1..=3 {
+        fixture.storage().expired = [id].into();
+        let text = refusal("archiveUrl=s3://b").await;
+        assert!(text.contains(&format!("n{} failed", id - 1)) && text.contains("ExpiredToken"), "{text}");
+    }
+    fixture.storage().expired.clear();
+    assert!(refusal("archiveUrl=none").await.contains("cannot move back"));
+    assert!(refusal("archiveUrl=s3://b").await.contains("first copy"));
+
+    let objects = std::mem::take(&mut fixture.storage().objects);
+    fixture.storage().objects =
+        objects.into_iter().map(|(url, object)| (url.replace("s3://a", "s3://b"), object)).collect();
+    fixture.set("archiveUrl=s3://b").await.unwrap();
+    fixture.recover_and_check().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_that_fills_the_disks_refuses_sends_and_deletes_nothing() {
+    let mut fixture = Fixture::with_objects().await;
+    fixture.storage().fault = Fault::Unreachable;
+    fixture.cluster.cut_all_power().await;
+    fixture.cluster.end_faults().await;
+    fixture.limit_disks();
+    wait("the alarm", || fixture.has_alarm("failed to read s3://a/")).await;
+    fixture.assert_first_message_is_unavailable().await;
+    assert_eq!(fixture.send_segments(5).await, 0);
+    assert_eq!(fixture.pull_at(1, 80).await.code, ResponseCode::SUCCESS);
+    assert!(fixture.send_segments(DISK_SEGMENTS).await > 0);
+    for _ in 0..60 {
+        drop(fixture.send(QUIET, LARGE_BYTES).await);
+        sleep(Duration::from_secs(2)).await;
+    }
+
+    fixture.storage().fault = Fault::None;
+    wait("the alarms end", || !fixture.has_alarm("failed to")).await;
+    assert_eq!(fixture.send_segments(5).await, 0);
+    fixture.recover_and_check().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unusable_url_in_the_files_raises_an_alarm_and_deletes_nothing() {
+    let mut fixture = Fixture::start(1).await;
+    fixture.storage().expired = [1, 2, 3].into();
+    fixture.cluster.system.properties = LINKED;
+    fixture.cluster.cut_all_power().await;
+    fixture.cluster.end_faults().await;
+    fixture.limit_disks();
+    wait("the alarm", || fixture.has_alarm("archiveUrl=s3://a is not usable")).await;
+    assert!(fixture.send_segments(DISK_SEGMENTS).await > 0);
+    sleep(Duration::from_secs(45)).await;
+    fixture.storage().expired.clear();
+    wait("the first upload", || fixture.node(1).group.tables().archive().has_topic(QUIET)).await;
+    fixture.recover_and_check().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_killed_or_deposed_during_an_upload_loses_nothing() {
+    for is_killed in [true, false] {
+        let mut fixture = Fixture::with_objects().await;
+        let (puts, leader) = (fixture.storage().started_puts, fixture.leader().await.group.node_id());
+        fixture.storage().fault = Fault::Slow(Duration::from_secs(15));
+        fixture.send_all(QUIET, 30).await;
+        wait("an upload", || fixture.storage().started_puts > puts).await;
+        if is_killed {
+            fixture.cluster.stop(leader, Stop::Kill).await;
+        } else {
+            fixture.cluster.isolate(leader);
+        }
+        fixture.storage().fault = Fault::None;
+        sleep(Duration::from_secs(40)).await;
+        fixture.cluster.end_faults().await;
+        fixture.await_sweep().await;
+        fixture.recover_and_check().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_altered_or_truncated_object_stops_its_consumers_until_it_is_back() {
+    let damages: [fn(Vec<u8>) -> Option<Vec<u8>>; 3] =
+        [|_| None, |bytes| Some([&[!bytes[0]], &bytes[1..]].concat()), |bytes| Some(bytes[..100].to_vec())];
+    for damage in damages {
+        let fixture = Fixture::with_objects().await;
+        let url = fixture.url_of(fixture.first_part());
+        let intact = fixture.storage().objects.remove(&url).unwrap();
+        let damaged = damage(intact.to_vec());
+        let is_seen_in_listing = damaged.as_ref().map(Vec::len) != Some(intact.len());
+        fixture.storage().objects.extend(damaged.map(|bytes| (url.clone(), bytes.into())));
+        sleep(Duration::from_secs(25)).await;
+        assert_eq!(fixture.has_alarm(&url), is_seen_in_listing);
+        fixture.assert_first_message_is_unavailable().await;
+        assert!(fixture.has_alarm(&url));
+        assert_eq!(fixture.pull_at(1, 20).await.code, ResponseCode::SUCCESS);
+
+        fixture.storage().objects.insert(url.clone(), intact);
+        wait("the alarm ends", || !fixture.has_alarm(&url)).await;
+        fixture.assert_quiet_is_whole().await;
+        fixture.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_of_a_slow_or_throttling_bucket_gets_exactly_its_messages() {
+    for fault in [SLOW, Fault::Throttled(2)] {
+        let fixture = Fixture::with_objects().await;
+        fixture.storage().fault = fault;
+        let (mut offset, mut found, mut failures) = (0, Vec::new(), 0);
+        while offset < 80 {
+            let request = pull_quiet(offset)
+                .with("expressionType", "SQL92")
+                .with("subscription", "n = 3 OR n = 20 OR n = 35");
+            let response = fixture.call(request).await;
+            if response.code == ResponseCode::SYSTEM_ERROR {
+                failures += 1;
+                assert!(failures < 100, "{response:?}");
+                sleep(Duration::from_secs(1)).await;
+            } else {
+                found.extend(queue_offsets(&response));
+                offset = response.ext.required_i64("nextBeginOffset").unwrap();
+            }
+        }
+        assert_eq!((found, failures > 0), (vec![3, 20, 35], true), "{fault:?}");
+        fixture.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_objects_and_orphans_are_deleted_late_and_nothing_else_is() {
+    let fixture = Fixture::with_objects().await;
+    let first = fixture.first_part();
+    let [orphan, newer] =
+        [PartId { crc32c: 1, ..first }, PartId { version: 999, ..first }].map(|id| fixture.url_of(id));
+    let foreign = [format!("{orphan}.bak"), format!("s3://a/other/{}", first.object_name())];
+    let all = foreign.iter().chain([&orphan, &newer]);
+    fixture.storage().objects.extend(all.map(|url| (url.clone(), "text".into())));
+    let before = fixture.storage().objects.clone();
+    fixture.configure(QUIET, &[("retention.time", "1s")]).await;
+    sleep(Duration::from_secs(60)).await;
+    assert!(fixture.has_alarm("a copy of its disks") && fixture.storage().objects == before);
+
+    fixture.storage().objects.remove(&newer);
+    wait("the next listing", || !fixture.has_alarm("a copy of its disks")).await;
+    assert_eq!(fixture.storage().objects.len(), before.len() - 1);
+    wait("only the marker remains", || fixture.storage().objects.len() == foreign.len() + 1).await;
+    assert!(foreign.iter().all(|url| fixture.storage().objects.contains_key(url)));
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_uploaded_to_an_empty_mount_point() {
+    let mut fixture = Fixture::with_objects().await;
+    let objects = std::mem::take(&mut fixture.storage().objects);
+    fixture.send_all(QUIET, 45).await;
+    wait("the alarm", || fixture.has_alarm("failed to archive")).await;
+    assert!(std::mem::replace(&mut fixture.storage().objects, objects).is_empty());
+    fixture.recover_and_check().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_group_only_probes_and_a_restart_needs_no_request() {
+    let mut fixture = Fixture::with_objects().await;
+    fixture.set("archiveDeleteDelay=1h").await.unwrap();
+    fixture.configure(QUIET, &[("retention.time", "365d")]).await;
+    let before = fixture.storage().requests;
+    sleep(Duration::from_secs(60)).await;
+    assert!(fixture.storage().requests - before <= 3 * 2);
+
+    fixture.storage().fault = Fault::Unreachable;
+    fixture.cluster.stop(1, Stop::Kill).await;
+    fixture.cluster.start(1).await;
+    wait("the node has caught up", || fixture.node(1).group.is_caught_up()).await;
+    assert!(fixture.node(1).group.archive.is_complete());
+    fixture.stop().await;
+}
+
+async fn run_random_faults(seed: u64) {
+    let mut fixture = Fixture::linked(seed).await;
+    fixture.set("localRetentionTime=2s").await.unwrap();
+    for _ in 0..12 {
+        let faults =
+            [Fault::None, Fault::None, Fault::Unreachable, SLOW, Fault::Throttled(4), Fault::LostResponses];
+        let (id, rng) = (fixture.cluster.pick_any(), &mut fixture.cluster.rng);
+        let (fault, steps, pause_ms) =
+            (faults[rng.random_range(0..faults.len())], rng.random_range(1..150), rng.random_range(0..8_000));
+        fixture.storage().fault = fault;
+        match fixture.cluster.rng.random_range(0..5) {
+            0 => fixture.cluster.stop(id, Stop::Kill).await,
+            1 => fixture.cluster.cut_all_power().await,
+            2 => fixture.cluster.isolate(id),
+            3 => fixture.storage().expired = [id].into(),
+            _ => fixture.cluster.schedule_power_cut(id, steps),
+        }
+        for _ in 0..3 {
+            fixture.send_segments(1).await;
+            sleep(Duration::from_secs(1)).await;
+            fixture.cluster.check_nodes().await;
+        }
+        fixture.cluster.end_faults().await;
+        fixture.limit_disks();
+        sleep(Duration::from_millis(pause_ms)).await;
+        fixture.cluster.restart_failed().await;
+    }
+    fixture.storage().expired.clear();
+    fixture.storage().fault = Fault::None;
+    fixture.recover_and_check().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn random_faults_of_the_bucket_and_the_nodes_lose_nothing() {
+    run_random_faults(0).await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow"]
+async fn random_faults_of_the_bucket_and_the_nodes_lose_nothing_with_more_seeds() {
+    for seed in 1..6 {
+        run_random_faults(seed).await;
+    }
+}

@@ -1,0 +1,13 @@
+//! [`platform::Bucket`] for `s3://` and `file://` URLs, on top of the `object_store` crate.
+//!
+//! A URL names only a place. The endpoint and the credentials come from this machine, so that they never enter the log,
+//! and so that whoever may set a URL cannot have them sent elsewhere.
+
+mod client;
+mod error;
+mod location;
+mod profile;
+mod s3;
+
+pub use client::open;
+pub use location::Location;
