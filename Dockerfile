@@ -1,4 +1,4 @@
-# The Trireme image: one binary and its shared libraries, without a shell. docs/docker.md describes it.
+# The Trireme image: one binary, its shared libraries and CA certificates, without a shell. docs/docker.md describes it.
 #   docker build -t trireme .
 
 ARG RUST_IMAGE=rust:1.95-bookworm

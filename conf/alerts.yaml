@@ -247,6 +247,29 @@ groups:
             index.
           runbook_url: docs/troubleshooting.md#the-indexes-cannot-be-written
 
+      - alert: TriremeBucketUnreadable
+        expr: rocketmq_bucket_up == 0 or rocketmq_bucket_damaged_objects > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Node {{ $labels.peer_id }} of group {{ $labels.node_id }} cannot read its bucket, or some of the objects.
+          runbook_url: docs/troubleshooting.md#the-bucket-fails
+
+      # A backlog that shrinks is left alone, such as that of a group which has just got its bucket.
+      - alert: TriremeUploadsBehind
+        expr: |
+          min_over_time(rocketmq_bucket_backlog_bytes[5m]) >= rocketmq_bucket_backlog_bytes offset 5m > 0
+          and increase(rocketmq_bucket_errors_total[5m]) > 0
+          or min_over_time(rocketmq_bucket_backlog_bytes[5m]) > rocketmq_bucket_backlog_bytes offset 15m > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Node {{ $labels.peer_id }} of group {{ $labels.node_id }} has {{ $value | humanize1024 }}B waiting to be
+            uploaded.
+          runbook_url: docs/troubleshooting.md#the-bucket-fails
+
   - name: trireme-consumers
     rules:
       # Only the leader reports lag. The range keeps the alert active across a failover.
@@ -420,7 +443,7 @@ groups:
             or ALERTS{alertname=~"Trireme(UnreadMessagesDeleted|NameServerDown)"}
           )
           unless on (job, namespace, cluster, exported_cluster, node_id, peer_id)
-            ALERTS{alertname=~"Trireme(DiskFull|LogDamaged|IndexWritesFailing|Certificate.+)"}
+            ALERTS{alertname=~"Trireme(DiskFull|LogDamaged|IndexWritesFailing|BucketUnreadable|Certificate.+)"}
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -233,6 +233,30 @@ tests:
           - {value: 1, labels: '{alertname="TriremeLogRepaired", severity="warning", peer_id="n0"}'}
           - {value: 1, labels: '{alertname="TriremeIndexWritesFailing", severity="warning", peer_id="n0"}'}
 
+  - name: the bucket fails, or its backlog is stuck or grows
+    interval: 1m
+    input_series:
+      - {series: 'rocketmq_raft_ready{peer_id="n2"}', values: 1x30}
+      - {series: 'rocketmq_bucket_up{peer_id="n0"}', values: 0x30}
+      - {series: 'rocketmq_bucket_up{peer_id="n2"}', values: 1x27 0x2}
+      - {series: 'rocketmq_bucket_damaged_objects{peer_id="n1"}', values: 1x30}
+      - {series: 'rocketmq_bucket_backlog_bytes{peer_id="n0"}', values: 100x30}
+      - {series: 'rocketmq_bucket_backlog_bytes{peer_id="n1"}', values: 100+1x30}
+      - {series: 'rocketmq_bucket_backlog_bytes{peer_id="n2"}', values: 100-1x30}
+      - {series: 'rocketmq_bucket_errors_total{peer_id="n0"}', values: 0+1x30}
+      - {series: 'rocketmq_bucket_errors_total{peer_id="n2"}', values: 0+1x30}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: TriremeBucketUnreadable}
+      - {eval_time: 14m, alertname: TriremeUploadsBehind}
+    promql_expr_test:
+      - eval_time: 30m
+        expr: *firing
+        exp_samples:
+          - {value: 1, labels: '{alertname="TriremeBucketUnreadable", severity="critical", peer_id="n0"}'}
+          - {value: 1, labels: '{alertname="TriremeBucketUnreadable", severity="critical", peer_id="n1"}'}
+          - {value: 1, labels: '{alertname="TriremeUploadsBehind", severity="warning", peer_id="n0"}'}
+          - {value: 1, labels: '{alertname="TriremeUploadsBehind", severity="warning", peer_id="n1"}'}
+
   - name: consumer lag outlasts a failover
     interval: 1m
     input_series:

@@ -91,6 +91,13 @@ class Image(unittest.TestCase):
         owned = [path for path in self.image.root.rglob("*") if path.lstat().st_uid != 0]
         self.assertEqual(owned, [self.image.root / DATA.lstrip("/")])
 
+    def test_it_has_the_certificates_to_connect_to_a_bucket(self):
+        variables = ["AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret", "AWS_ENDPOINT_URL=https://127.0.0.1:1"]
+        container = self.docker_run(*(f"-e{each}" for each in variables), "trireme", *SMALL_SEGMENTS, "--set", "archiveUrl=s3://bucket")
+        self.run_manual_steps(container)
+        # Without them, it would not get as far as connecting.
+        wait_for("the alarm", lambda: "write an object: Connection refused" in container.output_of("trireme", "admin", "events"), TIMEOUT_S)
+
     def test_one_docker_run_serves_the_host_across_a_failover_and_keeps_its_data(self):
         command = manual_commands("docker run ")[0]
         container = self.docker_run(*command)
