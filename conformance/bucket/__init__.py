@@ -1,0 +1,1 @@
+"""Object storage, against a real S3 server."""
