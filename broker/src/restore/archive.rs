@@ -48,6 +48,13 @@ impl ArchivePlan {
         self.absent.iter().filter(|(_, successor)| successor.is_none()).map(|(id, _)| id.bytes).sum()
     }
 
+    /// The parts that no run of the backup has copied yet.
+    pub fn uncopied(&self) -> Vec<PartId> {
+        let absent =
+            self.absent.iter().filter(|(id, successor)| successor.is_none() && !self.damaged.contains(id));
+        absent.map(|(id, _)| *id).collect()
+    }
+
     /// Whether some of it comes from later parts, which lack the messages that had expired by then.
     pub fn uses_successors(&self) -> bool {
         self.absent.iter().any(|(_, successor)| successor.is_some())

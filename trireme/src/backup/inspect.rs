@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use admin::progress::{Progress, bytes, duration};
 use anyhow::anyhow;
+use broker::restore::{Plan, Target};
 use platform::Platform;
 use serde_json::json;
 use store::archive::PartId;
@@ -107,15 +108,27 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let audit = audit.map_err(|error| with_advice(error, &args.dir))?;
     let is_intact = audit.findings.is_empty();
     let is_repaired = repairs && !is_intact && audit.intact.is_some();
+    // The manifest does not list the parts, so only the restored state tells which ones are needed.
+    let plan = Backup::open(disk, &args.dir).ok().and_then(|backup| Plan::new(&backup, Target::End).ok());
+    let uncopied = plan.map(|plan| plan.archive.uncopied()).unwrap_or_default();
+    let mut lines = audit_lines(&audit, &args.dir, is_repaired);
+    lines.extend(uncopied.first().map(|first| {
+        format!(
+            "incomplete: {} archive files have not been copied, starting with {first}; a restore to the end would lack their \
+             messages. Run `trireme backup to`, or let it catch up",
+            uncopied.len()
+        )
+    }));
     let json = json!({
-        "intact": is_intact,
+        "uncopiedArchiveFiles": uncopied.len(),
+        "intact": is_intact && uncopied.is_empty(),
         "repaired": is_repaired,
         "damagedArchiveFiles": audit.damaged_parts.len(),
         "damaged": audit.findings.iter().map(finding_json).collect::<Vec<_>>(),
         "backup": audit.intact.as_ref().map(text::manifest_json),
     });
-    text::print(args.json, &json, &audit_lines(&audit, &args.dir, is_repaired));
-    Ok(if is_intact || is_repaired { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    text::print(args.json, &json, &lines);
+    Ok(if (is_intact || is_repaired) && uncopied.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn damaged_part_line(id: &PartId) -> String {

@@ -149,6 +149,7 @@ async fn a_part_that_no_node_has_fails_the_backup_but_the_others_are_copied() {
         OsDisk.remove_file(&dir.join(&lost)).unwrap();
     }
     assert_fails(cluster, "to b --wait 1", "run the command again").await;
+    assert_fails(cluster, "verify b", "have not been copied").await;
     assert!(parts_in(&cluster.dir().join("b/archive")).is_superset(&parts));
     group.cluster.finish().await.unwrap();
 }
