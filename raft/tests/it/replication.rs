@@ -115,7 +115,7 @@ async fn ordered_calls_arrive_in_order_and_are_not_blocked_by_other_calls() {
         // A node reopens its connections when it joins a group, which fails the pending calls.
         wait_for("the group to form", || {
             let views = [caller.view(), callee.view()];
-            let is_formed = views.iter().all(|view| !view.fenced) && views.iter().any(|view| view.is_ready());
+            let is_formed = views.iter().all(|view| !view.fenced) && views.iter().any(raft::View::is_ready);
             if is_formed { Ok(()) } else { Err(views) }
         })
         .await;
