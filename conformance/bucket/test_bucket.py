@@ -187,7 +187,13 @@ def test_a_leader_dies_during_an_upload_and_a_long_listing_finds_the_orphans(clu
     start(cluster, "localRetentionTime=1s")
     parts, is_uploading, is_released = fill(cluster, seaweed), threading.Event(), threading.Event()
     cluster.callback(is_released.set)
-    gateway.fault = lambda method, _: (is_uploading.set() or is_released.wait()) and None if method == "PUT" else None
+
+    def hold_uploads(method, path):
+        if method == "PUT" and "/parts/" in path:
+            is_uploading.set()
+            is_released.wait()
+
+    gateway.fault = hold_uploads
     produce(cluster, range(100, 150))
     assert is_uploading.wait(TIMEOUT_S)
     cluster.leader().kill()
@@ -205,6 +211,15 @@ def test_a_leader_dies_during_an_upload_and_a_long_listing_finds_the_orphans(clu
     gateway.requests.clear()
     is_released.set()
     wait_for("the late upload to go", lambda: "DELETE" in dict(gateway.requests) and seaweed.children(parts) == foreign, TIMEOUT_S)
+
+
+def test_a_restart_does_not_pass_for_a_second_group(cluster, seaweed):
+    start(cluster, "localRetentionTime=1s", nodes=1)
+    leaders = fill(cluster, seaweed).replace("/parts", "/leaders")
+    (first,) = wait_for("the claim", lambda: seaweed.children(leaders), TIMEOUT_S)
+    cluster.leader().kill()
+    cluster.heal()
+    wait_for("the next claim", lambda: first not in seaweed.children(leaders), TIMEOUT_S)
 
 
 def test_virtual_host_style(cluster, seaweed, gateway, monkeypatch):

@@ -94,9 +94,16 @@ pub(super) async fn cut(
 ) -> Result<(), ArchiveError> {
     let node = &writer.node;
     let tables = node.group.tables().clone();
+    // A lease that cannot be copied holds back only its own queue.
+    let mut relocated = Ok(());
     for ((topic, queue_id), offsets) in leases_below(&tables, &starts, false) {
-        let pinned = PinnedQueue { topic, queue_id, offsets: offsets.into_iter().collect() };
-        relocate::copy(node, writer.term, pinned, || true).await?;
+        let pinned = PinnedQueue { topic: topic.clone(), queue_id, offsets: offsets.into_iter().collect() };
+        if let Err(error) = relocate::copy(node, writer.term, pinned, || true).await {
+            relocated = Err(io::Error::new(
+                error.kind(),
+                format!("a popped message holds back queue {queue_id} of {topic}: {error}"),
+            ));
+        }
     }
     let tables = node.group.tables().clone();
     for ((topic, queue_id), offsets) in leases_below(&tables, &starts, !is_forced) {
@@ -116,7 +123,7 @@ pub(super) async fn cut(
         writer.commit(&effect).await?;
         node.services.deleted_unread.record(&node.events, &lost, node.monotonic());
     }
-    Ok(())
+    Ok(relocated?)
 }
 
 /// The leased messages below `starts` that have no relocated copy.

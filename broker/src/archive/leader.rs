@@ -8,7 +8,8 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::arrivals::Arrivals;
-use super::bucket::{link, monitor, offload};
+use super::bucket::link::{self, CopyCheck, VerifiedCopy};
+use super::bucket::{monitor, offload};
 use super::change::{ArchiveError, PART_BYTES, Writer};
 use super::pressure::Relief;
 use super::{expire, merge, step};
@@ -33,6 +34,7 @@ struct Leader {
     relief: Relief,
     review_at: Duration,
     merge_at: Duration,
+    copy: VerifiedCopy,
     link_at: Duration,
     offload_at: Duration,
     /// The first and the last failure of the current episode.
@@ -77,6 +79,7 @@ impl Leader {
             relief: Relief::default(),
             review_at: now + RETRY_INTERVAL,
             merge_at: now + REVIEW_INTERVAL,
+            copy: VerifiedCopy::default(),
             link_at: now,
             offload_at: now,
             failed_at: None,
@@ -127,13 +130,21 @@ impl Leader {
         let Some(url) = url.filter(|url| node.monotonic() >= self.link_at && is_new(url)) else {
             return Ok(());
         };
+        let mut failed = |error| {
+            self.link_at = node.monotonic() + REVIEW_INTERVAL;
+            ArchiveError::Link(url.clone(), error)
+        };
+        let caveat = match self.copy.advance(&node, &url).await.map_err(&mut failed)? {
+            CopyCheck::Unfinished => return Ok(()),
+            CopyCheck::Intact => "",
+            CopyCheck::Skipped => {
+                "; only the objects' sizes were checked, because the old bucket was unreadable"
+            }
+        };
         let mut change = self.writer.begin().await?;
-        let link = link::prepare(&node, &url).await;
-        self.link_at = node.monotonic() + REVIEW_INTERVAL;
-        let text = format!(
-            "the archive now uses {}",
-            change.bucket.insert(link.map_err(|error| ArchiveError::Link(url.clone(), error))?)
-        );
+        let link = change.bucket.insert(link::prepare(&node, &url).await.map_err(failed)?);
+        let text = format!("the archive now uses {link}{caveat}");
+        self.copy = VerifiedCopy::default();
         self.writer.commit(&change).await?;
         info!("{text}");
         node.events.record("retention", text, json!({"archiveUrl": url}));

@@ -92,7 +92,7 @@ fn fill_of(node: &Node, table: &ArchiveTable, id: PartId) -> Option<Fill> {
         fill.retained += (u64::from(run.bytes) * count).div_ceil(held.end - held.start);
         fill.total += u64::from(run.bytes);
     }
-    Some(fill)
+    (fill.retained == 0 || !archive.is_damaged_object(id)).then_some(fill)
 }
 
 /// Chooses adjacent parts to replace with one, or with none.

@@ -8,7 +8,7 @@
 //! is void and is never delivered.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use platform::watch;
 use protocol::message::{self, UnitError, UnitFields, properties};
 use raft::Proposal;
+use remoting::LogLimit;
 use tokio::sync::mpsc;
 use tracing::{debug, error, warn};
 
@@ -254,7 +255,11 @@ fn copy_expired(node: &Node, expired: &ExpiringRange, budget: &mut usize) -> Ret
                 batch.revive.uncopied.push(held);
             }
             Err(error) => {
-                warn!(topic = expired.queue.topic, offset = held.offset, %error, "failed to read a popped message; retrying");
+                static LOG_LIMIT: LazyLock<LogLimit> = LazyLock::new(LogLimit::default);
+                if let Some(suppressed) = LOG_LIMIT.admit() {
+                    let (topic, group, offset) = (&expired.queue.topic, &expired.queue.group, held.offset);
+                    warn!(topic, group, offset, %error, suppressed, "failed to read a popped message; retrying");
+                }
                 batch.units.truncate(before);
                 needs_retry = true;
             }

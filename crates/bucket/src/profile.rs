@@ -60,7 +60,7 @@ fn parse(text: &str, wanted: &str) -> Profile {
         if let Some((section, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             is_wanted = section.trim().trim_start_matches("profile ").trim() == wanted;
         } else if let Some((name, value)) = line
-            .split_once('=')
+            .split_once(['=', ':'])
             .filter(|(_, value)| is_wanted && !value.is_empty() && !line.starts_with(['#', ';']))
         {
             profile.insert(
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn the_environment_overrides_the_selected_profile() {
-        let text = "\u{feff}[default]\r\nAWS_ACCESS_KEY_ID = a \r\naws_session_token=t==\r\n#region=r\r\n[profile p]\ns3 =\n  addressing_style = virtual";
+        let text = "\u{feff}[default]\r\nAWS_ACCESS_KEY_ID = a \r\naws_session_token: t==\r\n#region=r\r\n[profile p]\ns3 =\n  addressing_style = virtual";
         assert_eq!(merged(text, &[]).unwrap(), ["a", "t=="]);
         assert_eq!(merged(text, &[("access_key_id", "b")]).unwrap(), ["b"]);
         assert_eq!(merged(text, &[("profile", "p")]).unwrap(), ["virtual", "p"]);

@@ -26,6 +26,7 @@ pub(crate) use dir::{list_parts, read_chunk};
 pub use footer::Footer;
 pub use id::PartId;
 pub use layout::Run;
+pub use objects::verify_object;
 pub use part::Part;
 pub use reader::Archive;
 pub use spare::Spare;

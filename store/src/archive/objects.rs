@@ -3,6 +3,7 @@
 //! A node has such a part once it has its footer. A failed read does not change that, since no other node has a better copy.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use platform::Bucket;
@@ -13,6 +14,23 @@ use super::id::PartId;
 use super::pages::{self, PAGE_BYTES};
 use super::part::{Part, Source};
 use super::reader::Archive;
+
+const VERIFY_BYTES: u64 = 4 << 20;
+
+/// Downloads a part's object, and checks every page.
+///
+/// # Errors
+/// If the bucket fails, or the object is missing or damaged.
+pub async fn verify_object(bucket: &dyn Bucket, id: PartId) -> io::Result<()> {
+    for at in (0..id.bytes).step_by(VERIFY_BYTES as usize) {
+        verify_pages(bucket, id, at..id.bytes.min(at + VERIFY_BYTES)).await?;
+    }
+    Ok(())
+}
+
+async fn verify_pages(bucket: &dyn Bucket, id: PartId, range: Range<u64>) -> io::Result<()> {
+    pages::verified(&id, bucket.get(&id.object_name(), range.clone()).await?.into(), range.start).map(drop)
+}
 
 impl Archive {
     /// Sets the bucket, and how much of it may be cached in memory.
@@ -39,8 +57,20 @@ impl Archive {
         Ok(())
     }
 
-    /// The listed parts whose objects were found missing or altered, oldest first.
+    /// The listed parts whose objects are known to be missing, altered or unreadable, oldest first.
     pub fn damaged_objects(&self) -> Vec<PartId> {
+        let mut ids = self.suspect_objects();
+        ids.retain(|id| self.is_damaged_object(*id));
+        ids
+    }
+
+    /// Whether it is one of the [damaged objects](Self::damaged_objects).
+    pub fn is_damaged_object(&self, id: PartId) -> bool {
+        self.remote.damaged().get(&id).is_some_and(|damage| damage.is_confirmed)
+    }
+
+    /// The listed parts of which a read has failed, for any reason.
+    pub fn suspect_objects(&self) -> Vec<PartId> {
         let catalog = self.catalog.read();
         let mut damaged = self.remote.damaged();
         damaged.retain(|id, _| catalog.listed.contains(id));
@@ -52,15 +82,13 @@ impl Archive {
         self.remote.record_damage(id, id.bytes.saturating_sub(1) / PAGE_BYTES * PAGE_BYTES..id.bytes);
     }
 
-    /// Reads the damaged pages of an object again, and forgets the damage if it is gone.
-    ///
-    /// # Errors
-    /// If they are still unreadable.
-    pub async fn recheck(&self, bucket: &dyn Bucket, id: PartId) -> io::Result<()> {
-        let Some(range) = self.remote.damaged().get(&id).cloned() else { return Ok(()) };
-        pages::verified(&id, bucket.get(&id.object_name(), range.clone()).await?.into(), range.start)?;
-        self.remote.damaged().remove(&id);
-        Ok(())
+    /// Repeats the failed read of a suspect object, which clears or confirms the damage. Call it while the bucket responds.
+    pub async fn recheck(&self, bucket: &dyn Bucket, id: PartId) {
+        let Some(damage) = self.remote.damaged().get(&id).cloned() else { return };
+        match verify_pages(bucket, id, damage.pages.clone()).await {
+            Ok(()) => drop(self.remote.damaged().remove(&id)),
+            Err(_) => self.remote.record_damage(id, damage.pages),
+        }
     }
 
     /// If a message is in the bucket, interpolates its store time within its run. Does no I/O.

@@ -105,11 +105,7 @@ impl Archive {
     /// The part, unless it is missing or known to be damaged.
     pub fn intact(&self, id: PartId) -> Option<Arc<Part>> {
         let catalog = self.catalog.read();
-        catalog
-            .loaded
-            .get(&id)
-            .filter(|_| !catalog.lacking.contains(&id) && !self.remote.damaged().contains_key(&id))
-            .cloned()
+        catalog.loaded.get(&id).filter(|_| !catalog.lacking.contains(&id)).cloned()
     }
 
     /// See [`PartDir::read_chunk`].

@@ -29,6 +29,14 @@ struct Download {
     done: Condvar,
 }
 
+/// Pages of an object that could not be read.
+#[derive(Clone)]
+pub(super) struct Damage {
+    pub pages: Range<u64>,
+    /// Whether the cause is known to be this object, rather than the bucket.
+    pub is_confirmed: bool,
+}
+
 #[derive(Default)]
 pub(super) struct Remote(Mutex<State>);
 
@@ -44,8 +52,7 @@ struct State {
     requests: usize,
     /// Why the bucket seems to be down. Until it responds again, readers start their downloads but do not wait for them.
     outage: Option<String>,
-    /// The objects that are missing or altered, each with the pages that showed it.
-    damaged: BTreeMap<PartId, Range<u64>>,
+    damaged: BTreeMap<PartId, Damage>,
 }
 
 impl Remote {
@@ -62,15 +69,8 @@ impl Remote {
         window_bytes: u64,
         ahead_to: u64,
     ) -> io::Result<Vec<u8>> {
-        use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
-        let result = self
-            .fetch(id, range.clone(), window_bytes, ahead_to)
-            .and_then(|chunk| pages::verified(&id, chunk, range.start));
-        if result.as_ref().is_err_and(|error| matches!(error.kind(), InvalidData | NotFound | UnexpectedEof))
-        {
-            self.record_damage(id, range);
-        }
-        result
+        let chunk = self.fetch(id, range.clone(), window_bytes, ahead_to)?;
+        pages::verified(&id, chunk, range.start).inspect_err(|_| self.record_damage(id, range))
     }
 
     fn fetch(
@@ -106,14 +106,14 @@ impl Remote {
     pub fn record_damage(&self, id: PartId, range: Range<u64>) {
         let mut state = self.0.lock();
         state.remove(|(part, start, end)| *part == id && *start < range.end && range.start < *end);
-        state.damaged.insert(id, range);
+        state.damaged.insert(id, Damage { pages: range, is_confirmed: true });
     }
 
     pub fn end_outage(&self) {
         self.0.lock().outage = None;
     }
 
-    pub fn damaged(&self) -> MappedMutexGuard<'_, BTreeMap<PartId, Range<u64>>> {
+    pub fn damaged(&self) -> MappedMutexGuard<'_, BTreeMap<PartId, Damage>> {
         MutexGuard::map(self.0.lock(), |state| &mut state.damaged)
     }
 
@@ -190,8 +190,11 @@ impl State {
         let is_outage =
             |error: &&io::Error| matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::Other);
         self.outage = result.as_ref().err().filter(is_outage).map(ToString::to_string);
-        if result.is_err() {
-            self.remove(|other| *other == window);
+        let Err(error) = result else { return };
+        self.remove(|other| *other == window);
+        let is_confirmed = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof);
+        if is_confirmed || !self.damaged.contains_key(&window.0) {
+            self.damaged.insert(window.0, Damage { pages: window.1..window.2, is_confirmed });
         }
     }
 

@@ -1,6 +1,6 @@
 //! Checks a bucket before the group relies on it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use futures_util::future::join_all;
 use platform::Bucket;
 use raft::node_name;
 use rand::Rng;
-use store::archive::{Footer, PartId};
+use store::archive::{Footer, PartId, verify_object};
 use store::codec::LEVEL_ADVICE;
 use tokio::time::timeout;
 
-use super::objects::{MARKER, MARKER_TEXT, read_marker};
+use super::objects::{MARKER, MARKER_TEXT, probe, read_marker};
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::state::archive::{ARCHIVE_SINCE, BucketLink};
@@ -23,6 +23,7 @@ const CHECK_DIR: &str = "checks";
 const SETTING_TIMEOUT: Duration = Duration::from_secs(4);
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+const VERIFIED_AT_ONCE: usize = 4;
 
 /// Checks a new value of `archiveUrl`. Setting the current one again restores a missing marker.
 ///
@@ -53,6 +54,51 @@ pub async fn check_setting(node: &Node, url: Option<&str>, is_dry_run: bool) -> 
         Ok(())
     };
     timeout(SETTING_TIMEOUT, check).await.map_err(|_| no_response(SETTING_TIMEOUT))?
+}
+
+/// The objects that were found intact at a new URL, in this term.
+#[derive(Default)]
+pub(in crate::archive) struct VerifiedCopy {
+    url: String,
+    ids: BTreeSet<PartId>,
+}
+
+pub(in crate::archive) enum CopyCheck {
+    Unfinished,
+    Intact,
+    /// The current bucket is unreadable, so consumers are better off with any complete copy.
+    Skipped,
+}
+
+impl VerifiedCopy {
+    /// Verifies some more objects. After a switch, the operator will delete the originals.
+    pub async fn advance(&mut self, node: &Node, url: &str) -> io::Result<CopyCheck> {
+        if self.url != url {
+            *self = Self { url: url.to_owned(), ids: BTreeSet::new() };
+        }
+        let table = node.group.tables().archive().clone();
+        let rest: Vec<_> =
+            table.objects().filter(|id| !self.ids.contains(id)).take(VERIFIED_AT_ONCE + 1).collect();
+        if !rest.is_empty() && probe(node).await.is_err() && !node.services.object_storage.status.lock().is_up
+        {
+            return Ok(CopyCheck::Skipped);
+        }
+        let bucket = node.services.object_storage.open(&link_to(node, url)?)?;
+        let results =
+            join_all(rest.iter().take(VERIFIED_AT_ONCE).map(|id| verify_object(&*bucket, *id))).await;
+        let mut outcome =
+            Ok(if rest.len() > VERIFIED_AT_ONCE { CopyCheck::Unfinished } else { CopyCheck::Intact });
+        for (id, result) in rest.into_iter().zip(results) {
+            match result {
+                Ok(()) => drop(self.ids.insert(id)),
+                Err(error) => {
+                    outcome =
+                        Err(io::Error::other(format!("copy {} there again: {error}", id.object_name())));
+                }
+            }
+        }
+        outcome
+    }
 }
 
 /// Returns the link to `url` once it is safe to commit. No part may be added meanwhile.

@@ -6,8 +6,10 @@
 //! | `objects.rs` | uploads parts, and downloads their footers |
 //! | `offload.rs` | finds the segments that are due to leave the disks |
 //! | `sweep.rs` | deletes obsolete objects, and finds missing ones |
+//! | `claim.rs` | stops the deletions if two groups share a directory |
 //! | `monitor.rs` | probes the bucket, and raises the alarms |
 
+mod claim;
 pub mod link;
 pub(super) mod monitor;
 pub(super) mod objects;

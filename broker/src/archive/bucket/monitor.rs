@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use store::archive::PartId;
 use store::codec::LEVEL_ADVICE;
 use tracing::{info, warn};
 use web::health::{AlarmKind, Finding};
 
 use super::{objects, offload};
 use crate::housekeeping::disk::fullest_space;
+use crate::housekeeping::retention::unpinned_bound;
 use crate::node::Node;
 use crate::state::archive::ARCHIVE_SINCE;
 
@@ -17,8 +19,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// Replaces [`PROBE_INTERVAL`] while anything is wrong.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
-/// How many damaged objects are read again at each probe.
+/// How many suspect objects are read again at each probe.
 const RECHECKS_MAX: usize = 16;
+const NAMED_RUNS_MAX: usize = 8;
 
 pub async fn run(node: &Arc<Node>) {
     let (storage, mut probed, mut rounds) = (&node.services.object_storage, None, 0);
@@ -29,7 +32,7 @@ pub async fn run(node: &Arc<Node>) {
             let errors = || storage.counters.errors.load(Ordering::Relaxed);
             let is_due = probed.is_none_or(|(at, earlier_errors)| {
                 let is_suspect =
-                    errors() > earlier_errors || !node.group.archive.damaged_objects().is_empty();
+                    errors() > earlier_errors || !node.group.archive.suspect_objects().is_empty();
                 node.monotonic() >= at + if is_suspect { RETRY_INTERVAL } else { PROBE_INTERVAL }
             });
             if is_due {
@@ -54,8 +57,8 @@ async fn check(node: &Node, round: usize) {
     }
     let (None, Ok(bucket)) = (failure, objects::linked(node)) else { return };
     node.group.archive.end_outage();
-    let damaged = node.group.archive.damaged_objects();
-    let mut batches = damaged.chunks(RECHECKS_MAX);
+    let suspects = node.group.archive.suspect_objects();
+    let mut batches = suspects.chunks(RECHECKS_MAX);
     let batch = batches.nth(round % batches.len().max(1)).unwrap_or_default();
     futures_util::future::join_all(batch.iter().map(|id| node.group.archive.recheck(&*bucket, *id))).await;
 }
@@ -63,7 +66,14 @@ async fn check(node: &Node, round: usize) {
 /// The size of the segments and local parts that are due to move to the bucket. Blocks on the disk.
 pub fn backlog_bytes(node: &Node) -> u64 {
     let table = node.group.tables().archive().clone();
-    offload::due_end(node).0.saturating_sub(node.group.log_start().0) + table.local_bytes()
+    let due_end = offload::due_end(node);
+    // While there is room, pending messages keep their segments on purpose.
+    let end = if offload::is_urgent(node) {
+        due_end
+    } else {
+        unpinned_bound(node, due_end).map_or(due_end, |(end, _)| end)
+    };
+    end.0.saturating_sub(node.group.log_start().0) + table.local_bytes()
 }
 
 /// Says how long the group can go without uploading. An alarm's text should rarely change, so this is coarse.
@@ -102,13 +112,32 @@ pub fn alarms(node: &Node) -> Vec<Finding> {
     let damaged = node.group.archive.damaged_objects();
     let damaged = damaged.first().map(|first| {
         format!(
-            "{} objects are missing or damaged, starting with {link}/{}; their consumers wait until they are restored",
+            "{} objects are missing, damaged or unreadable, and their consumers wait; the first is {link}/{}, with {}",
             damaged.len(),
-            first.object_name()
+            first.object_name(),
+            describe_contents(node, *first)
         )
     });
     let unswept =
         status.sweep_failure.map(|error| format!("failed to delete the obsolete objects in {link}: {error}"));
     // The first one explains the others.
-    Vec::from_iter(unreadable.or(damaged).or(unswept).map(|text| AlarmKind::Retention.with(text)))
+    let mut alarms =
+        Vec::from_iter(unreadable.or(damaged).or(unswept).map(|text| AlarmKind::Retention.with(text)));
+    if let Some(url) = node.live().storage.archive_url.as_ref().filter(|url| **url != link.url) {
+        let text = format!(
+            "the archive stays in {} until a leader has verified all of its objects in {url}",
+            link.url
+        );
+        alarms.push(AlarmKind::Configuration.with(text));
+    }
+    alarms
+}
+
+fn describe_contents(node: &Node, id: PartId) -> String {
+    let Some(part) = node.group.archive.intact(id) else { return "unknown messages".to_owned() };
+    let runs = part
+        .runs()
+        .map(|(topic, run)| format!("offsets {:?} of {topic} queue {}", run.offsets(), run.queue_id));
+    let more = part.runs().nth(NAMED_RUNS_MAX).map(|_| "and more".to_owned());
+    runs.take(NAMED_RUNS_MAX).chain(more).collect::<Vec<_>>().join(", ")
 }

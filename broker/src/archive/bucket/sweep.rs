@@ -9,45 +9,87 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use platform::Bucket;
 use store::archive::PartId;
 use tracing::{info, warn};
 
+use super::claim::Claim;
 use super::objects;
 use crate::housekeeping::log_start;
 use crate::node::Node;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// A group must notice a copy of itself before that one deletes anything.
+const CLAIM_INTERVAL_MAX: Duration = Duration::from_secs(60);
 const DELETES_IN_FLIGHT: usize = 8;
 
 /// The obsolete objects, each with the monotonic time at which it was first seen so.
 type Obsolete = BTreeMap<PartId, Duration>;
 
+/// The state of one term.
+struct Sweeper {
+    claim: Claim,
+    checked_at: Option<Duration>,
+    /// The time of the last sweep that succeeded.
+    swept_at: Option<Duration>,
+    obsolete: Obsolete,
+}
+
 pub async fn run(node: &Arc<Node>) {
-    let (mut obsolete, mut swept_at) = (Obsolete::new(), Duration::ZERO);
-    let status = &node.services.object_storage.status;
+    let (mut sweeper, status) = (None::<Sweeper>, &node.services.object_storage.status);
     loop {
         node.timer.tick(POLL_INTERVAL).await;
-        let delay = Duration::from_millis(node.live().storage.archive_delete_delay_ms);
-        let interval = if status.lock().sweep_failure.is_some() { delay.min(RETRY_INTERVAL) } else { delay };
-        if !node.group.is_ready() || !node.group.has_bucket() {
+        // A leader whose lease has lapsed keeps its claim, or it would take that for another group's.
+        let Some(term) = node.group.serving_term().filter(|_| node.group.has_bucket()) else {
             status.lock().sweep_failure = None;
-        } else if node.monotonic().saturating_sub(swept_at) >= interval {
-            let result = sweep(node, &mut obsolete, delay).await;
-            let result =
-                result.inspect_err(|error| warn!(%error, "failed to delete obsolete objects; retrying"));
-            status.lock().sweep_failure = result.err().map(|error| error.to_string());
-            swept_at = node.monotonic();
+            continue;
+        };
+        sweeper.take_if(|sweeper| sweeper.claim.term != term);
+        let sweeper = sweeper.get_or_insert_with(|| Sweeper {
+            claim: Claim::new(node, term),
+            checked_at: None,
+            swept_at: None,
+            obsolete: Obsolete::new(),
+        });
+        let delay = Duration::from_millis(node.live().storage.archive_delete_delay_ms);
+        if is_due(node, sweeper.checked_at, CLAIM_INTERVAL_MAX.min(delay / 4)) {
+            let failure = sweeper.check(node, delay).await.err().map(|error| error.to_string());
+            let earlier = std::mem::replace(&mut status.lock().sweep_failure, failure.clone());
+            if let (None, Some(error)) = (earlier, failure) {
+                warn!(error, "failed to delete obsolete objects; retrying");
+            }
+            sweeper.checked_at = Some(node.monotonic());
         }
     }
 }
 
-async fn sweep(node: &Arc<Node>, obsolete: &mut Obsolete, delay: Duration) -> io::Result<()> {
+fn is_due(node: &Node, last: Option<Duration>, interval: Duration) -> bool {
+    last.is_none_or(|at| node.monotonic().saturating_sub(at) >= interval)
+}
+
+impl Sweeper {
+    async fn check(&mut self, node: &Arc<Node>, delay: Duration) -> io::Result<()> {
+        let bucket = objects::linked(node)?;
+        objects::probe(node).await?;
+        self.claim.renew(node, &*bucket).await?;
+        if is_due(node, self.swept_at, delay) {
+            sweep(node, &*bucket, &self.claim, &mut self.obsolete, delay).await?;
+            self.swept_at = Some(node.monotonic());
+        }
+        Ok(())
+    }
+}
+
+async fn sweep(
+    node: &Arc<Node>,
+    bucket: &dyn Bucket,
+    claim: &Claim,
+    obsolete: &mut Obsolete,
+    delay: Duration,
+) -> io::Result<()> {
     // Taken before the listing, so that it names no part that is uploaded later.
     let table = node.group.tables().archive().clone();
     log_start::await_durable_archive(node).await.map_err(io::Error::other)?;
-    objects::probe(node).await?;
-    let bucket = objects::linked(node)?;
     let listing = bucket.list(PartId::OBJECT_DIR).await?;
     let compare = move |node: &Node| {
         let sizes: BTreeMap<_, _> = listing
@@ -58,15 +100,14 @@ async fn sweep(node: &Arc<Node>, obsolete: &mut Obsolete, delay: Duration) -> io
             .objects()
             .filter(|id| sizes.get(id) != Some(&id.bytes))
             .for_each(|id| node.group.archive.record_missing(id));
-        let next_version = node.group.tables().archive().next_change().version;
-        if let Some(id) = sizes.keys().find(|id| id.version > next_version) {
-            return Err(io::Error::other(format!(
-                "{id} is newer than this group's state, so another group may run on a copy of its disks"
-            )));
-        }
-        Ok(sizes.into_keys().filter(|id| table.is_obsolete(id)).collect::<BTreeSet<_>>())
+        let newest_version = sizes.keys().map(|id| id.version).max();
+        Ok((sizes.into_keys().filter(|id| table.is_obsolete(id)).collect::<BTreeSet<_>>(), newest_version))
     };
-    let (found, now) = (node.run_blocking(compare).await?, node.monotonic());
+    let ((found, newest_version), now) = (node.run_blocking(compare).await?, node.monotonic());
+    // This also reveals a group that is not running at the moment.
+    if newest_version > Some(node.group.tables().archive().next_change().version) {
+        return claim.report_conflict(node, bucket).await;
+    }
     *obsolete = found.into_iter().map(|id| (id, obsolete.get(&id).copied().unwrap_or(now))).collect();
     let due: Vec<_> = obsolete
         .iter()

@@ -29,6 +29,8 @@ pub enum Fault {
     Throttled(u64),
     /// Writes take effect, but report an error.
     LostResponses,
+    /// Parts are listed, but cannot be read.
+    Glacier,
 }
 
 #[derive(Default)]
@@ -75,6 +77,9 @@ impl SimBucket {
         state.requests += 1;
         let result = match state.fault {
             _ if state.expired.contains(&self.machine) => Err(io::Error::other("ExpiredToken")),
+            Fault::Glacier if !is_write && name.starts_with("parts/") => {
+                Err(io::ErrorKind::PermissionDenied.into())
+            }
             Fault::Unreachable => {
                 return Box::pin(sleep(TIMEOUT).map(|()| Err(io::ErrorKind::TimedOut.into())));
             }
@@ -105,7 +110,7 @@ impl Bucket for SimBucket {
     }
 
     fn put(&self, name: &str, contents: Bytes) -> BucketRequest<()> {
-        self.storage.lock().started_puts += 1;
+        self.storage.lock().started_puts += u64::from(name.starts_with("parts/"));
         self.request(name, true, move |objects, url| {
             assert!(
                 objects.insert(url, contents.clone()).is_none_or(|old| old == contents),

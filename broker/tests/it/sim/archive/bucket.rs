@@ -53,6 +53,10 @@ impl Fixture {
         self.storage().objects.keys().filter_map(|url| PartId::parse(url.rsplit('/').next()?)).collect()
     }
 
+    fn has_conflict(&self) -> bool {
+        self.storage().objects.keys().any(|url| url.ends_with("/conflict"))
+    }
+
     async fn await_sweep(&self) {
         wait("only the listed objects remain", || {
             self.stored_parts() == *self.node(1).group.tables().archive().parts()
@@ -113,10 +117,30 @@ async fn a_url_is_refused_unless_every_node_can_use_it_and_it_has_the_objects() 
     assert!(refusal("archiveUrl=none").await.contains("cannot move back"));
     assert!(refusal("archiveUrl=s3://b").await.contains("first copy"));
 
-    let objects = std::mem::take(&mut fixture.storage().objects);
-    fixture.storage().objects =
-        objects.into_iter().map(|(url, object)| (url.replace("s3://a", "s3://b"), object)).collect();
+    let copy_to = |url| {
+        let objects = fixture.storage().objects.clone();
+        fixture.storage().objects.extend(
+            objects
+                .into_iter()
+                .filter_map(|(old, object)| Some((format!("{url}{}", old.strip_prefix("s3://a")?), object))),
+        );
+    };
+    copy_to("s3://b");
+    let url = fixture.url_of(fixture.first_part()).replace("s3://a", "s3://b");
+    fixture
+        .storage()
+        .objects
+        .entry(url)
+        .and_modify(|object| *object = [&[!object[0]], &object[1..]].concat().into());
     fixture.set("archiveUrl=s3://b").await.unwrap();
+    wait("the alarms", || fixture.has_alarm("there again") && fixture.has_alarm("stays in s3://a")).await;
+    copy_to("s3://b");
+    wait("the switch", || !fixture.has_alarm("stays in")).await;
+
+    copy_to("s3://c");
+    fixture.storage().objects.retain(|url, _| url.starts_with("s3://c"));
+    wait("the alarm", || fixture.has_alarm("failed to read s3://b")).await;
+    fixture.set("archiveUrl=s3://c").await.unwrap();
     fixture.recover_and_check().await;
 }
 
@@ -163,7 +187,8 @@ async fn an_unusable_url_in_the_files_raises_an_alarm_and_deletes_nothing() {
 async fn a_leader_that_is_killed_or_deposed_during_an_upload_loses_nothing() {
     for is_killed in [true, false] {
         let mut fixture = Fixture::with_objects().await;
-        let (puts, leader) = (fixture.storage().started_puts, fixture.leader().await.group.node_id());
+        let leader = fixture.leader().await.group.node_id();
+        let puts = fixture.storage().started_puts;
         fixture.storage().fault = Fault::Slow(Duration::from_secs(15));
         fixture.send_all(QUIET, 30).await;
         wait("an upload", || fixture.storage().started_puts > puts).await;
@@ -182,7 +207,7 @@ async fn a_leader_that_is_killed_or_deposed_during_an_upload_loses_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_missing_altered_or_truncated_object_stops_its_consumers_until_it_is_back() {
-    let damages: [fn(Vec<u8>) -> Option<Vec<u8>>; 3] =
+    let damages: [fn(Vec<u8>) -> _; 3] =
         [|_| None, |bytes| Some([&[!bytes[0]], &bytes[1..]].concat()), |bytes| Some(bytes[..100].to_vec())];
     for damage in damages {
         let fixture = Fixture::with_objects().await;
@@ -233,20 +258,15 @@ async fn a_consumer_of_a_slow_or_throttling_bucket_gets_exactly_its_messages() {
 async fn expired_objects_and_orphans_are_deleted_late_and_nothing_else_is() {
     let fixture = Fixture::with_objects().await;
     let first = fixture.first_part();
-    let [orphan, newer] =
-        [PartId { crc32c: 1, ..first }, PartId { version: 999, ..first }].map(|id| fixture.url_of(id));
+    let orphan = fixture.url_of(PartId { crc32c: 1, ..first });
     let foreign = [format!("{orphan}.bak"), format!("s3://a/other/{}", first.object_name())];
-    let all = foreign.iter().chain([&orphan, &newer]);
-    fixture.storage().objects.extend(all.map(|url| (url.clone(), "text".into())));
-    let before = fixture.storage().objects.clone();
+    fixture.storage().objects.extend(foreign.iter().chain([&orphan]).map(|url| (url.clone(), "text".into())));
+    let before = fixture.stored_parts();
     fixture.configure(QUIET, &[("retention.time", "1s")]).await;
-    sleep(Duration::from_secs(60)).await;
-    assert!(fixture.has_alarm("a copy of its disks") && fixture.storage().objects == before);
-
-    fixture.storage().objects.remove(&newer);
-    wait("the next listing", || !fixture.has_alarm("a copy of its disks")).await;
-    assert_eq!(fixture.storage().objects.len(), before.len() - 1);
-    wait("only the marker remains", || fixture.storage().objects.len() == foreign.len() + 1).await;
+    sleep(Duration::from_secs(9)).await;
+    assert_eq!(fixture.stored_parts(), before);
+    wait("only the marker and the claim remain", || fixture.storage().objects.len() == foreign.len() + 2)
+        .await;
     assert!(foreign.iter().all(|url| fixture.storage().objects.contains_key(url)));
     fixture.stop().await;
 }
@@ -268,13 +288,69 @@ async fn an_idle_group_only_probes_and_a_restart_needs_no_request() {
     fixture.configure(QUIET, &[("retention.time", "365d")]).await;
     let before = fixture.storage().requests;
     sleep(Duration::from_secs(60)).await;
-    assert!(fixture.storage().requests - before <= 3 * 2);
+    assert!(fixture.storage().requests - before <= 3 * 2 + 2);
 
     fixture.storage().fault = Fault::Unreachable;
     fixture.cluster.stop(1, Stop::Kill).await;
     fixture.cluster.start(1).await;
     wait("the node has caught up", || fixture.node(1).group.is_caught_up()).await;
     assert!(fixture.node(1).group.archive.is_complete());
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn any_sign_of_a_second_group_stops_the_deletions_until_an_operator_clears_it() {
+    for is_running in [true, false] {
+        let fixture = Fixture::with_objects().await;
+        let sign = if is_running {
+            let term = fixture.leader().await.group.serving_term().unwrap();
+            format!("{}/leaders/{term}-{:016}", fixture.node(1).group.tables().archive().bucket().unwrap(), 0)
+        } else {
+            fixture.url_of(PartId { version: 999, ..fixture.first_part() })
+        };
+        let before = fixture.stored_parts();
+        fixture.storage().objects.insert(sign.clone(), "text".into());
+        wait("the conflict", || fixture.has_conflict()).await;
+        fixture.storage().objects.remove(&sign);
+        fixture.configure(QUIET, &[("retention.time", "1s")]).await;
+        sleep(Duration::from_secs(50)).await;
+        assert!(fixture.has_alarm("copied disks") && fixture.stored_parts() == before);
+
+        fixture.storage().objects.retain(|url, _| !url.contains("/leaders/"));
+        wait("the deletions", || fixture.stored_parts().is_empty()).await;
+        fixture.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_object_that_is_listed_but_unreadable_raises_an_alarm() {
+    let fixture = Fixture::with_objects().await;
+    fixture.storage().fault = Fault::Glacier;
+    fixture.assert_first_message_is_unavailable().await;
+    wait("the alarm", || fixture.has_alarm("of quiet queue 0")).await;
+    fixture.storage().fault = Fault::None;
+    fixture.recover_and_check().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_popped_message_in_a_lost_object_holds_back_only_its_own_queue() {
+    let mut fixture = Fixture::with_objects().await;
+    fixture.send_all(FLOOD, 1).await;
+    let pop = Command { code: RequestCode::POP_MESSAGE, ..pull_quiet(0) }
+        .with("maxMsgNums", 1)
+        .with("invisibleTime", 3_600_000);
+    let pop = pop.with("pollTime", 0).with("bornTime", fixture.node(1).now_ms()).with("initMode", 0);
+    assert_eq!(queue_offsets(&fixture.call(pop).await), [0]);
+    let url = fixture.url_of(fixture.first_part());
+    fixture.storage().objects.remove(&url);
+    // This empties the caches.
+    fixture.cluster.cut_all_power().await;
+    fixture.cluster.end_faults().await;
+    for topic in [QUIET, FLOOD] {
+        fixture.configure(topic, &[("retention.time", "1s")]).await;
+    }
+    wait("the alarm", || fixture.has_alarm("holds back queue 0 of quiet")).await;
+    assert_eq!([QUIET, FLOOD].map(|topic| fixture.node(1).group.queue_ends(topic, 0).0), [0, 1]);
     fixture.stop().await;
 }
 
@@ -307,6 +383,7 @@ async fn run_random_faults(seed: u64) {
     }
     fixture.storage().expired.clear();
     fixture.storage().fault = Fault::None;
+    assert!(!fixture.has_conflict());
     fixture.recover_and_check().await;
 }
 

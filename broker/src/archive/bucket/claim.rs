@@ -1,0 +1,71 @@
+//! Detects two groups that use one directory, which happens when one starts on a copy of the other's disks. Each would take
+//! the other's new parts for orphans.
+//!
+//! Each leader writes an object that is named after its term. Within one group, a confirmed leader never finds another with a
+//! term as high as its own, whereas one of two groups always does. That one then writes an object which stops the deletions
+//! of both.
+
+use std::io;
+use std::time::Duration;
+
+use platform::Bucket;
+use rand::Rng;
+
+use super::objects::MARKER_TEXT;
+use crate::node::Node;
+
+const DIR: &str = "leaders";
+const CONFLICT: &str = "leaders/conflict";
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// One leader's claim to the directory.
+pub(super) struct Claim {
+    pub term: u64,
+    name: String,
+}
+
+impl Claim {
+    pub fn new(node: &Node, term: u64) -> Self {
+        Self { term, name: format!("{DIR}/{term}-{:016x}", node.rng.lock().random::<u64>()) }
+    }
+
+    /// Fails unless this group may delete objects.
+    pub async fn renew(&self, node: &Node, bucket: &dyn Bucket) -> io::Result<()> {
+        let mut names: Vec<_> = bucket.list(DIR).await?.into_iter().map(|(name, _)| name).collect();
+        if names.iter().any(|name| name == CONFLICT) {
+            return Err(conflict());
+        }
+        if names.extract_if(.., |name| *name == self.name).count() == 0 {
+            bucket.put(&self.name, MARKER_TEXT.into()).await?;
+        }
+        for name in names {
+            match term_of(&name) {
+                Some(term) if term >= self.term => return self.report_conflict(node, bucket).await,
+                Some(_) => bucket.delete(&name).await?,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Always fails. A deposed leader reports nothing, since it has only seen its successor's work.
+    pub async fn report_conflict(&self, node: &Node, bucket: &dyn Bucket) -> io::Result<()> {
+        node.group.raft.read_index(CONFIRM_TIMEOUT).await.map_err(io::Error::other)?;
+        if node.group.serving_term() != Some(self.term) {
+            return Err(io::Error::other("this node no longer leads"));
+        }
+        bucket.put(CONFLICT, MARKER_TEXT.into()).await?;
+        Err(conflict())
+    }
+}
+
+fn term_of(name: &str) -> Option<u64> {
+    let (term, number) = name.strip_prefix(DIR)?.strip_prefix('/')?.split_once('-')?;
+    term.parse().ok().filter(|_| number.len() == 16 && u64::from_str_radix(number, 16).is_ok())
+}
+
+fn conflict() -> io::Error {
+    io::Error::other(format!(
+        "a group has run on old or copied disks; once only one group uses this directory, delete the objects below {DIR}/"
+    ))
+}
