@@ -42,7 +42,7 @@ def add_base_image(store):
         (root / link).symlink_to(f"usr/{link}")
     for directory in ("opt", "tmp"):
         (root / directory).mkdir()
-    volumes = ["/usr:/usr:ro", "/etc/alternatives:/etc/alternatives:ro"]
+    volumes = ["/usr:/usr:ro", "/etc/alternatives:/etc/alternatives:ro", "/etc/ssl/certs:/etc/ssl/certs:ro"]
     if os.environ.get("TRIREME_COMPILE"):
         cargo_home = os.environ.get("CARGO_HOME", pathlib.Path.home() / ".cargo")
         volumes += [f"{run('rustc', '--print', 'sysroot').strip()}:/toolchain:ro", f"{cargo_home}:/cargo"]

@@ -96,7 +96,8 @@ class Image(unittest.TestCase):
         container = self.docker_run(*(f"-e{each}" for each in variables), "trireme", *SMALL_SEGMENTS, "--set", "archiveUrl=s3://bucket")
         self.run_manual_steps(container)
         # Without them, it would not get as far as connecting.
-        wait_for("the alarm", lambda: "write an object: Connection refused" in container.output_of("trireme", "admin", "events"), TIMEOUT_S)
+        wait_for("the alarm", lambda: "write an object: Connection refused" in container.exec("trireme", "admin", "health").stdout,
+                 TIMEOUT_S)
 
     def test_one_docker_run_serves_the_host_across_a_failover_and_keeps_its_data(self):
         command = manual_commands("docker run ")[0]
