@@ -107,7 +107,9 @@ def consume(cluster, sdk, endpoint):
 
 
 def assert_gets_all(consumer, count):
-    wait_for(f"the messages of {consumer.name}", lambda: consumer.labels() == set(map(str, range(count))), TIMEOUT_S)
+    for goal in (*range(500, count, 500), count):
+        wait_for(f"{goal} messages at {consumer.name}", lambda goal=goal: len(consumer.labels()) >= goal, TIMEOUT_S, every_s=0.5)
+    assert consumer.labels() == set(map(str, range(count)))
     assert all(delivery.message.body == body_of(delivery.message.label) for delivery in consumer.deliveries)
     consumer.program.kill()
 
