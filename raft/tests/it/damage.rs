@@ -34,7 +34,8 @@ async fn write_commands(group: &Group, count: u32) {
 /// Replication to the follower stalls at a damaged header or body until it is repaired.
 #[tokio::test]
 async fn a_leader_keeps_serving_while_an_entry_for_a_follower_is_damaged() {
-    for byte in [1, 60] {
+    let (mut bytes, mut spare_attempts) = (vec![60, 1], 3);
+    while let Some(byte) = bytes.pop() {
         let mut group = Group::start(3);
         group.command("first").await;
         let leader = group.leader().await;
@@ -46,12 +47,20 @@ async fn a_leader_keeps_serving_while_an_entry_for_a_follower_is_damaged() {
         let damaged = from + 10;
         corrupt(&group, leader, entry_offset(&group, leader, damaged), byte);
         group.start_node(lagging);
-        wait_for("the damage to be reported", || {
-            let view = group.view(leader);
-            let reported = group.node(leader).log().first_damaged(0);
-            if reported.is_some() { Ok(()) } else { Err(view) }
+        let is_reported = wait_for("the damage to be reported", || {
+            let is_reported = group.node(leader).log().first_damaged(0).is_some();
+            let view = group.view(lagging);
+            if is_reported || view.last_log_index >= damaged { Ok(is_reported) } else { Err(view) }
         })
         .await;
+        // The leader reads a request before it connects, so it may have had an intact copy in memory.
+        if !is_reported && spare_attempts > 0 {
+            assert_eq!(group.settle().await.commands.len(), 31, "byte {byte}");
+            group.node(lagging).log().entries(damaged..damaged + 1, 1 << 20).unwrap()[0].verify().unwrap();
+            spare_attempts -= 1;
+            bytes.push(byte);
+            continue;
+        }
         // The group keeps serving, and no node stops.
         group.command("meanwhile").await;
         assert!(group.view(leader).fatal.is_none(), "byte {byte}");
