@@ -22,6 +22,8 @@ pub const NODE_COUNT: u64 = 3;
 const LATENCY_MS_MAX: u64 = 4;
 /// The usual upper bound on a step of a disk or a worker, in milliseconds.
 const STEP_MS_MAX: u64 = 3;
+/// A node stops on purpose to replace a damaged or a partial log.
+const REFILL_REASONS: [&str; 2] = ["starts with an empty log", "restarting to copy it from the leader"];
 
 /// The machines that run `S`, and the network between them.
 pub struct Cluster<S: System> {
@@ -214,7 +216,7 @@ impl<S: System> Cluster<S> {
                 failed.push(*id);
             }
             if let Some(reason) = reason {
-                let wants_refill = reason.contains("starts with an empty log");
+                let wants_refill = REFILL_REASONS.iter().any(|text| reason.contains(text));
                 let is_out_of_space = machine.is_full && S::may_fail_on_full_disk(process, &reason);
                 if !(is_broken || wants_refill || is_out_of_space) {
                     self.ledger.violation(format!("node {id} failed: {reason}"));
