@@ -2,6 +2,7 @@
 
 pub use crate::admin::digest::{Digest, digest};
 pub use crate::admin::members::change as change_members;
+pub use crate::archive::abandon::request as abandon_object;
 pub use crate::archive::is_copying as is_copying_archive;
 pub use crate::archive::transfer::handle_store as store_part;
 pub use crate::consumer::progress;

@@ -78,7 +78,7 @@ impl Writer {
         Ok(self.node.group.tables().archive().next_change())
     }
 
-    /// Call this before building a part.
+    /// Fails if the archive has a bucket that is not there. Call this before adding parts.
     pub async fn probe(&self) -> Result<(), ArchiveError> {
         if self.node.group.has_bucket() {
             objects::probe(&self.node).await.map_err(ArchiveError::Bucket)?;

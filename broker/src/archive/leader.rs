@@ -12,7 +12,7 @@ use super::bucket::link::{self, CopyCheck, VerifiedCopy};
 use super::bucket::{monitor, offload};
 use super::change::{ArchiveError, PART_BYTES, Writer};
 use super::pressure::Relief;
-use super::{expire, merge, step};
+use super::{abandon, expire, merge, step};
 use crate::housekeeping::backup_hold;
 use crate::housekeeping::retention::{forced_bound, needed_by_learners, unpinned_bound};
 use crate::housekeeping::scrub::pause_after;
@@ -57,6 +57,7 @@ pub(super) async fn run(node: &Arc<Node>) {
         }
         if let Some(term) = term {
             let leader = leader.get_or_insert_with(|| Leader::new(node, term));
+            abandon::serve(&mut leader.writer).await;
             // One job that keeps failing must not stop the others.
             let results = [
                 leader.link().await,
@@ -173,7 +174,9 @@ impl Leader {
         let to = backup_hold::group_limit(&node, node.run_blocking(find).await?).await;
         if to > node.group.log_start() {
             step::advance(&mut self.writer, to, "their messages are in the bucket", |_, _| true).await?;
-            self.offload_at = Duration::ZERO;
+            // More may be due, and verifying a new bucket must not hold that up.
+            (self.offload_at, self.link_at) =
+                (Duration::ZERO, self.link_at.max(node.monotonic() + 2 * POLL_INTERVAL));
         }
         Ok(())
     }
@@ -211,8 +214,11 @@ impl Leader {
         let since = self.failed_at.map_or(now, |(first, _)| first);
         self.failed_at = Some((since, now));
         let node = &self.writer.node;
-        let outlook =
-            if node.wants_bucket() { format!("; {}", monitor::outlook(node)) } else { String::new() };
+        let outlook = if matches!(error, ArchiveError::Bucket(_) | ArchiveError::Link(..)) {
+            format!("; {}", monitor::outlook(node))
+        } else {
+            String::new()
+        };
         status.lock().failure = (now >= since + FAILURE_TIME)
             .then(|| format!("failed to archive or delete old messages: {error}{outlook}"));
         sleep(RETRY_INTERVAL).await;

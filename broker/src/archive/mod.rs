@@ -11,8 +11,10 @@
 //! | `headroom.rs` | finds the log end at which the disks are full |
 //! | `change.rs` | stores new parts on a majority, and commits a change |
 //! | `transfer.rs`, `upkeep.rs` | keep each node's files in line with the table |
+//! | `abandon.rs` | gives up the messages of a lost object, at an operator's request |
 //! | `bucket/` | keeps the parts in object storage instead |
 
+pub mod abandon;
 mod arrivals;
 pub mod bucket;
 mod change;
@@ -35,7 +37,7 @@ use std::time::Duration;
 use platform::watch;
 use web::health::{AlarmKind, Finding};
 
-pub use self::bucket::monitor::backlog_bytes as upload_backlog_bytes;
+pub use self::bucket::monitor::state as bucket_state;
 use self::bucket::{monitor, sweep};
 use crate::node::Node;
 use crate::node::services::send::headroom::Block;
@@ -53,6 +55,7 @@ pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
             upkeep::run(&node),
             upkeep::scrub(&node),
             monitor::run(&node),
+            monitor::measure(&node),
             sweep::run(&node)
         )
     };

@@ -34,6 +34,10 @@ pub async fn read_chunk(node: &Node, id: PartId, at: u64) -> io::Result<Bytes> {
 
 /// Serves [`PeerRequest::ReadPart`].
 pub async fn handle_read(node: &Node, id: PartId, at: u64) -> PeerResponse {
+    // The caller has yet to apply the link, and would keep its copy for as long as the object exists.
+    if node.group.tables().archive().is_object(&id) {
+        return PeerResponse::Failed(format!("{id} is in the bucket"));
+    }
     read_chunk(node, id, at)
         .await
         .map_or_else(|error| PeerResponse::Failed(error.to_string()), PeerResponse::PartChunk)

@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
-use store::{CommitlogOffset, codec};
+use store::CommitlogOffset;
 
 use crate::housekeeping::disk::used_percent;
 use crate::housekeeping::log_start::first_served;
@@ -21,12 +20,12 @@ pub async fn group_limit(node: &Node, wanted: CommitlogOffset) -> CommitlogOffse
     let Some(own) = local_limit(node, wanted).filter(|_| wanted > node.group.log_start()) else {
         return wanted;
     };
-    let ask = async |peer| {
-        let request = Bytes::from(codec::encode(&PeerRequest::BackupLimit { wanted: wanted.0 }).ok()?);
-        match codec::decode(&node.group.raft.call_peer(peer, request, PEER_TIMEOUT).await.ok()?).ok()? {
-            PeerResponse::BackupLimit(limit) => Some(limit),
-            _ => None,
-        }
+    let ask = async |peer| match node
+        .call_peer(peer, &PeerRequest::BackupLimit { wanted: wanted.0 }, PEER_TIMEOUT)
+        .await?
+    {
+        PeerResponse::BackupLimit(limit) => Some(limit),
+        _ => None,
     };
     let peers = serving_peers::ids(&node.group.views.borrow());
     let mut limits = join_all(peers.into_iter().map(ask)).await.into_iter().flatten();

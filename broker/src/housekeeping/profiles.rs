@@ -82,6 +82,12 @@ pub fn own(node: &Node) -> Profile {
             .map(|id| id.bytes)
             .sum(),
         headroom_end: node.group.reserve.headroom_end(),
+        reads_bucket: node.services.object_storage.settled_access(node.monotonic()) == Some(true),
+        store_identity: node
+            .platform
+            .disk
+            .identity(&storage.commitlog)
+            .map_or(0, |file| crc32c::crc32c_append(file.inode as u32, &file.created_ns.to_be_bytes())),
         registered_at: name_servers
             .filter(|(index, _)| node.registrar.is_registered(*index))
             .map(|(_, addr)| addr.clone())

@@ -79,7 +79,10 @@ pub fn publish(node: &Node) -> Option<String> {
     let reason = unfit_reason(node);
     node.group.raft.set_unfit(reason.clone());
     let tls = || node.live.has_weaker_tls().then(|| "its file has weaker TLS settings".to_owned());
-    let handicap = shortage::partial_reason(node).or_else(|| unregistered_reason(node)).or_else(tls);
+    let handicap = shortage::partial_reason(node)
+        .or_else(|| unregistered_reason(node))
+        .or_else(|| bucket_reason(node))
+        .or_else(tls);
     node.group.raft.set_prefers_to_follow(handicap.clone());
     reason.or(handicap)
 }
@@ -91,6 +94,13 @@ fn unregistered_reason(node: &Node) -> Option<String> {
     is_alone
         .then(|| format!("{} cannot register with any name server", node_name(node.group.node_id())))
         .or_else(|| node.services.profiles.lock().stray_reason.clone())
+}
+
+/// Only the leader uploads, and most consumers read from it.
+fn bucket_reason(node: &Node) -> Option<String> {
+    let is_alone = node.services.object_storage.settled_access(node.monotonic()) == Some(false)
+        && node.services.profiles.lock().latest.values().any(|profile| profile.reads_bucket);
+    is_alone.then(|| format!("{} cannot read the bucket", node_name(node.group.node_id())))
 }
 
 /// Returns why the group cannot rely on this node at the moment.

@@ -286,6 +286,10 @@ pub(super) fn read_leased(node: &Node, queue: &PoppedQueue, offset: i64) -> Resu
     let location = location.ok_or(CopyError::Purged)?;
     location.read(&node.group, &mut VerifiedEntry::default()).map_err(|error| match error {
         QueueReadError::Log(store::ReadError::Purged { .. }) => CopyError::Purged,
+        // As for a pull, only the leader knows that a gap is final.
+        _ if location.unit.is_gap() && node.group.is_ready() && !node.group.lacks_retained_messages() => {
+            CopyError::Purged
+        }
         error if verify::is_lost(&node.group, &location.unit) => CopyError::Lost(error),
         error => CopyError::Read(error),
     })

@@ -1,13 +1,15 @@
 //! Restores the archive. A part that the group merged between two runs of the backup is cut out of its successor.
 
 use std::collections::BTreeSet;
+use std::io::Write as _;
 use std::sync::Arc;
 
 use store::archive::{PartBuilder, PartDir, PartId};
 use store::backup::Backup;
 
 use super::error::{RestoreError, io_at};
-use crate::state::archive::{ArchiveTable, ChangeArchive};
+use super::upload::Uploader;
+use crate::state::archive::{ArchiveTable, BucketLink, ChangeArchive};
 
 /// Where the parts of a restored archive come from.
 #[derive(Debug, Default)]
@@ -20,6 +22,8 @@ pub struct ArchivePlan {
     absent: Vec<(PartId, Option<PartId>)>,
     /// Those of which the backup has a damaged file.
     damaged: BTreeSet<PartId>,
+    /// The place that gets the parts, instead of the store.
+    pub(super) link: Option<BucketLink>,
 }
 
 impl ArchivePlan {
@@ -35,12 +39,17 @@ impl ArchivePlan {
             let successors = files.iter().filter(|file| file.version > id.version && file.covers(id.from));
             absent.push((id, successors.min_by_key(|file| file.version).copied()));
         }
-        Ok(Self { table, copied, absent, damaged })
+        Ok(Self { table, copied, absent, damaged, link: None })
     }
 
     /// The size of the archive at the cut.
     pub fn bytes(&self) -> u64 {
         self.table.file_bytes()
+    }
+
+    /// The new directory in a bucket that it goes to, if any.
+    pub fn url(&self) -> Option<String> {
+        self.link.as_ref().map(ToString::to_string)
     }
 
     /// How much of it the backup lacks, or has only in damaged files.
@@ -60,18 +69,25 @@ impl ArchivePlan {
         self.absent.iter().any(|(_, successor)| successor.is_some())
     }
 
-    /// Writes the parts into `dir`, and returns the changes that make the table match them.
+    /// Writes the parts into `bucket` or else `dir`, and returns the changes that make the table match them.
     pub(super) fn write(
         &self,
         backup: &Backup,
         dir: &PartDir,
+        bucket: Option<&Uploader<'_>>,
         mut advance: impl FnMut(u64) -> Result<(), RestoreError>,
     ) -> Result<Vec<ChangeArchive>, RestoreError> {
         let failed = io_at(dir.path());
         for &id in &self.copied {
-            let mut incoming = dir.receive(id).map_err(&failed)?;
-            backup.read_part(id, |chunk| incoming.append(chunk).map_err(&failed))?;
-            incoming.finish().map_err(&failed)?;
+            if let Some(bucket) = bucket {
+                let mut object = Vec::with_capacity(id.bytes as usize);
+                backup.read_part(id, |chunk| object.write_all(chunk).map_err(&failed))?;
+                bucket.put(&id.object_name(), &object.into())?;
+            } else {
+                let mut incoming = dir.receive(id).map_err(&failed)?;
+                backup.read_part(id, |chunk| incoming.append(chunk).map_err(&failed))?;
+                incoming.finish().map_err(&failed)?;
+            }
             advance(id.bytes)?;
         }
         let mut changes = Vec::new();
@@ -90,8 +106,11 @@ impl ArchivePlan {
             };
             if !builder.is_empty() {
                 let part = builder.finish(range, version).map_err(&failed)?;
-                dir.write(&part).map_err(&failed)?;
                 change.added.push(part.id);
+                match bucket {
+                    Some(bucket) => bucket.put(&part.id.object_name(), &part.into_object())?,
+                    None => dir.write(&part).map_err(&failed)?,
+                }
             }
             changes.push(change);
             advance(id.bytes)?;

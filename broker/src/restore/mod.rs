@@ -14,6 +14,7 @@ mod plan;
 mod replay;
 mod salvage;
 mod survey;
+mod upload;
 
 pub use archive::ArchivePlan;
 pub use changes::{ChangeEntry, list_changes};
@@ -22,3 +23,5 @@ pub use destination::{Destination, Found, SpaceNeeded};
 pub use error::RestoreError;
 pub use plan::{Plan, QueueEnd};
 pub use replay::{Outcome, run};
+
+pub use crate::state::archive::ARCHIVE_SINCE;

@@ -15,10 +15,13 @@ use super::cut::{self, Target};
 use super::destination::SpaceNeeded;
 use super::error::RestoreError;
 use super::survey::{Survey, newest_checkpoint};
+use super::upload::Uploader;
 use crate::config::AccessMode;
 use crate::config::live::{ACCESS_MODE, is_internal};
 use crate::config::network::GROUP_ADDRESS;
 use crate::config::safety::SafetySettings;
+use crate::config::storage::ARCHIVE_URL;
+use crate::state::archive::BucketLink;
 use crate::state::{AdvanceLogStart, Change, Effect};
 
 /// The topics in which messages wait until they are delivered or committed.
@@ -222,6 +225,20 @@ impl Plan {
     pub fn clear_group_address(&mut self) {
         self.cleared_address =
             self.properties.get_mut(GROUP_ADDRESS).map(std::mem::take).filter(|old| !old.is_empty());
+    }
+
+    /// Sets the new group's `archiveUrl`, and sends the archive there instead of into the store. The random `id` names its
+    /// directory.
+    ///
+    /// # Errors
+    /// If the bucket cannot be listed.
+    pub fn set_archive_url(&mut self, url: &bucket::Location, id: u128) -> Result<(), RestoreError> {
+        let link = BucketLink { url: url.to_string(), dir: format!("{id:032x}"), first_version: 0 };
+        Uploader::open(&link)?;
+        self.properties.insert(ARCHIVE_URL.to_owned(), link.url.clone());
+        self.log_space_bytes -= self.archive.bytes();
+        self.archive.link = (self.archive.bytes() > 0).then_some(link);
+        Ok(())
     }
 
     /// Whether the backup has neither a checkpoint nor the group's first entry, so that the tables start empty.

@@ -18,6 +18,7 @@ use super::error::{RestoreError, io_at};
 use super::new_store::{FromBackup, NewStore};
 use super::plan::Plan;
 use super::salvage::{after_gap, before_gap};
+use super::upload::Uploader;
 use crate::config::BrokerConfig;
 use crate::config::live::RESTORED_AT;
 use crate::state::retention::Retention;
@@ -53,10 +54,12 @@ pub fn run(
     on_progress: &mut dyn FnMut(u64) -> ControlFlow<()>,
 ) -> Result<Option<Outcome>, RestoreError> {
     let group = &backup.manifest().group;
+    let bucket = plan.archive.link.as_ref().map(Uploader::open).transpose()?;
     let restore = || {
         let outcome =
             NewStore::open(platform, config, group.segment_bytes, FromBackup { backup, plan }, on_progress)?
-                .fill()?;
+                .fill(bucket.as_ref())
+                .inspect_err(|_| drop(bucket.as_ref().map(Uploader::discard)))?;
         let term = plan.last_in_backup.term.saturating_add(1);
         Ok((outcome, RestoreMark::Finished { source: group.id, last: plan.last, term }))
     };
@@ -68,7 +71,8 @@ pub fn run(
 }
 
 impl NewStore<'_> {
-    fn fill(mut self) -> Result<Outcome, RestoreError> {
+    fn fill(mut self, bucket: Option<&Uploader<'_>>) -> Result<Outcome, RestoreError> {
+        bucket.map_or(Ok(()), Uploader::begin)?;
         let (plan, storage) = (self.source.plan, &self.config.storage);
         if let Some((copy, checkpoint)) = &plan.base
             && !before_gap::prepend(&mut self, checkpoint)?
@@ -84,13 +88,14 @@ impl NewStore<'_> {
             self.copy(segment)?;
         }
         let parts = PartDir::within(Arc::clone(&self.platform.disk), &storage.commitlog);
-        for change in plan.archive.write(self.source.backup, &parts, |bytes| self.advance(bytes))? {
+        for change in plan.archive.write(self.source.backup, &parts, bucket, |bytes| self.advance(bytes))? {
             self.append_effect(&change)?;
         }
         // The objects belong to the original group, and this one has its own copies.
-        let mut unlink = self.tables.read().archive().next_change();
-        if unlink.bucket.take().is_some() {
-            self.append_effect(&unlink)?;
+        let mut relink = self.tables.read().archive().next_change();
+        if relink.bucket != plan.archive.link {
+            relink.bucket.clone_from(&plan.archive.link);
+            self.append_effect(&relink)?;
         }
         after_gap::append(&mut self)?;
         let outcome = Outcome {

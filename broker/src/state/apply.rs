@@ -283,7 +283,9 @@ impl BrokerApply {
                 // The lock keeps anyone from trimming to the new log start before the queues know of the parts.
                 let mut tables = self.tables.write();
                 let changed = tables.change_archive(change);
-                self.archive.set_listed(tables.archive.parts());
+                if changed {
+                    self.archive.change_listed(&change.removed, &change.added);
+                }
                 self.publish_archived(&tables.archive, rows(&change.archived));
                 encode_outcome(&Outcome::Done { changed }, log_index)
             }

@@ -16,6 +16,9 @@ use super::shared::{Shared, Table};
 
 /// The first feature level with the archive and with retention by topic.
 pub const ARCHIVE_SINCE: u16 = 10;
+/// The object that tells the group's directory from an empty mount point, or from a bucket that a write would create.
+pub const MARKER: &str = "marker";
+pub const MARKER_TEXT: &str = "A Trireme broker group keeps its messages here.\n";
 
 /// By topic and queue id.
 pub type ByQueue<T> = BTreeMap<String, BTreeMap<u32, T>>;
@@ -25,7 +28,7 @@ pub type ByQueue<T> = BTreeMap<String, BTreeMap<u32, T>>;
 pub struct BucketLink {
     /// The value of `archiveUrl`.
     pub url: String,
-    /// The group's own directory below that, which is named after its id.
+    /// The group's own directory below that, which is named after its id unless a restore chose it.
     pub dir: String,
     /// The parts of earlier versions of the table are on the disks.
     pub first_version: u64,

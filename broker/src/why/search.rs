@@ -196,7 +196,12 @@ fn search_index(
             cut_at = Some(offset.plus(1));
             break;
         }
-        match lookup::try_unit_at(node, offset)? {
+        let unit = lookup::try_unit_at(node, offset);
+        if unit.is_err() && offset < node.group.log.ends().min {
+            findings.add_gap(Gap::ShortLog, offset.plus(1));
+            continue;
+        }
+        match unit? {
             Some(unit) => {
                 if let Some(record) = visible_record(inquiry, &unit).filter(|record| wanted.matches(record)) {
                     findings.insert(record);

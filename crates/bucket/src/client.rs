@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::TryStreamExt;
+use futures_util::{TryFutureExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
@@ -34,9 +34,10 @@ static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
 
 type Store = Arc<dyn ObjectStore>;
 
-struct Client {
+/// The objects below one prefix.
+pub struct Client {
     runtime: Handle,
-    /// Ends with a slash.
+    /// Empty, or ending with a slash.
     prefix: String,
     connector: Arc<Connector>,
     permits: Arc<Semaphore>,
@@ -55,16 +56,7 @@ struct Connector {
 pub fn open(url: &str, dir: &str) -> io::Result<Arc<dyn Bucket>> {
     let location =
         Location::parse(url).ok_or_else(|| io::Error::other(format!("expected {}", Location::SYNTAX)))?;
-    let prefix = match &location {
-        Location::S3 { prefix, .. } => format!("{prefix}/{dir}/").trim_start_matches('/').to_owned(),
-        Location::Directory(_) => format!("{dir}/"),
-    };
-    Ok(Arc::new(Client {
-        runtime: RUNTIME.as_ref().map_err(io::Error::other)?.handle().clone(),
-        prefix,
-        connector: Arc::new(Connector { location, s3: Mutex::default() }),
-        permits: Arc::new(Semaphore::new(REQUESTS_MAX)),
-    }))
+    Ok(Arc::new(Client::new(location, dir)?))
 }
 
 impl Connector {
@@ -87,6 +79,44 @@ impl Connector {
 }
 
 impl Client {
+    /// Opens the directory `dir` below `location`, or `location` itself if that is empty. Does no I/O.
+    ///
+    /// # Errors
+    /// If no thread can be started.
+    pub fn new(location: Location, dir: &str) -> io::Result<Self> {
+        let base = match &location {
+            Location::S3 { prefix, .. } => prefix,
+            Location::Directory(_) => "",
+        };
+        Ok(Self {
+            runtime: RUNTIME.as_ref().map_err(io::Error::other)?.handle().clone(),
+            prefix: base
+                .split('/')
+                .chain([dir])
+                .filter(|name| !name.is_empty())
+                .flat_map(|name| [name, "/"])
+                .collect(),
+            connector: Arc::new(Connector { location, s3: Mutex::default() }),
+            permits: Arc::new(Semaphore::new(REQUESTS_MAX)),
+        })
+    }
+
+    /// Reads one version of an object of unknown size. It fails beyond `bytes_max`.
+    pub fn get_whole(&self, name: &str, bytes_max: u64) -> BucketRequest<Bytes> {
+        self.request(name, transfer_timeout(bytes_max), move |store, path| async move {
+            let object = within(TIMEOUT, store.get(&path).map_err(|error| convert(&error))).await?;
+            if object.meta.size > bytes_max {
+                return Err(io::ErrorKind::FileTooLarge.into());
+            }
+            within(transfer_timeout(object.meta.size), object.bytes().map_err(|error| convert(&error))).await
+        })
+    }
+
+    /// Waits for requests, on a thread that runs no tasks.
+    pub fn block_on<T>(&self, requests: impl Future<Output = T>) -> T {
+        self.runtime.block_on(requests)
+    }
+
     fn request<T: Send + 'static, F: Future<Output = io::Result<T>> + Send>(
         &self,
         name: &str,

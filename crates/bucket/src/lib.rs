@@ -1,7 +1,7 @@
 //! [`platform::Bucket`] for `s3://` and `file://` URLs, on top of the `object_store` crate.
 //!
 //! A URL names only a place. The endpoint and the credentials come from this machine, so that they never enter the log,
-//! and so that whoever may set a URL cannot have them sent elsewhere.
+//! and so that setting a URL cannot send them elsewhere.
 
 mod client;
 mod error;
@@ -9,5 +9,5 @@ mod location;
 mod profile;
 mod s3;
 
-pub use client::open;
+pub use client::{Client, open};
 pub use location::Location;

@@ -333,6 +333,25 @@ pub struct Status {
     pub remoting: String,
     /// The address for gRPC clients. `None` if the node does not serve them.
     pub grpc: Option<String>,
+    /// The state of object storage, if `archiveUrl` is set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bucket: Option<BucketState>,
+}
+
+/// One node's view of the group's object storage.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BucketState {
+    /// Whether the node's last probe succeeded.
+    pub up: bool,
+    /// The size of the group's objects.
+    pub stored_bytes: u64,
+    /// The bytes that are due to be uploaded.
+    pub backlog_bytes: u64,
+    /// The node's failed requests since it started.
+    pub errors: u64,
+    /// The objects that it has found missing, altered or unreadable.
+    pub damaged_objects: u64,
 }
 
 /// Feature levels, which determine the formats that may be written.

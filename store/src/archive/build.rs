@@ -46,6 +46,11 @@ impl BuiltPart {
 }
 
 impl PartBuilder {
+    /// The number of its messages, including placeholders.
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     /// Whether it has no message.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()

@@ -14,7 +14,7 @@ use super::part::{Part, Source};
 
 /// The size of the chunks in which parts are copied and verified.
 pub const CHUNK_BYTES: u64 = 64 * PAGE_BYTES;
-const INCOMING: &str = "incoming";
+pub(crate) const INCOMING: &str = "incoming";
 
 /// The directory, which is created for its first file. Cloning is cheap.
 #[derive(Clone)]

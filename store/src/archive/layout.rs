@@ -88,7 +88,7 @@ impl Run {
 }
 
 /// All that a node keeps in memory of a part. The record's version is that of the whole format.
-#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Directory {
     pub entries_at: u32,
     pub entry_count: u32,

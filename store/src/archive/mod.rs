@@ -22,7 +22,7 @@ mod tests;
 
 pub use build::{BuiltPart, PartBuilder};
 pub use dir::{CHUNK_BYTES, IncomingPart, PartDir};
-pub(crate) use dir::{list_parts, read_chunk};
+pub(crate) use dir::{INCOMING, list_parts, read_chunk};
 pub use footer::Footer;
 pub use id::PartId;
 pub use layout::Run;

@@ -6,9 +6,11 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use platform::Bucket;
 use tracing::debug;
 
+use super::build::PartBuilder;
 use super::footer::{Footer, Footers};
 use super::id::PartId;
 use super::pages::{self, PAGE_BYTES};
@@ -89,6 +91,22 @@ impl Archive {
             Ok(()) => drop(self.remote.damaged().remove(&id)),
             Err(_) => self.remote.record_damage(id, damage.pages),
         }
+    }
+
+    /// Collects the intact messages in what is left of an object. Returns `None` if it is not damaged.
+    ///
+    /// # Errors
+    /// If an intact page holds something other than messages.
+    pub fn salvage_object(&self, id: PartId, object: Bytes) -> io::Result<Option<PartBuilder>> {
+        if pages::intact_bytes(&id, &object[..object.len().min(id.bytes as usize)], 0) as u64 == id.bytes {
+            return Ok(None);
+        }
+        self.intact(id)
+            .map_or_else(
+                || Ok(PartBuilder::default()),
+                |part| PartBuilder::salvage(&part.with_contents(object)),
+            )
+            .map(Some)
     }
 
     /// If a message is in the bucket, interpolates its store time within its run. Does no I/O.

@@ -26,6 +26,8 @@ const RATIO_MAX: usize = 256;
 pub(super) enum Source {
     File(Arc<dyn Disk>, PathBuf),
     Bucket(Arc<Remote>),
+    /// A download, which may be truncated.
+    Memory(Bytes),
 }
 
 /// A part whose directory is in memory.
@@ -53,6 +55,16 @@ impl Part {
             return Err(damaged("a run is empty"));
         }
         Ok(Self { id, source, cache, directory })
+    }
+
+    /// The same part, read from a download of its object.
+    pub(super) fn with_contents(&self, object: Bytes) -> Self {
+        Self {
+            id: self.id,
+            source: Source::Memory(object),
+            cache: Arc::default(),
+            directory: self.directory.clone(),
+        }
     }
 
     /// Its id.
@@ -147,6 +159,10 @@ impl Part {
         let read_pages = |pages| match &self.source {
             Source::File(disk, path) => pages::read_file(&*disk.open(path, OpenMode::Read)?, pages),
             Source::Bucket(remote) => remote.read(self.id, pages, window_bytes, pages::file_bytes(ahead_to)),
+            Source::Memory(object) => Ok(object
+                .get(pages.start as usize..pages.end as usize)
+                .ok_or(io::ErrorKind::UnexpectedEof)?
+                .to_vec()),
         };
         pages::read(&self.id, &read_pages, range)
     }

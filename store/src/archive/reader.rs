@@ -75,6 +75,19 @@ impl Archive {
         changed.iter().filter(|id| ids.contains(id)).for_each(|id| catalog.list(*id));
     }
 
+    /// Like [`Self::set_listed`], in a time that does not depend on the archive's size.
+    pub fn change_listed(&self, removed: &[PartId], added: &[PartId]) {
+        let mut catalog = self.catalog.write();
+        for id in removed {
+            if catalog.listed.contains(id) {
+                catalog.unlist(*id);
+            }
+        }
+        for id in added {
+            catalog.list(*id);
+        }
+    }
+
     /// Deletes the files that `is_obsolete` selects.
     ///
     /// # Errors

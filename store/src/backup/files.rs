@@ -8,7 +8,7 @@ use platform::{Disk, DiskFile, OpenMode};
 
 use super::error::{BackupError, Fault, io_at};
 use super::manifest::{CHECKPOINT_DIR, LOG_DIR, Manifest};
-use crate::archive::PartDir;
+use crate::archive::{INCOMING, PartDir};
 use crate::codec::{self, CodecError, Record};
 
 pub(super) const MANIFEST: &str = "manifest";
@@ -36,6 +36,40 @@ const NAMES: [&str; 11] = [
     "lock",
     "lost+found",
 ];
+
+/// How a file of a backup is written. Storage that cannot append or rename needs to know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileKind {
+    /// It is replaced as a whole, and may list other files.
+    Record,
+    /// It grows at its end, and a byte that is written again keeps its value.
+    Log,
+    /// It counts only once it has been renamed.
+    Temporary,
+    /// It never changes.
+    Immutable,
+}
+
+impl FileKind {
+    /// The names of the records.
+    pub const RECORDS: [&str; 3] = [MANIFEST, GROUP, PARTS];
+    /// The directory of the log files.
+    pub const LOG_DIR: &str = LOG_DIR;
+    /// All directories of a backup.
+    pub const DIRS: [&str; 5] = [LOG_DIR, CHECKPOINT_DIR, PartDir::NAME, DAMAGED, "damaged/archive"];
+
+    /// Classifies a path that is relative to the backup's directory.
+    pub fn of(name: &str) -> Self {
+        match (name, name.split_once('/')) {
+            (MANIFEST | GROUP | PARTS, _) => Self::Record,
+            (PARTIAL_RECORD | PARTIAL_CHECKPOINT, _) | (_, Some((PartDir::NAME, INCOMING))) => {
+                Self::Temporary
+            }
+            (_, Some((LOG_DIR, _))) => Self::Log,
+            _ => Self::Immutable,
+        }
+    }
+}
 
 /// The files of a backup directory, whether or not the manifest lists them.
 #[derive(Default)]

@@ -20,6 +20,7 @@ mod write;
 
 pub use chain::Chain;
 pub use error::{BackupError, Fault};
+pub use files::FileKind;
 pub use manifest::{CheckpointCopy, GroupInfo, LogStartSeen, Manifest, SegmentCopy, stored_times};
 pub use parts::{missing_parts, prunable_part_bytes};
 pub use read::{Backup, EntryReader};

@@ -179,7 +179,7 @@ impl Auditor<'_> {
         }
         for &id in list.0.keys() {
             let read = read_part(disk, dir, id, |_| Ok(()));
-            let is_pruned = matches!(read, Err(BackupError::Damaged { fault: Fault::Missing, .. }))
+            let is_pruned = matches!(&read, Err(BackupError::Damaged { path, .. }) if !disk.exists(path))
                 && PartList::read(disk, dir).is_ok_and(|list| !list.0.contains_key(&id));
             if !is_pruned && !damaged.contains(&id) && self.note(read)?.is_none() {
                 damaged.insert(id);

@@ -4,6 +4,9 @@
 //! Each leader writes an object that is named after its term. Within one group, a confirmed leader never finds another with a
 //! term as high as its own, whereas one of two groups always does. That one then writes an object which stops the deletions
 //! of both.
+//!
+//! That needs both groups to run. So the leader also records each voter's *fingerprint*, which changes when its store is
+//! copied or gets another address. A group replaces its stores one at a time, so one without any recorded voter is a copy.
 
 use std::io;
 use std::time::Duration;
@@ -11,11 +14,13 @@ use std::time::Duration;
 use platform::Bucket;
 use rand::Rng;
 
-use super::objects::MARKER_TEXT;
+use crate::housekeeping::profiles;
 use crate::node::Node;
+use crate::state::archive::MARKER_TEXT;
 
 const DIR: &str = "leaders";
 const CONFLICT: &str = "leaders/conflict";
+const FINGERPRINT_PREFIX: &str = "leaders/store-";
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One leader's claim to the directory.
@@ -35,6 +40,8 @@ impl Claim {
         if names.iter().any(|name| name == CONFLICT) {
             return Err(conflict());
         }
+        let recorded: Vec<_> = names.extract_if(.., |name| name.starts_with(FINGERPRINT_PREFIX)).collect();
+        self.check_stores(node, bucket, &recorded).await?;
         if names.extract_if(.., |name| *name == self.name).count() == 0 {
             bucket.put(&self.name, MARKER_TEXT.into()).await?;
         }
@@ -44,6 +51,31 @@ impl Claim {
                 Some(_) => bucket.delete(&name).await?,
                 None => {}
             }
+        }
+        Ok(())
+    }
+
+    /// Fails if no voter has one of the `recorded` fingerprints. Otherwise it brings those up to date.
+    async fn check_stores(&self, node: &Node, bucket: &dyn Bucket, recorded: &[String]) -> io::Result<()> {
+        let (profiles, view) = (profiles::survey(node).await, node.group.raft.view());
+        let fingerprint = |id| {
+            let hash = crc32c::crc32c_append(
+                profiles.get(id)?.store_identity,
+                view.members.get(id)?.raft.as_bytes(),
+            );
+            Some(format!("{FINGERPRINT_PREFIX}{id}-{hash:08x}"))
+        };
+        let current: Vec<_> = view.voters.iter().filter_map(fingerprint).collect();
+        let has_all = current.len() == view.voters.len();
+        if !recorded.is_empty() && !current.iter().any(|name| recorded.contains(name)) {
+            // A voter that is down may be the one.
+            return if has_all { self.report_conflict(node, bucket).await } else { Err(conflict()) };
+        }
+        for name in current.iter().filter(|name| !recorded.contains(name)) {
+            bucket.put(name, MARKER_TEXT.into()).await?;
+        }
+        for name in recorded.iter().filter(|name| has_all && !current.contains(name)) {
+            bucket.delete(name).await?;
         }
         Ok(())
     }

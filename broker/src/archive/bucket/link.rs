@@ -12,10 +12,10 @@ use store::archive::{Footer, PartId, verify_object};
 use store::codec::LEVEL_ADVICE;
 use tokio::time::timeout;
 
-use super::objects::{MARKER, MARKER_TEXT, probe, read_marker};
+use super::objects::{probe, read_marker};
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
-use crate::state::archive::{ARCHIVE_SINCE, BucketLink};
+use crate::state::archive::{ARCHIVE_SINCE, BucketLink, MARKER, MARKER_TEXT};
 
 /// Holds the objects that a check writes.
 const CHECK_DIR: &str = "checks";

@@ -8,6 +8,7 @@ use store::archive::PartId;
 use store::codec::LEVEL_ADVICE;
 use tracing::{info, warn};
 use web::health::{AlarmKind, Finding};
+use web::views::BucketState;
 
 use super::{objects, offload};
 use crate::housekeeping::disk::fullest_space;
@@ -16,6 +17,7 @@ use crate::node::Node;
 use crate::state::archive::ARCHIVE_SINCE;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// Replaces [`PROBE_INTERVAL`] while anything is wrong.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
@@ -53,6 +55,9 @@ async fn check(node: &Node, round: usize) {
             (Some(_), None) => info!("the bucket is readable again"),
             _ => {}
         }
+        if status.since.is_none() || status.is_up != failure.is_none() {
+            status.since = Some(node.monotonic());
+        }
         (status.is_up, status.probe_failure) = (failure.is_none(), failure.clone());
     }
     let (None, Ok(bucket)) = (failure, objects::linked(node)) else { return };
@@ -63,8 +68,38 @@ async fn check(node: &Node, round: usize) {
     futures_util::future::join_all(batch.iter().map(|id| node.group.archive.recheck(&*bucket, *id))).await;
 }
 
+/// Keeps the sizes in [`state`] current. A probe may hang, so this has a loop of its own.
+pub async fn measure(node: &Arc<Node>) {
+    let sizes = |node: &Node| {
+        let table = node.group.tables().archive().clone();
+        Ok((table.objects().map(|id| id.bytes).sum(), backlog_bytes(node)))
+    };
+    loop {
+        if node.wants_bucket()
+            && let Ok(sizes) = node.run_blocking(sizes).await
+        {
+            let mut status = node.services.object_storage.status.lock();
+            (status.stored_bytes, status.backlog_bytes) = sizes;
+        }
+        node.timer.tick(MEASURE_INTERVAL).await;
+    }
+}
+
+/// The figures for `/status` and the metrics, if the group has a bucket or should have one.
+pub fn state(node: &Node) -> Option<BucketState> {
+    let storage = node.wants_bucket().then_some(&node.services.object_storage)?;
+    let status = storage.status.lock().clone();
+    Some(BucketState {
+        up: status.is_up,
+        stored_bytes: status.stored_bytes,
+        backlog_bytes: status.backlog_bytes,
+        errors: storage.counters.errors.load(Ordering::Relaxed),
+        damaged_objects: node.group.archive.damaged_objects().len() as u64,
+    })
+}
+
 /// The size of the segments and local parts that are due to move to the bucket. Blocks on the disk.
-pub fn backlog_bytes(node: &Node) -> u64 {
+fn backlog_bytes(node: &Node) -> u64 {
     let table = node.group.tables().archive().clone();
     let due_end = offload::due_end(node);
     // While there is room, pending messages keep their segments on purpose.
@@ -133,7 +168,8 @@ pub fn alarms(node: &Node) -> Vec<Finding> {
     alarms
 }
 
-fn describe_contents(node: &Node, id: PartId) -> String {
+/// Names the queue offsets in a part.
+pub fn describe_contents(node: &Node, id: PartId) -> String {
     let Some(part) = node.group.archive.intact(id) else { return "unknown messages".to_owned() };
     let runs = part
         .runs()

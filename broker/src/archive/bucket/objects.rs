@@ -9,10 +9,8 @@ use store::archive::{BuiltPart, Footer, PartId};
 use tokio::time::sleep;
 
 use crate::node::Node;
+use crate::state::archive::{MARKER, MARKER_TEXT};
 
-/// The object that tells the group's directory from an empty mount point, or from a bucket that a write would create.
-pub(super) const MARKER: &str = "marker";
-pub(super) const MARKER_TEXT: &str = "A Trireme broker group keeps its messages here.\n";
 /// The pauses before an upload is repeated. Giving up also wastes the segment's earlier parts.
 const RETRY_PAUSES_S: [u64; 3] = [1, 2, 4];
 /// The cache's share of the memory, and its bounds.
@@ -21,7 +19,7 @@ const CACHE_BYTES_MIN: u64 = 16 << 20;
 const CACHE_BYTES_MAX: u64 = 512 << 20;
 
 /// The bucket that the archive table is linked to. The first call after a change also attaches it to the archive.
-pub(super) fn linked(node: &Node) -> io::Result<Arc<dyn Bucket>> {
+pub fn linked(node: &Node) -> io::Result<Arc<dyn Bucket>> {
     let mut attached = node.services.object_storage.attached.lock();
     let link = node
         .group

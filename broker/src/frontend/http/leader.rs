@@ -70,11 +70,7 @@ pub struct TransferQuery {
 pub async fn transfer(State(node): State<Arc<Node>>, Query(query): Query<TransferQuery>) -> Response {
     let view = node.group.raft.view();
     if !view.is_leader() {
-        let leader_hint = view.leader.map(node_name);
-        return web::json(
-            StatusCode::CONFLICT,
-            &json!({"error": "this node is not the leader", "leader": leader_hint, "term": view.term}),
-        );
+        return not_leader(&view);
     }
     let target = match &query.to {
         Some(name) if *name == node_name(node.group.node_id()) => {
@@ -163,4 +159,12 @@ pub async fn bootstrap(State(node): State<Arc<Node>>, Query(query): Query<Bootst
         }
         Err(error) => web::json(StatusCode::CONFLICT, &json!({"error": error.to_string()})),
     }
+}
+
+/// The refusal of a request that only the leader serves.
+pub(super) fn not_leader(view: &raft::View) -> Response {
+    web::json(
+        StatusCode::CONFLICT,
+        &json!({"error": "this node is not the leader", "leader": view.leader.map(node_name), "term": view.term}),
+    )
 }

@@ -5,6 +5,7 @@
 //! write its handler in one of these modules and register it in [`serve`].
 
 mod access;
+mod archive;
 mod backup;
 pub mod console;
 mod diagnostics;
@@ -48,6 +49,7 @@ pub async fn serve(
         .route("/leader/transfer", post(leader::transfer))
         .route("/drain", post(leader::drain))
         .route("/group/found", post(leader::bootstrap))
+        .route("/archive/abandon", post(archive::abandon))
         .route("/access/clear", post(access::clear))
         .route(web::log_filter::PATH, post(log_filter::change))
         .route_layer(authorize)

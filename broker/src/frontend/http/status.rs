@@ -101,6 +101,7 @@ pub fn build_status(node: &Node) -> Status {
         started_ms: node.started_ms,
         remoting: node.config.network.advertised_addr(),
         grpc: node.services.grpc_addresses.of(node.group.node_id()),
+        bucket: crate::archive::bucket_state(node),
     }
 }
 

@@ -1,10 +1,13 @@
 //! The state that the tasks in `archive/` share with the rest of the node.
 
+use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use store::CommitlogOffset;
+use store::archive::PartId;
+use tokio::sync::oneshot;
 
 /// A new part takes extra space until what it replaces is deleted, which takes at most about this long.
 const REPLACEMENT_TIME: Duration = Duration::from_secs(2);
@@ -27,12 +30,21 @@ pub struct LeaderStatus {
     pub expired_below: Option<(CommitlogOffset, String, u64)>,
     /// An operator wants expired messages deleted now.
     pub is_expiry_requested: bool,
+    pub abandon_request: Option<AbandonRequest>,
     /// Why the last change did not commit.
     pub stalled: Option<String>,
     /// Why retention has been failing for a while.
     pub failure: Option<String>,
     /// The unread messages that a shortage of space would delete next.
     pub warnings: Vec<String>,
+}
+
+/// An operator's request to give up a damaged object.
+pub struct AbandonRequest {
+    pub id: PartId,
+    /// Without this, the loss is only described.
+    pub is_confirmed: bool,
+    pub result: oneshot::Sender<io::Result<String>>,
 }
 
 impl Archiver {

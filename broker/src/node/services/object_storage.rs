@@ -12,6 +12,9 @@ use platform::{Bucket, BucketRequest, OpenBucket};
 
 use crate::state::archive::BucketLink;
 
+/// Within this time, every node notices that the bucket has failed or recovered.
+const SETTLING_TIME: Duration = Duration::from_secs(60);
+
 pub struct ObjectStorage {
     /// A simulation replaces it before the node's tasks start.
     pub opener: Mutex<OpenBucket>,
@@ -25,6 +28,11 @@ pub struct ObjectStorage {
 pub struct BucketStatus {
     /// Whether the last probe succeeded.
     pub is_up: bool,
+    /// The monotonic time since which all probes have had that result. `None` before the first one.
+    pub since: Option<Duration>,
+    /// The size of the group's objects, and of what is due to be uploaded, as of a second ago.
+    pub stored_bytes: u64,
+    pub backlog_bytes: u64,
     pub probe_failure: Option<String>,
     pub sweep_failure: Option<String>,
 }
@@ -51,6 +59,12 @@ impl Default for ObjectStorage {
 }
 
 impl ObjectStorage {
+    /// Whether this node can read the bucket, unless that has changed lately or is unknown.
+    pub fn settled_access(&self, now: Duration) -> Option<bool> {
+        let status = self.status.lock();
+        (now >= status.since? + SETTLING_TIME).then_some(status.is_up)
+    }
+
     /// Does no I/O.
     ///
     /// # Errors

@@ -128,50 +128,58 @@ impl AdminCommand for TransferLeader {
             .to
             .as_ref()
             .map_or("/leader/transfer".to_owned(), |node| format!("/leader/transfer?to={node}"));
-        let mut last_error = None;
-        for addr in self.members(context).await? {
-            match post(context, &addr, &path, TRANSFER_TIMEOUT).await {
-                Ok(response) if response.is_ok() => {
-                    let response = response.json();
-                    let name = |key: &str| response[key].as_str().unwrap_or("?").to_owned();
-                    let (leader, from) = (name("leader"), name("from"));
-                    let is_same = leader == from;
-                    return Ok(Report::Done(if is_same {
-                        format!("{leader} is already the leader")
-                    } else {
-                        format!("transferred leadership from {from} to {leader}")
-                    }));
-                }
-                // It is not the leader; try the next node.
-                Ok(response) if response.status == 409 && response.json().get("term").is_some() => {}
-                Ok(response) => last_error = Some(ErrorBody::from_response(&response).error),
-                // The leader's refusal says more than another node's timeout.
-                Err(error) => last_error = last_error.or(Some(error.to_string())),
-            }
-        }
-        bail!("{}", last_error.unwrap_or_else(|| "none of the nodes is the leader".to_owned()))
+        let members = self.nodes.members(context, self.group.as_deref()).await?;
+        let response = post_to_leader(context, &members, &path, TRANSFER_TIMEOUT).await?;
+        let [leader, from] = ["leader", "from"].map(|key| response[key].as_str().unwrap_or("?"));
+        Ok(Report::Done(if leader == from {
+            format!("{leader} is already the leader")
+        } else {
+            format!("transferred leadership from {from} to {leader}")
+        }))
     }
 }
 
-impl TransferLeader {
-    /// The HTTP addresses of the one group that is meant.
-    async fn members(&self, context: &Context) -> anyhow::Result<Vec<String>> {
-        let nodes = self.nodes.find(context).await?;
-        let groups: BTreeSet<_> = nodes.iter().map(|(_, group)| group.as_str()).collect();
-        let names = groups.iter().copied().collect::<Vec<_>>().join(", ");
-        match &self.group {
-            Some(group) => {
-                ensure!(groups.contains(group.as_str()), "unknown group {group:?}; known groups are {names}");
-            }
-            None => ensure!(groups.len() == 1, "there are several groups; choose one with --group: {names}"),
+/// Posts to each of `members` until one serves the request as the leader.
+pub(super) async fn post_to_leader(
+    context: &Context,
+    members: &[String],
+    path: &str,
+    timeout: Duration,
+) -> anyhow::Result<serde_json::Value> {
+    let mut last_error = None;
+    for addr in members {
+        match post(context, addr, path, timeout).await {
+            Ok(response) if response.is_ok() => return Ok(response.json()),
+            // It is not the leader; try the next node.
+            Ok(response) if response.status == 409 && response.json().get("term").is_some() => {}
+            Ok(response) => last_error = Some(ErrorBody::from_response(&response).error),
+            // The leader's refusal says more than another node's timeout.
+            Err(error) => last_error = last_error.or(Some(error.to_string())),
         }
-        let members =
-            nodes.into_iter().filter(|(_, group)| self.group.as_ref().is_none_or(|chosen| chosen == group));
-        Ok(members.map(|(addr, _)| addr).collect())
     }
+    bail!("{}", last_error.unwrap_or_else(|| "none of the nodes is the leader".to_owned()))
 }
 
 impl NodeSelector {
+    /// The HTTP addresses of the group `chosen`, or of the only one.
+    pub(super) async fn members(
+        &self,
+        context: &Context,
+        chosen: Option<&str>,
+    ) -> anyhow::Result<Vec<String>> {
+        let nodes = self.find(context).await?;
+        let groups: BTreeSet<_> = nodes.iter().map(|(_, group)| group.as_str()).collect();
+        let names = groups.iter().copied().collect::<Vec<_>>().join(", ");
+        match chosen {
+            Some(group) => {
+                ensure!(groups.contains(group), "unknown group {group:?}; known groups are {names}");
+            }
+            None => ensure!(groups.len() == 1, "there are several groups; choose one with --group: {names}"),
+        }
+        let members = nodes.into_iter().filter(|(_, group)| chosen.is_none_or(|chosen| chosen == group));
+        Ok(members.map(|(addr, _)| addr).collect())
+    }
+
     /// Makes `-a` take one value, for commands with a positional argument that it would otherwise swallow.
     pub(crate) fn one_address_each(arg: clap::Arg) -> clap::Arg {
         arg.num_args(1).help(

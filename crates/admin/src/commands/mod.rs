@@ -1,5 +1,6 @@
 //! The admin commands, with one file per command or small family. Names and options follow RocketMQ's.
 
+mod abandon_object;
 mod access;
 mod allocate_mq;
 mod bootstrap;
@@ -114,6 +115,7 @@ commands! {
         broker::CleanExpiredCq,
         broker::CleanUnusedTopic,
         broker::DeleteExpiredCommitLog,
+        abandon_object::AbandonObject,
     ]
     "Topics": [
         topic_list::TopicList,

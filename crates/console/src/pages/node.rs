@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use web::health::{Condition, Health};
-use web::views::Status;
+use web::views::{BucketState, Status};
 
 use super::{charts, events, node_state};
 
@@ -40,6 +40,7 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
             (problems(cx, &health, node))
             @if let Some(status) = node.status() {
                 div.columns { (replication(cx, &health, node, status)) (storage(lang, status)) }
+                @if let Some(state) = &status.bucket { (bucket(lang, state)) }
                 @if !matches!(state, Condition::NotAdded | Condition::Learner | Condition::Leaving | Condition::Removed) {
                     div.columns { @if status.voters.len() > 1 { (transfer_panel(cx, status, state, &addrs)) } (drain_panel(cx, status, &addrs)) }
                 }
@@ -135,6 +136,19 @@ fn storage(lang: Lang, status: &Status) -> Markup {
         (lang.pick("Connections", "连接数"), html! { (clients) }),
     ];
     panel(lang.pick("Storage and clients", "存储与客户端"), facts(&rows))
+}
+
+fn bucket(lang: Lang, state: &BucketState) -> Markup {
+    let access =
+        if state.up { lang.pick("Readable", "可读") } else { lang.pick("Not readable", "不可读") };
+    let rows = [
+        (lang.pick("Bucket", "存储桶"), html! { (access) }),
+        (lang.pick("Stored", "已存储"), html! { (format::bytes(state.stored_bytes)) }),
+        (lang.pick("Upload backlog", "待上传"), html! { (format::bytes(state.backlog_bytes)) }),
+        (lang.pick("Failed requests since startup", "启动以来失败的请求"), number(state.errors)),
+        (lang.pick("Missing or damaged objects", "缺失或损坏的对象"), number(state.damaged_objects)),
+    ];
+    panel(lang.pick("Object storage", "对象存储"), facts(&rows))
 }
 
 fn transfer_panel(cx: &Context, status: &Status, state: Condition, addrs: &str) -> Markup {

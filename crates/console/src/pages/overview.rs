@@ -45,7 +45,7 @@ fn card(cx: &Context, health: &Health<'_>, node: &Node) -> Markup {
         }
     };
     let disk = status.and_then(|status| status.disk.as_ref());
-    let rows = [
+    let mut rows = vec![
         (lang.pick("Lag", "复制延迟"), node_state::replication_lag(lang, health, node)),
         (
             lang.pick("Disk", "磁盘"),
@@ -61,6 +61,9 @@ fn card(cx: &Context, health: &Health<'_>, node: &Node) -> Markup {
         ),
         time,
     ];
+    if let Some(bucket) = status.and_then(|status| status.bucket.as_ref()) {
+        rows.push((lang.pick("Upload backlog", "待上传"), html! { (format::bytes(bucket.backlog_bytes)) }));
+    }
     let member = health.peer(&node.id).and_then(|peer| peer.remoting.as_ref());
     html! {
         section id={ "node-" (node.id) } class={ "card " (condition::tone(state).class()) } {

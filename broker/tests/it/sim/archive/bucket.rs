@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use broker::testing::abandon_object;
 use parking_lot::MutexGuard;
 use protocol::{Command, RequestCode, ResponseCode};
 use rand::Rng;
@@ -265,8 +266,10 @@ async fn expired_objects_and_orphans_are_deleted_late_and_nothing_else_is() {
     fixture.configure(QUIET, &[("retention.time", "1s")]).await;
     sleep(Duration::from_secs(9)).await;
     assert_eq!(fixture.stored_parts(), before);
-    wait("only the marker and the claim remain", || fixture.storage().objects.len() == foreign.len() + 2)
-        .await;
+    wait("only the marker, the claim and the fingerprints remain", || {
+        fixture.storage().objects.len() == foreign.len() + 5
+    })
+    .await;
     assert!(foreign.iter().all(|url| fixture.storage().objects.contains_key(url)));
     fixture.stop().await;
 }
@@ -338,7 +341,7 @@ async fn a_popped_message_in_a_lost_object_holds_back_only_its_own_queue() {
     fixture.send_all(FLOOD, 1).await;
     let pop = Command { code: RequestCode::POP_MESSAGE, ..pull_quiet(0) }
         .with("maxMsgNums", 1)
-        .with("invisibleTime", 3_600_000);
+        .with("invisibleTime", 40_000);
     let pop = pop.with("pollTime", 0).with("bornTime", fixture.node(1).now_ms()).with("initMode", 0);
     assert_eq!(queue_offsets(&fixture.call(pop).await), [0]);
     let url = fixture.url_of(fixture.first_part());
@@ -351,6 +354,70 @@ async fn a_popped_message_in_a_lost_object_holds_back_only_its_own_queue() {
     }
     wait("the alarm", || fixture.has_alarm("holds back queue 0 of quiet")).await;
     assert_eq!([QUIET, FLOOD].map(|topic| fixture.node(1).group.queue_ends(topic, 0).0), [0, 1]);
+    abandon_object(fixture.leader().await, fixture.first_part(), true).await.unwrap();
+    wait("the expiry", || fixture.node(1).group.queue_ends(QUIET, 0).0 == 80).await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn abandoning_an_object_skips_only_its_unreadable_messages() {
+    for is_missing in [true, false] {
+        let fixture = Fixture::with_objects().await;
+        let (id, leader) = (fixture.first_part(), fixture.leader().await);
+        let count = leader.group.archive.run_from((QUIET, 0), 0).unwrap().1.end as i64;
+        for fault in [Fault::Glacier, Fault::Throttled(1), Fault::None] {
+            fixture.storage().fault = fault;
+            abandon_object(leader, id, true).await.unwrap_err();
+        }
+        let url = fixture.url_of(id);
+        let mut object = fixture.storage().objects.remove(&url).unwrap().to_vec();
+        object[0] ^= 1;
+        fixture.storage().objects.extend((!is_missing).then(|| (url.clone(), object.into())));
+        assert!(abandon_object(leader, id, false).await.unwrap().contains("of quiet queue 0"));
+        fixture.assert_first_message_is_unavailable().await;
+
+        abandon_object(leader, id, true).await.unwrap();
+        wait("the alarm ends", || !fixture.has_alarm(&url)).await;
+        let (mut offset, mut found) = (0, Vec::new());
+        while offset < 80 {
+            let response = fixture.call(pull_quiet(offset)).await;
+            found.extend(queue_offsets(&response));
+            offset = response.ext.required_i64("nextBeginOffset").unwrap();
+        }
+        assert_eq!(found, Vec::from_iter(found[0]..80));
+        assert!(if is_missing { found[0] == count } else { found[0] < count }, "{found:?}");
+        fixture.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_hands_over_only_if_another_node_can_read_the_bucket() {
+    let fixture = Fixture::with_objects().await;
+    let leader = &fixture.leader().await.group;
+    let term = leader.serving_term();
+    fixture.storage().expired = [1, 2, 3].into();
+    sleep(Duration::from_secs(80)).await;
+    fixture.storage().expired = [leader.node_id()].into();
+    sleep(Duration::from_secs(50)).await;
+    assert_eq!(leader.serving_term(), term);
+    wait("the transfer", || !leader.is_ready()).await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_is_a_copy_only_if_all_of_its_stores_have_changed() {
+    let fixture = Fixture::with_objects().await;
+    for count in [2, 2, 3] {
+        let urls: Vec<_> =
+            fixture.storage().objects.keys().filter(|url| url.contains("/store-")).cloned().collect();
+        assert_eq!(urls.len(), 3);
+        for url in &urls[..count] {
+            let object = fixture.storage().objects.remove(url).unwrap();
+            fixture.storage().objects.insert(format!("{url}0"), object);
+        }
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(fixture.has_conflict(), count == 3);
+    }
     fixture.stop().await;
 }
 

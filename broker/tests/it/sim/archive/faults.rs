@@ -32,7 +32,13 @@ impl Fixture {
         self.cluster.end_faults().await;
         sleep(Duration::from_secs(40)).await;
         // A node that became a partial copy restarts to refill.
-        self.cluster.restart_failed().await;
+        for _ in 0..12 {
+            self.cluster.restart_failed().await;
+            if !self.nodes().any(|node| node.group.lacks_retained_messages()) {
+                break;
+            }
+            sleep(Duration::from_secs(5)).await;
+        }
         self.settle().await;
         assert!(self.node(1).group.tables().archive().has_topic(QUIET));
         self.assert_quiet_is_whole().await;

@@ -1,0 +1,55 @@
+//! Restores the archive straight to a bucket, since it may be much larger than a disk.
+
+use std::io;
+use std::path::Path;
+
+use bucket::{Client, Location};
+use bytes::Bytes;
+use platform::Bucket;
+use store::archive::PartId;
+
+use super::error::{RestoreError, io_at};
+use crate::state::archive::{BucketLink, MARKER, MARKER_TEXT};
+
+/// A failed upload wastes the whole restore.
+const ATTEMPTS: usize = 4;
+
+/// The new group's directory in a bucket. No other group knows it.
+pub(super) struct Uploader<'a> {
+    link: &'a BucketLink,
+    client: Client,
+}
+
+impl<'a> Uploader<'a> {
+    /// Fails unless the bucket can be listed.
+    pub fn open(link: &'a BucketLink) -> Result<Self, RestoreError> {
+        let open = || {
+            let client =
+                Client::new(Location::parse(&link.url).ok_or(io::ErrorKind::InvalidInput)?, &link.dir)?;
+            client.block_on(client.list(PartId::OBJECT_DIR)).map(|_| Self { link, client })
+        };
+        open().map_err(io_at(Path::new(&link.url)))
+    }
+
+    /// Writes the group's marker, and reads it back.
+    pub fn begin(&self) -> Result<(), RestoreError> {
+        self.put(MARKER, &MARKER_TEXT.into())?;
+        self.client
+            .block_on(self.client.get(MARKER, 0..1))
+            .map(drop)
+            .map_err(io_at(Path::new(&self.link.url)))
+    }
+
+    pub fn put(&self, name: &str, contents: &Bytes) -> Result<(), RestoreError> {
+        let put = || self.client.block_on(self.client.put(name, contents.clone()));
+        (1..ATTEMPTS)
+            .fold(put(), |result, _| result.or_else(|_| put()))
+            .map_err(io_at(Path::new(&self.link.url)))
+    }
+
+    /// Deletes everything that was uploaded.
+    pub fn discard(&self) -> io::Result<()> {
+        let objects = self.client.block_on(self.client.list(""))?;
+        objects.iter().try_for_each(|(name, _)| self.client.block_on(self.client.delete(name)))
+    }
+}
