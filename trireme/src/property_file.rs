@@ -17,16 +17,18 @@ pub(crate) fn read(disk: &dyn Disk, path: Option<&Path>) -> anyhow::Result<Prope
 
 /// Reads a whole configuration file.
 pub(crate) fn read_bytes(disk: &dyn Disk, path: &Path) -> anyhow::Result<Vec<u8>> {
-    let read = || -> std::io::Result<Vec<u8>> {
-        let file = disk.open(path, OpenMode::Read)?;
-        let bytes = file.len()?;
-        if bytes > CONFIG_BYTES_MAX {
-            let reason = format!("{bytes} bytes exceed the limit of {CONFIG_BYTES_MAX} bytes");
-            return Err(std::io::Error::new(std::io::ErrorKind::FileTooLarge, reason));
-        }
-        let mut text = vec![0; bytes as usize];
-        file.read_exact_at(&mut text, 0)?;
-        Ok(text)
-    };
-    read().with_context(|| format!("cannot read the configuration {}", path.display()))
+    read_small(disk, path).with_context(|| format!("cannot read the configuration {}", path.display()))
+}
+
+/// Reads a file that is no larger than a configuration.
+pub(crate) fn read_small(disk: &dyn Disk, path: &Path) -> std::io::Result<Vec<u8>> {
+    let file = disk.open(path, OpenMode::Read)?;
+    let bytes = file.len()?;
+    if bytes > CONFIG_BYTES_MAX {
+        let reason = format!("{bytes} bytes exceed the limit of {CONFIG_BYTES_MAX} bytes");
+        return Err(std::io::Error::new(std::io::ErrorKind::FileTooLarge, reason));
+    }
+    let mut text = vec![0; bytes as usize];
+    file.read_exact_at(&mut text, 0)?;
+    Ok(text)
 }

@@ -2,24 +2,21 @@
 
 use std::io::{self, Write as _};
 use std::ops::ControlFlow;
-use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use admin::progress::Progress;
 use broker::restore::{ChangeEntry, list_changes};
 use clap::Args;
-use platform::OsDisk;
-use store::backup::Backup;
 
-use super::inspect::with_advice;
+use super::inspect::open;
+use super::storage::StorageArgs;
 use super::text;
 
 /// `trireme backup changes`.
 #[derive(Debug, Args)]
 pub(super) struct ChangesArgs {
-    /// The backup's directory.
-    dir: PathBuf,
+    #[command(flatten)]
+    storage: StorageArgs,
     /// Skip the changes before this time, and the files that hold them.
     #[arg(long, value_name = "TIME", value_parser = text::parse_time)]
     since: Option<u64>,
@@ -29,7 +26,7 @@ pub(super) struct ChangesArgs {
 }
 
 pub(super) fn run(args: &ChangesArgs) -> anyhow::Result<ExitCode> {
-    let backup = Backup::open(Arc::new(OsDisk), &args.dir).map_err(|error| with_advice(error, &args.dir))?;
+    let backup = open(&args.storage)?;
     // The bar is dropped before each line, so that the two do not mix on a terminal.
     let progress = std::cell::RefCell::new(None);
     let mut on_progress =

@@ -14,6 +14,7 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::source::{Source, SourceError};
+use super::storage::Storage;
 
 /// During a long copy, a kill loses no more than this much work.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
@@ -61,6 +62,8 @@ pub(super) struct Waiter {
     runtime: Runtime,
     interrupt: Signal,
     terminate: Signal,
+    /// Once set, every wait fails.
+    is_interrupted: bool,
 }
 
 impl Waiter {
@@ -70,18 +73,23 @@ impl Waiter {
             let _context = runtime.enter();
             (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?)
         };
-        Ok(Self { runtime, interrupt, terminate })
+        Ok(Self { runtime, interrupt, terminate, is_interrupted: false })
     }
 
     pub(super) fn wait<T>(&mut self, future: impl Future<Output = T>) -> Result<T, CopyError> {
-        self.runtime.block_on(async {
+        if self.is_interrupted {
+            return Err(CopyError::Interrupted);
+        }
+        let result = self.runtime.block_on(async {
             tokio::select! {
                 biased;
                 _ = self.interrupt.recv() => Err(CopyError::Interrupted),
                 _ = self.terminate.recv() => Err(CopyError::Interrupted),
                 output = future => Ok(output),
             }
-        })
+        });
+        self.is_interrupted = result.is_err();
+        result
     }
 
     pub(super) fn sleep(&mut self, duration: Duration) -> Result<(), CopyError> {
@@ -90,8 +98,8 @@ impl Waiter {
 }
 
 /// Adds to one backup.
-pub(super) struct Copier {
-    pub(super) waiter: Waiter,
+pub(super) struct Copier<'a> {
+    pub(super) waiter: &'a mut Waiter,
     pub(super) writer: BackupWriter,
     /// The bytes that this process has added.
     pub(super) copied_bytes: u64,
@@ -100,8 +108,8 @@ pub(super) struct Copier {
     platform: Platform,
 }
 
-impl Copier {
-    pub(super) fn new(waiter: Waiter, writer: BackupWriter, platform: Platform) -> Self {
+impl<'a> Copier<'a> {
+    pub(super) fn new(waiter: &'a mut Waiter, writer: BackupWriter, platform: Platform) -> Self {
         Self { waiter, writer, copied_bytes: 0, committed: None, platform }
     }
 
@@ -258,13 +266,14 @@ pub(super) fn space_at(platform: &Platform, dir: &Path) -> Option<Space> {
     std::path::absolute(dir).ok()?.ancestors().find_map(|dir| platform.disk.space(dir).ok())
 }
 
-/// Checks that adding `bytes` to `dir` does not make a node run short of space.
+/// Checks that adding `bytes` to the backup does not make a node run short of space.
 pub(super) fn check_shared_disk(
     platform: &Platform,
-    dir: &Path,
+    storage: &Storage,
     status: &SourceStatus,
     bytes: u64,
 ) -> Result<(), CopyError> {
+    let Some(dir) = storage.local_dir() else { return Ok(()) };
     let dir = std::path::absolute(dir).unwrap_or_default();
     let disk = dir.ancestors().find_map(|dir| DiskUsage::of(&*platform.disk, dir));
     let shared = disk.filter(|disk| status.guarded_disks.iter().any(|guarded| guarded.is_same_disk(disk)));

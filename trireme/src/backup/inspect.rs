@@ -1,19 +1,20 @@
-//! `trireme backup list` and `verify`, which need only the backup's directory.
+//! `trireme backup list` and `verify`, which need no running group.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use admin::progress::{Progress, bytes, duration};
 use anyhow::anyhow;
-use broker::restore::{Plan, Target};
+use broker::restore::{ARCHIVE_SINCE, Plan, RestoreError, Target};
 use platform::Platform;
 use serde_json::json;
 use store::archive::PartId;
 use store::backup::{Audit, Backup, BackupError, Fault, Finding};
 
-use super::copy::part_bytes;
+use super::copy::{CopyError, part_bytes};
 use super::source::CLOCK_SKEW_MS_MAX;
+use super::storage::{Storage, StorageArgs};
 use super::text;
 use crate::help::with_examples;
 
@@ -25,9 +26,8 @@ use crate::help::with_examples;
 Example:
   trireme backup list /backup/broker-a"))]
 pub(super) struct ListArgs {
-    /// The backup's directory
-    #[arg(value_name = "DIR")]
-    dir: PathBuf,
+    #[command(flatten)]
+    storage: StorageArgs,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -45,9 +45,8 @@ Examples:
   trireme backup verify /backup/broker-a
   trireme backup verify /backup/broker-a --repair --plan"))]
 pub(super) struct VerifyArgs {
-    /// The backup's directory
-    #[arg(value_name = "DIR")]
-    dir: PathBuf,
+    #[command(flatten)]
+    storage: StorageArgs,
     /// Delete the damaged entries, and rewrite the manifest; this cannot be undone
     #[arg(long)]
     repair: bool,
@@ -63,22 +62,30 @@ pub(super) struct VerifyArgs {
 pub(super) fn with_advice(error: BackupError, dir: &Path) -> anyhow::Error {
     match error {
         BackupError::Damaged { .. } => anyhow!("{error}; run `trireme backup verify {}`", dir.display()),
-        other => anyhow!("{other}"),
+        other => CopyError::Backup(other).into(),
     }
+}
+
+/// Opens an existing backup for reading.
+pub(super) fn open(args: &StorageArgs) -> anyhow::Result<Backup> {
+    let storage = args.open()?;
+    storage.backup().map_err(|error| with_advice(error, &storage.dir))
 }
 
 pub(super) fn list(args: &ListArgs) -> anyhow::Result<ExitCode> {
     let platform = Platform::os();
-    let backup = Backup::open(platform.disk, &args.dir).map_err(|error| with_advice(error, &args.dir))?;
+    let backup = open(&args.storage)?;
     let manifest = backup.manifest();
     let archive_bytes = part_bytes(&backup.parts().list()?);
     let now_ms = platform.clock.wall_ms();
     let age_ms = manifest.chains().last().and_then(|chain| {
-        let times =
-            chain.segments.iter().flat_map(|copy| [copy.caught_up_ms, copy.stored_ms.map(|(_, last)| last)]);
+        // The log is copied before the archive, so its newest message does not show that a backup with one is complete.
+        let stored =
+            chain.segments.iter().map(|copy| copy.stored_ms.map(|(_, last)| last)).chain([chain.start_ms()]);
+        let stored = stored.filter(|_| manifest.group.feature_level < ARCHIVE_SINCE);
+        let times = chain.segments.iter().map(|copy| copy.caught_up_ms).chain(stored).flatten();
         // A time in the future comes from a wrong clock, and would hide a backup that has stopped.
-        let end_ms =
-            times.chain([chain.start_ms()]).flatten().filter(|ms| *ms <= now_ms + CLOCK_SKEW_MS_MAX).max()?;
+        let end_ms = times.filter(|ms| *ms <= now_ms + CLOCK_SKEW_MS_MAX).max()?;
         Some(now_ms.saturating_sub(end_ms))
     });
     let age = age_ms.map(|ms| format!(", complete up to {} ago", duration(Duration::from_millis(ms))));
@@ -86,7 +93,7 @@ pub(super) fn list(args: &ListArgs) -> anyhow::Result<ExitCode> {
         "{}: {}{}",
         manifest.group,
         bytes(manifest.bytes() + archive_bytes),
-        age.unwrap_or_default()
+        age.as_deref().unwrap_or(", not known to be complete")
     )];
     lines.extend(text::chain_lines(manifest));
     let damaged = backup.damaged_parts()?;
@@ -100,35 +107,47 @@ pub(super) fn list(args: &ListArgs) -> anyhow::Result<ExitCode> {
 }
 
 pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
-    let (disk, repairs) = (Platform::os().disk, args.repair && !args.plan);
+    let (storage, repairs) = (args.storage.open()?, args.repair && !args.plan);
+    if repairs {
+        storage.await_vacancy()?;
+    }
     let mut progress = Progress::new("verifying");
     let read = if repairs { Audit::repair } else { Audit::of };
-    let audit = read(&*disk, &args.dir, &mut |done, total| progress.set(done, total));
+    let audit = read(&*storage.disk, &storage.dir, &mut |done, total| progress.set(done, total));
     drop(progress);
-    let audit = audit.map_err(|error| with_advice(error, &args.dir))?;
+    let audit = audit.map_err(|error| with_advice(error, &storage.dir))?;
     let is_intact = audit.findings.is_empty();
     let is_repaired = repairs && !is_intact && audit.intact.is_some();
-    // The manifest does not list the parts, so only the restored state tells which ones are needed.
-    let plan = Backup::open(disk, &args.dir).ok().and_then(|backup| Plan::new(&backup, Target::End).ok());
-    let uncopied = plan.map(|plan| plan.archive.uncopied()).unwrap_or_default();
-    let mut lines = audit_lines(&audit, &args.dir, is_repaired);
-    lines.extend(uncopied.first().map(|first| {
-        format!(
+    let uncopied = uncopied_parts(&storage);
+    let is_complete = uncopied.as_ref().is_ok_and(Vec::is_empty);
+    let mut lines = audit_lines(&audit, &storage.dir, is_repaired);
+    match uncopied.as_deref() {
+        Ok(all @ [first, ..]) => lines.push(format!(
             "incomplete: {} archive files have not been copied, starting with {first}; a restore to the end would lack their \
              messages. Run `trireme backup to`, or let it catch up",
-            uncopied.len()
-        )
-    }));
+            all.len()
+        )),
+        Err(error) if is_intact || is_repaired => lines.push(format!("cannot tell whether the backup is complete: {error}")),
+        _ => {}
+    }
     let json = json!({
-        "uncopiedArchiveFiles": uncopied.len(),
-        "intact": is_intact && uncopied.is_empty(),
+        "uncopiedArchiveFiles": uncopied.ok().map(|ids| ids.len()),
+        "intact": is_intact && is_complete,
         "repaired": is_repaired,
         "damagedArchiveFiles": audit.damaged_parts.len(),
         "damaged": audit.findings.iter().map(finding_json).collect::<Vec<_>>(),
         "backup": audit.intact.as_ref().map(text::manifest_json),
     });
     text::print(args.json, &json, &lines);
-    Ok(if (is_intact || is_repaired) && uncopied.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if (is_intact || is_repaired) && is_complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// The manifest does not list the parts, so only the restored state tells which ones are needed.
+fn uncopied_parts(storage: &Storage) -> Result<Vec<PartId>, RestoreError> {
+    match Plan::new(&storage.backup()?, Target::End) {
+        Err(RestoreError::NoChain) => Ok(Vec::new()),
+        plan => Ok(plan?.archive.uncopied()),
+    }
 }
 
 fn damaged_part_line(id: &PartId) -> String {

@@ -1,10 +1,11 @@
-//! `trireme backup`: copies a group's log to a directory, inspects that directory, and restores from it.
+//! `trireme backup`: copies a group's log to a directory or a bucket, inspects that copy, and restores from it.
 
 mod changes;
 mod copy;
 mod inspect;
 mod restore;
 mod source;
+mod storage;
 pub(crate) mod text;
 mod to;
 
@@ -22,7 +23,7 @@ pub(crate) struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// Copy a running group's log to a directory
+    /// Copy a running group's log to a directory or to S3
     To(to::ToArgs),
     /// Show the times that a backup can be restored to
     List(inspect::ListArgs),

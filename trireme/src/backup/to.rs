@@ -1,6 +1,5 @@
 //! `trireme backup to`: keeps a backup supplied from whichever node is fit for it.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use anyhow::bail;
 use platform::Platform;
 use rand::Rng as _;
 use serde_json::json;
+use store::LockError;
 use store::backup::{
     Backup, BackupError, BackupWriter, Manifest, SourceStatus, missing_parts, prunable_part_bytes,
 };
@@ -18,11 +18,14 @@ use store::backup::{
 use super::copy::{Copier, CopyError, Waiter, check_shared_disk, missing_bytes, part_bytes, space_at};
 use super::inspect::with_advice;
 use super::source::{Finder, NoSource, Offer, Source, SourceError, trusted_ms};
+use super::storage::{Storage, StorageArgs};
 use super::text;
 use crate::help::with_examples;
 
 /// How often `--follow` asks for new entries, and how soon a failure is retried.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How soon `--follow` reopens a bucket that has failed.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(5);
 /// How often a backup that reads from the leader looks for a follower.
 const LEADER_RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// `--follow` shows progress again if it is behind by more than this.
@@ -31,7 +34,8 @@ const BACKLOG_BYTES: u64 = 256 << 20;
 /// `trireme backup to`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Copies what DIR lacks of the group's committed log, from a follower if possible. It can be \
+    after_help = "Copies what DIR lacks of the group's committed log, from a follower if possible. A directory is \
+    created if missing, and made private. The command can be \
     interrupted at any time and continues where it stopped. It needs a super user in tools.yml; if the group has no \
     users, run it on a node with -a 127.0.0.1:PORT.\n\nExit status: 0 once DIR has everything that was acknowledged \
     before the command started, or when --follow is stopped with SIGTERM or Ctrl-C; or else 1."
@@ -40,12 +44,12 @@ const BACKLOG_BYTES: u64 = 256 << 20;
 Examples:
   trireme backup to /backup/broker-a -n 10.0.0.11:9876
   trireme backup to /backup/broker-a --follow --keep 14d
+  trireme backup to s3://backups/broker-a --key-file backup.key
   # with trireme up
   trireme backup to backup"))]
 pub(super) struct ToArgs {
-    /// The backup's directory; created if missing, and made private
-    #[arg(value_name = "DIR")]
-    dir: PathBuf,
+    #[command(flatten)]
+    storage: StorageArgs,
     /// Keep copying until stopped, about a second behind the group
     #[arg(long)]
     follow: bool,
@@ -77,40 +81,79 @@ impl ToArgs {
 }
 
 pub(super) fn run(args: &ToArgs) -> anyhow::Result<ExitCode> {
-    // It would pass for a relative path, and the backup would end up on this machine.
-    if args.dir.to_string_lossy().contains("://") {
-        bail!("a backup goes to a directory; URLs such as archiveUrl's are not supported");
+    let (mut finder, storage) = (Finder::new(&args.nodes)?, args.storage.open()?);
+    if !args.plan {
+        storage.await_vacancy()?;
     }
-    let (platform, advise) = (Platform::os(), |error| with_advice(error, &args.dir));
-    let existing = match Backup::open(Arc::clone(&platform.disk), &args.dir) {
+    let (mut waiter, mut has_started, mut last_notice) = (Waiter::new()?, false, String::new());
+    loop {
+        let error = match run_session(args, &storage, &mut waiter, &mut finder, &mut has_started) {
+            // Unlike a disk, a bucket usually recovers by itself.
+            Err(error) if args.follow && has_started && storage.local_dir().is_none() && is_io(&error) => {
+                error
+            }
+            result => return result,
+        };
+        let notice = format!("{error}; retrying");
+        if notice != last_notice {
+            Progress::new("copying").println(&notice);
+            last_notice = notice;
+        }
+        waiter.sleep(REOPEN_INTERVAL).map_err(|_| error)?;
+    }
+}
+
+fn is_io(error: &anyhow::Error) -> bool {
+    matches!(
+        error.downcast_ref(),
+        Some(CopyError::Backup(BackupError::Io { .. } | BackupError::Lock(LockError::Io { .. })))
+    )
+}
+
+/// Opens the backup and copies to it. Sets `has_started` once it has a source and the lock.
+fn run_session<'a>(
+    args: &'a ToArgs,
+    storage: &Storage,
+    waiter: &mut Waiter,
+    finder: &mut Finder<'a>,
+    has_started: &mut bool,
+) -> anyhow::Result<ExitCode> {
+    let (platform, advise) = (Platform::os(), |error| with_advice(error, &storage.dir));
+    let existing = match storage.backup() {
         Err(BackupError::NotFound { .. }) => None,
         opened => Some(opened.map_err(advise)?),
     };
-    let (mut waiter, mut finder) = (Waiter::new()?, Finder::new(&args.nodes)?);
     let deadline = platform.clock.monotonic() + args.patience();
     // On a first run, nodes that do not respond more likely mean a wrong address than an outage.
     let is_worth_waiting =
         |error: &NoSource| error.is_temporary() || (existing.is_some() && !error.is_final());
     let offer = loop {
         match waiter.wait(finder.choose(existing.as_ref().map(Backup::manifest)))? {
-            Err(error) if is_worth_waiting(&error) && platform.clock.monotonic() < deadline => {
+            Err(error)
+                if is_worth_waiting(&error) && (*has_started || platform.clock.monotonic() < deadline) =>
+            {
                 waiter.sleep(POLL_INTERVAL)?;
             }
             chosen => break chosen?,
         }
     };
     if args.plan {
-        let manifest = Backup::check_destination(&*platform.disk, &args.dir, &offer.group).map_err(advise)?;
+        let manifest =
+            Backup::check_destination(&*storage.disk, &storage.dir, &offer.group).map_err(advise)?;
         print_plan(
             args,
+            storage,
             &manifest.unwrap_or_else(|| Manifest::empty(offer.group.clone())),
             &offer,
             &platform,
         )?;
         return Ok(ExitCode::SUCCESS);
     }
-    let writer = BackupWriter::open(Arc::clone(&platform.disk), &args.dir, &offer.group).map_err(advise)?;
+    let writer = BackupWriter::open(Arc::clone(&storage.disk), &storage.dir, &offer.group).map_err(advise)?;
+    storage.check_objects(writer.manifest()).map_err(advise)?;
+    *has_started = true;
     let session = Session {
+        storage,
         args,
         finder,
         copier: Copier::new(waiter, writer, platform.clone()),
@@ -139,23 +182,24 @@ fn describe(offer: &Offer) -> String {
 
 fn print_plan(
     args: &ToArgs,
+    storage: &Storage,
     manifest: &Manifest,
     offer: &Offer,
     platform: &Platform,
 ) -> Result<(), CopyError> {
     let status = &offer.status;
     let copy_bytes = missing_bytes(manifest, status)
-        + part_bytes(&missing_parts(&platform.disk, &args.dir, &status.parts));
+        + part_bytes(&missing_parts(&storage.disk, &storage.dir, &status.parts));
     let pruned = args.horizon_ms(status).and_then(|horizon_ms| manifest.pruned(horizon_ms));
     let prune_bytes = pruned.map_or(0, |pruned| manifest.bytes() - pruned.bytes())
-        + prunable_part_bytes(&*platform.disk, &args.dir, &status.parts, args.horizon_ms(status))?;
-    let free = space_at(platform, &args.dir).map(|space| space.available_bytes);
+        + prunable_part_bytes(&*storage.disk, &storage.dir, &status.parts, args.horizon_ms(status))?;
+    let free = storage.local_dir().and_then(|dir| space_at(platform, dir)).map(|space| space.available_bytes);
     let lost = first_lost(manifest, status);
     let mut lines =
         vec![format!("would copy about {} of {} from {}", bytes(copy_bytes), offer.group, describe(offer))];
     lines.extend(lost.map(|index| format!("would start a new chain: the group no longer has entry {index}")));
     lines.extend(args.keep.map(|_| format!("would delete {}", bytes(prune_bytes))));
-    lines.extend(free.map(|free| format!("{} has {} free", args.dir.display(), bytes(free))));
+    lines.extend(free.map(|free| format!("{} has {} free", storage.dir.display(), bytes(free))));
     let json = json!({
         "plan": true,
         "group": offer.group.broker_name,
@@ -167,15 +211,16 @@ fn print_plan(
         "availableBytes": free,
     });
     text::print(args.json, &json, &lines);
-    check_shared_disk(platform, &args.dir, status, copy_bytes.saturating_sub(prune_bytes))
+    check_shared_disk(platform, storage, status, copy_bytes.saturating_sub(prune_bytes))
 }
 
-/// One run of the command.
-struct Session<'a> {
+/// The work of one writer. An I/O error ends it.
+struct Session<'a, 'f> {
+    storage: &'a Storage,
     args: &'a ToArgs,
     platform: Platform,
-    finder: Finder<'a>,
-    copier: Copier,
+    finder: &'a mut Finder<'f>,
+    copier: Copier<'a>,
     /// Identifies this run to the nodes.
     reader: u64,
     /// When a node last delivered something.
@@ -190,7 +235,7 @@ struct Session<'a> {
     gap_at: Option<u64>,
 }
 
-impl Session<'_> {
+impl Session<'_, '_> {
     fn run(mut self, offer: Offer) -> anyhow::Result<ExitCode> {
         match self.copy_from_any(offer) {
             Ok(()) => {}
@@ -313,9 +358,9 @@ impl Session<'_> {
         }
         self.pruned_bytes +=
             self.copier.writer.record_parts(&status.parts, trusted_ms, self.args.horizon_ms(status))?;
-        let parts = missing_parts(&self.platform.disk, &self.args.dir, &status.parts);
+        let parts = missing_parts(&self.storage.disk, &self.storage.dir, &status.parts);
         let missing = missing_bytes(self.copier.writer.manifest(), status) + part_bytes(&parts);
-        check_shared_disk(&self.platform, &self.args.dir, status, missing)?;
+        check_shared_disk(&self.platform, self.storage, status, missing)?;
         let is_shown = !self.has_caught_up || missing > BACKLOG_BYTES;
         self.copier.catch_up(source, status, &parts, trusted_ms, is_shown.then_some(&mut self.progress))?;
         self.served_at = self.platform.clock.monotonic();
@@ -358,7 +403,7 @@ impl Session<'_> {
         let pruned =
             self.args.keep.map(|_| format!(", deleted {}", bytes(self.pruned_bytes))).unwrap_or_default();
         let archive_bytes = part_bytes(&self.copier.writer.parts().list().unwrap_or_default());
-        let (dir, size) = (self.args.dir.display(), bytes(manifest.bytes() + archive_bytes));
+        let (dir, size) = (self.storage.dir.display(), bytes(manifest.bytes() + archive_bytes));
         let mut lines =
             vec![format!("copied {}{pruned}; {dir} holds {size} of {}", bytes(copied), manifest.group)];
         lines.extend(text::chain_lines(manifest));

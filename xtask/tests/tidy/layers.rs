@@ -48,8 +48,8 @@ pub const LAYERS: &[(&str, &[&str])] = &[
     (
         "trireme",
         &[
-            "admin", "bench", "broker", "client", "console", "harness", "jepsen", "namesrv", "platform",
-            "proxy", "settings", "store", "tls", "web",
+            "admin", "bench", "broker", "bucket", "client", "console", "harness", "jepsen", "namesrv",
+            "platform", "proxy", "settings", "store", "tls", "web",
         ],
     ),
     ("xtask", &[]),

@@ -150,6 +150,7 @@ async fn a_part_that_no_node_has_fails_the_backup_but_the_others_are_copied() {
     }
     assert_fails(cluster, "to b --wait 1", "run the command again").await;
     assert_fails(cluster, "verify b", "have not been copied").await;
+    assert!(json(cluster, "list b").await["ageMs"].is_null());
     assert!(parts_in(&cluster.dir().join("b/archive")).is_superset(&parts));
     group.cluster.finish().await.unwrap();
 }
@@ -173,8 +174,12 @@ async fn a_restored_group_neither_needs_nor_deletes_the_objects_of_the_original(
     send(&group, &audit, 140).await;
     wait_for_usage(&group, "audit", |usage| usage["topics"][0]["archivedBytes"].as_u64() > Some(200_000))
         .await;
-    assert_fails(cluster, "to s3://bucket", "goes to a directory").await;
-    json(cluster, "to b").await;
+    assert_fails(cluster, "to s3:/bucket", "invalid URL").await;
+    json(cluster, &format!("to file://{}/b", cluster.dir().display())).await;
+    harness::files::write(&cluster.dir().join("key"), &"1".repeat(64)).unwrap();
+    json(cluster, "to secret --key-file key").await;
+    assert_fails(cluster, "verify secret --repair", "is encrypted").await;
+    assert_fails(cluster, "to b --key-file key", "is not encrypted").await;
     let original = OsDisk.list(&bucket).unwrap().remove(0);
     let objects = parts_in(&original.join("parts"));
     assert!(objects.len() >= 2 && parts_in(&cluster.dir().join("b/archive")) == objects);
@@ -194,5 +199,15 @@ async fn a_restored_group_neither_needs_nor_deletes_the_objects_of_the_original(
     update(&group, "-t audit -a +retention.bytes=8K", 0, &[]).await;
     eventually("the expiry", 2 * WAIT_TIMEOUT, async || parts_in(&own).is_empty().then_some(())).await;
     assert_eq!(parts_in(&original.join("parts")), objects);
+
+    let direct = format!("secret --key-file key --archive-url file://{}", hidden.display());
+    assert_fails(cluster, &format!("restore {direct} --into trial --plan"), "No such file").await;
+    OsDisk.create_dir_all(&hidden).unwrap();
+    restore(&group, &direct).await;
+    assert!(parts_in(&OsDisk.list(&hidden).unwrap()[0].join("parts")).is_superset(&objects));
+    assert_eq!(
+        eventually("the messages", WAIT_TIMEOUT, async || read(&group, &audit, 0).await).await[0],
+        "0"
+    );
     group.cluster.finish().await.unwrap();
 }

@@ -4,17 +4,19 @@ mod report;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
 
+use admin::progress::{Progress, bytes};
 use anyhow::{anyhow, ensure};
 use broker::BrokerConfig;
 use broker::restore::{self, Destination, Found, Outcome, Plan, RestoreError, Target};
 use clap::{ArgGroup, Args};
 use platform::Platform;
+use rand::Rng as _;
 use store::backup::{Backup, BackupError, Chain, Manifest};
 
-use super::inspect::with_advice;
+use super::inspect::open;
 use super::source::CLOCK_SKEW_MS_MAX;
+use super::storage::{StorageArgs, parse_url};
 use super::text;
 use crate::new_store::{self, Interruption};
 use report::{Report, Status};
@@ -24,8 +26,8 @@ use report::{Report, Status};
 #[command(group = ArgGroup::new("destination").args(["into", "config"]).multiple(true).required(true))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct RestoreArgs {
-    /// The backup's directory.
-    dir: PathBuf,
+    #[command(flatten)]
+    storage: StorageArgs,
     /// Restore the state at this time instead of the latest one: "2026-09-03 14:02:10" in the local time zone, or
     /// followed by +08:00 or UTC.
     #[arg(long, value_name = "TIME", value_parser = text::parse_time)]
@@ -39,6 +41,9 @@ pub(super) struct RestoreArgs {
     /// The new node's configuration file. Needed if it sets storePathCommitLog or mappedFileSizeConsumeQueue.
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// The new group's archiveUrl. The archive goes straight there, and takes no room in the store.
+    #[arg(long, value_name = "URL")]
+    archive_url: Option<String>,
     /// Keep the groupAddress that was set at runtime, because the new nodes are behind the same address.
     #[arg(long)]
     keep_group_address: bool,
@@ -55,8 +60,7 @@ pub(super) struct RestoreArgs {
 
 pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     let platform = Platform::os();
-    let backup =
-        Backup::open(Arc::clone(&platform.disk), &args.dir).map_err(|error| with_advice(error, &args.dir))?;
+    let backup = open(&args.storage)?;
     let config = read_config(&platform, args, &backup)?;
     let target =
         args.at.map(Target::Time).or(args.before_entry.map(Target::BeforeEntry)).unwrap_or(Target::End);
@@ -76,9 +80,11 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         found != Found::Restored || backup.manifest().tail().is_empty(),
         "the store holds another restore of this damaged backup; move it away, or choose an empty directory"
     );
+    if let Some(url) = args.archive_url.as_deref().filter(|_| found != Found::Restored) {
+        plan.set_archive_url(&archive_location(url, &backup)?, platform.rng.rng("archive").random())?;
+    }
     // The remains of a killed restore hold space that the new one gets back.
-    let used_percent =
-        if found == Found::Empty { Some(destination.check_space(plan.space())?) } else { None };
+    let used_percent = (found == Found::Empty).then(|| check_space(&destination, &plan)).transpose()?;
     let status = match found {
         Found::Restored => Status::AlreadyRestored,
         Found::Empty | Found::Unfinished if args.plan => Status::Planned,
@@ -94,6 +100,25 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         Report { group, store: &config.storage.root, target, plan: &plan, status, used_percent, future_ms };
     text::print(args.json, &report.json(), &report.lines());
     Ok(ExitCode::SUCCESS)
+}
+
+fn archive_location(url: &str, backup: &Backup) -> anyhow::Result<bucket::Location> {
+    let location = parse_url(url)?;
+    let path = std::path::absolute(url.trim_start_matches("file://"))?;
+    ensure!(
+        !path.starts_with(std::path::absolute(backup.dir())?),
+        "{location} is inside the backup; choose another place"
+    );
+    Ok(location)
+}
+
+fn check_space(destination: &Destination<'_>, plan: &Plan) -> anyhow::Result<u64> {
+    destination.check_space(plan.space()).map_err(|error| match error {
+        RestoreError::Space { .. } if plan.archive.bytes() > 0 && plan.archive.url().is_none() => {
+            anyhow!("{error}; --archive-url would put {} of that into a bucket", bytes(plan.archive.bytes()))
+        }
+        error => error.into(),
+    })
 }
 
 /// The latest store time that was still in the future when its message was copied, or is now.
@@ -120,7 +145,7 @@ fn read_config(platform: &Platform, args: &RestoreArgs, backup: &Backup) -> anyh
             storage.segment_bytes
         );
     }
-    new_store::check_dirs(platform, &config, &args.dir, "the backup")?;
+    new_store::check_dirs(platform, &config, backup.dir(), "the backup")?;
     Ok(config)
 }
 
@@ -131,6 +156,10 @@ fn copy(
     backup: &Backup,
     plan: &Plan,
 ) -> Result<Option<Outcome>, RestoreError> {
+    if let Some(url) = plan.archive.url() {
+        Progress::new("restoring")
+            .println(&format!("uploading the archive to {url}; delete that if the restore does not finish"));
+    }
     let (interruption, total_bytes) = (Interruption::watch(), plan.log_bytes + plan.archive.bytes());
     restore::run(platform, config, backup, plan, &mut interruption.progress("restoring", total_bytes))
 }
