@@ -71,6 +71,10 @@ faults! {
     SlowRead = "slow-read", Disk, ["target", "for"];
     /// Discards all unsynced writes, and restarts the node after `down`. Needs `cluster.disk = "ext4"`.
     PowerCut = "power-cut", Disk, ["target", "down"];
+    /// Makes the bucket unavailable to all nodes. Needs `cluster.bucket = true`.
+    BucketOutage = "bucket-outage", Disk, ["for"];
+    /// Hides a random object of the archive, or flips a bit in it, and restores it after `for`. Needs `cluster.bucket = true`.
+    DamageObject = "damage-object", Disk, ["for"];
     /// Cuts the links given by `shape`.
     Partition = "partition", Network, ["target", "for", "shape"];
     /// Cuts and restores the target's links in quick succession.
@@ -116,6 +120,11 @@ impl FaultKind {
     /// Whether the fault affects the proxy between the clients and the group.
     pub fn targets_proxy(self) -> bool {
         matches!(self, Self::KillProxy | Self::StopProxy)
+    }
+
+    /// Whether the fault affects object storage.
+    pub fn targets_bucket(self) -> bool {
+        matches!(self, Self::BucketOutage | Self::DamageObject)
     }
 
     /// Whether the fault changes the group's members or their addresses.

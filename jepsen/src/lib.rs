@@ -15,6 +15,7 @@ macro_rules! outln {
     }};
 }
 
+pub mod bucket;
 pub mod checker;
 mod cli;
 pub mod fault;

@@ -1,5 +1,6 @@
 //! The nemesis, which injects the planned faults of a phase and records their outcomes.
 
+mod bucket;
 mod disk;
 mod members;
 mod network;
@@ -18,6 +19,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::bucket::BucketDir;
 use crate::fault::FaultKind;
 use crate::group::{Group, Nodes};
 use crate::history::{Actor, FaultState, Fields, Function, Kind, Process};
@@ -40,6 +42,8 @@ pub struct Nemesis {
     pub group: Group,
     /// The proxy in front of the group, if the run has one.
     pub proxy: Option<Arc<ClientProxy>>,
+    /// The group's object storage, if the run provides it.
+    pub bucket: Option<Arc<BucketDir>>,
     /// The nodes' names and addresses.
     pub nodes: Arc<Nodes>,
     /// Records each change in a fault's state.
@@ -114,6 +118,9 @@ impl Nemesis {
             FaultKind::FullDisk => self.fill_disk(&nodes, fault.duration).await,
             FaultKind::PowerCut => self.cut_power(&nodes, fault.duration).await,
             FaultKind::SlowRead => self.slow_reads(&nodes, fault.duration).await,
+            FaultKind::BucketOutage | FaultKind::DamageObject => {
+                self.damage_bucket(kind, fault.duration, rng).await
+            }
             FaultKind::Partition => self.partition(&nodes, fault.shape, fault.duration).await,
             FaultKind::Flap => self.flap(&nodes, fault.duration, rng).await,
             FaultKind::ResetLinks => self.reset_links(&nodes, fault.duration, rng).await,

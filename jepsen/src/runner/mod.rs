@@ -189,6 +189,7 @@ impl Run {
         let nemesis = Nemesis {
             group: group.clone(),
             proxy: proxy.clone(),
+            bucket: self.testbed.bucket.clone(),
             nodes: nodes.clone(),
             recorder: self.recorder.clone(),
             views: monitor.views(),
@@ -373,7 +374,7 @@ impl Run {
         if let Group::Started(cluster) = self.testbed.group {
             into_sole_owner(cluster).await.context("the group is still in use")?.finish().await?;
         }
-        Ok(())
+        Ok(self.testbed.bucket.map_or(Ok(()), |bucket| bucket.remove())?)
     }
 }
 

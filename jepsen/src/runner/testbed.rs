@@ -14,6 +14,7 @@ use protocol::{Command, RequestCode};
 use rand::Rng;
 
 use super::access;
+use crate::bucket::BucketDir;
 use crate::fault::FaultKind;
 use crate::group::{AttachedGroup, Group, NodeAddrs, Nodes};
 use crate::scenario::{
@@ -55,6 +56,8 @@ pub struct Testbed {
     pub group: Group,
     /// The proxy through which the workloads connect, if the scenario has one.
     pub proxy: Option<Arc<ClientProxy>>,
+    /// The group's object storage, if the run provides it.
+    pub bucket: Option<Arc<BucketDir>>,
     /// A client that the group accepts.
     pub client: RawClient,
     /// The nodes' names and addresses.
@@ -87,6 +90,7 @@ impl Testbed {
                     only_leader_reads: !group.is_trireme(),
                     group: Group::Attached(group),
                     proxy: None,
+                    bucket: None,
                     prefix: prefix.into(),
                     clean,
                 });
@@ -98,6 +102,8 @@ impl Testbed {
         options.binary = Some(binary);
         options.parent = Some(dir.to_owned());
         configure(&mut options, scenario);
+        let bucket = scenario.cluster.bucket.then(|| BucketDir::create(dir)).transpose()?.map(Arc::new);
+        options.properties.extend(bucket.as_ref().map(|bucket| ("archiveUrl".to_owned(), bucket.url())));
         let cluster = Arc::new(Cluster::start(options).await?);
         let user = match scenario.cluster.access {
             AccessMode::Off => None,
@@ -114,6 +120,7 @@ impl Testbed {
             namesrv: vec![cluster.namesrv_addr()],
             group: Group::Started(cluster),
             proxy,
+            bucket,
             prefix: "".into(),
             only_leader_reads: false,
             clean: false,

@@ -29,7 +29,7 @@ pub const BUILTIN_SCENARIOS: &[BuiltinScenario] = shipped![
     "network": "partition-leader", "partition-follower", "one-way-in", "one-way-out", "bridge", "ring", "flapping-link",
         "swizzle", "reset-links", "slow-link";
     "disks": "wipe-one", "wipe-under-enforce", "disk-rollback", "corrupt-log", "enospc", "enospc-leader",
-        "full-disks-delayed", "flood-kill-leader", "power-cut-all", "slow-read";
+        "full-disks-delayed", "flood-kill-leader", "bucket-faults", "power-cut-all", "slow-read";
     "members": "change-members";
     "clocks and logging": "clock-jump", "stuck-log";
     "through the proxy": "proxy-kill-leader", "proxy-pause-leader", "proxy-partition", "proxy-transfer-storm", "kill-proxy",

@@ -96,6 +96,8 @@ pub struct ClusterSpec {
     pub disk: DiskKind,
     /// Size of each store's disk in MiB, unless it is a directory.
     pub disk_mib: u32,
+    /// Whether the group gets an `archiveUrl`, in the output directory.
+    pub bucket: bool,
     /// Whether clients must sign their requests.
     pub access: AccessMode,
     /// Broker properties that add to or override those of the harness.
@@ -106,7 +108,11 @@ impl ClusterSpec {
     /// Whether the nodes delete their oldest messages when their disks fill up. The harness turns that off by
     /// default.
     pub fn has_forced_retention(&self) -> bool {
-        self.properties.get("cleanFileForciblyEnable").is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        !self.bucket
+            && self
+                .properties
+                .get("cleanFileForciblyEnable")
+                .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 }
 
@@ -142,6 +148,7 @@ impl Default for ClusterSpec {
             clients: ClientPath::Direct,
             disk: DiskKind::Dir,
             disk_mib: 512,
+            bucket: false,
             access: AccessMode::Off,
             properties: BTreeMap::new(),
         }
@@ -491,6 +498,9 @@ impl Scenario {
         }
         if self.workload_of(WorkloadKind::Join).is_some() && self.cluster.has_forced_retention() {
             problems.push("workload `join` cannot be combined with cleanFileForciblyEnable".to_owned());
+        }
+        if let Some(fault) = self.faults().find(|fault| fault.kind.targets_bucket() && !self.cluster.bucket) {
+            problems.push(format!("fault `{}` needs cluster.bucket = true", fault.kind.as_str()));
         }
         if self.require.expired > 0 && !self.cluster.has_forced_retention() {
             problems.push(
