@@ -19,9 +19,9 @@ class Gateway(http.server.ThreadingHTTPServer):
 
     request_queue_size = 128
 
-    def __init__(self, upstream_port: int, tls: ssl.SSLContext | None = None) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.upstream_port, self.url = upstream_port, f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}"
+    def __init__(self, upstream_port: int, tls: ssl.SSLContext | None = None, host: str = "127.0.0.1") -> None:
+        super().__init__((host, 0), Handler)
+        self.upstream_port, self.url = upstream_port, f"{'https' if tls else 'http'}://{host}:{self.server_port}"
         self.fault: Fault | None = None
         self.requests: list[tuple[str, str]] = []
         if tls:

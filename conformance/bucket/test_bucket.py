@@ -1,9 +1,8 @@
 """A group whose archive is in S3."""
 
 import concurrent.futures
-import hashlib
 import itertools
-import os
+import re
 import shutil
 import ssl
 import subprocess
@@ -11,111 +10,36 @@ import threading
 import urllib.request
 
 import pytest
-from harness.clients import Connection, PushConsumer, SimpleConsumer, Subscription
-from harness.program import Program
 from harness.sdks import go, jvm
-from migration.raw import COMMIT, call, read_queue, send
-from runner.installs import MAVEN, locked
+from migration.raw import read_queue
 from servers.cluster import AdminError
 from suite.waiting import wait_for
 
 from .gateway import Gateway
-from .seaweed import BUCKET, DOMAIN, SECRET, Seaweed
-
-TOPIC, QUEUES, TIMEOUT_S = "audit", 2, 180
-DISK_BYTES, BODY_BYTES = 24 << 20, 64 << 10
-SETTINGS = [f"mappedFileSizeCommitLog={1 << 20}", f"maxMessageSize={BODY_BYTES}", "mappedFileSizeConsumeQueue=20000",
-            "archiveDeleteDelay=2s"]
-
-
-@pytest.fixture(scope="module")
-def seaweed(tmp_path_factory):
-    with Seaweed(tmp_path_factory.mktemp("seaweed")) as server:
-        server.start()
-        yield server
-
-
-@pytest.fixture
-def gateway(seaweed):
-    with Gateway(seaweed.port) as gateway:
-        yield gateway
-
-
-@pytest.fixture
-def cluster(new_cluster, monkeypatch, gateway):
-    """Its nodes see none of the machine's own AWS settings."""
-    with new_cluster("bucket") as cluster:
-        for name in [name for name in os.environ if name.startswith("AWS_")]:
-            monkeypatch.delenv(name)
-        for name in ("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"):
-            monkeypatch.setenv(name, str(write_profile(cluster, gateway.url)))
-        yield cluster
+from .seaweed import BUCKET, DOMAIN, SECRET
+from .steps import (
+    BODY_BYTES,
+    DISK_BYTES,
+    QUEUES,
+    TIMEOUT_S,
+    TOPIC,
+    assert_gets_all,
+    body_of,
+    consume,
+    fill,
+    limit_disks,
+    metric,
+    produce,
+    set_url,
+    start,
+    wait_for_alarm,
+    write_profile,
+)
 
 
-def write_profile(cluster, endpoint, key="writer", secret=SECRET, style="path"):
-    text = f"[default]\naws_access_key_id = {key}\naws_secret_access_key = {secret}\nendpoint_url = {endpoint}\naddressing_style = {style}"
-    return cluster.write("profile.new", text).replace(cluster.directory / "profile")
-
-
-def set_url(cluster, url=None):
-    url = url or f"s3://{BUCKET}/{cluster.directory.name}"
-    return cluster.admin("updateBrokerConfig", "-b", cluster.leader().remoting, "-k", "archiveUrl", "-v", url)
-
-
-def start(cluster, *settings, nodes=3):
-    cluster.start([*SETTINGS, *settings], direct=True, nodes=nodes)
-    cluster.change("updateTopic", "-t", TOPIC, "-r", str(QUEUES), "-w", str(QUEUES))
-    wait_for("the feature level", lambda: (level := cluster.leader().status()["featureLevel"])["group"] == level["build"], TIMEOUT_S)
-
-
-def metric(node, name):
-    with urllib.request.urlopen(f"http://{node.process.http}/metrics", timeout=TIMEOUT_S) as response:
-        return sum(float(line.split()[-1]) for line in response.read().decode().splitlines() if line.startswith(f"rocketmq_{name}"))
-
-
-def body_of(label):
-    """It is incompressible."""
-    return hashlib.shake_128(label.encode()).digest(BODY_BYTES)
-
-
-def produce(cluster, numbers):
-    address = cluster.leader().remoting
-    for number in numbers:
-        wait_for("a send", lambda number=number: send(address, TOPIC, body_of(str(number)), queue_id=number % QUEUES, label=number,
-                                                      KEYS=f"key-{number}", UNIQ_KEY=f"{number:032X}"), TIMEOUT_S)
-
-
-def fill(cluster, seaweed):
-    """Moves most of 100 messages to the bucket, and returns the parts' directory."""
-    wait_for("the bucket", lambda: set_url(cluster), TIMEOUT_S)
-    produce(cluster, range(100))
-    wait_for("the uploads", lambda: all(metric(node, "storage_size") <= 2 << 20 for node in cluster.nodes), TIMEOUT_S)
-    return f"{seaweed.children(cluster.directory.name)[0]}/parts"
-
-
-def consume(cluster, sdk, endpoint):
-    with locked(MAVEN):
-        sdk.prepare()
-    group = sdk.name.replace(".", "-")
-    cluster.change("updateSubGroup", "-g", group)
-    for queue in range(QUEUES):
-        call(cluster.leader().remoting, COMMIT, consumerGroup=group, topic=TOPIC, queueId=queue, commitOffset=0)
-    program = Program(sdk, cluster.directory / group, TIMEOUT_S)
-    cluster.callback(program.kill)
-    arguments = (program, group, Connection(endpoint), Subscription(group, TOPIC))
-    return PushConsumer(*arguments, lambda _: True) if sdk is jvm.REMOTING else SimpleConsumer(*arguments).run()
-
-
-def assert_gets_all(consumer, count):
-    for goal in (*range(500, count, 500), count):
-        wait_for(f"{goal} messages at {consumer.name}", lambda goal=goal: len(consumer.labels()) >= goal, TIMEOUT_S, every_s=0.5)
-    assert consumer.labels() == set(map(str, range(count)))
-    assert all(delivery.message.body == body_of(delivery.message.label) for delivery in consumer.deliveries)
-    consumer.program.kill()
-
-
-def wait_for_alarm(cluster, text):
-    wait_for(f"an alarm with {text}", lambda: text in str(cluster.leader().status()["alarms"]), TIMEOUT_S)
+def console_text(node):
+    with urllib.request.urlopen(f"http://{node.process.http}/ui/nodes/{node.id}", timeout=TIMEOUT_S) as page:
+        return re.sub("<.*?>", "", page.read().decode())
 
 
 def test_a_wrong_setting_is_named_when_it_is_set(cluster, gateway):
@@ -138,10 +62,7 @@ def test_a_wrong_setting_is_named_when_it_is_set(cluster, gateway):
 
 
 def test_stock_clients_read_ten_times_the_disks_from_any_node(cluster):
-    for node in range(3):
-        disk = cluster.directory / "group" / "data" / f"n{node}"
-        subprocess.run(["mount", "--mkdir", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", disk], check=True)
-        cluster.callback(subprocess.run, ["umount", "--lazy", disk], check=True)
+    limit_disks(cluster)
     start(cluster)
     produce(cluster, range(100))
     set_url(cluster)
@@ -167,8 +88,10 @@ def test_stock_clients_wait_out_a_hang_expired_credentials_a_missing_object_and_
     gateway.fault = lambda *_: is_released.wait() and (400, "ExpiredToken")
     consumers = [consume(cluster, jvm.REMOTING, cluster.namesrv), consume(cluster, jvm.SDKS[0], cluster.follower().grpc)]
     produce(cluster, range(100, 150))
-    wait_for_alarm(cluster, "no response")
+    wait_for_alarm(cluster, "no response within 20 s; consumers")
     assert metric(cluster.leader(), "bucket_backlog") > 0 < metric(cluster.leader(), "bucket_errors")
+    panel = "Not readable.*Upload backlog[1-9].*Failed requests since startup[1-9]"
+    wait_for("the console", lambda: re.search(panel, console_text(cluster.leader())), TIMEOUT_S)
     is_released.set()
     wait_for_alarm(cluster, "ExpiredToken")
 
@@ -215,13 +138,33 @@ def test_a_leader_dies_during_an_upload_and_a_long_listing_finds_the_orphans(clu
     wait_for("the late upload to go", lambda: "DELETE" in dict(gateway.requests) and seaweed.children(parts) == foreign, TIMEOUT_S)
 
 
-def test_a_restart_does_not_pass_for_a_second_group(cluster, seaweed):
+def test_stock_clients_continue_once_a_lost_object_is_abandoned(cluster, seaweed):
+    start(cluster, "localRetentionTime=1s")
+    first = seaweed.children(fill(cluster, seaweed))[0]
+    with pytest.raises(AdminError, match="intact"):
+        cluster.admin("abandonObject", first, "--force")
+    seaweed.call("DELETE", first)
+    consumers = [consume(cluster, jvm.REMOTING, cluster.namesrv), consume(cluster, go.SDKS[0], cluster.follower().grpc)]
+    with pytest.raises(AdminError, match="with --force"):
+        cluster.admin("abandonObject", first)
+    wait_for_alarm(cluster, first)
+    lost = sum(map(int, re.findall(r"offsets 0\.\.(\d+)", cluster.admin("abandonObject", first, "--force"))))
+    wait_for("the rest", lambda: all(consumer.labels() == set(map(str, range(lost, 100))) for consumer in consumers), TIMEOUT_S)
+    cluster.admin("health", "--wait", "30")
+
+
+def test_a_copied_store_counts_as_a_second_group_but_a_restart_does_not(cluster, seaweed):
     start(cluster, "localRetentionTime=1s", nodes=1)
     leaders = fill(cluster, seaweed).replace("/parts", "/leaders")
-    (first,) = wait_for("the claim", lambda: seaweed.children(leaders), TIMEOUT_S)
+    (first,) = wait_for("the claim", lambda: [name for name in seaweed.children(leaders) if "/store-" not in name], TIMEOUT_S)
     cluster.leader().kill()
     cluster.heal()
     wait_for("the next claim", lambda: first not in seaweed.children(leaders), TIMEOUT_S)
+    cluster.leader().kill()
+    data = cluster.directory / "group" / "data"
+    shutil.copytree(data.rename(cluster.directory / "original"), data)
+    cluster.heal()
+    wait_for_alarm(cluster, "copied disks")
 
 
 def test_virtual_host_style(cluster, seaweed, gateway, monkeypatch):
