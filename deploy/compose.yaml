@@ -17,6 +17,16 @@ x-service: &service
   cap_drop: [ALL]
   security_opt: [no-new-privileges:true]
 
+# The variables without a value come from your shell or from .env, if they are set.
+x-s3-environment: &s3-environment
+  NAMESRV_ADDR: namesrv:9876
+  AWS_ACCESS_KEY_ID:
+  AWS_SECRET_ACCESS_KEY:
+  AWS_SESSION_TOKEN:
+  AWS_REGION:
+  AWS_ENDPOINT_URL:
+  AWS_ADDRESSING_STYLE:
+
 x-healthcheck: &healthcheck
   interval: 3s
   timeout: 10s
@@ -25,6 +35,7 @@ x-healthcheck: &healthcheck
 
 x-node: &node
   <<: *service
+  environment: *s3-environment
   # The properties that all nodes share. Each node's `command` adds its own.
   entrypoint:
     - trireme
@@ -101,6 +112,19 @@ services:
     network_mode: service:n0
     command: [backup, to, broker-a, --keep=14d, -a, "127.0.0.1:10913"]
     volumes: ["${TRIREME_BACKUP:-backup}:/var/lib/trireme"]
+
+  # Needs a super user. Start it with: docker compose up --detach continuous-backup
+  continuous-backup:
+    <<: *service
+    profiles: [continuous-backup]
+    command: [backup, to, "${TRIREME_BACKUP_URL:-broker-a}", --follow, --keep=14d]
+    environment:
+      <<: *s3-environment
+      ROCKETMQ_HOME: /etc/trireme
+      TRIREME_BACKUP_KEY_FILE:
+    volumes:
+      - ${TRIREME_BACKUP:-backup}:/var/lib/trireme
+      - ${TRIREME_SECRETS:-./secrets}:/etc/trireme/conf:ro
 
 volumes:
   backup:

@@ -160,6 +160,7 @@ class ChartTest(unittest.TestCase):
             ({"broker": {"properties": {"grpcServerPort": 9000}}}, "must be 8081"),
             ({"tls": {"mode": "enforcing"}}, "tls.secretName"),
             ({"backup": {"enabled": True}}, "auth.enabled"),
+            ({"backup": {"url": "s3://key:secret@bucket"}}, "url"),
             ({"broker": {"updateStrategy": {"rollingUpdate": {"maxUnavailable": 2}}}}, "maxUnavailable"),
         ]:
             with self.subTest(values), self.assertRaises(RuntimeError) as raised:

@@ -21,6 +21,7 @@ from support.grpc_load import GrpcLoad
 from support.image import build_image
 from support.load import StockLoad, violations
 from support.network import Network
+from support.s3 import s3_server
 from support.tools import VERSION, run, scratch, trireme
 
 TIMEOUT_S = 300
@@ -140,19 +141,39 @@ class PodTest(unittest.TestCase):
         self.assertIn("n1 of broker-a", self.kubelet.pods()["trireme-upgrade-check"].container.logs())
         self.assertEqual(generations(), before)
 
-    def back_up(self, values):
-        self.namespace.deploy({**values, "backup": {"enabled": True}})
+    def back_up(self, values, destination="/var/lib/trireme/backup", **settings):
+        self.namespace.deploy({**values, "backup": {"enabled": True, **settings}})
         self.wait_for_rollout()
         for group in values["groups"]:
             (backup,) = (pod.container for name, pod in self.kubelet.pods().items() if f"{group['name']}-backup" in name)
             self.wait_for("the backup", lambda backup=backup: "caught up" in backup.logs())
-            backup.output_of("trireme", "backup", "verify", "/var/lib/trireme/backup")
+            backup.output_of("trireme", "backup", "verify", destination)
 
-    def restore_the_first_group(self):
+    def restore_the_first_group(self, manifest=CHART / "examples/restore.yaml"):
         self.namespace.kubectl("delete", "pvc", "--selector", "app.kubernetes.io/instance=trireme,trireme/group=broker-a")
-        self.namespace.kubectl("create", "--filename", CHART / "examples/restore.yaml")
+        self.namespace.kubectl("create", "--filename", manifest)
         self.namespace.kubectl("wait", "pod/trireme-restore", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=60s")
         self.namespace.kubectl("delete", "pod", "trireme-restore")
+
+    def test_the_nodes_and_an_encrypted_backup_use_s3(self):
+        self.start_cluster("s3")
+        profile = "".join(f"{name.lower()} = {value}\n" for name, value in self.enterContext(s3_server()).items())
+        self.namespace.kubectl("create", "secret", "generic", "backup", f"--from-literal=backup.key={'1' * 64}",
+                               f"--from-literal=credentials=[default]\n{profile.replace('aws_endpoint', 'endpoint')}")
+        values = {**VALUES, "groups": [{"name": "broker-a"}], "auth": {"enabled": True}}
+        values["broker"], url = {**VALUES["broker"], "s3Secret": "backup"}, "s3://archive/backups/broker-a/backup"
+        self.namespace.deploy(values)
+        self.wait_for_rollout()
+        self.admin("health", "--wait", "120")
+        self.admin("updateBrokerConfig", "-c", "DefaultCluster", "-k", "archiveUrl", "-v", "s3://archive/messages")
+        self.back_up(values, url, url="s3://archive/backups/", s3Secret="backup", keySecret="backup")
+        self.assertNotIn("trireme-broker-a-backup", self.namespace.all("persistentvolumeclaims"))
+
+        self.namespace.helm("uninstall", "trireme")
+        self.wait_for("the pods to stop", lambda: not self.namespace.all("pods"))
+        manifest, example = scratch("s3") / "restore.yaml", (CHART / "examples/restore.yaml").read_text()
+        manifest.write_text(re.sub(r"#> |.*name: backup,.*", "", example).replace("/mnt/backup", url))
+        self.restore_the_first_group(manifest)
 
     def test_a_rolling_update_fails_no_send_and_keeps_two_nodes_caught_up(self):
         self.start_cluster("update")

@@ -11,7 +11,8 @@ from support.grpc_load import GrpcLoad
 from support.image import build_image
 from support.load import StockLoad, violations
 from support.network import Network
-from support.tools import ROOT, VERSION, run, trireme
+from support.s3 import s3_server
+from support.tools import ROOT, VERSION, run, scratch, trireme
 
 NODES = ["n0", "n1", "n2"]
 TIMEOUT_S = 90
@@ -21,7 +22,10 @@ KNOWN_KEYS = {"build", "cap_drop", "command", "depends_on", "entrypoint", "envir
 
 
 def read_services(**variables):
-    return json.loads(run("docker-compose", "config", "--format", "json", cwd=ROOT / "deploy", env=variables))["services"]
+    services = json.loads(run("docker-compose", "config", "--format", "json", cwd=ROOT / "deploy", env=variables))["services"]
+    for service in services.values():
+        service["environment"] = {name: value for name, value in service["environment"].items() if value is not None}
+    return services
 
 
 def seconds(duration):
@@ -167,6 +171,28 @@ class Compose(unittest.TestCase):
             project.start(name)
         project.wait_until_healthy()
         self.assertIn("backed-up", project.mqadmin("printMsg", "-t", "TopicTest"))
+
+    def test_a_continuous_encrypted_backup_to_s3_outlives_its_source(self):
+        project, name, url, secrets = self.start_project(), "continuous-backup", "s3://archive/broker-a", scratch("secrets")
+        manual = (ROOT / "docs/docker.md").read_text()
+        project.mqadmin(*re.search(r"createUser .*", manual)[0].split())
+        secrets.chmod(0o755)
+        (secrets / "tools.yml").write_text("accessKey: backup\nsecretKey: PASSWORD\n")
+        (secrets / "backup.key").write_text("1" * 64)
+        service = project.services[name] = read_services(
+            COMPOSE_PROFILES=name, TRIREME_BACKUP_URL=url, TRIREME_BACKUP_KEY_FILE=re.search(r"_KEY_FILE=(\S+)", manual)[1],
+            **self.enterContext(s3_server()))[name]
+        self.assertLessEqual(set(service), KNOWN_KEYS | {"profiles"})
+        data, conf = service["volumes"]
+        project.volumes |= {data["source"]: new_volume(project.image, data["target"]), conf["source"]: Mount(secrets, conf["target"])}
+        project.start(name)
+        backup = project.containers[name]
+        wait_for("the backup", lambda: "caught up" in backup.logs(), TIMEOUT_S)
+        project.kill(re.search(r"reading from (n\d)", backup.logs())[1])
+        project.mqadmin("updateTopic", "-c", "DefaultCluster", "-t", "AfterTheKill")
+        wait_for("the change", lambda: "AfterTheKill" in backup.output_of("trireme", "backup", "changes", url), TIMEOUT_S)
+        backup.output_of("trireme", "backup", "restore", url, "--into", "trial")
+        self.assertEqual(project.stop(name), 0)
 
     def test_killing_the_leader_fails_no_send(self):
         project = self.start_project()

@@ -52,6 +52,8 @@ broker:
     segmentSize: ""
   # Any other property, such as `fileReservedTime: 48`.
   properties: {}
+  # For archiveUrl: a Secret whose key `credentials` is an AWS profile file. See docs/object-storage.md.
+  s3Secret: ""
   # How long a node may take to recover its store before it is restarted.
   startupSeconds: 1800
   # The StatefulSets' updateStrategy. With `rollingUpdate: {partition: 2}`, an upgrade replaces only the pods from that
@@ -125,13 +127,19 @@ proxy:
   podLabels: {}
   podAnnotations: {}
 
-# A pod for each group that keeps a backup current, on a volume that outlives the release. Needs auth.enabled.
+# A pod for each group that keeps a backup current, in S3 or on a volume that outlives the release. Needs auth.enabled.
 backup:
   enabled: false
   # How far back a restore can go.
   keep: 14d
-  # The backup's directory on the volume. A restored group needs a new one.
+  # The backup's directory. A restored group needs a new one.
   directory: backup
+  # With s3://bucket/prefix, each backup goes to URL/GROUP/DIRECTORY, and needs no volume.
+  url: ""
+  # The credentials for that, like broker.s3Secret.
+  s3Secret: ""
+  # Encrypts the backups: a Secret whose key `backup.key` is the output of `openssl rand -hex 32`.
+  keySecret: ""
   storage:
     # Room for the traffic of `keep` plus fileReservedTime.
     size: 100Gi

@@ -1,5 +1,6 @@
 # Restores a group's backup onto a new volume for its first node; see "Back up and restore" in docs/kubernetes.md.
-# Adjust the two claim names, the size, the storage class and the image to your release.
+# Adjust the two claim names, the size, the storage class and the image to your release. For an encrypted backup in S3,
+# use the lines that start with #> too, put its URL in place of /mnt/backup, and remove the volume `backup` and its mount.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -32,14 +33,17 @@ spec:
       args: [backup, restore, /mnt/backup, --into=/var/lib/trireme/store]
       env:
         - {name: TZ, value: UTC}
+        #> - {name: AWS_SHARED_CREDENTIALS_FILE, value: /etc/trireme/credentials}
+        #> - {name: TRIREME_BACKUP_KEY_FILE, value: /etc/trireme/backup.key}
       securityContext:
         allowPrivilegeEscalation: false
         capabilities: {drop: [ALL]}
       volumeMounts:
         - {name: backup, mountPath: /mnt, readOnly: true}
         - {name: data, mountPath: /var/lib/trireme}
+        #> - {name: secrets, mountPath: /etc/trireme, readOnly: true}
   volumes:
-    - name: backup
-      persistentVolumeClaim: {claimName: trireme-broker-a-backup}
+    - {name: backup, persistentVolumeClaim: {claimName: trireme-broker-a-backup}}
+    #> - {name: secrets, secret: {secretName: backup}}
     - name: data
       persistentVolumeClaim: {claimName: data-trireme-broker-a-0}

@@ -73,6 +73,12 @@ env:
   {{- /* Kubernetes would expand $(NAME). */}}
   - {name: {{ $name }}, value: {{ $value | replace "$" "$$" | quote }}}
   {{- end }}
+  {{- if .settings.s3Secret }}
+  - {name: AWS_SHARED_CREDENTIALS_FILE, value: /etc/trireme/s3/credentials}
+  {{- end }}
+  {{- if .settings.keySecret }}
+  - {name: TRIREME_BACKUP_KEY_FILE, value: /etc/trireme/key/backup.key}
+  {{- end }}
 {{- end -}}
 
 {{/* The environment of `trireme admin`, which reads conf/tools.yml under ROCKETMQ_HOME. Takes the root. */}}
@@ -120,6 +126,16 @@ timeoutSeconds: 5
     defaultMode: 288 # 0440
     items:
       {{- trim . | nindent 6 }}
+{{- end }}
+{{- range $name, $file := dict "s3" "credentials" "key" "backup.key" }}
+{{- with get $.settings (print $name "Secret") }}
+- name: {{ $name }}
+  secret:
+    secretName: {{ quote . }}
+    defaultMode: 288 # 0440
+    items:
+      - {key: {{ $file }}, path: {{ $file }}}
+{{- end }}
 {{- end }}
 {{- if and $tls.secretName (or .config (eq $tls.mode "enforcing")) }}
 - name: tls

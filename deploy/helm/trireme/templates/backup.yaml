@@ -6,6 +6,10 @@
 {{- range $group := .Values.groups }}
 {{- $name := printf "%s-backup" (include "trireme.name" (dict "root" $ "group" $group)) }}
 {{- $component := dict "root" $ "component" "backup" "group" $group "name" $name "settings" $settings "config" "" }}
+{{- $destination := $settings.directory }}
+{{- if $settings.url }}
+{{- $destination = printf "%s/%s/%s" (trimSuffix "/" $settings.url) $group.name $settings.directory }}
+{{- else }}
 ---
 # Without the release's labels, so that deleting the nodes' claims by selector spares the backup.
 apiVersion: v1
@@ -17,6 +21,7 @@ metadata:
     helm.sh/resource-policy: keep
 spec:
   {{- include "trireme.claimSpec" $settings.storage | nindent 2 }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -37,13 +42,17 @@ spec:
       containers:
         - {{ include "trireme.container" $component | indent 10 | trim }}
             {{- include "trireme.adminEnv" $ | nindent 12 }}
-          args: [backup, to, {{ quote $settings.directory }}, --follow, --keep={{ $settings.keep }}, -g, {{ quote $group.name }}]
+          args: [backup, to, {{ quote $destination }}, --follow, --keep={{ $settings.keep }}, -g, {{ quote $group.name }}]
           volumeMounts:
             {{- include "trireme.volumeMounts" $component | trim | nindent 12 }}
             - {name: data, mountPath: /var/lib/trireme}
       volumes:
         {{- include "trireme.volumes" $component | trim | nindent 8 }}
         - name: data
+          {{- if $settings.url }}
+          emptyDir: {}
+          {{- else }}
           persistentVolumeClaim: {claimName: {{ $name }}}
+          {{- end }}
 {{- end }}
 {{- end }}
