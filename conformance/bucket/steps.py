@@ -103,4 +103,4 @@ def limit_disks(cluster: Cluster) -> None:
     for node in range(3):
         disk = cluster.directory / "group" / "data" / f"n{node}"
         subprocess.run(["mount", "--mkdir", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", disk], check=True)
-        cluster.callback(subprocess.run, ["umount", "--lazy", disk], check=True)
+        cluster.callback(subprocess.check_call, ["umount", "--lazy", str(disk)])

@@ -148,9 +148,12 @@ def test_stock_clients_continue_once_a_lost_object_is_abandoned(cluster, seaweed
     with pytest.raises(AdminError, match="with --force"):
         cluster.admin("abandonObject", first)
     wait_for_alarm(cluster, first)
-    lost = sum(map(int, re.findall(r"offsets 0\.\.(\d+)", cluster.admin("abandonObject", first, "--force"))))
+    lost = sum(int(last) + 1 for last in re.findall(r"offsets 0 to (\d+)", cluster.admin("abandonObject", first, "--force")))
     wait_for("the rest", lambda: all(consumer.labels() == set(map(str, range(lost, 100))) for consumer in consumers), TIMEOUT_S)
     cluster.admin("health", "--wait", "30")
+    cluster.run("backup", "to", str(cluster.directory / "backup"))
+    changes = subprocess.check_output([cluster.trireme, "backup", "changes", cluster.directory / "backup"], text=True, timeout=TIMEOUT_S)
+    assert re.search(r":\d\d +abandon object", changes), "a restore needs its time"
 
 
 def test_a_copied_store_counts_as_a_second_group_but_a_restart_does_not(cluster, seaweed):

@@ -16,6 +16,8 @@ use super::change::{ArchiveError, Writer};
 use crate::node::Node;
 use crate::node::services::archiver::AbandonRequest;
 
+/// Keeps the damaged objects until an operator deletes them.
+const ABANDONED_DIR: &str = "abandoned";
 /// The HTTP server closes a connection that is silent for a minute.
 const TIMEOUT: Duration = Duration::from_secs(50);
 
@@ -59,14 +61,19 @@ fn check_listed(node: &Node, id: PartId) -> io::Result<()> {
 async fn abandon(writer: &mut Writer, id: PartId, is_confirmed: bool) -> Result<String, ArchiveError> {
     let (node, mut change) = (Arc::clone(&writer.node), writer.begin().await?);
     check_listed(&node, id)?;
-    let (remains, version) =
-        (download_remains(&node, id).await.map_err(ArchiveError::Bucket)?, change.version);
+    let (remains, version) = (
+        download_remains(&node, id)
+            .await
+            .map_err(|error| io::Error::other(format!("cannot tell whether the object is lost: {error}")))?,
+        change.version,
+    );
     // A node that knows the object's directory would save some of its messages.
     let caveat = if remains.is_empty() || node.group.archive.intact(id).is_some() {
         ""
     } else {
         "; the leader lacks its directory, so a node without that alarm would save more as the leader"
     };
+    let damaged = remains.clone();
     let salvage = move |node: &Node| {
         let builder = node
             .group
@@ -80,13 +87,20 @@ async fn abandon(writer: &mut Writer, id: PartId, is_confirmed: bool) -> Result<
     };
     let (kept, part) = node.run_blocking(salvage).await?;
     let loss = format!(
-        "{id}, with {}; {kept} of its messages are intact and stay{caveat}",
+        "{id}, with {}; {kept} of its messages are readable and stay{caveat}",
         monitor::describe_contents(&node, id)
     );
     if !is_confirmed {
         return Ok(format!("would abandon {loss}"));
     }
-    change.removed.push(id);
+    // A message whose index entry is damaged is unreadable, but its bytes are still there.
+    if !damaged.is_empty() {
+        objects::linked(&node)?
+            .put(&format!("{ABANDONED_DIR}/{id}"), damaged)
+            .await
+            .map_err(ArchiveError::Bucket)?;
+    }
+    (change.removed, change.abandoned_at_ms) = (vec![id], Some(node.now_ms()));
     if let Some(part) = part {
         writer.add(&mut change, part).await?;
     }

@@ -107,6 +107,7 @@ fn time_ms(effect: &Effect) -> Option<u64> {
             | Change::Forbid { now_ms, .. }
             | Change::SetProperties { now_ms, .. },
         ) => return Some(*now_ms),
+        Effect::ChangeArchive(change) => return change.abandoned_at_ms,
         Effect::HalvesChecked(checked) => return Some(checked.now_ms),
         Effect::Pop(pop) => pop.now_ms,
         Effect::Ack(ack) => ack.now_ms,
@@ -128,6 +129,9 @@ fn describe(effect: &Effect) -> Option<String> {
         Effect::SetPopMode(mode) => format!("set the consume mode of group {} on {}", mode.group, mode.topic),
         Effect::ChangeArchive(change) if change.log_start > 0 => {
             format!("delete the messages below commitlog offset {}, unless archived", change.log_start)
+        }
+        Effect::ChangeArchive(change) if change.abandoned_at_ms.is_some() => {
+            format!("abandon object {}", change.removed.first()?)
         }
         Effect::AdvanceLogStart(start) => {
             format!("delete the messages below commitlog offset {}", start.offset)

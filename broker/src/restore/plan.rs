@@ -52,6 +52,8 @@ pub struct Plan {
     pub last: LogPoint,
     /// The last time that the log records up to that entry.
     pub time_ms: Option<u64>,
+    /// The index of a recent entry with a message, or 0. The changes before it precede that message's time.
+    pub last_message_entry: u64,
     /// The backup's last entry.
     pub last_in_backup: LogPoint,
     /// The length of the restored log.
@@ -190,6 +192,7 @@ impl Plan {
         Ok(Self {
             last,
             time_ms: survey.time_ms,
+            last_message_entry: survey.last_message_entry,
             last_in_backup,
             log_bytes: segments
                 .iter()

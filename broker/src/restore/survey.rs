@@ -29,6 +29,7 @@ pub(super) struct Survey {
     pub(super) log_start: CommitlogOffset,
     /// Its parts are exact, but it may keep the offsets of deleted topics.
     pub(super) archive: ArchiveTable,
+    pub(super) last_message_entry: u64,
     /// The properties that were set at runtime.
     pub(super) properties: BTreeMap<String, String>,
     /// The last changes up to the entry, oldest first.
@@ -96,6 +97,7 @@ impl Survey {
         self.last = Some((entry.header.point(), entry.header.end()));
         let units = entry.units().unwrap_or_default();
         for unit in message::walk(&units).map_while(|unit| unit.and_then(message::parse).ok()) {
+            self.last_message_entry = entry.header.log_index;
             let transaction = sys_flag::transaction(unit.sys_flag);
             if matches!(transaction, sys_flag::TRANSACTION_NONE | sys_flag::TRANSACTION_COMMIT) {
                 self.set_end(unit.topic, unit.queue_id as u32, (unit.queue_offset as u64).saturating_add(1));

@@ -53,6 +53,8 @@ pub struct ChangeArchive {
     pub log_start: u64,
     /// Replaces the table's link. Only a restore removes one.
     pub bucket: Option<BucketLink>,
+    /// Set if an operator has given up the removed part, so that a restore can stop before that.
+    pub abandoned_at_ms: Option<u64>,
 }
 
 impl Record for ChangeArchive {
@@ -66,7 +68,7 @@ impl Record for ChangeArchive {
     fn decode_old(_: u16, body: &[u8]) -> Result<Self, CodecError> {
         let (version, added, removed, archived, log_start) =
             codec::decode_body(Self::NAME, body, Self::BYTES_MAX)?;
-        Ok(Self { version, added, removed, archived, log_start, bucket: None })
+        Ok(Self { version, added, removed, archived, log_start, ..Self::default() })
     }
 }
 
@@ -233,7 +235,7 @@ mod tests {
     fn adding(version: u64, offsets: Range<u64>) -> ChangeArchive {
         let added = vec![PartId { version, bytes: 9, ..PartId::default() }];
         let archived = [("T".to_owned(), [(1, offsets)].into())].into();
-        ChangeArchive { version, added, archived, removed: Vec::new(), log_start: 7, bucket: None }
+        ChangeArchive { version, added, archived, log_start: 7, ..ChangeArchive::default() }
     }
 
     fn expiring(start: u64) -> ExpireMessages {
@@ -245,7 +247,10 @@ mod tests {
         let mut table = ArchiveTable::default();
         table.change(&adding(1, 2..5), |_, _| 0);
         let bucket = Some(BucketLink { url: "s3://b".into(), dir: "d".into(), first_version: 1 });
-        golden(&[ChangeArchive { bucket: bucket.clone(), ..adding(1, 2..5) }], &[(1, &[adding(1, 2..5)])]);
+        golden(
+            &[ChangeArchive { bucket: bucket.clone(), abandoned_at_ms: Some(8), ..adding(1, 2..5) }],
+            &[(1, &[adding(1, 2..5)])],
+        );
         golden(&[expiring(3)], &[]);
         golden(&[ArchiveTable { bucket, ..table.clone() }], &[(1, &[table])]);
     }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use platform::Bucket;
 use rand::Rng;
+use store::archive::PartId;
 
 use crate::housekeeping::profiles;
 use crate::node::Node;
@@ -21,26 +22,42 @@ use crate::state::archive::MARKER_TEXT;
 const DIR: &str = "leaders";
 const CONFLICT: &str = "leaders/conflict";
 const FINGERPRINT_PREFIX: &str = "leaders/store-";
+/// Followed by the highest version that another group had written when an operator cleared the conflict.
+const CLEARED_PREFIX: &str = "leaders/cleared-";
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One leader's claim to the directory.
 pub(super) struct Claim {
     pub term: u64,
     name: String,
+    /// Parts up to this version are no sign of another group.
+    pub cleared_version: u64,
 }
 
 impl Claim {
     pub fn new(node: &Node, term: u64) -> Self {
-        Self { term, name: format!("{DIR}/{term}-{:016x}", node.rng.lock().random::<u64>()) }
+        Self {
+            term,
+            cleared_version: 0,
+            name: format!("{DIR}/{term}-{:016x}", node.rng.lock().random::<u64>()),
+        }
     }
 
     /// Fails unless this group may delete objects.
-    pub async fn renew(&self, node: &Node, bucket: &dyn Bucket) -> io::Result<()> {
+    pub async fn renew(&mut self, node: &Node, bucket: &dyn Bucket) -> io::Result<()> {
         let mut names: Vec<_> = bucket.list(DIR).await?.into_iter().map(|(name, _)| name).collect();
         if names.iter().any(|name| name == CONFLICT) {
             return Err(conflict());
         }
         let recorded: Vec<_> = names.extract_if(.., |name| name.starts_with(FINGERPRINT_PREFIX)).collect();
+        if recorded.is_empty() {
+            names.extend(record_cleared(node, bucket).await?);
+        }
+        self.cleared_version = names
+            .iter()
+            .filter_map(|name| name.strip_prefix(CLEARED_PREFIX)?.parse().ok())
+            .max()
+            .unwrap_or(0);
         self.check_stores(node, bucket, &recorded).await?;
         if names.extract_if(.., |name| *name == self.name).count() == 0 {
             bucket.put(&self.name, MARKER_TEXT.into()).await?;
@@ -89,6 +106,19 @@ impl Claim {
         bucket.put(CONFLICT, MARKER_TEXT.into()).await?;
         Err(conflict())
     }
+}
+
+/// Accepts the parts that a stopped group has left. They become obsolete as this one reaches their versions.
+async fn record_cleared(node: &Node, bucket: &dyn Bucket) -> io::Result<Option<String>> {
+    let listing = bucket.list(PartId::OBJECT_DIR).await?;
+    let newest = listing.iter().filter_map(|(name, _)| Some(PartId::parse_object_name(name)?.version)).max();
+    let Some(version) =
+        newest.filter(|version| *version > node.group.tables().archive().next_change().version)
+    else {
+        return Ok(None);
+    };
+    let name = format!("{CLEARED_PREFIX}{version}");
+    bucket.put(&name, MARKER_TEXT.into()).await.map(|()| Some(name))
 }
 
 fn term_of(name: &str) -> Option<u64> {

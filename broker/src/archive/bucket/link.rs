@@ -44,6 +44,11 @@ pub async fn check_setting(node: &Node, url: Option<&str>, is_dry_run: bool) -> 
     let check = async {
         check_access(node, &link, &*bucket, true).await?;
         if table.bucket() != Some(&link) {
+            check_not_a_backup(node, url).await?;
+            let is_unreadable = node.services.object_storage.status.lock().probe_failure.is_some();
+            if is_unreadable && read_marker(&*bucket, MARKER).await.is_ok() {
+                return Ok(());
+            }
             // `prepare` checks them all, which takes too long here.
             for id in [table.objects().next(), table.objects().next_back()].into_iter().flatten() {
                 Footer::download(&*bucket, id).await.map_err(|_| not_copied(id))?;
@@ -56,6 +61,15 @@ pub async fn check_setting(node: &Node, url: Option<&str>, is_dry_run: bool) -> 
     timeout(SETTING_TIMEOUT, check).await.map_err(|_| no_response(SETTING_TIMEOUT))?
 }
 
+/// A backup refuses a place that holds anything else. The expected failure of this request is not counted.
+async fn check_not_a_backup(node: &Node, url: &str) -> io::Result<()> {
+    let bucket = node.services.object_storage.opener.lock()(url, "")?;
+    bucket
+        .get("manifest", 0..1)
+        .await
+        .map_or(Ok(()), |_| Err(io::Error::other("it holds a backup; choose another prefix")))
+}
+
 /// The objects that were found intact at a new URL, in this term.
 #[derive(Default)]
 pub(in crate::archive) struct VerifiedCopy {
@@ -63,10 +77,11 @@ pub(in crate::archive) struct VerifiedCopy {
     ids: BTreeSet<PartId>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::archive) enum CopyCheck {
     Unfinished,
     Intact,
-    /// The current bucket is unreadable, so consumers are better off with any complete copy.
+    /// The current bucket is unreadable, so consumers are better off with any copy, even one that lacks objects.
     Skipped,
 }
 
@@ -102,13 +117,17 @@ impl VerifiedCopy {
 }
 
 /// Returns the link to `url` once it is safe to commit. No part may be added meanwhile.
-pub(in crate::archive) async fn prepare(node: &Node, url: &str) -> io::Result<BucketLink> {
+pub(in crate::archive) async fn prepare(node: &Node, url: &str, check: CopyCheck) -> io::Result<BucketLink> {
     let (link, table) = (link_to(node, url)?, node.group.tables().archive().clone());
     let bucket = node.services.object_storage.open(&link)?;
     check_access(node, &link, &*bucket, false).await?;
     let sizes = BTreeMap::from_iter(bucket.list(PartId::OBJECT_DIR).await?);
-    if let Some(id) = table.objects().find(|id| sizes.get(&id.object_name()) != Some(&id.bytes)) {
-        return Err(not_copied(id));
+    let may_be_partial = check == CopyCheck::Skipped && read_marker(&*bucket, MARKER).await.is_ok();
+    for id in table.objects().filter(|id| sizes.get(&id.object_name()) != Some(&id.bytes)) {
+        if !may_be_partial {
+            return Err(not_copied(id));
+        }
+        node.group.archive.record_missing(id);
     }
     bucket.put(MARKER, MARKER_TEXT.into()).await?;
     Ok(link)

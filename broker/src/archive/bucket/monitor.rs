@@ -171,9 +171,14 @@ pub fn alarms(node: &Node) -> Vec<Finding> {
 /// Names the queue offsets in a part.
 pub fn describe_contents(node: &Node, id: PartId) -> String {
     let Some(part) = node.group.archive.intact(id) else { return "unknown messages".to_owned() };
-    let runs = part
-        .runs()
-        .map(|(topic, run)| format!("offsets {:?} of {topic} queue {}", run.offsets(), run.queue_id));
+    let runs = part.runs().map(|(topic, run)| {
+        format!(
+            "offsets {} to {} of {topic} queue {}",
+            run.offsets().start,
+            run.offsets().end - 1,
+            run.queue_id
+        )
+    });
     let more = part.runs().nth(NAMED_RUNS_MAX).map(|_| "and more".to_owned());
     runs.take(NAMED_RUNS_MAX).chain(more).collect::<Vec<_>>().join(", ")
 }

@@ -33,6 +33,8 @@ struct Sweeper {
     /// The time of the last sweep that succeeded.
     swept_at: Option<Duration>,
     obsolete: Obsolete,
+    /// The identities of the other voters' stores. A new one is recorded at once, before the next is replaced.
+    stores: BTreeSet<u32>,
 }
 
 pub async fn run(node: &Arc<Node>) {
@@ -50,9 +52,15 @@ pub async fn run(node: &Arc<Node>) {
             checked_at: None,
             swept_at: None,
             obsolete: Obsolete::new(),
+            stores: BTreeSet::new(),
         });
         let delay = Duration::from_millis(node.live().storage.archive_delete_delay_ms);
-        if is_due(node, sweeper.checked_at, CLAIM_INTERVAL_MAX.min(delay / 4)) {
+        let known = sweeper.stores.len();
+        sweeper
+            .stores
+            .extend(node.services.profiles.lock().latest.values().map(|profile| profile.store_identity));
+        if sweeper.stores.len() > known || is_due(node, sweeper.checked_at, CLAIM_INTERVAL_MAX.min(delay / 4))
+        {
             let failure = sweeper.check(node, delay).await.err().map(|error| error.to_string());
             let earlier = std::mem::replace(&mut status.lock().sweep_failure, failure.clone());
             if let (None, Some(error)) = (earlier, failure) {
@@ -105,7 +113,7 @@ async fn sweep(
     };
     let ((found, newest_version), now) = (node.run_blocking(compare).await?, node.monotonic());
     // This also reveals a group that is not running at the moment.
-    if newest_version > Some(node.group.tables().archive().next_change().version) {
+    if newest_version > Some(node.group.tables().archive().next_change().version.max(claim.cleared_version)) {
         return claim.report_conflict(node, bucket).await;
     }
     *obsolete = found.into_iter().map(|id| (id, obsolete.get(&id).copied().unwrap_or(now))).collect();

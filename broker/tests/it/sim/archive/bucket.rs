@@ -141,7 +141,14 @@ async fn a_url_is_refused_unless_every_node_can_use_it_and_it_has_the_objects() 
     copy_to("s3://c");
     fixture.storage().objects.retain(|url, _| url.starts_with("s3://c"));
     wait("the alarm", || fixture.has_alarm("failed to read s3://b")).await;
+    // A replica may lag behind the bucket that is lost.
+    let url = fixture.url_of(fixture.first_part()).replace("s3://b", "s3://c");
+    let late = fixture.storage().objects.remove(&url).unwrap();
+    sleep(Duration::from_secs(31)).await;
+    assert!(refusal("archiveUrl=s3://empty").await.contains("first copy"));
     fixture.set("archiveUrl=s3://c").await.unwrap();
+    wait("the alarm", || fixture.has_alarm(&url)).await;
+    fixture.storage().objects.insert(url, late);
     fixture.recover_and_check().await;
 }
 
@@ -311,16 +318,16 @@ async fn any_sign_of_a_second_group_stops_the_deletions_until_an_operator_clears
         } else {
             fixture.url_of(PartId { version: 999, ..fixture.first_part() })
         };
-        let before = fixture.stored_parts();
         fixture.storage().objects.insert(sign.clone(), "text".into());
         wait("the conflict", || fixture.has_conflict()).await;
-        fixture.storage().objects.remove(&sign);
+        fixture.storage().objects.retain(|url, _| !is_running || *url != sign);
+        let before = fixture.stored_parts();
         fixture.configure(QUIET, &[("retention.time", "1s")]).await;
         sleep(Duration::from_secs(50)).await;
         assert!(fixture.has_alarm("copied disks") && fixture.stored_parts() == before);
 
         fixture.storage().objects.retain(|url, _| !url.contains("/leaders/"));
-        wait("the deletions", || fixture.stored_parts().is_empty()).await;
+        wait("the deletions", || fixture.stored_parts().len() == usize::from(!is_running)).await;
         fixture.stop().await;
     }
 }
@@ -378,13 +385,17 @@ async fn abandoning_an_object_skips_only_its_unreadable_messages() {
 
         abandon_object(leader, id, true).await.unwrap();
         wait("the alarm ends", || !fixture.has_alarm(&url)).await;
+        assert_eq!(
+            fixture.storage().objects.contains_key(&url.replace("/parts/", "/abandoned/")),
+            !is_missing
+        );
         let (mut offset, mut found) = (0, Vec::new());
         while offset < 80 {
             let response = fixture.call(pull_quiet(offset)).await;
             found.extend(queue_offsets(&response));
             offset = response.ext.required_i64("nextBeginOffset").unwrap();
         }
-        assert_eq!(found, Vec::from_iter(found[0]..80));
+        assert_eq!(found, (found[0]..80).collect::<Vec<_>>());
         assert!(if is_missing { found[0] == count } else { found[0] < count }, "{found:?}");
         fixture.stop().await;
     }
