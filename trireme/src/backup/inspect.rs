@@ -110,6 +110,7 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let (storage, repairs) = (args.storage.open()?, args.repair && !args.plan);
     if repairs {
         storage.await_vacancy()?;
+        storage.redo_damaged_merges().map_err(|error| with_advice(error, &storage.dir))?;
     }
     let mut progress = Progress::new("verifying");
     let read = if repairs { Audit::repair } else { Audit::of };

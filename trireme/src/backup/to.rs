@@ -26,6 +26,8 @@ use crate::help::with_examples;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How soon `--follow` reopens a bucket that has failed.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(5);
+/// How often `--follow` checks that the backup's files are still there, unless that takes over 1 % of the time.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How often a backup that reads from the leader looks for a follower.
 const LEADER_RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// `--follow` shows progress again if it is behind by more than this.
@@ -99,7 +101,9 @@ pub(super) fn run(args: &ToArgs) -> anyhow::Result<ExitCode> {
             Progress::new("copying").println(&notice);
             last_notice = notice;
         }
-        waiter.sleep(REOPEN_INTERVAL).map_err(|_| error)?;
+        if waiter.sleep(REOPEN_INTERVAL).is_err() {
+            return Ok(ExitCode::SUCCESS);
+        }
     }
 }
 
@@ -150,7 +154,7 @@ fn run_session<'a>(
         return Ok(ExitCode::SUCCESS);
     }
     let writer = BackupWriter::open(Arc::clone(&storage.disk), &storage.dir, &offer.group).map_err(advise)?;
-    storage.check_objects(writer.manifest()).map_err(advise)?;
+    storage.check_sizes(&writer).map_err(advise)?;
     *has_started = true;
     let session = Session {
         storage,
@@ -159,6 +163,7 @@ fn run_session<'a>(
         copier: Copier::new(waiter, writer, platform.clone()),
         reader: platform.rng.rng("backup").random(),
         served_at: platform.clock.monotonic(),
+        check_at: platform.clock.monotonic() + CHECK_INTERVAL,
         platform,
         progress: Progress::new("copying"),
         last_notice: String::new(),
@@ -225,6 +230,7 @@ struct Session<'a, 'f> {
     reader: u64,
     /// When a node last delivered something.
     served_at: Duration,
+    check_at: Duration,
     progress: Progress,
     last_notice: String,
     /// The name of the latest source, and whether it was the leader.
@@ -279,6 +285,7 @@ impl Session<'_, '_> {
                     let is_first = *failures == 1;
                     self.report_failure(&error, is_first)?;
                 }
+                Err(CopyError::Backup(error)) => return Err(with_advice(error, &self.storage.dir)),
                 result => return Ok(result?),
             }
             offer = self.choose()?;
@@ -365,6 +372,11 @@ impl Session<'_, '_> {
         self.copier.catch_up(source, status, &parts, trusted_ms, is_shown.then_some(&mut self.progress))?;
         self.served_at = self.platform.clock.monotonic();
         self.finder.failures.clear();
+        if self.args.follow && self.served_at >= self.check_at {
+            self.storage.check_sizes(&self.copier.writer)?;
+            self.check_at = self.served_at
+                + CHECK_INTERVAL.max(100 * self.platform.clock.monotonic().saturating_sub(self.served_at));
+        }
         if is_shown {
             self.progress = Progress::new("copying");
         }

@@ -174,8 +174,11 @@ async fn a_restored_group_neither_needs_nor_deletes_the_objects_of_the_original(
     send(&group, &audit, 140).await;
     wait_for_usage(&group, "audit", |usage| usage["topics"][0]["archivedBytes"].as_u64() > Some(200_000))
         .await;
-    assert_fails(cluster, "to s3:/bucket", "invalid URL").await;
+    for line in ["to s3:/bucket", "to s3//bucket", "to file:/mnt"] {
+        assert_fails(cluster, line, "invalid URL").await;
+    }
     json(cluster, &format!("to file://{}/b", cluster.dir().display())).await;
+    admin(cluster, &format!("{}/b", set.strip_suffix("/bucket").unwrap()), 1, &["holds a backup"]).await;
     harness::files::write(&cluster.dir().join("key"), &"1".repeat(64)).unwrap();
     json(cluster, "to secret --key-file key").await;
     assert_fails(cluster, "verify secret --repair", "is encrypted").await;
@@ -203,6 +206,9 @@ async fn a_restored_group_neither_needs_nor_deletes_the_objects_of_the_original(
     let direct = format!("secret --key-file key --archive-url file://{}", hidden.display());
     assert_fails(cluster, &format!("restore {direct} --into trial --plan"), "No such file").await;
     OsDisk.create_dir_all(&hidden).unwrap();
+    let trial = format!("restore b --into trial --archive-url file://{}", bucket.display());
+    json(cluster, &trial).await;
+    assert_fails(cluster, &trial, "already holds").await;
     restore(&group, &direct).await;
     assert!(parts_in(&OsDisk.list(&hidden).unwrap()[0].join("parts")).is_superset(&objects));
     assert_eq!(

@@ -80,8 +80,18 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         found != Found::Restored || backup.manifest().tail().is_empty(),
         "the store holds another restore of this damaged backup; move it away, or choose an empty directory"
     );
-    if let Some(url) = args.archive_url.as_deref().filter(|_| found != Found::Restored) {
-        plan.set_archive_url(&archive_location(url, &backup)?, platform.rng.rng("archive").random())?;
+    if found == Found::Restored {
+        ensure!(
+            args.archive_url.is_none(),
+            "the store already holds a restore of this point, and its archive stays where that put it; to restore again, empty the store"
+        );
+        plan.properties.remove("archiveUrl"); // the earlier run may have set another
+    }
+    if let Some(url) = &args.archive_url {
+        plan.set_archive_url(
+            &archive_location(url, &backup, &config)?,
+            platform.rng.rng("archive").random(),
+        )?;
     }
     // The remains of a killed restore hold space that the new one gets back.
     let used_percent = (found == Found::Empty).then(|| check_space(&destination, &plan)).transpose()?;
@@ -102,13 +112,17 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn archive_location(url: &str, backup: &Backup) -> anyhow::Result<bucket::Location> {
+fn archive_location(url: &str, backup: &Backup, config: &BrokerConfig) -> anyhow::Result<bucket::Location> {
     let location = parse_url(url)?;
     let path = std::path::absolute(url.trim_start_matches("file://"))?;
-    ensure!(
-        !path.starts_with(std::path::absolute(backup.dir())?),
-        "{location} is inside the backup; choose another place"
-    );
+    for (dir, what) in
+        [(backup.dir(), "backup"), (&config.storage.root, "store"), (&config.storage.commitlog, "store")]
+    {
+        ensure!(
+            !path.starts_with(std::path::absolute(dir)?),
+            "{location} is inside the {what}; choose another place"
+        );
+    }
     Ok(location)
 }
 

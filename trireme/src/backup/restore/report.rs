@@ -181,7 +181,11 @@ impl Report<'_> {
         let plan = self.plan;
         let mut warnings: Vec<_> =
             plan.skipped.iter().map(|fault| format!("{fault}; this restore does not need it")).collect();
-        let undated = plan.changes_before.iter().rev().take_while(|change| change.time_ms.is_none());
+        let undated = plan
+            .changes_before
+            .iter()
+            .rev()
+            .take_while(|change| change.time_ms.is_none() && change.entry > plan.last_message_entry);
         if let (Target::Time(_), Some(first)) = (self.target, undated.last()) {
             warnings.push(format!(
                 "entry {0} has no time, and may be later than --at; --before-entry {0} leaves it out",
@@ -192,6 +196,11 @@ impl Report<'_> {
             let missing = bytes(plan.archive.missing_bytes());
             warnings
                 .push(format!("{missing} of the archive is damaged or missing; consumers will skip the messages that cannot be read"));
+        }
+        if let Some(dir) = plan.archive.url().as_deref().and_then(|url| url.strip_prefix("file://")) {
+            warnings.push(format!(
+                "if the nodes run as another user, give them {dir} with `chown -R`, like the store"
+            ));
         }
         if plan.archive.uses_successors() {
             warnings.push(

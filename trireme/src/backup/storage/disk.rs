@@ -16,7 +16,7 @@ use super::objects::Objects;
 
 pub(super) struct ObjectDisk {
     root: PathBuf,
-    files: Arc<Mutex<Files>>,
+    pub files: Arc<Mutex<Files>>,
     temporary: Mutex<BTreeMap<String, Arc<Mutex<Vec<u8>>>>>,
     lock: Mutex<Weak<dyn DiskLock>>,
 }
@@ -41,11 +41,7 @@ impl ObjectDisk {
         Ok(Self { root, files, temporary: Mutex::default(), lock: Mutex::new(Weak::<SharedLock>::new()) })
     }
 
-    pub fn bytes_before_hole(&self, path: &Path) -> u64 {
-        self.name_of(path).map_or(0, |name| self.files.lock().catalog.bytes_before_hole(name))
-    }
-
-    fn name_of<'a>(&self, path: &'a Path) -> io::Result<&'a str> {
+    pub fn name_of<'a>(&self, path: &'a Path) -> io::Result<&'a str> {
         path.strip_prefix(&self.root).ok().and_then(Path::to_str).ok_or(ErrorKind::InvalidInput.into())
     }
 }
@@ -155,7 +151,7 @@ impl DiskFile for Handle {
                     io::Write::write_all(&mut cursor, part)?;
                 }
                 Self::Stored(files, name, _) if FileKind::of(name) == FileKind::Log => {
-                    files.lock().write(name, part, offset)?
+                    files.lock().write(name, part, offset)?;
                 }
                 // Adopting a file rewrites it to make it durable, which an object already is.
                 Self::Stored(..) => {
@@ -188,7 +184,7 @@ impl DiskFile for Handle {
         match self {
             Self::Memory(contents) => contents.lock().resize(bytes as usize, 0),
             Self::Stored(files, name, len) if FileKind::of(name) == FileKind::Log && bytes <= *len => {
-                files.lock().truncate(name, bytes)?
+                files.lock().truncate(name, bytes)?;
             }
             Self::Stored(..) => return Err(ErrorKind::Unsupported.into()),
         }

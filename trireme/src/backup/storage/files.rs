@@ -41,12 +41,14 @@ pub(super) struct Files {
     read_ahead: Buffer,
     /// The log files that may have pieces which a merge has replaced.
     merged: BTreeSet<String>,
+    prefers_sources: bool,
 }
 
 impl Files {
     pub fn new(objects: Box<dyn Objects>) -> io::Result<Self> {
         let (catalog, records, pending, read_ahead, merged) = Default::default();
-        let mut files = Self { objects, catalog, records, pending, read_ahead, merged };
+        let mut files =
+            Self { objects, catalog, records, pending, read_ahead, merged, prefers_sources: false };
         files.reload().map(|()| files)
     }
 
@@ -64,7 +66,7 @@ impl Files {
         Ok(())
     }
 
-    fn relist(&mut self, dir: &str) -> io::Result<()> {
+    pub fn relist(&mut self, dir: &str) -> io::Result<()> {
         self.catalog.load(dir, self.objects.list(dir)?);
         self.read_ahead = Buffer::default();
         Ok(())
@@ -124,7 +126,8 @@ impl Files {
 
     fn download(&self, file: &str, range: &Range<u64>) -> io::Result<Vec<u8>> {
         let (mut requests, mut positions) = (Vec::new(), Vec::new());
-        for (name, piece) in self.catalog.split(file).0 {
+        let (needed, sources) = self.catalog.split(file);
+        for (name, piece) in needed.into_iter().chain(sources.into_iter().filter(|_| self.prefers_sources)) {
             let end = piece.end.min(range.end);
             for start in (piece.start.max(range.start)..end).step_by(REQUEST_BYTES as usize) {
                 let within = start - piece.start..end.min(start + REQUEST_BYTES) - piece.start;
@@ -179,6 +182,21 @@ impl Files {
         self.delete(&replaced.map(|(name, _)| name.clone()).collect::<Vec<_>>())?;
         self.merged.clear();
         Ok(())
+    }
+
+    /// Sets whether reads take a byte from the source of a merge, rather than from its result.
+    pub fn prefer_sources(&mut self, prefers_sources: bool) {
+        (self.prefers_sources, self.read_ahead) = (prefers_sources, Buffer::default());
+    }
+
+    /// Reads and uploads each piece that still has a source.
+    pub fn rewrite_merged(&mut self, file: &str) -> io::Result<()> {
+        let (mut merged, sources) = self.catalog.split(file);
+        merged.retain(|(_, range)| sources.iter().any(|(_, source)| range.contains(&source.start)));
+        let objects =
+            merged.into_iter().map(|(name, range)| Ok((name.clone(), self.download(file, &range)?)));
+        let objects = objects.collect::<io::Result<_>>()?;
+        self.upload(objects)
     }
 
     /// Creates or replaces a file that is one object.

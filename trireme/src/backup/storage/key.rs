@@ -44,6 +44,10 @@ pub(super) fn plain_bytes(encrypted: u64) -> u64 {
 impl Key {
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let name = path.display();
+        anyhow::ensure!(
+            path.exists() || Self::parse(path.as_os_str().as_encoded_bytes()).is_none(),
+            "--key-file takes the name of a file, not the key itself"
+        );
         // Opening a pipe could block.
         anyhow::ensure!(path.is_file() || !path.exists(), "the key file {name} is not a regular file");
         let text = property_file::read_small(&OsDisk, path)

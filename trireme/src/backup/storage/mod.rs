@@ -29,14 +29,14 @@ use std::sync::Arc;
 use anyhow::{Context, ensure};
 use bucket::Location;
 use platform::{Disk, OpenMode, OsDisk};
-use store::LockError;
-use store::backup::{Backup, BackupError, Fault, FileKind, Manifest};
+use store::backup::{Backup, BackupError, BackupWriter, Fault, FileKind};
+use store::{DirLock, LockError};
 
 use self::directory::Directory;
 use self::disk::ObjectDisk;
 use self::encryption::Encryption;
 use self::key::Key;
-use self::objects::Objects;
+use self::objects::{Objects, unless_missing};
 use self::remote::Remote;
 
 /// The arguments that name a backup.
@@ -72,7 +72,8 @@ impl StorageArgs {
         let key = self.key_file.as_deref().map(Key::read).transpose()?;
         // A mistyped URL would pass for a relative path, and the backup would end up on this machine.
         let text = self.dir.to_string_lossy();
-        let is_url = text.contains("://") || text.to_lowercase().starts_with("s3:");
+        let is_url = text.contains("://")
+            || ["s3:", "s3//", "file:"].iter().any(|start| text.to_lowercase().starts_with(start));
         let (dir, remote) = match is_url.then(|| parse_url(&text)).transpose()? {
             None => (self.dir.clone(), None),
             Some(Location::Directory(path)) => (path.into(), None),
@@ -125,7 +126,7 @@ impl Storage {
             admin::progress::Progress::new("waiting").println(&format!(
                 "checking for up to {} s whether the previous writer is still running",
                 lease::EXPIRY.as_secs()
-            ))
+            ));
         };
         let is_vacant =
             remote.await_vacancy(notify).with_context(|| format!("failed to lock {}", self.dir.display()))?;
@@ -133,17 +134,65 @@ impl Storage {
         Ok(())
     }
 
-    /// Fails if a log file lacks one of its objects, which its length does not show.
-    pub fn check_objects(&self, manifest: &Manifest) -> Result<(), BackupError> {
+    /// Fails if a file has become shorter, or a listed one is gone. Call it when everything is committed.
+    pub fn check_sizes(&self, writer: &BackupWriter) -> Result<(), BackupError> {
+        let (manifest, parts) = (writer.manifest(), writer.parts());
+        self.objects
+            .as_ref()
+            .map_or(Ok(()), |disk| disk.files.lock().relist(""))
+            .map_err(|cause| self.failed(cause))?;
+        let segments = manifest.segments.iter().map(|copy| (copy.path_in(&self.dir), copy.bytes));
+        let checkpoints = manifest.checkpoints.iter().map(|copy| (copy.path_in(&self.dir), copy.bytes));
+        let ids = parts.list().map_err(|cause| self.failed(cause))?;
+        for (path, expected) in
+            segments.chain(checkpoints).chain(ids.iter().map(|id| (parts.path_of(*id), id.bytes)))
+        {
+            let found = self.disk.open(&path, OpenMode::Read).and_then(|file| match &self.objects {
+                Some(disk) => Ok(disk.files.lock().catalog.bytes_before_hole(disk.name_of(&path)?)),
+                None => file.len(),
+            });
+            let fault = match unless_missing(found).map_err(|cause| self.failed(cause))? {
+                None => Fault::Missing,
+                Some(found) if found < expected => Fault::Torn { found, expected },
+                Some(_) => continue,
+            };
+            return Err(BackupError::Damaged { path, fault });
+        }
+        Ok(())
+    }
+
+    /// Rebuilds a damaged piece from those that were merged into it, if they are still there and have more intact entries.
+    /// A repair would delete them.
+    pub fn redo_damaged_merges(&self) -> Result<(), BackupError> {
         let Some(disk) = &self.objects else { return Ok(()) };
-        manifest.segments.iter().try_for_each(|copy| {
+        if let Err(BackupError::NotFound { .. } | BackupError::Damaged { .. }) = self.backup() {
+            return Ok(());
+        }
+        let (_lock, backup) = (DirLock::acquire(&**disk, &self.dir)?, self.backup()?);
+        for copy in &backup.manifest().segments {
             let path = copy.path_in(&self.dir);
-            let (found, expected) = (disk.bytes_before_hole(&path), copy.bytes);
-            if found < expected {
-                Err(BackupError::Damaged { path, fault: Fault::Torn { found, expected } })
-            } else {
-                Ok(())
+            let file = disk.name_of(&path).map_err(|cause| self.failed(cause))?;
+            let count_intact = |prefers_sources| {
+                disk.files.lock().prefer_sources(prefers_sources);
+                let mut count = 0_u64;
+                match backup
+                    .entries(copy)
+                    .and_then(|mut entries| entries.try_for_each(|entry| entry.map(|_| count += 1)))
+                {
+                    Ok(()) | Err(BackupError::Damaged { .. }) => Ok(count),
+                    Err(error) => Err(error),
+                }
+            };
+            let has_sources = !disk.files.lock().catalog.split(file).1.is_empty();
+            if has_sources && count_intact(false)? < count_intact(true)? {
+                disk.files.lock().rewrite_merged(file).map_err(|cause| self.failed(cause))?;
             }
-        })
+            disk.files.lock().prefer_sources(false);
+        }
+        Ok(())
+    }
+
+    fn failed(&self, cause: std::io::Error) -> BackupError {
+        BackupError::Io { path: self.dir.clone(), cause }
     }
 }

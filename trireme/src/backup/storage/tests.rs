@@ -9,7 +9,7 @@ use store::StoredEntry;
 use store::backup::{Audit, Backup, BackupError, BackupWriter};
 use store::sim::SimDisk;
 
-use super::{Directory, Encryption, Key, ObjectDisk};
+use super::{Directory, Encryption, Key, ObjectDisk, Storage};
 
 fn root() -> &'static Path {
     Path::new("/backup")
@@ -152,4 +152,33 @@ fn a_full_disk_can_be_pruned() {
     writer.record_log_start(1, last);
     assert!(writer.prune(1).unwrap() > 0);
     assert_eq!(audit(&disk).findings, []);
+}
+
+fn storage(disk: &SimDisk) -> Storage {
+    let objects = open(disk);
+    Storage { disk: objects.clone(), dir: root().into(), objects: Some(objects), remote: None }
+}
+
+#[test]
+fn a_writer_notices_that_a_piece_has_vanished() {
+    let disk = SimDisk::new();
+    let (writer, storage) = (copy(&disk, 5, &mut 0).unwrap(), storage(&disk));
+    storage.check_sizes(&writer).unwrap();
+    disk.remove_file(&pieces(&disk)[2]).unwrap();
+    assert!(matches!(storage.check_sizes(&writer), Err(BackupError::Damaged { .. })));
+}
+
+#[test]
+fn a_repair_keeps_the_intact_one_of_a_merged_piece_and_its_source() {
+    for damaged in [0, 1] {
+        let disk = SimDisk::new();
+        copy(&disk, 12, &mut 0).unwrap();
+        let first: Vec<_> =
+            pieces(&disk).into_iter().filter(|path| path.to_str().unwrap().ends_with("-0")).collect();
+        disk.corrupt(&first[damaged], 50);
+        storage(&disk).redo_damaged_merges().unwrap();
+        Audit::repair(&*open(&disk), root(), &mut |_, _| {}).unwrap();
+        // Only the entry that came with the merge has no other copy.
+        assert_eq!(entries(&Backup::open(open(&disk), root()).unwrap()).len(), 12 - damaged);
+    }
 }
