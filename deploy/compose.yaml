@@ -55,6 +55,16 @@ x-node: &node
     <<: *healthcheck
     test: [CMD, trireme, ready]
 
+x-backup: &backup
+  <<: *service
+  environment:
+    <<: *s3-environment
+    ROCKETMQ_HOME: /etc/trireme
+    TRIREME_BACKUP_KEY_FILE:
+  volumes:
+    - ${TRIREME_BACKUP:-backup}:/var/lib/trireme
+    - ${TRIREME_SECRETS:-./secrets}:/etc/trireme/conf:ro
+
 services:
   namesrv:
     <<: *service
@@ -105,26 +115,18 @@ services:
 
   # Runs only on request: docker compose run --rm backup
   backup:
-    <<: *service
+    <<: *backup
     profiles: [backup]
     restart: "no"
     # A group without users serves backups only over a node's loopback interface.
     network_mode: service:n0
-    command: [backup, to, broker-a, --keep=14d, -a, "127.0.0.1:10913"]
-    volumes: ["${TRIREME_BACKUP:-backup}:/var/lib/trireme"]
+    command: [backup, to, "${TRIREME_BACKUP_URL:-broker-a}", --keep=14d, -a, "127.0.0.1:10913"]
 
   # Needs a super user. Start it with: docker compose up --detach continuous-backup
   continuous-backup:
-    <<: *service
+    <<: *backup
     profiles: [continuous-backup]
     command: [backup, to, "${TRIREME_BACKUP_URL:-broker-a}", --follow, --keep=14d]
-    environment:
-      <<: *s3-environment
-      ROCKETMQ_HOME: /etc/trireme
-      TRIREME_BACKUP_KEY_FILE:
-    volumes:
-      - ${TRIREME_BACKUP:-backup}:/var/lib/trireme
-      - ${TRIREME_SECRETS:-./secrets}:/etc/trireme/conf:ro
 
 volumes:
   backup:

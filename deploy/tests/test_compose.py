@@ -125,6 +125,11 @@ class Compose(unittest.TestCase):
         self.assertEqual(({port["host_ip"] for port in proxy["ports"]}, proxy["image"]), ({"0.0.0.0"}, "mine:1"))
         self.assertIn("--advertise=mq.test", proxy["command"])
 
+    def test_both_backups_use_the_url_and_the_key(self):
+        for name in ("backup", "continuous-backup"):
+            service = read_services(COMPOSE_PROFILES=name, TRIREME_BACKUP_URL="s3://bucket", TRIREME_BACKUP_KEY_FILE="key")[name]
+            self.assertEqual((service["command"][2], service["environment"]["TRIREME_BACKUP_KEY_FILE"]), ("s3://bucket", "key"))
+
     def start_project(self):
         project = Project()
         self.addCleanup(project.close)

@@ -1,11 +1,11 @@
 # Restores a group's backup onto a new volume for its first node; see "Back up and restore" in docs/kubernetes.md.
-# Adjust the two claim names, the size, the storage class and the image to your release. For an encrypted backup in S3,
+# Adjust the two claim names, the labels, the size, the storage class and the image to your release. For an encrypted backup in S3,
 # use the lines that start with #> too, put its URL in place of /mnt/backup, and remove the volume `backup` and its mount.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: data-trireme-broker-a-0
-  labels: {app.kubernetes.io/instance: trireme}
+  labels: {app.kubernetes.io/instance: trireme, trireme/group: broker-a}
 spec:
   accessModes: [ReadWriteOnce]
   resources:
@@ -30,6 +30,7 @@ spec:
     - name: restore
       image: trireme:0.2.0
       # To go back in time, add an argument such as "--at=2026-09-03 14:02:10", in the time zone below.
+      # If the group uses archiveUrl, add "--archive-url=URL", which needs the credentials too.
       args: [backup, restore, /mnt/backup, --into=/var/lib/trireme/store]
       env:
         - {name: TZ, value: UTC}
