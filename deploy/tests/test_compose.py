@@ -180,7 +180,8 @@ class Compose(unittest.TestCase):
     def test_a_continuous_encrypted_backup_to_s3_outlives_its_source(self):
         project, name, url, secrets = self.start_project(), "continuous-backup", "s3://archive/broker-a", scratch("secrets")
         manual = (ROOT / "docs/docker.md").read_text()
-        project.mqadmin(*re.search(r"createUser .*", manual)[0].split())
+        follower = next(node for node in NODES if node != project.leader())
+        project.containers[follower].output_of(*re.search(r"mqadmin createUser .*", manual)[0].split())
         secrets.chmod(0o755)
         (secrets / "tools.yml").write_text("accessKey: backup\nsecretKey: PASSWORD\n")
         (secrets / "backup.key").write_text("1" * 64)
@@ -196,7 +197,7 @@ class Compose(unittest.TestCase):
         project.kill(re.search(r"reading from (n\d)", backup.logs())[1])
         project.mqadmin("updateTopic", "-c", "DefaultCluster", "-t", "AfterTheKill")
         wait_for("the change", lambda: "AfterTheKill" in backup.output_of("trireme", "backup", "changes", url), TIMEOUT_S)
-        backup.output_of("trireme", "backup", "restore", url, "--into", "trial")
+        backup.output_of("trireme", "backup", "restore", url, "--into", f"{data['target']}/trial")
         self.assertEqual(project.stop(name), 0)
 
     def test_killing_the_leader_fails_no_send(self):
