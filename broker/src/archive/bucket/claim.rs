@@ -30,7 +30,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Claim {
     pub term: u64,
     name: String,
-    /// Parts up to this version are no sign of another group.
+    /// Parts up to this version are not a sign of another group.
     pub cleared_version: u64,
 }
 
