@@ -32,8 +32,7 @@ pub(crate) struct AbandonObject {
 impl AdminCommand for AbandonObject {
     const NAME: &'static str = "abandonObject";
     const ABOUT: &'static str = "Let consumers skip a lost object of the archive";
-    const EXAMPLES: &'static [&'static str] =
-        &["00000000000000000000-1048576-2-985611-5d41402a.part --force"];
+    const EXAMPLES: &'static [&'static str] = &["NAME.part", "NAME.part --force"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let name = self.object.rsplit('/').next().unwrap_or_default().trim_end_matches(',');
