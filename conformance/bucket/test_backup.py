@@ -84,7 +84,11 @@ def test_an_encrypted_backup_restores_more_than_the_disks_hold(cluster, seaweed,
     restore = ["restore", "--into", store, "--archive-url", f"s3://{BUCKET}/{cluster.directory.name}"]
     backup(cluster, *restore, fails_with="AccessDenied")
     write_profile(cluster, gateway.url)
+    backup(cluster, *restore[:-1], f"s3://{BUCKET}/{prefix(cluster)}/inner", fails_with="inside the backup")
+    store.mkdir(parents=True, exist_ok=True)
+    monkeypatch.chdir(store)
     backup(cluster, *restore)
+    monkeypatch.chdir(cluster.directory)
     cluster.heal()
     assert_gets_all(consume(cluster, jvm.REMOTING, cluster.namesrv), count)
 
@@ -124,6 +128,21 @@ def test_following_survives_an_outage_a_second_writer_a_kill_and_a_lost_object(c
     backup(cluster, "restore", "--into", wipe(cluster))
     cluster.heal()
     assert_gets_all(consume(cluster, go.SDKS[0], cluster.leader().grpc), 50)
+
+
+def test_following_reports_each_outage_and_fails_if_stopped_during_one(cluster, gateway):
+    start(cluster, nodes=1)
+    process = follow(cluster, "follow")
+    for outage in (1, 2):
+        gateway.fault = None
+        wait_until_copied(cluster)
+        seen = len(process.log.read_text())
+        gateway.fault = lambda *_: (403, "ExpiredToken")
+        produce(cluster, range(outage, outage + 1))
+        wait_for("the notice", lambda seen=seen: "ExpiredToken; retrying" in process.log.read_text()[seen:], TIMEOUT_S)
+    process.stop(signal.SIGTERM)
+    assert process.child.returncode == 1
+    assert "out of date" in process.log.read_text()
 
 
 def test_a_released_backup_restores_after_an_upload(cluster, seaweed):

@@ -40,7 +40,7 @@ const BACKLOG_BYTES: u64 = 256 << 20;
     created if missing, and made private. The command can be \
     interrupted at any time and continues where it stopped. It needs a super user in tools.yml; if the group has no \
     users, run it on a node with -a 127.0.0.1:PORT.\n\nExit status: 0 once DIR has everything that was acknowledged \
-    before the command started, or when --follow is stopped with SIGTERM or Ctrl-C; or else 1."
+    before the command started, or when --follow is stopped with SIGTERM or Ctrl-C and has saved what it copied; or else 1."
 )]
 #[command(help_template = with_examples("\
 Examples:
@@ -87,24 +87,35 @@ pub(super) fn run(args: &ToArgs) -> anyhow::Result<ExitCode> {
     if !args.plan {
         storage.await_vacancy()?;
     }
-    let (mut waiter, mut has_started, mut last_notice) = (Waiter::new()?, false, String::new());
+    let (mut waiter, mut history) = (Waiter::new()?, History::default());
     loop {
-        let error = match run_session(args, &storage, &mut waiter, &mut finder, &mut has_started) {
+        let error = match run_session(args, &storage, &mut waiter, &mut finder, &mut history) {
             // Unlike a disk, a bucket usually recovers by itself.
-            Err(error) if args.follow && has_started && storage.local_dir().is_none() && is_io(&error) => {
+            Err(error)
+                if args.follow && history.has_started && storage.local_dir().is_none() && is_io(&error) =>
+            {
                 error
             }
             result => return result,
         };
         let notice = format!("{error}; retrying");
-        if notice != last_notice {
+        if notice != history.last_notice {
             Progress::new("copying").println(&notice);
-            last_notice = notice;
+            history.last_notice = notice;
         }
         if waiter.sleep(REOPEN_INTERVAL).is_err() {
-            return Ok(ExitCode::SUCCESS);
+            bail!("stopped with the backup out of date: {error}");
         }
     }
+}
+
+/// The state that outlives a [`Session`].
+#[derive(Default)]
+struct History {
+    /// Whether any session has had a source and the lock.
+    has_started: bool,
+    /// The latest failure since then.
+    last_notice: String,
 }
 
 fn is_io(error: &anyhow::Error) -> bool {
@@ -114,13 +125,13 @@ fn is_io(error: &anyhow::Error) -> bool {
     )
 }
 
-/// Opens the backup and copies to it. Sets `has_started` once it has a source and the lock.
+/// Opens the backup and copies to it.
 fn run_session<'a>(
     args: &'a ToArgs,
     storage: &Storage,
     waiter: &mut Waiter,
     finder: &mut Finder<'a>,
-    has_started: &mut bool,
+    history: &mut History,
 ) -> anyhow::Result<ExitCode> {
     let (platform, advise) = (Platform::os(), |error| with_advice(error, &storage.dir));
     let existing = match storage.backup() {
@@ -134,7 +145,8 @@ fn run_session<'a>(
     let offer = loop {
         match waiter.wait(finder.choose(existing.as_ref().map(Backup::manifest)))? {
             Err(error)
-                if is_worth_waiting(&error) && (*has_started || platform.clock.monotonic() < deadline) =>
+                if is_worth_waiting(&error)
+                    && (history.has_started || platform.clock.monotonic() < deadline) =>
             {
                 waiter.sleep(POLL_INTERVAL)?;
             }
@@ -155,7 +167,7 @@ fn run_session<'a>(
     }
     let writer = BackupWriter::open(Arc::clone(&storage.disk), &storage.dir, &offer.group).map_err(advise)?;
     storage.check_sizes(&writer).map_err(advise)?;
-    *has_started = true;
+    *history = History { has_started: true, last_notice: String::new() };
     let session = Session {
         storage,
         args,

@@ -114,12 +114,12 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
 
 fn archive_location(url: &str, backup: &Backup, config: &BrokerConfig) -> anyhow::Result<bucket::Location> {
     let location = parse_url(url)?;
-    let path = std::path::absolute(url.trim_start_matches("file://"))?;
+    let path = std::path::Path::new(url.trim_start_matches("file://"));
     for (dir, what) in
         [(backup.dir(), "backup"), (&config.storage.root, "store"), (&config.storage.commitlog, "store")]
     {
         ensure!(
-            !path.starts_with(std::path::absolute(dir)?),
+            !path.starts_with(dir) && !path.starts_with(std::path::absolute(dir)?),
             "{location} is inside the {what}; choose another place"
         );
     }
