@@ -156,6 +156,25 @@ def test_stock_clients_continue_once_a_lost_object_is_abandoned(cluster, seaweed
     assert re.search(r":\d\d +abandon object", changes), "a restore needs its time"
 
 
+def test_only_force_replaces_a_lost_bucket_with_a_partial_copy(cluster, seaweed, gateway):
+    start(cluster, "localRetentionTime=1s")
+    parts, old = fill(cluster, seaweed), cluster.directory.name
+    late, *others = seaweed.children(parts)
+    for name in [*others, parts.replace("/parts", "/marker")]:
+        seaweed.call("PUT", f"replica-{name}", seaweed.call("GET", name))
+    gateway.fault = lambda _, path: (404, "NoSuchBucket") if f"/{old}/" in path else None
+    consumer = consume(cluster, jvm.REMOTING, cluster.namesrv)
+    wait_for("the leader's alarm", lambda: "failed to read s3:" in str(cluster.leader().status()), TIMEOUT_S)
+    move = ["updateBrokerConfig", "-k", "archiveUrl", "-v", f"s3://{BUCKET}/replica-{old}"]
+    with pytest.raises(AdminError, match="--force"):
+        cluster.change(*move)
+    cluster.change(*move, "--force")
+    wait_for_alarm(cluster, f"replica-{late}")
+    for name in seaweed.children(parts):
+        seaweed.call("PUT", f"replica-{name}", seaweed.call("GET", name))
+    assert_gets_all(consumer, 100)
+
+
 def test_a_copied_store_counts_as_a_second_group_but_a_restart_does_not(cluster, seaweed):
     start(cluster, "localRetentionTime=1s", nodes=1)
     leaders = fill(cluster, seaweed).replace("/parts", "/leaders")

@@ -111,7 +111,7 @@ pub async fn set(
     }
     if let Some(url) = properties.get(ARCHIVE_URL) {
         let url = bucket::Location::parse(url.trim()).map(|location| location.to_string());
-        link::check_setting(node, url.as_deref(), request.is_dry_run()).await.map_err(ConfigError::Bucket)?;
+        link::check_setting(node, url.as_deref(), request).await.map_err(ConfigError::Bucket)?;
     }
     if request.is_dry_run() {
         return Ok(());

@@ -135,17 +135,18 @@ impl Leader {
             self.link_at = node.monotonic() + REVIEW_INTERVAL;
             ArchiveError::Link(url.clone(), error)
         };
-        let check = self.copy.advance(&node, &url).await.map_err(&mut failed)?;
+        let check = self.copy.advance(&node, self.writer.term, &url).await.map_err(&mut failed)?;
         let caveat = match check {
             CopyCheck::Unfinished => return Ok(()),
             CopyCheck::Intact => "",
-            CopyCheck::Skipped => "; its objects were not verified, because the old bucket was unreadable",
+            CopyCheck::Skipped => "; its objects were not verified, because the move was forced",
         };
         let mut change = self.writer.begin().await?;
         let link = change.bucket.insert(link::prepare(&node, &url, check).await.map_err(failed)?);
         let text = format!("the archive now uses {link}{caveat}");
         self.copy = VerifiedCopy::default();
         self.writer.commit(&change).await?;
+        *node.services.object_storage.forced_move.lock() = None;
         info!("{text}");
         node.events.record("retention", text, json!({"archiveUrl": url}));
         Ok(())

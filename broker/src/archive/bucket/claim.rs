@@ -45,10 +45,7 @@ impl Claim {
 
     /// Fails unless this group may delete objects.
     pub async fn renew(&mut self, node: &Node, bucket: &dyn Bucket) -> io::Result<()> {
-        let mut names: Vec<_> = bucket.list(DIR).await?.into_iter().map(|(name, _)| name).collect();
-        if names.iter().any(|name| name == CONFLICT) {
-            return Err(conflict());
-        }
+        let mut names = self.list_others(bucket).await?;
         let recorded: Vec<_> = names.extract_if(.., |name| name.starts_with(FINGERPRINT_PREFIX)).collect();
         if recorded.is_empty() {
             names.extend(record_cleared(node, bucket).await?);
@@ -59,9 +56,6 @@ impl Claim {
             .max()
             .unwrap_or(0);
         self.check_stores(node, bucket, &recorded).await?;
-        if names.extract_if(.., |name| *name == self.name).count() == 0 {
-            bucket.put(&self.name, MARKER_TEXT.into()).await?;
-        }
         for name in names {
             match term_of(&name) {
                 Some(term) if term >= self.term => return self.report_conflict(node, bucket).await,
@@ -70,6 +64,23 @@ impl Claim {
             }
         }
         Ok(())
+    }
+
+    /// Writes this claim if it is missing, and returns the other names. A listing that omits the claim could omit a conflict too.
+    async fn list_others(&self, bucket: &dyn Bucket) -> io::Result<Vec<String>> {
+        for is_written in [false, true] {
+            let mut names: Vec<_> = bucket.list(DIR).await?.into_iter().map(|(name, _)| name).collect();
+            if names.iter().any(|name| name == CONFLICT) {
+                return Err(conflict());
+            }
+            if names.extract_if(.., |name| *name == self.name).count() > 0 {
+                return Ok(names);
+            }
+            if !is_written {
+                bucket.put(&self.name, MARKER_TEXT.into()).await?;
+            }
+        }
+        Err(io::Error::other(format!("the listing of {DIR}/ omits an object that was just written")))
     }
 
     /// Fails if no voter has one of the `recorded` fingerprints. Otherwise it brings those up to date.

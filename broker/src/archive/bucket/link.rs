@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::objects::{probe, read_marker};
 use crate::node::Node;
 use crate::node::peer_call::{PeerRequest, PeerResponse};
+use crate::node::rpc::RawRequest;
 use crate::state::archive::{ARCHIVE_SINCE, BucketLink, MARKER, MARKER_TEXT};
 
 /// Holds the objects that a check writes.
@@ -25,11 +26,12 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 const VERIFIED_AT_ONCE: usize = 4;
 
-/// Checks a new value of `archiveUrl`. Setting the current one again restores a missing marker.
+/// Checks a new value of `archiveUrl`. Setting the current one again restores a missing marker. With the field `force`, the
+/// operator gives up the current bucket, provided that it is unreadable.
 ///
 /// # Errors
 /// If any member cannot use it, or it lacks the parts that the group has uploaded so far.
-pub async fn check_setting(node: &Node, url: Option<&str>, is_dry_run: bool) -> io::Result<()> {
+pub async fn check_setting(node: &Node, url: Option<&str>, request: &RawRequest) -> io::Result<()> {
     let table = node.group.tables().archive().clone();
     let Some(url) = url else {
         return table.bucket().map_or(Ok(()), |link| {
@@ -41,24 +43,33 @@ pub async fn check_setting(node: &Node, url: Option<&str>, is_dry_run: bool) -> 
     };
     let link = link_to(node, url)?;
     let bucket = node.services.object_storage.open(&link)?;
+    let is_forced = request.ext.bool("force") == Some(true) && table.bucket() != Some(&link);
+    let is_unreadable = node.services.object_storage.status.lock().probe_failure.is_some();
+    if is_forced && !is_unreadable {
+        return Err(io::Error::other("--force is only for a bucket that the leader reports as unreadable"));
+    }
     let check = async {
         check_access(node, &link, &*bucket, true).await?;
         if table.bucket() != Some(&link) {
             check_not_a_backup(node, url).await?;
-            let is_unreadable = node.services.object_storage.status.lock().probe_failure.is_some();
-            if is_unreadable && read_marker(&*bucket, MARKER).await.is_ok() {
+            if is_forced && read_marker(&*bucket, MARKER).await.is_ok() {
                 return Ok(());
             }
             // `prepare` checks them all, which takes too long here.
             for id in [table.objects().next(), table.objects().next_back()].into_iter().flatten() {
                 Footer::download(&*bucket, id).await.map_err(|_| not_copied(id))?;
             }
-        } else if !is_dry_run {
+        } else if !request.is_dry_run() {
             bucket.put(MARKER, MARKER_TEXT.into()).await?;
         }
-        Ok(())
+        io::Result::Ok(())
     };
-    timeout(SETTING_TIMEOUT, check).await.map_err(|_| no_response(SETTING_TIMEOUT))?
+    timeout(SETTING_TIMEOUT, check).await.map_err(|_| no_response(SETTING_TIMEOUT))??;
+    if !request.is_dry_run() {
+        *node.services.object_storage.forced_move.lock() =
+            node.group.serving_term().filter(|_| is_forced).map(|term| (term, link.url));
+    }
+    Ok(())
 }
 
 /// A backup refuses a place that holds anything else. The expected failure of this request is not counted.
@@ -81,22 +92,25 @@ pub(in crate::archive) struct VerifiedCopy {
 pub(in crate::archive) enum CopyCheck {
     Unfinished,
     Intact,
-    /// The current bucket is unreadable, so consumers are better off with any copy, even one that lacks objects.
+    /// The current bucket is unreadable, and the operator has accepted any copy, even one that lacks objects.
     Skipped,
 }
 
 impl VerifiedCopy {
     /// Verifies some more objects. After a switch, the operator will delete the originals.
-    pub async fn advance(&mut self, node: &Node, url: &str) -> io::Result<CopyCheck> {
+    pub async fn advance(&mut self, node: &Node, term: u64, url: &str) -> io::Result<CopyCheck> {
         if self.url != url {
             *self = Self { url: url.to_owned(), ids: BTreeSet::new() };
         }
         let table = node.group.tables().archive().clone();
         let rest: Vec<_> =
             table.objects().filter(|id| !self.ids.contains(id)).take(VERIFIED_AT_ONCE + 1).collect();
-        if !rest.is_empty() && probe(node).await.is_err() && !node.services.object_storage.status.lock().is_up
-        {
-            return Ok(CopyCheck::Skipped);
+        let forced_move = &node.services.object_storage.forced_move;
+        if *forced_move.lock() == Some((term, url.to_owned())) {
+            if probe(node).await.is_err() {
+                return Ok(CopyCheck::Skipped);
+            }
+            *forced_move.lock() = None;
         }
         let bucket = node.services.object_storage.open(&link_to(node, url)?)?;
         let results =
@@ -200,7 +214,7 @@ fn no_response(limit: Duration) -> io::Error {
 
 fn not_copied(id: PartId) -> io::Error {
     io::Error::other(format!(
-        "it lacks {}; first copy everything below the current URL there",
+        "it lacks {}; first copy everything below the current URL there. If that bucket is lost, --force accepts a partial copy",
         id.object_name()
     ))
 }

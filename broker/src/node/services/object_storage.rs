@@ -22,6 +22,8 @@ pub struct ObjectStorage {
     pub attached: Mutex<Option<(BucketLink, Arc<dyn Bucket>)>>,
     pub counters: Arc<RequestCounters>,
     pub status: Mutex<BucketStatus>,
+    /// The URL that an operator has accepted unverified, and the term in which that holds.
+    pub forced_move: Mutex<Option<(u64, String)>>,
 }
 
 #[derive(Clone, Default)]
@@ -54,6 +56,7 @@ impl Default for ObjectStorage {
             attached: Mutex::default(),
             counters: Arc::default(),
             status: Mutex::default(),
+            forced_move: Mutex::default(),
         }
     }
 }

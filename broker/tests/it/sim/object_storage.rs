@@ -31,6 +31,8 @@ pub enum Fault {
     LostResponses,
     /// Parts are listed, but cannot be read.
     Glacier,
+    /// This directory is listed as empty.
+    Unlisted(&'static str),
 }
 
 #[derive(Default)]
@@ -80,6 +82,7 @@ impl SimBucket {
             Fault::Glacier if !is_write && name.starts_with("parts/") => {
                 Err(io::ErrorKind::PermissionDenied.into())
             }
+            Fault::Unlisted(dir) if name == dir => work(&mut Objects::new(), url),
             Fault::Unreachable => {
                 return Box::pin(sleep(TIMEOUT).map(|()| Err(io::ErrorKind::TimedOut.into())));
             }

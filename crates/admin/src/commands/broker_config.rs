@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::ensure;
 use client::Admin;
 use client::protocol::{Command, RequestCode};
 use futures_util::future::join_all;
@@ -104,6 +105,9 @@ pub(crate) struct UpdateBrokerConfig {
     /// Print what would happen, and change nothing
     #[arg(long)]
     plan: bool,
+    /// With archiveUrl: give up an unreadable bucket, and switch to a copy that may be incomplete or damaged
+    #[arg(long)]
+    force: bool,
 }
 
 impl AdminCommand for UpdateBrokerConfig {
@@ -121,14 +125,21 @@ impl AdminCommand for UpdateBrokerConfig {
         let was = current_value(admin, &nodes, &self.key).await;
         let message = format!("set {}={} on {} (was {was})", self.key, self.value, nodes.join(", "));
         let line = format!("{}={}\n", self.key, self.value);
+        let request = Command::request(RequestCode::UPDATE_BROKER_CONFIG)
+            .with("force", self.force)
+            .with_body(line.clone());
         if self.plan {
-            let request = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body(line);
             changes::validate(admin, &nodes, request).await?;
             return Ok(Report::planned(&message));
         }
-        context
-            .for_each_node(&nodes, async |addr: &str| Ok(admin.update_broker_config_at(addr, &line).await?))
-            .await?;
+        let update = async |addr: &str| {
+            if self.force {
+                ensure!(changes::try_send(admin, addr, request.clone()).await?, "{addr} is not a broker");
+                return Ok(());
+            }
+            Ok(admin.update_broker_config_at(addr, &line).await?)
+        };
+        context.for_each_node(&nodes, update).await?;
         let classic: Vec<_> =
             nodes.iter().map(|addr| format!("update broker config success, {addr}")).collect();
         Ok(Report::done(message, classic.join("\n")))

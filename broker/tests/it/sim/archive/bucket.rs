@@ -40,8 +40,12 @@ impl Fixture {
     }
 
     async fn set(&self, properties: &'static str) -> anyhow::Result<()> {
-        let response =
-            self.call(Command::request(RequestCode::UPDATE_BROKER_CONFIG).with_body(properties)).await;
+        self.set_or_force(properties, false).await
+    }
+
+    async fn set_or_force(&self, properties: &'static str, is_forced: bool) -> anyhow::Result<()> {
+        let request = Command::request(RequestCode::UPDATE_BROKER_CONFIG).with("force", is_forced);
+        let response = self.call(request.with_body(properties)).await;
         anyhow::ensure!(response.code == ResponseCode::SUCCESS, response.remark.unwrap_or_default());
         Ok(())
     }
@@ -135,6 +139,16 @@ async fn a_url_is_refused_unless_every_node_can_use_it_and_it_has_the_objects() 
         .and_modify(|object| *object = [&[!object[0]], &object[1..]].concat().into());
     fixture.set("archiveUrl=s3://b").await.unwrap();
     wait("the alarms", || fixture.has_alarm("there again") && fixture.has_alarm("stays in s3://a")).await;
+    assert!(
+        fixture.set_or_force("archiveUrl=s3://b", true).await.unwrap_err().to_string().contains("only for")
+    );
+    // An outage of the old bucket does not cut the verification short.
+    let hidden: Vec<_> =
+        fixture.storage().objects.clone().into_iter().filter(|(url, _)| url.starts_with("s3://a")).collect();
+    fixture.storage().objects.retain(|url, _| !url.starts_with("s3://a"));
+    sleep(Duration::from_secs(45)).await;
+    assert!(fixture.has_alarm("failed to read s3://a") && fixture.has_alarm("stays in s3://a"));
+    fixture.storage().objects.extend(hidden);
     copy_to("s3://b");
     wait("the switch", || !fixture.has_alarm("stays in")).await;
 
@@ -145,8 +159,16 @@ async fn a_url_is_refused_unless_every_node_can_use_it_and_it_has_the_objects() 
     let url = fixture.url_of(fixture.first_part()).replace("s3://b", "s3://c");
     let late = fixture.storage().objects.remove(&url).unwrap();
     sleep(Duration::from_secs(31)).await;
-    assert!(refusal("archiveUrl=s3://empty").await.contains("first copy"));
-    fixture.set("archiveUrl=s3://c").await.unwrap();
+    assert!(refusal("archiveUrl=s3://c").await.contains("--force"));
+    assert!(
+        fixture
+            .set_or_force("archiveUrl=s3://empty", true)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("first copy")
+    );
+    fixture.set_or_force("archiveUrl=s3://c", true).await.unwrap();
     wait("the alarm", || fixture.has_alarm(&url)).await;
     fixture.storage().objects.insert(url, late);
     fixture.recover_and_check().await;
@@ -325,6 +347,10 @@ async fn any_sign_of_a_second_group_stops_the_deletions_until_an_operator_clears
         fixture.configure(QUIET, &[("retention.time", "1s")]).await;
         sleep(Duration::from_secs(50)).await;
         assert!(fixture.has_alarm("copied disks") && fixture.stored_parts() == before);
+        fixture.storage().fault = Fault::Unlisted("leaders");
+        sleep(Duration::from_secs(30)).await;
+        assert!(fixture.has_alarm("omits an object") && fixture.stored_parts() == before);
+        fixture.storage().fault = Fault::None;
 
         fixture.storage().objects.retain(|url, _| !url.contains("/leaders/"));
         wait("the deletions", || fixture.stored_parts().len() == usize::from(!is_running)).await;
