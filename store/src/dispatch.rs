@@ -8,7 +8,7 @@ use protocol::message::{self, MessageView, sys_flag};
 
 use crate::commitlog::{ENTRY_HEADER_BYTES, ReadError, StoredEntry, is_queued};
 use crate::consume_queue::Queues;
-use crate::key_index::{KeyIndex, keys_of};
+use crate::key_index::KeyIndex;
 use crate::{CommitlogOffset, QueueOffset, QueueUnit};
 
 /// An error dispatching an entry.
@@ -95,7 +95,7 @@ pub(crate) fn dispatch_payload(
         let store_timestamp_ms = view.store_timestamp_ms as u64;
         queues.record_store_timestamp(store_timestamp_ms);
         if sys_flag::transaction(view.sys_flag) != sys_flag::TRANSACTION_ROLLBACK {
-            put_keys(&view, offset, store_timestamp_ms, index);
+            index.put_message(&view, offset);
         }
         on_unit(&view, queue_offset, offset);
         offset = offset.plus(view.unit_bytes() as u64);
@@ -108,18 +108,6 @@ pub(crate) fn dispatch_payload(
 /// Builds the consume queue unit for a message.
 pub(crate) fn queue_unit(view: &MessageView<'_>, offset: CommitlogOffset) -> QueueUnit {
     QueueUnit { offset, size: view.unit_bytes() as u32, tag_hash: message::queue_code(view) }
-}
-
-/// Indexes the message's keys.
-pub(crate) fn put_keys(
-    view: &MessageView<'_>,
-    offset: CommitlogOffset,
-    store_timestamp_ms: u64,
-    index: &KeyIndex,
-) {
-    for key in keys_of(view) {
-        index.put(view.topic, key, offset, store_timestamp_ms);
-    }
 }
 
 /// Whether the messages of a damaged entry can still be placed: all of them parse, are at the offsets they

@@ -13,7 +13,7 @@ use protocol::message::{self, MessageView, sys_flag};
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::{EntryError, EntryKind, LogReader, ReadError, StoredEntry, is_queued};
 use crate::consume_queue::{Queues, Recovered};
-use crate::dispatch::{DispatchError, payload_offset, put_keys, queue_unit};
+use crate::dispatch::{DispatchError, payload_offset, queue_unit};
 use crate::key_index::KeyIndex;
 use crate::{CommitlogOffset, LastUpdate, QueueOffset, QueueUnit};
 
@@ -95,7 +95,7 @@ fn catch_up_queues(
 ) -> Result<(), DispatchError> {
     let starts_at_zero = log.purged().is_none();
     let mut writer = PeriodicWriter::new(|| queues.write_out());
-    let lost = for_each_unit(log, from, checkpoint, &mut |view, offset, lost| {
+    let lost = for_each_unit(log, from, checkpoint.last.log_index, &mut |view, offset, lost| {
         if !is_queued(view.sys_flag) {
             return Ok(());
         }
@@ -151,15 +151,44 @@ fn catch_up_index(
     let last = index.last_update();
     let is_empty = last == LastUpdate::default();
     let mut writer = PeriodicWriter::new(|| index.write_out());
-    let lost = for_each_unit(log, from, checkpoint, &mut |view, offset, _| {
+    let lost = for_each_unit(log, from, checkpoint.last.log_index, &mut |view, offset, _| {
         let is_missing = is_empty || offset > last.offset;
         if is_missing && sys_flag::transaction(view.sys_flag) != sys_flag::TRANSACTION_ROLLBACK {
-            put_keys(view, offset, view.store_timestamp_ms as u64, index);
+            index.put_message(view, offset);
             writer.write_if_due(index.backlog().bytes);
         }
         Ok(())
     });
     lost.map(drop)
+}
+
+/// Rebuilds the file of the key index in which a lookup from `offset` has failed.
+///
+/// # Errors
+/// If the disk or the log fails.
+pub fn repair_key_index(
+    index: &KeyIndex,
+    log: &LogReader,
+    offset: CommitlogOffset,
+) -> Result<(), DispatchError> {
+    index.rewrite_run(offset, |range, add| {
+        let header_at = |at| -> Result<_, DispatchError> {
+            Ok(log
+                .entry_at_offset(at)?
+                .ok_or_else(|| io::Error::other(format!("no entry is at {at}")))?
+                .header)
+        };
+        let min = log.ends().min;
+        let from = if range.start <= min { min } else { header_at(range.start)?.offset };
+        let last_index = header_at(CommitlogOffset(range.end.0 - 1))?.log_index;
+        let lost = for_each_unit(log, from, last_index, &mut |view, at, _| {
+            if range.contains(&at) && sys_flag::transaction(view.sys_flag) != sys_flag::TRANSACTION_ROLLBACK {
+                add(view, at);
+            }
+            Ok(())
+        });
+        lost.map(drop)
+    })
 }
 
 /// Receives each message, its commitlog offset, and the offset of the last lost entry before it, if any.
@@ -169,18 +198,18 @@ type UnitVisitor<'a> = &'a mut dyn FnMut(
     Option<CommitlogOffset>,
 ) -> Result<(), DispatchError>;
 
-/// Visits every unit from `from` up to the checkpoint, in order. Returns the offset of the last entry that
+/// Visits every unit from `from` up to the entry `last_index`, in order. Returns the offset of the last entry that
 /// was skipped because it is damaged on every node.
 fn for_each_unit(
     log: &LogReader,
     from: CommitlogOffset,
-    checkpoint: &Checkpoint,
+    last_index: u64,
     visit: UnitVisitor<'_>,
 ) -> Result<Option<CommitlogOffset>, DispatchError> {
     let mut lost = None;
     let Some(mut next) = log.index_from(from)? else { return Ok(None) };
-    while next <= checkpoint.last.log_index {
-        let entries = match read_intact(log, next, checkpoint.last.log_index) {
+    while next <= last_index {
+        let entries = match read_intact(log, next, last_index) {
             Ok(entries) => entries,
             Err(error) => {
                 lost = Some(log.lost_at(next).ok_or(error)?);

@@ -13,7 +13,7 @@ use super::pages::{self, damaged};
 use super::part::Part;
 use crate::QueueUnit;
 use crate::key_index::{hash, keys_of};
-use crate::{CommitlogOffset, codec};
+use crate::{CommitlogOffset, codec, light};
 
 /// The most that a block holds before compression, unless it is a single message.
 const BLOCK_BYTES: usize = 32 << 10;
@@ -28,6 +28,8 @@ pub struct PartBuilder {
     /// The entries from here on belong to `block`.
     first_in_block: usize,
     keys: Vec<(u64, u32)>,
+    /// The index key of each light queue of each message, with the message's commitlog offset.
+    light_keys: Vec<(u64, u64)>,
     directory: Directory,
 }
 
@@ -74,6 +76,7 @@ impl PartBuilder {
         }
         let number = self.entries.len() as u32;
         self.keys.extend(view.iter().flat_map(keys_of).map(|key| (hash(topic, key).into(), number)));
+        self.light_keys.extend(view.iter().flat_map(light::index_keys_of).map(|key| (key, unit.offset.0)));
 
         let runs = self.directory.runs.entry(topic.to_owned()).or_default();
         let continued = runs.pop_if(|run| (run.queue_id, run.offsets().end) == (queue_id, queue_offset));
@@ -161,11 +164,14 @@ impl PartBuilder {
     /// If it is too large.
     pub fn finish(mut self, range: Range<CommitlogOffset>, version: u64) -> io::Result<BuiltPart> {
         self.finish_block();
-        let Self { mut contents, entries, mut keys, directory, .. } = self;
-        keys.sort_unstable();
-        keys.dedup();
+        let Self { mut contents, entries, mut keys, light_keys, directory, .. } = self;
         let mut offsets: Vec<_> = entries.iter().map(|entry| entry.unit.offset.0).zip(0..).collect();
         offsets.sort_unstable();
+        // These slots point into the offset index, so that they are in log order.
+        let rank = |offset| offsets.partition_point(|(other, _)| *other < offset) as u32;
+        keys.extend(light_keys.into_iter().map(|(key, offset)| (key, rank(offset))));
+        keys.sort_unstable();
+        keys.dedup();
         let [entries_at, entry_count, key_count] =
             [contents.len(), entries.len(), keys.len()].map(|n| n as u32);
         for entry in &entries {

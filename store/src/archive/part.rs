@@ -15,6 +15,7 @@ use super::pages::{self, ReadPages, damaged};
 use super::remote::{LARGE_WINDOW_BYTES, Remote, SMALL_WINDOW_BYTES};
 use crate::bisect::partition_point;
 use crate::commitlog::layout::{u32_at, u64_at};
+use crate::light::{MATCHES_MAX, Matches};
 use crate::{CommitlogOffset, codec};
 
 /// Items of an array that are read at a time.
@@ -126,6 +127,32 @@ impl Part {
 
     pub(super) fn find_key(&self, hash: u32) -> io::Result<Vec<Entry>> {
         self.find(self.directory.key_index(), hash.into())
+    }
+
+    /// The first messages of a light queue in `range`.
+    pub(super) fn find_light(&self, index_key: u64, range: Range<CommitlogOffset>) -> io::Result<Matches> {
+        let index = self.directory.key_index();
+        // Other names' offsets are not worth a read.
+        let slot_at = |at| -> io::Result<_> {
+            let slot = self.item(index, at, 0)?;
+            let (key, rank) = (u64_at(&slot, 0), u32_at(&slot, size_of::<u64>()).into());
+            let offset = if key == index_key {
+                u64_at(&self.item(self.directory.offset_index(), rank, 0)?, 0)
+            } else {
+                0
+            };
+            Ok((key, CommitlogOffset(offset)))
+        };
+        let first =
+            partition_point(0, index.count, |at| slot_at(at).map(|slot| slot < (index_key, range.start)))?;
+        let mut offsets = Vec::new();
+        for at in (first..index.count).take(MATCHES_MAX) {
+            match slot_at(at)? {
+                slot if slot < (index_key, range.end) => offsets.push(slot.1),
+                _ => break,
+            }
+        }
+        Ok(Matches::within(range, offsets))
     }
 
     fn find(&self, index: Array, key: u64) -> io::Result<Vec<Entry>> {

@@ -19,6 +19,7 @@ use super::remote::{LARGE_WINDOW_BYTES, Remote};
 use crate::CommitlogOffset;
 use crate::QueueUnit;
 use crate::key_index::{Candidates, hash};
+use crate::light::{Matches, NameHash};
 
 /// A topic and a queue id.
 type Queue<'a> = (&'a str, u32);
@@ -192,6 +193,31 @@ impl Archive {
         found.cut_at = found.cut_at.max(found.offsets.get(max).map(|omitted| omitted.plus(1)));
         found.offsets.truncate(max);
         Ok(())
+    }
+
+    /// Looks for a light queue's messages at the start of `range`, in at most one part. They are in the topics `parents`.
+    ///
+    /// # Errors
+    /// If the part is unavailable.
+    pub fn find_light(
+        &self,
+        name: NameHash,
+        parents: &[String],
+        range: Range<CommitlogOffset>,
+    ) -> io::Result<Matches> {
+        let part = {
+            let (catalog, after) = (self.catalog.read(), PartId::lowest_from(range.start.plus(1)));
+            let covering = catalog.listed.range(..after).next_back().filter(|id| id.covers(range.start));
+            match covering.or_else(|| catalog.listed.range(after..).next().filter(|id| id.from < range.end)) {
+                Some(id) => catalog.part(*id)?,
+                None => return Ok(Matches::within(range, [])),
+            }
+        };
+        let range = range.start..range.end.min(part.id().to);
+        if !parents.iter().any(|topic| part.may_have(topic, &(0..=u64::MAX))) {
+            return Ok(Matches::within(range, []));
+        }
+        self.checked(part.id(), part.find_light(name.index_key(), range))
     }
 
     /// The size of a queue's messages from `offset` on, in the parts that this node has. May block on the disk.

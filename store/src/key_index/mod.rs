@@ -4,6 +4,8 @@
 //! hash tables with random writes. This index instead buffers the newest keys in memory and writes them out
 //! as runs sorted by hash, and a query reads one 5 KiB block from each run in its time range. The results are
 //! the same: matched by the hash of `topic#key`, newest first, and limited by count and store time.
+//!
+//! It also finds the messages of a [light queue](crate::light), oldest first.
 
 mod run;
 #[cfg(test)]
@@ -11,6 +13,7 @@ mod tests;
 
 use std::collections::VecDeque;
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,6 +23,7 @@ use platform::Disk;
 use protocol::message::hash::index_key_hash;
 use protocol::message::{MessageView, properties};
 
+use crate::light::{self, Matches, NameHash};
 use crate::{Backlog, CommitlogOffset};
 use run::{ENTRY_BYTES, Entry, PART, Run};
 
@@ -151,7 +155,16 @@ impl KeyIndex {
     /// Adds one key of a message in memory, where queries see it at once. Offsets must not decrease between
     /// calls. [`KeyIndex::write_out`] does the disk I/O.
     pub fn put(&self, topic: &str, key: &str, offset: CommitlogOffset, store_timestamp_ms: u64) {
-        let entry = Entry { hash: hash(topic, key), offset, store_timestamp_ms };
+        self.put_all([Entry { hash: hash(topic, key), offset, value: store_timestamp_ms }].into_iter());
+    }
+
+    /// Adds a message's keys and light queues. A concurrent flush sees all of them or none.
+    pub(crate) fn put_message(&self, view: &MessageView<'_>, offset: CommitlogOffset) {
+        self.put_all(entries_of(view, offset));
+    }
+
+    fn put_all(&self, mut entries: impl Iterator<Item = Entry>) {
+        let Some(first @ Entry { offset, value: store_timestamp_ms, .. }) = entries.next() else { return };
         let mut state = self.state.lock();
         // Runs end on message boundaries, so each has a unique first offset and truncation never splits a
         // message.
@@ -161,8 +174,10 @@ impl KeyIndex {
             state.full.push_back(Arc::new(full));
             state.unwritten = 0;
         }
-        state.newest.push(entry);
-        state.unwritten += 1;
+        for entry in std::iter::once(first).chain(entries) {
+            state.newest.push(entry);
+            state.unwritten += 1;
+        }
         state.last = LastUpdate { store_timestamp_ms, offset };
     }
 
@@ -225,8 +240,7 @@ impl KeyIndex {
         end_ms: u64,
     ) -> io::Result<Vec<CommitlogOffset>> {
         let hash = hash(topic, key);
-        let is_match =
-            |entry: &&Entry| entry.hash == hash && (start_ms..=end_ms).contains(&entry.store_timestamp_ms);
+        let is_match = |entry: &&Entry| entry.hash == hash && (start_ms..=end_ms).contains(&entry.value);
         let (mut found, runs): (Vec<_>, _) = {
             let state = self.state.lock();
             let in_memory = state.full.iter().flat_map(|full| &full.entries).chain(&state.newest);
@@ -292,6 +306,53 @@ impl KeyIndex {
         Ok(Candidates { offsets, cut_at })
     }
 
+    /// Looks for a light queue's messages at the start of `range`, in at most one run. It misses those that are trimmed.
+    ///
+    /// # Errors
+    /// If the run is unreadable, which [`crate::repair_key_index`] fixes, or the index does not reach the end of `range`.
+    pub fn find_light(&self, name: NameHash, range: Range<CommitlogOffset>) -> io::Result<Matches> {
+        let (state, index_key) = (self.state.lock(), name.index_key());
+        if state.covered.max(state.last.offset.plus(1)) < range.end {
+            return Err(io::Error::other("the key index is being rebuilt"));
+        }
+        if let Some(run) = state.runs.get(state.run_from(range.start)).cloned() {
+            drop(state);
+            return run.find_light(&*self.disk, index_key, range);
+        }
+        let full = state.full.iter().find_map(|full| {
+            let end = full.entries.last()?.offset.plus(1);
+            (end > range.start).then_some((&full.entries, end.min(range.end)))
+        });
+        let (entries, end) = full.unwrap_or((&state.newest, range.end));
+        let [from, up_to] = [range.start, end].map(|at| entries.partition_point(|entry| entry.offset < at));
+        let matching = entries[from..up_to].iter().filter(|entry| entry.value == index_key);
+        Ok(Matches::within(range.start..end, matching.map(|entry| entry.offset)))
+    }
+
+    /// Writes the first run that reaches `offset` again. `replay` must visit the messages in the range that it is given.
+    pub(crate) fn rewrite_run<E: From<io::Error>>(
+        &self,
+        offset: CommitlogOffset,
+        replay: impl FnOnce(
+            Range<CommitlogOffset>,
+            &mut dyn FnMut(&MessageView<'_>, CommitlogOffset),
+        ) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let _file_lock = self.file_lock.lock();
+        let number = self.state.lock().run_from(offset);
+        let Some(header) = self.state.lock().runs.get(number).map(|run| run.header) else { return Ok(()) };
+        // These keep the file's name and bounds, even if its first or last message is gone.
+        let bounds = [(header.first_offset, header.first_ms), (header.last_offset, header.last_ms)];
+        let mut entries = Vec::from(bounds.map(|(offset, value)| Entry { hash: 0, offset, value }));
+        replay(header.first_offset..header.last_offset.plus(1), &mut |view, at| {
+            entries.extend(entries_of(view, at));
+        })?;
+        self.disk.create_dir_all(&self.dir)?;
+        let run = Run::write(&*self.disk, &self.dir, &entries, header.after, header.covered, true)?;
+        self.state.lock().runs[number] = Arc::new(run);
+        Ok(())
+    }
+
     /// Drops the keys at or after `end`, so that they can be replayed.
     ///
     /// # Errors
@@ -328,7 +389,7 @@ impl KeyIndex {
         let _file_lock = self.file_lock.lock();
         let old: Vec<_> = {
             let mut state = self.state.lock();
-            let old = state.runs.partition_point(|run| run.header.last_offset < min);
+            let old = state.run_from(min);
             let old = state.runs.drain(..old).collect();
             state.unsynced_runs = state.unsynced_runs.min(state.runs.len());
             let is_below = |full: &FullRun| full.entries.last().is_some_and(|last| last.offset < min);
@@ -447,6 +508,11 @@ impl KeyIndex {
 }
 
 impl State {
+    /// The position in `runs` of the first one that reaches `offset`.
+    fn run_from(&self, offset: CommitlogOffset) -> usize {
+        self.runs.partition_point(|run| run.header.last_offset < offset)
+    }
+
     /// The offset of the last message in the written full runs, or 0 if there are none.
     fn last_written_offset(&self) -> CommitlogOffset {
         self.runs.last().map_or(CommitlogOffset(0), |run| run.header.last_offset)
@@ -459,11 +525,21 @@ impl State {
     }
 
     fn refresh_last(&mut self) {
-        let newest = self.newest.last().map(|entry| (entry.store_timestamp_ms, entry.offset));
+        let newest =
+            self.newest.iter().rfind(|entry| entry.is_key()).map(|entry| (entry.value, entry.offset));
         let run = self.runs.last().map(|run| (run.header.last_ms, run.header.last_offset));
         let (store_timestamp_ms, offset) = newest.or(run).unwrap_or_default();
         self.last = LastUpdate { store_timestamp_ms, offset };
     }
+}
+
+/// A message's entries, of which the first is for a key.
+fn entries_of(view: &MessageView<'_>, offset: CommitlogOffset) -> impl Iterator<Item = Entry> {
+    let (queues, topic, value) = (light::index_keys_of(view), view.topic, view.store_timestamp_ms as u64);
+    let placeholder = (!queues.is_empty() && keys_of(view).next().is_none()).then_some("");
+    let keys =
+        keys_of(view).chain(placeholder).map(move |key| Entry { hash: hash(topic, key), offset, value });
+    keys.chain(queues.into_iter().map(move |index_key| Entry::of_light_queue(index_key, offset)))
 }
 
 /// A message's unique key, and each of its space-separated keys.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::CommitlogOffset;
 use crate::codec::{self, Record};
+use crate::light::{MATCHES_MAX, Matches};
 
 const HASH_AT: usize = 0; // of topic and key, as RocketMQ computes it
 const OFFSET_AT: usize = HASH_AT + size_of::<u32>(); // commitlog offset of the message unit
@@ -28,15 +29,25 @@ const SAMPLE_STRIDE: usize = 256;
 pub(super) struct Entry {
     pub(super) hash: u32,
     pub(super) offset: CommitlogOffset,
-    pub(super) store_timestamp_ms: u64,
+    /// The message's store time in ms or, for a light queue, its whole index key.
+    pub(super) value: u64,
 }
 
 impl Entry {
+    /// A message always has an entry for a key too, which holds its store time.
+    pub(super) fn of_light_queue(index_key: u64, offset: CommitlogOffset) -> Self {
+        Self { hash: (index_key >> 32) as u32, offset, value: index_key }
+    }
+
+    pub(super) fn is_key(&self) -> bool {
+        self.hash <= 1 << 31
+    }
+
     fn to_bytes(self) -> [u8; ENTRY_BYTES] {
         let mut bytes = [0; ENTRY_BYTES];
         bytes[HASH_AT..OFFSET_AT].copy_from_slice(&self.hash.to_be_bytes());
         bytes[OFFSET_AT..TIME_AT].copy_from_slice(&self.offset.0.to_be_bytes());
-        bytes[TIME_AT..].copy_from_slice(&self.store_timestamp_ms.to_be_bytes());
+        bytes[TIME_AT..].copy_from_slice(&self.value.to_be_bytes());
         bytes
     }
 
@@ -46,7 +57,7 @@ impl Entry {
         Self {
             hash: u32::from_be_bytes(*bytes[HASH_AT..].first_chunk().expect("the slice has 4 bytes")),
             offset: CommitlogOffset(u64_at(OFFSET_AT)),
-            store_timestamp_ms: u64_at(TIME_AT),
+            value: u64_at(TIME_AT),
         }
     }
 }
@@ -79,6 +90,8 @@ pub(super) struct Run {
     path: PathBuf,
     /// The hash of every `SAMPLE_STRIDE`th entry.
     hashes: Vec<u32>,
+    /// The last entry and the checksum of each final block that has light queues. Damage there would hide messages.
+    light_blocks: Vec<(Entry, u32)>,
 }
 
 impl Run {
@@ -99,17 +112,25 @@ impl Run {
         is_full: bool,
     ) -> io::Result<Self> {
         let mut entries = entries.to_vec();
-        let by_offset = |entry: &&Entry| (entry.offset, entry.store_timestamp_ms);
-        let first = *entries.iter().min_by_key(by_offset).expect("a run is never empty");
-        let last = *entries.iter().max_by_key(by_offset).expect("a run is never empty");
+        let by_offset = |entry: &&Entry| (entry.offset, entry.value);
+        let first = *entries
+            .iter()
+            .filter(|entry| entry.is_key())
+            .min_by_key(by_offset)
+            .expect("a run is never empty");
+        let last = *entries
+            .iter()
+            .filter(|entry| entry.is_key())
+            .max_by_key(by_offset)
+            .expect("a run is never empty");
         entries.sort_unstable();
         let body: Vec<u8> = entries.iter().flat_map(|entry| entry.to_bytes()).collect();
         let header = RunHeader {
             entries: entries.len() as u32,
             first_offset: first.offset,
             last_offset: last.offset,
-            first_ms: first.store_timestamp_ms,
-            last_ms: last.store_timestamp_ms,
+            first_ms: first.value,
+            last_ms: last.value,
             after,
             covered,
             crc32c: crc32c::crc32c(&body),
@@ -126,11 +147,17 @@ impl Run {
             file.sync_data()?; // it may replace a durable file
         }
         disk.rename(&temporary, &path)?;
-        Ok(Self {
-            header,
-            path,
-            hashes: entries.iter().step_by(SAMPLE_STRIDE).map(|entry| entry.hash).collect(),
-        })
+        Ok(Self::new(header, path, &body))
+    }
+
+    fn new(header: RunHeader, path: PathBuf, body: &[u8]) -> Self {
+        let blocks = body.as_chunks().0.chunks(SAMPLE_STRIDE);
+        let hashes = blocks.clone().map(|block| Entry::from_bytes(&block[0]).hash).collect();
+        let light_blocks = blocks.filter_map(|block| {
+            let last = Entry::from_bytes(block.last()?);
+            (!last.is_key()).then(|| (last, crc32c::crc32c(block.as_flattened())))
+        });
+        Self { header, path, hashes, light_blocks: light_blocks.collect() }
     }
 
     /// Opens and verifies a run file. Returns `None` if it is corrupt.
@@ -145,14 +172,39 @@ impl Run {
         if body.len() != header.entries as usize * ENTRY_BYTES || crc32c::crc32c(body) != header.crc32c {
             return Ok(None);
         }
-        let hashes = body
-            .as_chunks()
-            .0
-            .iter()
-            .step_by(SAMPLE_STRIDE)
-            .map(|entry| Entry::from_bytes(entry).hash)
-            .collect();
-        Ok(Some(Self { header, path: path.to_path_buf(), hashes }))
+        Ok(Some(Self::new(header, path.to_path_buf(), body)))
+    }
+
+    /// The first messages of a light queue in `range`.
+    pub(super) fn find_light(
+        &self,
+        disk: &dyn Disk,
+        index_key: u64,
+        range: Range<CommitlogOffset>,
+    ) -> io::Result<Matches> {
+        let (wanted, mut offsets) = (Entry::of_light_queue(index_key, range.start), Vec::new());
+        let blocks = &self.light_blocks[self.light_blocks.partition_point(|(last, _)| *last < wanted)..];
+        for (number, (last, checksum)) in (self.hashes.len() - blocks.len()..).zip(blocks) {
+            let from = number * SAMPLE_STRIDE;
+            let block =
+                self.read_bytes(disk, from, (from + SAMPLE_STRIDE).min(self.header.entries as usize))?;
+            if crc32c::crc32c(&block) != *checksum {
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("{} is damaged", self.path.display()),
+                ));
+            }
+            let entries = block.as_chunks().0.iter().map(Entry::from_bytes);
+            offsets.extend(
+                entries
+                    .filter(|entry| *entry >= wanted && entry.value == index_key)
+                    .map(|entry| entry.offset),
+            );
+            if last.hash > wanted.hash || last.offset >= range.end || offsets.len() >= MATCHES_MAX {
+                break;
+            }
+        }
+        Ok(Matches::within(range.start..range.end.min(self.header.last_offset.plus(1)), offsets))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -214,10 +266,14 @@ impl Run {
     }
 
     fn read(&self, disk: &dyn Disk, from: usize, up_to: usize) -> io::Result<Vec<Entry>> {
+        Ok(self.read_bytes(disk, from, up_to)?.as_chunks().0.iter().map(Entry::from_bytes).collect())
+    }
+
+    fn read_bytes(&self, disk: &dyn Disk, from: usize, up_to: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; (up_to - from) * ENTRY_BYTES];
         let file = disk.open(&self.path, OpenMode::Read)?;
         file.read_exact_at(&mut bytes, (HEADER_BYTES + from * ENTRY_BYTES) as u64)?;
-        Ok(bytes.as_chunks().0.iter().map(Entry::from_bytes).collect())
+        Ok(bytes)
     }
 }
 

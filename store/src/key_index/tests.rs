@@ -186,3 +186,44 @@ fn a_search_of_many_topics_finds_every_match_or_reports_its_cut() {
         }
     }
 }
+
+#[test]
+fn light_queues_match_the_model_across_restarts_and_damage_is_an_error() {
+    let (mut rng, disk) = (StdRng::seed_from_u64(testing::seed(7)), Arc::new(SimDisk::new()));
+    let open = || KeyIndex::open_with(Arc::<SimDisk>::clone(&disk), "/index".into(), 1_500).unwrap();
+    let find = |index: &KeyIndex, name: &str, mut range: Range<CommitlogOffset>| {
+        let mut offsets = Vec::new();
+        while !range.is_empty() {
+            let found = index.find_light(NameHash::of(name), range.clone())?;
+            offsets.extend(found.offsets);
+            range.start = found.end;
+        }
+        io::Result::Ok(offsets)
+    };
+    let (mut index, mut model) = (open(), Vec::new());
+    for at in 1..4_000 {
+        let (name, offsets) = (rng.random_range(0..50).to_string(), light::format_offsets(&[at, at]));
+        let text = format!("INNER_MULTI_DISPATCH\u{1}all,{name}\u{2}INNER_MULTI_QUEUE_OFFSET\u{1}{offsets}");
+        let unit = testing::unit("T", 0, b"", &text, 0);
+        index.put_message(&protocol::message::parse(&unit).unwrap(), CommitlogOffset(at));
+        model.push((name.clone(), CommitlogOffset(at)));
+        if at % 1_300 == 0 {
+            index.flush().unwrap();
+            index = open();
+            assert_eq!(index.last_update().store_timestamp_ms >> 63, 0);
+        }
+        for name in ["all", &name].into_iter().filter(|_| at % 40 == 0) {
+            let from = rng.random_range(0..at);
+            let range = CommitlogOffset(from)..CommitlogOffset(rng.random_range(from..at + 2));
+            let expected =
+                model.iter().filter(|(other, at)| (name == "all" || name == other) && range.contains(at));
+            assert_eq!(
+                find(&index, name, range.clone()).unwrap(),
+                expected.map(|(_, at)| *at).collect::<Vec<_>>()
+            );
+        }
+    }
+    let path = index.state.lock().runs[0].path().to_owned();
+    (500..1_500).step_by(100).for_each(|entry| disk.corrupt(&path, entry * ENTRY_BYTES));
+    assert!(find(&index, "all", CommitlogOffset(0)..CommitlogOffset(1_000)).is_err());
+}
