@@ -23,6 +23,7 @@ mod filter;
 mod frontend;
 mod handlers;
 mod housekeeping;
+mod light;
 mod locks;
 mod lookup;
 mod metrics;

@@ -201,12 +201,22 @@ impl Listener for LongPollWaker {
         for waiters in self.pops.iter().filter(|waiters| !waiters.is_empty()) {
             waiters.notify(unit.topic, unit.queue_id, unit.tag_hash());
         }
+        self.wake_pulls(unit, unit.topic, unit.queue_id, queue_offset.0);
+    }
+
+    fn on_light_message(&self, unit: &MessageView<'_>, offsets: &[(&str, u64)]) {
+        for (name, offset) in offsets {
+            self.wake_pulls(unit, name, 0, *offset);
+        }
+    }
+}
+
+impl LongPollWaker {
+    fn wake_pulls(&self, unit: &MessageView<'_>, topic: &str, queue_id: i32, queue_offset: u64) {
         if self.pulls.is_empty() {
             return;
         }
-        for pull in
-            self.pulls.take_matching(unit.topic, unit.queue_id, queue_offset.0 as i64, unit.tag_hash())
-        {
+        for pull in self.pulls.take_matching(topic, queue_id, queue_offset as i64, unit.tag_hash()) {
             // The receiver is only dropped at shutdown.
             let _ = self.woken.send(pull);
         }
@@ -339,6 +349,8 @@ fn open_store(
         quota_buckets: Buckets::default(),
         headroom: Headroom::default(),
         archiver: Archiver::default(),
+        light_offsets: Mutex::default(),
+        light_bookmarks: Mutex::default(),
         object_storage: ObjectStorage::default(),
         tls_server: tls::Server::for_hosts(config.tls.clone(), config.network.hosts(), platform)?,
         tls_client: tls_client.clone(),

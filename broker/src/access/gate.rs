@@ -13,7 +13,7 @@ use protocol::{Command, RequestCode};
 use super::authorize::{authorize, authorize_request, enabled_user};
 use super::permissions::RequiredPermissions;
 use super::report::{self, Caller};
-use super::resources::requested_access;
+use super::resources::{light_queues_of, requested_access};
 use crate::config::AccessMode;
 use crate::node::Node;
 use crate::node::rpc::{Origin, PermissionGuard, RawRequest, Rejection, ResponseSink};
@@ -95,6 +95,7 @@ impl Gate {
             (request.code, SendRequest::topic_of(request)) == (*code, Some(topic.as_str()))
                 && request.ext.get(ACCESS_KEY) == Some(&user.name)
                 && key.has_signed(request)
+                && light_queues_of(request).is_empty()
         })
     }
 }

@@ -8,10 +8,13 @@ use protocol::command::admin::{
 };
 use protocol::command::heartbeat::{CheckClientConfig, HeartbeatData, LockBatch};
 use protocol::command::pop::BatchAckRequest;
+use protocol::command::send::SendRequest;
+use protocol::message::{batch, properties};
 use protocol::{Command, JsonError, RequestCode as code, names};
 
 use crate::access::permissions::{Permission, RequiredPermissions, Resource};
 use crate::node::services::access::denied::ResourceAccess;
+use crate::state::light_queues::NAMES_PER_BATCH_MAX;
 use crate::state::{Action, ResourceKind};
 
 /// Header fields that name topics, except in requests with one-letter field names.
@@ -39,7 +42,11 @@ pub fn requested_access(
     request: &Command,
     cluster: &str,
 ) -> Result<Option<Vec<ResourceAccess>>, JsonError> {
-    let resources = named_resources(request)?;
+    let (mut resources, light_queues) = (named_resources(request)?, light_queues_of(request));
+    if light_queues.len() > NAMES_PER_BATCH_MAX {
+        return Ok(None);
+    }
+    resources.topics.extend(light_queues);
     let is_valid_name = |name: &String| name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control);
     if !resources.topics.iter().chain(&resources.groups).all(is_valid_name) {
         return Ok(None);
@@ -139,6 +146,20 @@ fn named_resources(request: &Command) -> Result<NamedResources, JsonError> {
             let list = CreateGroups::read(body)?.group_config_list;
             groups.extend(list.into_iter().map(|group| group.group_name));
         }
+        // The names of light queues and their groups may contain separators.
+        code::PULL_MESSAGE
+        | code::LITE_PULL_MESSAGE
+        | code::QUERY_CONSUMER_OFFSET
+        | code::UPDATE_CONSUMER_OFFSET
+        | code::GET_MAX_OFFSET
+        | code::GET_MIN_OFFSET
+        | code::SEARCH_OFFSET_BY_TIMESTAMP
+        | code::GET_EARLIEST_MSG_STORETIME
+            if request.ext.get("topic").is_some_and(|topic| topic.starts_with(names::LMQ_PREFIX)) =>
+        {
+            topics.extend(request.ext.get("topic").map(str::to_owned));
+            groups.extend(request.ext.get("consumerGroup").map(str::to_owned));
+        }
         _ => {
             topics.extend(names_in_fields(request, &TOPIC_FIELDS));
             groups.extend(names_in_fields(request, &GROUP_FIELDS));
@@ -148,6 +169,34 @@ fn named_resources(request: &Command) -> Result<NamedResources, JsonError> {
         names.retain(|name| !name.trim().is_empty());
     }
     Ok(resources)
+}
+
+/// The light queues that a send names. They are shared by all topics, so each needs a permission of its own. The
+/// list ends after the first name beyond the limit.
+pub fn light_queues_of(request: &Command) -> BTreeSet<String> {
+    let (properties_field, batch_field) = match request.code {
+        code::SEND_MESSAGE | code::SEND_REPLY_MESSAGE => ("properties", "batch"),
+        code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => ("i", "m"),
+        _ => return BTreeSet::new(),
+    };
+    let mut names = BTreeSet::new();
+    let mut add = |text: &str| {
+        let list = properties::get(text, properties::INNER_MULTI_DISPATCH);
+        for name in list.into_iter().flat_map(|list| list.split(',')) {
+            if !name.is_empty() && names.len() <= NAMES_PER_BATCH_MAX {
+                names.insert(name.to_owned());
+            }
+        }
+    };
+    if SendRequest::topic_of(request).is_some_and(store::light::can_be_parent) {
+        if request.code == code::SEND_BATCH_MESSAGE
+            || request.ext.get(batch_field).is_some_and(|flag| flag != "false")
+        {
+            batch::decode(&request.body).map_while(Result::ok).for_each(|item| add(&item.properties));
+        }
+        add(request.ext.get(properties_field).unwrap_or_default());
+    }
+    names
 }
 
 /// Every name in any of `fields`. Adding a field to a request can therefore only increase the permissions it

@@ -16,7 +16,7 @@ use super::safety::{self, SafetySettings};
 use super::{AccessMode, BrokerConfig};
 
 /// The properties that may be set at runtime. Code must read them from the live configuration on every use.
-pub const CHANGEABLE: [&str; 27] = [
+pub const CHANGEABLE: [&str; 28] = [
     "accessMode",
     "archiveDeleteDelay",
     "archiveUrl",
@@ -31,6 +31,7 @@ pub const CHANGEABLE: [&str; 27] = [
     "groupAddress",
     "localRetentionTime",
     "longPollingEnable",
+    "maxLmqConsumeQueueNum",
     "maxMessageSize",
     "maxTransferBytesOnMessageInDisk",
     "maxTransferBytesOnMessageInMemory",

@@ -66,6 +66,11 @@ pub struct Messages {
     /// `enablePropertyFilter`: whether consumers may filter with SQL92. Default true. RocketMQ's default is
     /// false, which makes such consumers fail at startup.
     pub property_filter: bool,
+    /// `enableLmq` and `enableMultiDispatch`: whether sends reach the light queues that they name. Default true.
+    pub light_queues: bool,
+    /// `maxLmqConsumeQueueNum`: the most light queues. Every segment keeps a checkpoint with all of them, so the
+    /// default is one for each KiB of a segment.
+    pub light_queues_max: usize,
     /// `popInflightMessageThreshold`: the most unacknowledged popped messages per group and queue. Default
     /// 10,000.
     pub pop_inflight_max: u64,
@@ -167,6 +172,14 @@ impl Messages {
                 "s",
             ) as u32,
             property_filter: reader.bool("enablePropertyFilter", true),
+            light_queues: ["enableLmq", "enableMultiDispatch"].map(|name| reader.bool(name, true))
+                == [true; 2],
+            light_queues_max: reader.bounded_integer(
+                "maxLmqConsumeQueueNum",
+                segment_bytes >> 10,
+                0..=5_000_000,
+                "",
+            ) as usize,
             pop_inflight_max: reader.bounded_integer(
                 "popInflightMessageThreshold",
                 10_000,

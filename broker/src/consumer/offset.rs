@@ -6,9 +6,12 @@ use store::{Boundary, SearchError};
 use tokio::sync::oneshot;
 
 use crate::consumer::lag::Position;
+use crate::light::cursor;
+use crate::light::search::first_from;
 use crate::lookup::store_time_at;
 use crate::node::Node;
 use crate::node::offset_buffer::StoreOutcome;
+use crate::node::services::light::Target;
 use crate::node::submit::SubmitError;
 use crate::state::{Change, OffsetRow, TopicConfig};
 
@@ -28,6 +31,11 @@ pub enum OffsetNotFound {
 /// Fails if the group has no stored offset and does not start at the first message.
 pub fn query(node: &Node, header: &QueryConsumerOffset) -> Result<i64, OffsetNotFound> {
     let (group, topic, queue_id) = (&header.consumer_group, &header.topic, header.queue_id);
+    if cursor::is_light(node, topic, queue_id) {
+        let start =
+            (header.set_zero_if_not_found != Some(false)).then(|| cursor::queue_ends(node, topic, 0).0);
+        return cursor::get(node, group, topic).or(start).ok_or(OffsetNotFound::DefaultDeclined);
+    }
     let tables = node.group.tables();
     let stored = tables
         .pending_reset(group, topic, queue_id)
@@ -161,14 +169,26 @@ pub fn by_time(
     time_ms: i64,
     boundary: Boundary,
 ) -> Result<i64, SearchError> {
+    if cursor::is_light(node, topic, queue_id) {
+        let ((start, end), upper) =
+            (cursor::queue_ends(node, topic, 0), i64::from(boundary == Boundary::Upper));
+        let found = first_from(node, topic, Target::StoreTimeMs(time_ms.saturating_add(upper)))?;
+        return Ok((found.map_or(end, |(offset, _)| offset as i64) - upper).max(start));
+    }
     let Some(queue) = node.group.queues.get(topic, queue_id as u32) else { return Ok(0) };
     let offset = store::offset_by_time(&queue, &node.group.log, time_ms.max(0) as u64, boundary)?;
     Ok(offset.0 as i64)
 }
 
 /// Returns the store time of the oldest retained message in milliseconds, or `None` if the queue is empty.
-pub fn earliest_store_time(node: &Node, topic: &str, queue_id: i32) -> Option<i64> {
-    store_time_at(node, topic, queue_id, node.group.queue_ends(topic, queue_id).0)
+///
+/// # Errors
+/// If a light queue cannot be searched.
+pub fn earliest_store_time(node: &Node, topic: &str, queue_id: i32) -> std::io::Result<Option<i64>> {
+    if cursor::is_light(node, topic, queue_id) {
+        return Ok(first_from(node, topic, Target::QueueOffset(0))?.map(|(_, stored_ms)| stored_ms));
+    }
+    Ok(store_time_at(node, topic, queue_id, node.group.queue_ends(topic, queue_id).0))
 }
 
 /// The reason why an offset reset was rejected.

@@ -21,6 +21,7 @@ use crate::consumer::offset::{self, ResetError, StoreOffsetError};
 use crate::consumer::progress::{self, CloneError};
 use crate::consumer::takeover::{Doubt, Lookup};
 use crate::consumer::{rates, takeover};
+use crate::light::cursor;
 use crate::locks;
 use crate::node::Node;
 use crate::request::execute::{LeaderQuery, query_leader};
@@ -74,6 +75,13 @@ pub async fn update_offset(node: Arc<Node>, request: Arc<Request>) -> HandlerRes
             StoreOffsetError::Locked { queue_id: header.queue_id, topic: header.topic, holder }.into()
         );
     }
+    if cursor::is_light(&node, key.1, key.2) {
+        // Idle consumers repeat their offsets every few seconds.
+        if !node.group.is_ready() || cursor::get(&node, key.0, key.1) != Some(header.commit_offset) {
+            cursor::commit(&node, key.0, key.1, header.commit_offset).await?;
+        }
+        return Ok(success(&request).into());
+    }
     match takeover::check_commit(&node, key, request.origin.client(), header.commit_offset).await {
         Ok(()) => {}
         Err(Doubt::NotLeader) => return Err(StoreOffsetError::NotLeader.into()),
@@ -110,7 +118,7 @@ impl From<StoreOffsetError> for RequestError {
 /// Handles `GET_MAX_OFFSET` (30): the end of a queue, exclusive.
 pub fn max_offset(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = QueueOffsetRequest::read(request)?;
-    let (_, max) = node.group.queue_ends(&header.topic, header.queue_id);
+    let (_, max) = cursor::queue_ends(node, &header.topic, header.queue_id);
     takeover::record_end_lookup(node, &header.topic, header.queue_id, request.origin.client(), max);
     Ok(success(request).with("offset", max).into())
 }
@@ -118,7 +126,7 @@ pub fn max_offset(node: &Arc<Node>, request: &Request) -> HandlerResult {
 /// Handles `GET_MIN_OFFSET` (31): the oldest retained offset of a queue.
 pub fn min_offset(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = QueueOffsetRequest::read(request)?;
-    let (min, _) = node.group.queue_ends(&header.topic, header.queue_id);
+    let (min, _) = cursor::queue_ends(node, &header.topic, header.queue_id);
     takeover::record_lookup(node, &header.topic, header.queue_id, Lookup::Start(request.origin.client()));
     Ok(success(request).with("offset", min).into())
 }
@@ -144,7 +152,9 @@ pub fn search_by_time(node: &Arc<Node>, request: &Request) -> HandlerResult {
 /// Handles `GET_EARLIEST_MSG_STORETIME` (32). Returns -1 for an empty queue.
 pub fn earliest_store_time(node: &Arc<Node>, request: &Request) -> HandlerResult {
     let header = EarliestStoreTime::read(request)?;
-    let timestamp = offset::earliest_store_time(node, &header.topic, header.queue_id).unwrap_or(-1);
+    let timestamp = offset::earliest_store_time(node, &header.topic, header.queue_id);
+    let timestamp =
+        timestamp.map_err(|error| RequestError::rejected(code::SYSTEM_ERROR, error))?.unwrap_or(-1);
     Ok(success(request).with("timestamp", timestamp).into())
 }
 

@@ -30,6 +30,7 @@ use store::QueueOffset;
 use store::codec::{self, CodecError, EFFECTS_SINCE};
 use tracing::{debug, error, info, warn};
 
+use crate::light;
 use crate::node::Node;
 use crate::pull::verify::{self, QueueReadError, VerifiedEntry};
 use crate::state::legacy_delivery;
@@ -237,7 +238,7 @@ impl DelayLevel {
             }
         };
         let count = proposal.unit_count;
-        match node.group.raft.propose_in_term(term, proposal).await {
+        match light::assign::propose(node, term, proposal).await {
             Ok(receipt) => {
                 self.is_single_record = false;
                 debug!(level, count, log_index = receipt.log_index, "delivered delayed messages");

@@ -5,6 +5,7 @@ use protocol::command::pull::{PullRequest, sys_flag};
 use protocol::{ResponseCode as code, perm};
 
 use crate::filter::{self, FilterError, is_sql, replicated};
+use crate::light::cursor::is_implicit_group;
 use crate::node::Node;
 use crate::node::services::pull::types::Filter;
 use crate::pull::error::{ForbiddenType, InvalidPull};
@@ -30,22 +31,18 @@ pub fn check(node: &Node, header: &PullRequest) -> Result<Filter, InvalidPull> {
     }
     let group_name = &header.consumer_group;
     let tables = node.group.tables();
-    let Some(group) = tables.group(group_name) else { return Err(InvalidPull::UnknownGroup) };
-    if !group.consume_enable {
+    let (group, is_light) = (tables.group(group_name), tables.is_light_queue(&header.topic));
+    if group.is_none() && !(is_light && is_implicit_group(group_name)) {
+        return Err(InvalidPull::UnknownGroup);
+    }
+    if group.is_some_and(|group| !group.consume_enable) {
         return forbidden(ForbiddenType::Group, format!("subscription group no permission, {group_name}"));
     }
-    let Some(topic) = tables.topic(&header.topic) else {
-        let remark = format!("topic[{}] not exist, apply first please!", header.topic);
-        return rejected(code::TOPIC_NOT_EXIST, remark);
-    };
-    if !topic.is_readable() {
-        let remark = format!("the topic[{}] pulling message is forbidden", header.topic);
-        return forbidden(ForbiddenType::Topic, remark);
-    }
-    if header.queue_id < 0 || header.queue_id >= topic.read_queue_nums {
+    let queues = if is_light { 1 } else { readable_queues(&tables, &header.topic)? };
+    if !(0..queues).contains(&header.queue_id) {
         let remark = format!(
-            "queueId[{}] is illegal, topic:[{}] topicConfig.readQueueNums:[{}]",
-            header.queue_id, header.topic, topic.read_queue_nums
+            "queueId[{}] is illegal, topic:[{}] topicConfig.readQueueNums:[{queues}]",
+            header.queue_id, header.topic
         );
         return rejected(code::INVALID_PARAMETER, remark);
     }
@@ -58,13 +55,37 @@ pub fn check(node: &Node, header: &PullRequest) -> Result<Filter, InvalidPull> {
     let registered = registered_filter(node, &tables, header);
     if let Err(InvalidPull::Rejected(rejection)) = &registered
         && [code::SUBSCRIPTION_NOT_EXIST, code::SUBSCRIPTION_NOT_LATEST].contains(&rejection.code)
-        && group.consume_broadcast_enable
+        && group.is_some_and(|group| group.consume_broadcast_enable)
         && tables.may_read(group_name, &header.topic)
         && let Some(saved) = replicated::get(node, &tables, header)
     {
         return Ok(Filter::Sql(saved));
     }
     registered
+}
+
+/// Returns the number of a topic's read queues.
+///
+/// # Errors
+/// If the topic is missing or unreadable.
+pub fn readable_queues(tables: &Tables, name: &str) -> Result<i32, InvalidPull> {
+    match tables.topic(name) {
+        None => rejected(code::TOPIC_NOT_EXIST, format!("topic[{name}] not exist, apply first please!")),
+        Some(topic) if topic.is_readable() => Ok(topic.read_queue_nums),
+        Some(_) => forbidden(ForbiddenType::Topic, format!("the topic[{name}] pulling message is forbidden")),
+    }
+}
+
+/// # Errors
+/// If an operator has forbidden `group` to read `topic`.
+pub fn check_not_banned(tables: &Tables, group: &str, topic: &str) -> Result<(), InvalidPull> {
+    if tables.may_read(group, topic) {
+        return Ok(());
+    }
+    forbidden(
+        ForbiddenType::Subscription,
+        format!("the consumer group[{group}] is forbidden for topic[{topic}]"),
+    )
 }
 
 /// Returns the filter that the group's clients registered in their heartbeats.
@@ -80,10 +101,7 @@ fn registered_filter(node: &Node, tables: &Tables, header: &PullRequest) -> Resu
         let remark = format!("the consumer group[{group_name}] can not consume by broadcast way");
         return forbidden(ForbiddenType::Broadcast, remark);
     }
-    if !tables.may_read(group_name, &header.topic) {
-        let remark = format!("the consumer group[{group_name}] is forbidden for topic[{}]", header.topic);
-        return forbidden(ForbiddenType::Subscription, remark);
-    }
+    check_not_banned(tables, group_name, &header.topic)?;
     let Some(subscription) = clients.consumers.subscription(group_name, &header.topic) else {
         let remark = format!("the consumer's subscription not exist: {group_name} on {}", header.topic);
         return rejected(code::SUBSCRIPTION_NOT_EXIST, remark);
@@ -109,7 +127,7 @@ fn inline_filter(node: &Node, header: &PullRequest) -> Result<Filter, InvalidPul
     if let Some(kind) = header.expression_type.as_deref().filter(|kind| is_sql(Some(kind))) {
         return sql_filter(node, kind, expression, code::SUBSCRIPTION_PARSE_FAILED);
     }
-    if expression == "*" {
+    if expression == protocol::subscription::ALL {
         return Ok(Filter::All);
     }
     match filter::parse_tags(&header.topic, expression) {

@@ -11,6 +11,7 @@
 
 mod check;
 mod error;
+mod light;
 mod matcher;
 pub mod read;
 pub mod relocated;

@@ -65,7 +65,13 @@ impl ReadLimits {
         if filter.matches_all() { max_count as usize } else { self.scan_units }
     }
 
-    fn is_full(&self, selected_count: u64, selected_bytes: u64, next: &QueueUnit, log_end: u64) -> bool {
+    pub(super) fn is_full(
+        &self,
+        selected_count: u64,
+        selected_bytes: u64,
+        next: &QueueUnit,
+        log_end: u64,
+    ) -> bool {
         let lag_bytes = log_end.saturating_sub(next.offset.0);
         let (count, bytes) = if lag_bytes <= self.in_memory_span {
             (self.memory_count, self.memory_bytes)

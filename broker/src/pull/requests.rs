@@ -6,6 +6,7 @@ use std::time::Duration;
 use protocol::ResponseCode as code;
 use protocol::command::pull::{PullRequest, sys_flag};
 
+use crate::light::cursor;
 use crate::locks;
 use crate::node::Node;
 use crate::node::services::pull::types::{Fallbacks, HeldPull, PullContext};
@@ -90,9 +91,7 @@ fn hold(node: &Arc<Node>, mut pull: HeldPull) {
         return finish(node, pull); // the table is full; the client will pull again
     }
     // A message may have arrived between the read and the parking.
-    let Some(end) = node.group.queues.get(&topic, queue_id as u32).map(|queue| queue.max().0 as i64) else {
-        return;
-    };
+    let (_, end) = cursor::queue_ends(node, &topic, queue_id);
     if end > offset {
         for pull in node.services.held_pulls.take_behind(&topic, queue_id, end) {
             // Wake it from a new task. A direct call would recurse once for each message that does not match.

@@ -6,6 +6,7 @@ use protocol::command::pull::{PullRequest, PullResponse};
 use protocol::{Command, ResponseCode as code};
 use remoting::Reply;
 
+use crate::light::cursor;
 use crate::node::Node;
 use crate::node::services::pull::read_result::{MessageBatch, ReadResult};
 use crate::node::services::pull::types::{Filter, HeldPull, PullContext};
@@ -45,11 +46,15 @@ pub fn send(node: &Node, pull: HeldPull, result: ReadResult, term: Option<u64>) 
 }
 
 fn record_stats(node: &Node, header: &PullRequest, batch: &MessageBatch) {
-    if batch.count > 0 {
+    if batch.count == 0 {
+        return;
+    }
+    node.stats.counter(stat::BROKER_GET_NUMS, &node.config.identity.cluster).add(batch.count);
+    // There are too many light queues for a counter each.
+    if !cursor::is_light(node, &header.topic, header.queue_id) {
         let key = [&header.topic, "@", &header.consumer_group].concat();
         node.stats.counter(stat::GROUP_GET_NUMS, &key).add(batch.count);
         node.stats.counter(stat::GROUP_GET_SIZE, &key).add(batch.bytes);
-        node.stats.counter(stat::BROKER_GET_NUMS, &node.config.identity.cluster).add(batch.count);
     }
 }
 

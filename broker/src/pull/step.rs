@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use platform::mutants::is_active;
 use protocol::command::pull::{PullRequest, sys_flag};
@@ -13,6 +14,8 @@ use tracing::warn;
 
 use crate::clients::{sync, view};
 use crate::consumer::takeover::{self, Claim, Doubt};
+use crate::light::cursor;
+use crate::light::search::{SEARCH_TIMEOUT, Search, TIMEOUT_REMARK};
 use crate::node::Node;
 use crate::node::clients::QueueKey;
 use crate::node::confirm::confirm_local;
@@ -23,6 +26,7 @@ use crate::node::services::pull::types::{HeldPull, PullContext};
 use crate::node::submit::{self, Ticket};
 use crate::pull::check::check;
 use crate::pull::error::{InvalidPull, PullError};
+use crate::pull::light;
 use crate::pull::read::{QueueRead, ReadLimits, ReadPlan, plan};
 use crate::request::RawRequest;
 use crate::state::{Change, OffsetRow};
@@ -96,6 +100,10 @@ async fn create_group(node: &Node, name: &str) -> Result<(), PullError> {
 /// Delivers a pending offset reset, or else checks the position and reads.
 fn first_read(node: &Arc<Node>, pull: HeldPull) -> Step {
     let header = &pull.context.header;
+    if cursor::is_light(node, &header.topic, header.queue_id) {
+        store_light_offset(node, header);
+        return read(node, pull, Attempt::First);
+    }
     if pending_reset(node, header).is_some() {
         // A follower's state may be stale: the reset may already have been delivered or replaced.
         return match node.group.serving_term() {
@@ -159,6 +167,12 @@ pub fn read(node: &Arc<Node>, pull: HeldPull, attempt: Attempt) -> Step {
     }
     // Get the term before reading, so that the data is at least as new as the term.
     let term = node.group.serving_term();
+    if cursor::is_light(node, &header.topic, header.queue_id) {
+        return match light::plan(node, &header.topic, pull.next) {
+            Ok(search) => read_light(node, pull, search, node.monotonic(), term, attempt),
+            Err(result) => decide(node, pull, result, term, attempt),
+        };
+    }
     match plan(&node.group, &header.topic, header.queue_id, pull.next) {
         ReadPlan::Empty(result) => {
             node.stats.record_read(false, Duration::ZERO);
@@ -175,6 +189,47 @@ pub fn read(node: &Arc<Node>, pull: HeldPull, attempt: Attempt) -> Step {
     }
 }
 
+/// Returns `None` if the client must read its earlier responses first.
+fn limits_of(node: &Node, context: &PullContext) -> Option<ReadLimits> {
+    let limits = ReadLimits::new(node, context.header.max_msg_nums);
+    match context.request.origin.connection().filter(|client| client.is_short_of_response_memory()) {
+        Some(client) => (!client.has_backlog()).then(|| limits.reduced()),
+        None => Some(limits),
+    }
+}
+
+/// Gives the search of a light queue, which began at the monotonic time `started`, its next turn.
+fn read_light(
+    node: &Arc<Node>,
+    pull: HeldPull,
+    mut search: Search,
+    started: Duration,
+    term: Option<u64>,
+    attempt: Attempt,
+) -> Step {
+    let pool = if search.position() < node.group.log_start() { &node.archive_readers } else { &node.readers };
+    let Some(slot) = pool.reserve() else { return fail(node, pull.context, PullError::TooManyReads) };
+    let node = Arc::clone(node);
+    let turn = move || {
+        let limits = limits_of(&node, &pull.context).ok_or(PullError::TooMuchUnread);
+        let result = match limits.and_then(|limits| light::read(&node, &mut search, &pull, &limits)) {
+            Ok(None) if node.monotonic() < started + SEARCH_TIMEOUT => {
+                return read_light(&node, pull, search, started, term, attempt);
+            }
+            Err(PullError::Read(_)) if term.is_none() => Err(PullError::NeedsLeader),
+            result => {
+                result.and_then(|result| result.ok_or_else(|| PullError::Read(TIMEOUT_REMARK.to_owned())))
+            }
+        };
+        search.save(&node);
+        match result {
+            Ok(result) => decide(&node, pull, result, term, attempt),
+            Err(error) => fail(&node, pull.context, error),
+        }
+    };
+    Step::ColdRead(slot, Box::new(turn))
+}
+
 fn read_messages(
     node: &Arc<Node>,
     pull: HeldPull,
@@ -183,15 +238,9 @@ fn read_messages(
     attempt: Attempt,
 ) -> Step {
     let header = &pull.context.header;
-    let mut limits = ReadLimits::new(node, header.max_msg_nums);
-    if let Some(client) =
-        pull.context.request.origin.connection().filter(|client| client.is_short_of_response_memory())
-    {
-        if client.has_backlog() {
-            return fail(node, pull.context, PullError::TooMuchUnread);
-        }
-        limits = limits.reduced();
-    }
+    let Some(limits) = limits_of(node, &pull.context) else {
+        return fail(node, pull.context, PullError::TooMuchUnread);
+    };
     let started = node.monotonic();
     match planned.read(&node.group, &pull.filter, &limits) {
         Ok(result) => {
@@ -366,5 +415,17 @@ fn store_offset(node: &Node, header: &PullRequest, client: SocketAddr) {
     };
     if group.reserve_space_for_offset(&row).is_ok() {
         group.offsets.store(term, row);
+    }
+}
+
+/// Like [`store_offset`], for a light queue.
+fn store_light_offset(node: &Node, header: &PullRequest) {
+    let offset = header.commit_offset;
+    if header.sys_flag & sys_flag::COMMIT_OFFSET != 0
+        && node.group.is_ready()
+        && cursor::get(node, &header.consumer_group, &header.topic) != Some(offset)
+    {
+        // The first poll makes the proposal, so that it cannot overtake a later one.
+        drop(cursor::commit(node, &header.consumer_group, &header.topic, offset).now_or_never());
     }
 }

@@ -232,10 +232,11 @@ impl Resend<'_> {
         origin: &str,
         target: &TopicConfig,
     ) -> Result<BytesMut, UnitError> {
-        // A copy in the topic is the origin of its own retries.
+        // A copy in the topic is the origin of its own retries, and is not added to light queues again.
         let is_dropped = |name: &&str| {
             DELIVERY_PROPERTIES.contains(name)
-                || self.header.is_to_topic && *name == properties::ORIGIN_MESSAGE_ID
+                || self.header.is_to_topic
+                    && [properties::ORIGIN_MESSAGE_ID, properties::INNER_MULTI_QUEUE_OFFSET].contains(name)
         };
         let kept = properties::parse(&letter.properties).filter(|(name, _)| !is_dropped(name));
         let mut stored = properties::to_text(kept);

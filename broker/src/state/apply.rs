@@ -38,6 +38,9 @@ use crate::state::{
 pub trait Listener: Send + 'static {
     /// Called once `unit` is visible in its consume queue.
     fn on_message(&self, unit: &MessageView<'_>, queue_offset: QueueOffset);
+
+    /// Called once it is visible in its light queues too, with their names and its offsets.
+    fn on_light_message(&self, _unit: &MessageView<'_>, _offsets: &[(&str, u64)]) {}
 }
 
 /// Notifications from the state machine to the rest of the broker.
@@ -112,6 +115,8 @@ impl BrokerApply {
         self.validate(&legacy, &effects)?;
         let windows = self.tables.read().dedup_keys().windows();
         let mut dedup_keys = Vec::new();
+        let has_light_queues = self.tables.read().light_queues.is_enabled
+            || effects.iter().any(|(_, effect)| matches!(effect, Effect::ChangeLightQueues(_)));
         let offsets = unit_queue_offsets(entry, &effects)?;
         let local_sends = self.local_sends(&effects);
         let numbered = numbered_changes(&effects);
@@ -135,6 +140,9 @@ impl BrokerApply {
                 self.open_half_message(unit, queue_offset, offset);
             }
             self.listener.on_message(unit, queue_offset);
+            if has_light_queues {
+                self.add_to_light_queues(unit, offset);
+            }
             apply_effects(units.len());
         };
         if entry.header.unit_count > 0 {
@@ -219,6 +227,14 @@ impl BrokerApply {
         tables.open_half(queue_offset.0 as i64, source, (offset.0, unit.store_timestamp_ms), immunity_s);
     }
 
+    fn add_to_light_queues(&self, unit: &MessageView<'_>, offset: CommitlogOffset) {
+        let offsets = store::light::offsets_of(unit);
+        if !offsets.is_empty() {
+            self.tables.write().light_queues.append(unit.topic, offset, &offsets);
+            self.listener.on_light_message(unit, &offsets);
+        }
+    }
+
     fn apply_deliveries(&self, delivered: &[LevelDelivered]) {
         if delivered.is_empty() {
             return;
@@ -266,6 +282,10 @@ impl BrokerApply {
                 self.tables.write().change_verifications(effect);
                 encode_outcome(&Outcome::Done { changed: true }, log_index)
             }
+            Effect::ChangeLightQueues(change) => encode_outcome(
+                &Outcome::Done { changed: self.tables.write().light_queues.apply(change) },
+                log_index,
+            ),
             Effect::SetUserAttributes(effect) => {
                 let changed = self.tables.write().set_user_attributes(effect);
                 encode_outcome(&Outcome::Done { changed }, log_index)
@@ -498,10 +518,11 @@ impl Apply for BrokerApply {
     }
 
     fn can_apply_damaged(&self, entry: &StoredEntry) -> bool {
-        // Only plain messages may be applied from a damaged entry: effects, deduplication keys and half
-        // messages must be exact.
+        // Only plain messages may be applied from a damaged entry: effects, deduplication keys, light queues
+        // and half messages must be exact.
         let windows = self.tables.read().dedup_keys().windows();
         windows.is_none()
+            && !self.tables.read().light_queues.is_enabled
             && !has_half_messages(entry)
             && decode_effects(entry)
                 .is_ok_and(|effects| effects.iter().all(|(_, effect)| matches!(effect, Effect::SendRange(_))))

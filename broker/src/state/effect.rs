@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use store::codec::{self, CodecError, EFFECTS_SINCE, Record};
 
 use super::archive::{ChangeArchive, ExpireMessages};
+use super::light_queues::ChangeLightQueues;
 use super::verifications::ChangeVerifications;
 use super::{
     Ack, AdvanceLogStart, CancelDelayed, Change, ChangeLease, GiveBack, HalfEnded, HalvesChecked,
@@ -59,6 +60,8 @@ pub enum Effect {
     ExpireMessages(ExpireMessages),
     /// Records which consumers have a position in this log.
     ChangeVerifications(ChangeVerifications),
+    /// Changes the table of light queues.
+    ChangeLightQueues(ChangeLightQueues),
     /// Records the sequence numbers of its units. It changes no table.
     SendRange(SendRange),
     /// Assigns a sequence number to the preceding effects. It changes no table.
@@ -94,6 +97,7 @@ impl Effect {
             Some(ChangeArchive::KIND) => codec::decode(record).map(Self::ChangeArchive),
             Some(ExpireMessages::KIND) => codec::decode(record).map(Self::ExpireMessages),
             Some(ChangeVerifications::KIND) => codec::decode(record).map(Self::ChangeVerifications),
+            Some(ChangeLightQueues::KIND) => codec::decode(record).map(Self::ChangeLightQueues),
             _ => codec::decode(record).map(Self::Change),
         }
     }

@@ -22,6 +22,7 @@ mod groups;
 mod half_effects;
 mod half_messages;
 pub mod legacy_delivery;
+pub mod light_queues;
 mod lock;
 pub mod lock_clock;
 mod log_start;

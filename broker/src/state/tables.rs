@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use protocol::names;
 use store::codec::{MESSAGING_SINCE, Record};
+use store::light::NameHash;
 use store::{CommitlogOffset, Sections};
 
 use super::archive::{ArchiveTable, ChangeArchive};
@@ -21,6 +22,7 @@ use super::forbidden::ForbiddenTopics;
 use super::groups::Groups;
 use super::half_effects::{HalfEnded, HalvesChecked};
 use super::half_messages::{HalfMessages, HalfNotOpen, HalfSource};
+use super::light_queues::LightQueues;
 use super::lock::QueueLocks;
 use super::log_start::{AdvanceLogStart, LogStart};
 use super::offsets::{ConsumerOffsets, PendingResets};
@@ -111,6 +113,7 @@ tables! {
     user_attributes: UserAttributes,
     archive: ArchiveTable,
     verifications: Verifications,
+    light_queues: LightQueues,
 }
 
 /// The limit on the tables' total size. They live in memory, so requests that would grow them further are
@@ -344,6 +347,21 @@ impl Tables {
             self.log_start.advance(AdvanceLogStart { offset: change.log_start });
         }
         has_applied
+    }
+
+    /// The table of light queues.
+    pub fn light_queues(&self) -> &LightQueues {
+        &self.light_queues
+    }
+
+    /// Whether `name` refers to a light queue, which need not exist. An ordinary topic may have the prefix too.
+    pub fn is_light_queue(&self, name: &str) -> bool {
+        name.starts_with(names::LMQ_PREFIX) && self.topic(name).is_none()
+    }
+
+    /// Whether a new topic with this name would hide a light queue.
+    pub fn has_light_queue(&self, name: &str) -> bool {
+        self.is_light_queue(name) && self.light_queues.heads.contains_key(&NameHash::of(name))
     }
 
     /// The consumers that have a position in this log.

@@ -17,6 +17,7 @@ use store::{ConsumeQueue, QueueOffset};
 use tracing::{debug, error, warn};
 
 use crate::delay::freshness::{FreshnessTracker, is_up_to_date};
+use crate::light;
 use crate::node::Node;
 use crate::pull::verify::VerifiedEntry;
 use crate::state::TimersCompleted;
@@ -289,7 +290,7 @@ impl LeaderState {
         }
         let recorded = if is_active("timer-not-noted") { &[] } else { &*taken };
         let outcome = match proposal(units, count, recorded) {
-            Ok(proposal) => node.group.raft.propose_in_term(term, proposal).await,
+            Ok(proposal) => light::assign::propose(node, term, proposal).await,
             Err(error) => {
                 error!(%error, "failed to encode a delivery of timer messages");
                 return false; // a bug; the next leader tries again

@@ -4,6 +4,7 @@ use protocol::command::admin::{SubscriptionGroupConfig, UpdateGroupForbidden};
 use protocol::names::{self, NameError};
 use serde_json::json;
 
+use crate::light;
 use crate::node::Node;
 use crate::node::submit::{SubmitError, Ticket};
 use crate::request::{Rejection, Request};
@@ -158,6 +159,9 @@ pub async fn delete(
 ) -> Result<(), SubmitError> {
     if request.is_dry_run() {
         return Ok(());
+    }
+    if clean_offsets {
+        light::expiry::forget_group(node, request.term, &group).await?;
     }
     node.clients().pull_offsets.forget_group(&group);
     let client = request.origin.client();

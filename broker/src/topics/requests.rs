@@ -53,6 +53,7 @@ impl From<TopicError> for RequestError {
             | TopicError::Blank
             | TopicError::System(_)
             | TopicError::Exists(_)
+            | TopicError::LightQueue(_)
             | TopicError::Queues { .. }
             | TopicError::StrandsRetries { .. }
             | TopicError::AttributesTooLong { .. }

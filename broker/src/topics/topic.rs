@@ -39,6 +39,8 @@ pub enum TopicError {
     System(String),
     #[error("topic {0} already exists")]
     Exists(String),
+    #[error("{0} is the name of a light queue")]
+    LightQueue(String),
     /// `field` names the queue count that is out of range.
     #[error("{field} {queues} is not in 0..={QUEUES_MAX}")]
     Queues { field: &'static str, queues: i32 },
@@ -177,6 +179,9 @@ fn build_config(
     names::validate_topic(&requested.topic)?;
     if is_system(node, &requested.topic) {
         return Err(TopicError::System(requested.topic));
+    }
+    if node.group.tables().has_light_queue(&requested.topic) {
+        return Err(TopicError::LightQueue(requested.topic));
     }
     for (field, queues) in
         [("readQueueNums", requested.read_queue_nums), ("writeQueueNums", requested.write_queue_nums)]

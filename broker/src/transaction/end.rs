@@ -15,6 +15,7 @@ use tracing::{debug, warn};
 use super::record::{self, TooManyReads};
 use crate::access;
 use crate::delay;
+use crate::light;
 use crate::node::Node;
 use crate::node::services::term_claims::ClaimError;
 use crate::request::{Rejection, Request};
@@ -205,7 +206,7 @@ pub(super) async fn propose(
 ) -> Result<(), EndError> {
     let proposal = unit.map_or_else(Proposal::default, |unit| Proposal::units(unit, 1));
     let effect = codec::encode(&HalfEnded { half, end })?;
-    to_result(node.group.raft.propose_in_term(term, proposal.with_effect(effect)).await)
+    to_result(light::assign::propose(node, term, proposal.with_effect(effect)).await)
 }
 
 /// Converts the outcome of a proposal.

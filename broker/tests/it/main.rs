@@ -10,6 +10,7 @@ mod events;
 mod expansion;
 mod filters;
 mod follower;
+mod light;
 mod malformed;
 mod metrics;
 mod mqadmin;

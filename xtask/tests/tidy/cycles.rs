@@ -27,6 +27,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
         "events",
         "filter",
         "housekeeping",
+        "light",
         "locks",
         "lookup",
         "metrics",

@@ -35,7 +35,7 @@ fn recorded(node: &Node) -> Vec<ForkPoint> {
 }
 
 /// The recorded fork points, and those of this node that the log may still lack.
-pub(super) fn current(node: &Node) -> Vec<ForkPoint> {
+pub fn current(node: &Node) -> Vec<ForkPoint> {
     let start = Start {
         opened_at: node.group.log.opened_at().0,
         time_ms: node.started_ms,

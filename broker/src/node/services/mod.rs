@@ -8,6 +8,7 @@ pub mod access;
 pub mod archiver;
 pub mod backups;
 pub mod lag_cache;
+pub mod light;
 pub mod notices;
 pub mod object_storage;
 pub mod pop;
@@ -149,6 +150,10 @@ pub struct Services {
     pub headroom: Headroom,
     /// The state of the archive's tasks.
     pub archiver: Archiver,
+    /// The offsets in light queues that this leader has assigned.
+    pub light_offsets: Mutex<light::AssignedOffsets>,
+    /// The positions of the consumers that are behind in a light queue.
+    pub light_bookmarks: Mutex<light::Bookmarks>,
     /// The bucket, if any.
     pub object_storage: object_storage::ObjectStorage,
     /// TLS for this node's ports.

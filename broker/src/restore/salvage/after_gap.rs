@@ -117,7 +117,7 @@ fn append_message(store: &mut NewStore<'_>, view: &MessageView<'_>) -> Result<()
             now_ms: store.platform.clock.wall_ms(),
         })?;
     }
-    units::append(store, std::slice::from_ref(view))
+    units::append_after_chain(store, view)
 }
 
 /// Appends the equivalent of `effect` without its units, if it has one.
@@ -175,6 +175,7 @@ fn translate(store: &mut NewStore<'_>, losses: &Losses, effect: Effect) -> Resul
             }
         }
         Effect::CancelDelayed(effect) => store.append_effect(&effect),
+        Effect::ChangeLightQueues(effect) => store.append_effect(&effect),
         Effect::SetPopMode(effect) => store.append_effect(&effect),
         Effect::SetFilters(effect) => store.append_effect(&effect),
         Effect::SetUser(effect) => store.append_effect(&effect),

@@ -107,7 +107,7 @@ pub fn append_pending(store: &mut NewStore<'_>) -> Result<u64, RestoreError> {
                 if view.topic == names::TIMER_TOPIC {
                     store.append_effect(&TimersCompleted { offsets: vec![view.queue_offset as u64] })?;
                 }
-                units::append(store, &[view])?;
+                units::append_after_chain(store, &view)?;
             }
         }
         Ok(())

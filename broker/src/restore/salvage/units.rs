@@ -1,12 +1,14 @@
 //! Reading messages from a backup, and writing them as new entries.
 
 use bytes::BytesMut;
-use protocol::message::{self, MessageView, sys_flag};
+use protocol::message::{self, MessageView, UnitFields, properties, sys_flag};
 use store::StoredEntry;
 use store::backup::SegmentCopy;
+use store::light::{NameHash, offsets_of};
 
 use crate::restore::error::{RestoreError, io_at};
 use crate::restore::new_store::{NewStore, copy_unit};
+use crate::state::light_queues::{ChangeLightQueues, LIGHT_QUEUES_SINCE};
 
 /// Calls `visit` with each entry of `files`, and with its messages that belong to a queue.
 pub(super) fn for_each_entry(
@@ -42,4 +44,30 @@ pub(super) fn append(store: &mut NewStore<'_>, messages: &[MessageView<'_>]) -> 
     let (mut units, dir) = (BytesMut::new(), &store.config.storage.commitlog);
     messages.iter().try_for_each(|view| copy_unit(view, &mut units)).map_err(io_at(dir))?;
     store.log.append_units(units, messages.len() as u32).map_err(io_at(dir))
+}
+
+/// Appends a message. It leaves its light queues if they have later ones, because their offsets must increase.
+pub(super) fn append_after_chain(
+    store: &mut NewStore<'_>,
+    view: &MessageView<'_>,
+) -> Result<(), RestoreError> {
+    let (offsets, table) = (offsets_of(view), store.tables.read().light_queues().clone());
+    let is_late = |(name, offset): &(&str, u64)| {
+        table.heads.get(&NameHash::of(name)).is_some_and(|head| *offset < head.end)
+    };
+    if offsets.iter().any(is_late) {
+        let (mut text, mut unit) = (view.properties.to_string(), BytesMut::new());
+        let dir = &store.config.storage.commitlog;
+        properties::remove(&mut text, properties::INNER_MULTI_QUEUE_OFFSET);
+        message::encode_unit(&UnitFields::copy_of(view, &text), &mut unit).map_err(io_at(dir))?;
+        message::seal_unit(&mut unit, 0, 0, view.store_timestamp_ms);
+        return append(store, &[message::parse(&unit).map_err(io_at(dir))?]);
+    }
+    if !offsets.is_empty()
+        && !table.is_enabled
+        && store.source.backup.manifest().group.feature_level >= LIGHT_QUEUES_SINCE
+    {
+        store.append_effect(&ChangeLightQueues::Enable)?;
+    }
+    append(store, std::slice::from_ref(view))
 }

@@ -91,6 +91,13 @@ pub fn validate(
             check_queue(header.queue_id, topic)?;
             destination.layout = TopicLayout::from(topic);
         }
+        None if tables.has_light_queue(&header.topic) => {
+            let remark = format!(
+                "{} is a light queue; send to a topic, and name it in INNER_MULTI_DISPATCH",
+                header.topic
+            );
+            return Err(Rejection::new(code::MESSAGE_ILLEGAL, remark));
+        }
         None => {
             let topic = topic_from_template(header, config, tables)?;
             destination.layout = TopicLayout::from(&topic);

@@ -9,6 +9,8 @@ use protocol::ResponseCode as code;
 use raft::{Proposal, ProposeError, Receipt, Reply};
 use store::codec;
 
+use crate::light::accept::Admission;
+use crate::light::assign;
 use crate::node::Node;
 use crate::node::services::send::in_flight::{Claim, ClaimOutcome};
 use crate::node::submit::SubmitError;
@@ -57,6 +59,7 @@ pub struct ProposalBuilder {
     unit_count: u32,
     effects: Vec<Bytes>,
     creates_topics: bool,
+    light: Admission,
     /// The plan for each send, in order.
     pub plans: Vec<SendPlan>,
 }
@@ -74,6 +77,7 @@ pub fn build<'a>(
         unit_count: 0,
         effects: Vec::new(),
         creates_topics: false,
+        light: Admission::default(),
         plans: Vec::new(),
     };
     for send in sends {
@@ -126,7 +130,7 @@ impl ProposalBuilder {
         let creates_topics = !new_topics.is_empty();
         let prepared = Meter::admit(node, send, is_full).and_then(|mut meter| {
             self.add_create_effects(node, new_topics, new_groups.clone())?;
-            let prepared = unit::prepare(node, send, &destination, &mut self.units)?;
+            let prepared = unit::prepare(node, send, &destination, &mut self.light, &mut self.units)?;
             self.check_size(node, prepared.bytes)?;
             meter.charge(prepared.count, prepared.bytes);
             Ok((prepared, meter))
@@ -209,7 +213,11 @@ impl ProposalBuilder {
             let range = codec::encode(&SendRange::new(run_id, first, units.collect()));
             proposal.effects.push(Bytes::from(range.map_err(|_| ProposeError::Overloaded)?));
         }
-        let mut outcome: ProposalFuture = Box::pin(node.group.raft.propose_in_term(term, proposal));
+        let mut outcome: ProposalFuture = if self.light.has_names {
+            assign::propose(node, term, proposal)
+        } else {
+            Box::pin(node.group.raft.propose_in_term(term, proposal))
+        };
         // Poll once to catch an immediate rejection. The proposal may even have committed already.
         if let Poll::Ready(result) = outcome.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             outcome = Box::pin(std::future::ready(Ok(result?)));

@@ -8,6 +8,7 @@ use protocol::names;
 use rand::Rng;
 
 use crate::delay;
+use crate::light::accept::Admission;
 use crate::node::Node;
 use crate::request::Rejection;
 use crate::send::SendPayload;
@@ -53,6 +54,7 @@ pub fn prepare(
     node: &Node,
     send: &SendPayload,
     destination: &Destination,
+    light: &mut Admission,
     units: &mut BytesMut,
 ) -> Result<PreparedSend, Rejection> {
     let start = units.len();
@@ -99,6 +101,7 @@ pub fn prepare(
         });
     }
     check_properties(&header.properties)?;
+    light.names_in_send = 0;
     let mut recall_handle = None;
     let mut topic = destination.topic.clone();
     let (count, unique_key) = if header.batch {
@@ -109,9 +112,10 @@ pub fn prepare(
             return Err(Rejection::new(code::MESSAGE_ILLEGAL, "a batch cannot be part of a transaction"));
         }
         let unique_key = send.client_key();
-        (pack_batch(node, &fields, body_bytes_max, units)?, unique_key)
+        (pack_batch(node, &fields, body_bytes_max, light, units)?, unique_key)
     } else {
         let (mut properties, unique_key) = stored_properties(node, &header.properties);
+        light.admit(node, &topic, &mut properties)?;
         if let Some(queue) = priority::select_queue(&mut properties, destination.layout.write_queue_nums) {
             queue_id = queue;
         }
@@ -160,6 +164,7 @@ fn pack_batch(
     node: &Node,
     fields: &UnitFields<'_>,
     body_bytes_max: u64,
+    light: &mut Admission,
     units: &mut BytesMut,
 ) -> Result<u32, Rejection> {
     if names::group_of_retry_topic(fields.topic).is_some() {
@@ -190,6 +195,7 @@ fn pack_batch(
             return Err(Rejection::new(code::MESSAGE_ILLEGAL, "a batch cannot contain half messages"));
         }
         inherited.merge(&item.properties, &mut properties);
+        light.admit(node, fields.topic, &mut properties)?;
         add_broker_properties(node, &mut properties, properties::set);
         check::check_sizes(item.body.len(), properties.len(), body_bytes_max)?;
         let fields = UnitFields { body: item.body, properties: &properties, flag: item.flag, ..*fields };

@@ -68,7 +68,7 @@ async fn a_restore_loses_only_the_damaged_entries() {
         halves.push(client.send_half(&addr, waiting, body, value, REQUEST_TIMEOUT).await.1.unwrap());
     }
     for number in 0..MESSAGES {
-        send(plain, &label(number), "").await;
+        send(plain, &label(number), "INNER_MULTI_DISPATCH\u{1}%LMQ%all\u{2}").await;
     }
     assert_eq!(client.end_transaction(&addr, &halves[0], true, REQUEST_TIMEOUT).await, Outcome::Acked);
     client.create_group(&addr, client.group(), REQUEST_TIMEOUT).await.unwrap();
@@ -107,6 +107,8 @@ async fn a_restore_loses_only_the_damaged_entries() {
     assert_eq!(popper.stored_offset(&addr, plain, REQUEST_TIMEOUT).await.unwrap(), Some(0));
     let start = client.for_group("new").query_offset(&addr, plain, REQUEST_TIMEOUT).await.unwrap();
     assert_eq!(read(&group, plain, start).await.unwrap(), intact);
+    let light = Queue { topic: "%LMQ%all".into(), queue_id: 0 };
+    assert_eq!(read(&group, &light, 0).await.unwrap(), intact);
     json(cluster, "to again").await;
     json(cluster, "restore again --into trial").await;
     group.cluster.finish().await.unwrap();

@@ -459,7 +459,7 @@ async fn a_group_is_a_copy_only_if_all_of_its_stores_have_changed() {
 }
 
 async fn run_random_faults(seed: u64) {
-    let mut fixture = Fixture::linked(seed).await;
+    let mut fixture = Fixture { has_light_queues: seed.is_multiple_of(2), ..Fixture::linked(seed).await };
     fixture.set("localRetentionTime=2s").await.unwrap();
     for _ in 0..12 {
         let faults =

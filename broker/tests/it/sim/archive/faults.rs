@@ -42,6 +42,9 @@ impl Fixture {
         self.settle().await;
         assert!(self.node(1).group.tables().archive().has_topic(QUIET));
         self.assert_quiet_is_whole().await;
+        if self.has_light_queues {
+            self.assert_light_queues_are_whole().await;
+        }
         self.stop().await;
     }
 }

@@ -3,6 +3,7 @@
 mod bucket;
 mod faults;
 mod floods;
+mod light;
 mod limits;
 
 use std::collections::BTreeMap;
@@ -35,6 +36,8 @@ struct Fixture {
     client: Client,
     /// The acknowledged bodies of the quiet topic, by queue offset.
     quiet: BTreeMap<i64, Vec<u8>>,
+    /// Whether each send also goes to light queues.
+    has_light_queues: bool,
 }
 
 impl Fixture {
@@ -48,7 +51,7 @@ impl Fixture {
         let mut cluster = Cluster::new(seed, Brokers { properties, ..Brokers::default() }, Ledger::default());
         let client = Client::new(client_platform(&cluster, 0), ClientConfig::default(), None);
         cluster.start_all().await;
-        let fixture = Self { cluster, client, quiet: BTreeMap::new() };
+        let fixture = Self { cluster, client, quiet: BTreeMap::new(), has_light_queues: false };
         fixture.limit_disks();
         wait("the feature level rises", || fixture.nodes().all(|node| node.group.has_archive())).await;
         fixture
@@ -119,7 +122,9 @@ impl Fixture {
         sleep(Duration::from_millis(10)).await;
         let (mut body, number) = (vec![0; bytes], self.quiet.len());
         self.cluster.rng.fill_bytes(&mut body);
-        let send = message(&format!("key{number}"), &format!("n\u{1}{number}\u{2}"), 0, 0, WALL_MS);
+        let dispatch = format!("INNER_MULTI_DISPATCH\u{1}%LMQ%{topic},%LMQ%{topic}{}\u{2}", number % 20);
+        let dispatch = if self.has_light_queues { &dispatch } else { "" };
+        let send = message(&format!("key{number}"), &format!("n\u{1}{number}\u{2}{dispatch}"), 0, 0, WALL_MS);
         let (leader, send) = (
             self.current_leader().ok_or(None)?.group.node_id(),
             send.with("b", topic).with_body(body.clone()),

@@ -1,0 +1,110 @@
+//! Removes the light queues whose messages are gone, and the consumer offsets that nobody needs.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::watch;
+use raft::Proposal;
+use store::light::NameHash;
+use store::{CommitlogOffset, codec};
+use tracing::debug;
+
+use crate::node::Node;
+use crate::node::group::SUBMIT_TIMEOUT;
+use crate::node::submit::{SubmitError, Ticket, submit_effect};
+use crate::node::ticks::Ticks;
+use crate::state::Tables;
+use crate::state::light_queues::{ChangeLightQueues, Head};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A sweep reads the whole table, so the pause after it grows by a second for every this many rows.
+const ROWS_PER_SECOND: usize = 20_000;
+const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(5);
+/// The rows in one entry.
+const BATCH_ROWS: usize = 512;
+
+pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
+    let (mut ticks, mut sweep_at) = (Ticks::new(node.timer, POLL_INTERVAL, shutdown), Duration::ZERO);
+    while ticks.next().await {
+        let rows = {
+            let (mut assigned, tables) = (node.services.light_offsets.lock(), node.group.tables());
+            assigned.prune(tables.light_queues());
+            tables.light_queues().heads.len() + tables.light_queues().cursors.len()
+        };
+        if let Some(term) = node.group.serving_term().filter(|_| rows > 0 && node.monotonic() >= sweep_at) {
+            if let Err(error) = sweep(&node, term).await {
+                debug!(%error, "failed to remove expired light queues; retrying");
+            }
+            sweep_at =
+                node.monotonic() + SWEEP_INTERVAL_MIN + Duration::from_secs((rows / ROWS_PER_SECOND) as u64);
+        }
+    }
+}
+
+async fn sweep(node: &Arc<Node>, term: u64) -> io::Result<()> {
+    let find = |node: &Node| {
+        let (tables, mut horizons) = (node.group.tables().clone(), BTreeMap::new());
+        let table = tables.light_queues();
+        let expired = table.heads.iter().filter(|(_, head)| {
+            head.last < *horizons.entry(head.parent_hash).or_insert_with(|| horizon(node, &tables, head))
+        });
+        let queues: Vec<_> = expired.map(|(name, head)| (*name, head.end)).collect();
+        let orphans = table.cursors.iter().filter(|((_, name), _)| !table.heads.contains_key(name));
+        Ok((queues, orphans.map(|(key, offset)| (*key, *offset)).collect::<Vec<_>>()))
+    };
+    let (queues, cursors) = node.run_blocking(find).await?;
+    remove(node, Some(term), &queues, ChangeLightQueues::RemoveQueues).await.map_err(io::Error::other)?;
+    remove(node, Some(term), &cursors, ChangeLightQueues::RemoveCursors).await.map_err(io::Error::other)
+}
+
+/// A commitlog offset below which the queue's parents retain no message.
+fn horizon(node: &Node, tables: &Tables, head: &Head) -> CommitlogOffset {
+    let mut horizon = CommitlogOffset(u64::MAX);
+    for topic in tables.light_queues().parents_of(head) {
+        horizon = horizon.min(tables.log_start());
+        for (queue_id, _) in node.group.queues.ends_of(&topic) {
+            let archived = tables.archive().offsets(&topic, queue_id);
+            if !archived.is_empty() {
+                // A part that this node lacks may have earlier messages.
+                let run = node.group.archive.run_from((&topic, queue_id), archived.start);
+                let run = run.filter(|(_, offsets, _)| offsets.start <= archived.start);
+                let first_part =
+                    run.map(|(part, ..)| part).or_else(|| tables.archive().parts().first().copied());
+                horizon = first_part.map_or(horizon, |part| horizon.min(part.from));
+            }
+        }
+    }
+    horizon
+}
+
+/// Removes a group's offsets in all light queues.
+///
+/// # Errors
+/// If a change does not commit. Some offsets may be gone by then.
+pub async fn forget_group(node: &Node, term: Option<u64>, group: &str) -> Result<(), SubmitError> {
+    let (group, cursors) = (NameHash::of(group), node.group.tables().light_queues().cursors.clone());
+    let rows = cursors.range((group, NameHash::default())..).take_while(|(key, _)| key.0 == group);
+    let rows: Vec<_> = rows.map(|(key, offset)| (*key, *offset)).collect();
+    remove(node, term, &rows, ChangeLightQueues::RemoveCursors).await
+}
+
+async fn remove<Row: Clone>(
+    node: &Node,
+    term: Option<u64>,
+    rows: &[Row],
+    change: fn(Vec<Row>) -> ChangeLightQueues,
+) -> Result<(), SubmitError> {
+    for batch in rows.chunks(BATCH_ROWS) {
+        let record = codec::encode(&change(batch.to_vec())).expect("a batch is far below the record's limit");
+        submit_effect(
+            &node.group.raft,
+            Ticket { term, sequence: None },
+            Proposal::command(record),
+            SUBMIT_TIMEOUT,
+        )
+        .await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,10 @@
+//! Light queues: named sequences of messages that are stored in ordinary topics, their *parents*.
+//!
+//! A queue has no file. The leader writes its offsets into each message, the key index and the archive find the messages by
+//! the queue's name, and one replicated row says where they begin and end.
+
+pub mod accept;
+pub mod assign;
+pub mod cursor;
+pub mod expiry;
+pub mod search;

@@ -1,0 +1,218 @@
+//! Finds a light queue's messages, from a queue offset or a store time on.
+//!
+//! The indexes only return a queue's next messages after a commitlog offset. So a search probes backward from the last
+//! message in growing steps, then bisects, and finally reads forward. It can pause after any lookup.
+
+use std::collections::VecDeque;
+use std::io;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::message::{self, MessageView};
+use store::CommitlogOffset;
+use store::light::{Matches, NameHash, offsets_of};
+use tracing::warn;
+
+use crate::lookup::try_unit_at;
+use crate::node::Node;
+use crate::node::services::light::{Bookmark, Target};
+use crate::state::light_queues::Head;
+
+/// How long one request may search. Clients wait for 3 s.
+pub const SEARCH_TIMEOUT: Duration = Duration::from_millis(1_500);
+pub const TIMEOUT_REMARK: &str = "still searching the light queue; the next request continues the search";
+/// The first backward step, in bytes of log.
+const STRIDE_BYTES_MIN: u64 = 16 << 10;
+
+/// The search of one queue, as far as it reached when the search began.
+pub struct Search {
+    pub head: Head,
+    name: String,
+    hash: NameHash,
+    parents: Vec<String>,
+    target: Target,
+    bookmark: Bookmark,
+    /// The unread results of the last lookup, which precede `bookmark.next`.
+    candidates: VecDeque<CommitlogOffset>,
+}
+
+impl Search {
+    /// Starts or resumes a search, unless the queue does not exist. Does no I/O.
+    pub fn new(node: &Node, name: &str, target: Target) -> Option<Self> {
+        let (hash, tables) = (NameHash::of(name), node.group.tables());
+        let head = *tables.light_queues().heads.get(&hash)?;
+        let bookmark = node.services.light_bookmarks.lock().take((hash, target)).unwrap_or(match target {
+            Target::QueueOffset(offset) if offset <= head.start => reading_from(head.first.0),
+            _ => Bookmark { undecided: head.first.0..head.last.0 + 1, probe: head.last.0, next: head.last.0 },
+        });
+        let parents = tables.light_queues().parents_of(&head);
+        Some(Self {
+            head,
+            name: name.to_owned(),
+            hash,
+            parents,
+            target,
+            bookmark,
+            candidates: VecDeque::new(),
+        })
+    }
+
+    /// The commitlog offset at which the next step reads.
+    pub fn position(&self) -> CommitlogOffset {
+        self.candidates.front().copied().unwrap_or(CommitlogOffset(self.bookmark.next))
+    }
+
+    /// Whether no message is left.
+    pub fn is_finished(&self) -> bool {
+        self.bookmark.undecided.is_empty() && self.position() > self.head.last
+    }
+
+    /// Lets the next search for the same message continue here.
+    pub fn save(&self, node: &Node) {
+        if !self.is_finished() {
+            let bookmark = Bookmark { next: self.position().0, ..self.bookmark.clone() };
+            node.services.light_bookmarks.lock().put((self.hash, self.target), bookmark);
+        }
+    }
+
+    /// Makes one lookup or read. If that finds the next retained message, returns its queue offset and its bytes, and keeps
+    /// doing so until [`Self::advance_past`] is called. Blocks on the disk or the bucket.
+    ///
+    /// # Errors
+    /// If this node cannot tell which message is next, or cannot read it.
+    pub fn step(&mut self, node: &Node) -> io::Result<Option<(u64, Bytes)>> {
+        let Bookmark { undecided, probe, next } = self.bookmark.clone();
+        let Some(&at) = self.candidates.front() else {
+            let end = if undecided.is_empty() { self.head.last.0 + 1 } else { undecided.end };
+            if next < end {
+                let found = self.look_up(node, CommitlogOffset(next)..CommitlogOffset(end))?;
+                (self.candidates, self.bookmark.next) = (found.offsets.into(), found.end.0);
+            } else if !undecided.is_empty() {
+                self.narrow(node, undecided.start..probe);
+            }
+            return Ok(None);
+        };
+        let unit = match read(node, at) {
+            // A probe can use the next message instead.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData && !undecided.is_empty() => None,
+            result => result?,
+        };
+        let view = unit.as_deref().map(message::parse).transpose().map_err(io::Error::other)?;
+        let offset =
+            view.iter().flat_map(offsets_of).find(|(name, _)| *name == self.name).map(|(_, offset)| offset);
+        match view.zip(offset) {
+            Some((view, offset)) if !undecided.is_empty() => {
+                let rest = match self.target {
+                    Target::QueueOffset(wanted) if offset == wanted => at.0..at.0,
+                    _ if self.precedes_target(&view, offset) => at.0 + 1..undecided.end,
+                    _ => undecided.start..probe,
+                };
+                self.narrow(node, rest);
+            }
+            Some((view, offset)) if !self.precedes_target(&view, offset) && !is_deleted(node, &view) => {
+                return Ok(unit.clone().map(|unit| (offset, unit)));
+            }
+            _ => drop(self.candidates.pop_front()),
+        }
+        Ok(None)
+    }
+
+    /// Moves on from the message that the last step returned.
+    pub fn advance_past(&mut self, queue_offset: u64) {
+        self.candidates.pop_front();
+        self.target = Target::QueueOffset(queue_offset + 1);
+    }
+
+    fn precedes_target(&self, view: &MessageView<'_>, queue_offset: u64) -> bool {
+        match self.target {
+            Target::QueueOffset(wanted) => queue_offset < wanted,
+            Target::StoreTimeMs(wanted) => view.store_timestamp_ms < wanted,
+        }
+    }
+
+    fn narrow(&mut self, node: &Node, undecided: Range<u64>) {
+        let (Range { start, end }, log_start) = (undecided.clone(), node.group.log_start().0);
+        let stride = self.head.last.0.saturating_sub(end).max(STRIDE_BYTES_MIN);
+        let probe = start.midpoint(end).max(end.saturating_sub(stride));
+        // A message in the log must not depend on the bucket.
+        let probe = if end > log_start { probe.max(log_start) } else { probe };
+        self.bookmark = Bookmark { undecided, probe, next: probe };
+        self.candidates.clear();
+    }
+
+    fn look_up(&self, node: &Node, range: Range<CommitlogOffset>) -> io::Result<Matches> {
+        let (group, from) = (&node.group, range.start);
+        let indexed = (from >= group.log_start()).then(|| {
+            group.index.find_light(self.hash, range.clone()).or_else(|error| {
+                store::repair_key_index(&group.index, &group.log, from).map_err(io::Error::other)?;
+                group
+                    .index
+                    .find_light(self.hash, range.clone())
+                    .inspect(|_| warn!(%error, "repaired the key index"))
+            })
+        });
+        // The index may have been trimmed during the lookup.
+        check_not_purged(node, from)?;
+        let log_start = group.log_start();
+        indexed.filter(|_| from >= log_start).unwrap_or_else(|| {
+            group.archive.find_light(self.hash, &self.parents, from..range.end.min(log_start))
+        })
+    }
+}
+
+/// The offset and the store time of the first retained message at or after `target`. Blocks on the disk or the bucket.
+///
+/// # Errors
+/// If the search fails or takes too long.
+pub fn first_from(node: &Node, name: &str, target: Target) -> io::Result<Option<(u64, i64)>> {
+    let Some(mut search) = Search::new(node, name, target) else { return Ok(None) };
+    let deadline = node.monotonic() + SEARCH_TIMEOUT;
+    while !search.is_finished() {
+        let step = if node.monotonic() < deadline {
+            search.step(node)
+        } else {
+            Err(io::Error::other(TIMEOUT_REMARK))
+        };
+        if let Some((offset, unit)) = step.inspect_err(|_| search.save(node))? {
+            return Ok(Some((offset, message::parse(&unit).map_err(io::Error::other)?.store_timestamp_ms)));
+        }
+    }
+    Ok(None)
+}
+
+fn reading_from(offset: u64) -> Bookmark {
+    Bookmark { undecided: offset..offset, probe: offset, next: offset }
+}
+
+/// Returns the verified message, or `None` if the group has deleted it.
+fn read(node: &Node, at: CommitlogOffset) -> io::Result<Option<Bytes>> {
+    let cached = |bytes| node.group.verified.read(&node.group.log, at, bytes);
+    if let Some(unit) = cached(4).and_then(|size| cached(u32::from_be_bytes(*size.first_chunk()?))) {
+        return Ok(Some(unit));
+    }
+    // Decided first, because a damaged message may be archived from another node in the meantime.
+    let is_archived = at < node.group.log_start();
+    let unit = try_unit_at(node, at)?;
+    if unit.is_none() && !is_archived {
+        check_not_purged(node, at)?;
+        let text = format!("the message at commitlog offset {at} is unreadable on this node");
+        node.group.log.report_damage(at, &text);
+        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+    }
+    Ok(unit)
+}
+
+fn check_not_purged(node: &Node, at: CommitlogOffset) -> io::Result<()> {
+    if at < node.group.log.ends().min && at >= node.group.log_start() {
+        return Err(io::Error::other("this node has only a part of the group's log"));
+    }
+    Ok(())
+}
+
+/// Whether its topic's retention, or the topic's deletion, has removed a message that is still stored.
+fn is_deleted(node: &Node, view: &MessageView<'_>) -> bool {
+    let tables = node.group.tables();
+    view.queue_offset < tables.queue_start(view.topic, view.queue_id)
+        || (view.queue_offset as u64) < tables.archive().offsets(view.topic, view.queue_id as u32).start
+}

@@ -1,0 +1,129 @@
+//! Reads a light queue for a pull.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use protocol::message::{self, MessageView, properties};
+use store::QueueUnit;
+use store::light::NameHash;
+
+use crate::access::permit_message;
+use crate::consumer::takeover::fork_points;
+use crate::light::search::Search;
+use crate::node::Node;
+use crate::node::services::light::Target;
+use crate::node::services::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
+use crate::node::services::pull::types::{Filter, HeldPull};
+use crate::pull::check::{check_not_banned, readable_queues};
+use crate::pull::error::{InvalidPull, PullError};
+use crate::pull::read::ReadLimits;
+use crate::state::Action;
+
+/// How long a read keeps its reader before others get a turn.
+const TURN: Duration = Duration::from_millis(50);
+
+/// Plans a read from the queue offset `from`. Does no I/O.
+///
+/// # Errors
+/// Returns the final result if there is nothing to read.
+pub fn plan(node: &Node, name: &str, from: i64) -> Result<Search, ReadResult> {
+    let next_offset = node.group.tables().light_queues().next_offset(NameHash::of(name)) as i64;
+    let (min, max) = match Search::new(node, name, Target::QueueOffset(from.max(0) as u64)) {
+        Some(search) if from < search.head.end as i64 => return Ok(search),
+        Some(search) => (search.head.start as i64, search.head.end as i64),
+        // Its consumer has read a queue that has since expired, or waits for the first message.
+        None if (0..=next_offset).contains(&from) => (from, from),
+        None => (0, 0),
+    };
+    // A new group may have replaced the one that the offset is from, without knowing it.
+    let may_be_foreign =
+        || from < i64::MAX && fork_points::current(node).iter().any(|point| point.commitlog_offset == 0);
+    let (status, next) = match max {
+        0 => (ReadStatus::NoMessageInQueue, 0),
+        _ if from == max => (ReadStatus::OffsetOverflowOne, max),
+        _ => (ReadStatus::OffsetOverflowBadly, if may_be_foreign() { min } else { max }),
+    };
+    Err(ReadResult { status, requested: from, next, min, max, messages: MessageBatch::default() })
+}
+
+/// Reads for one turn, and returns `None` if the search needs another. Blocks on the disk, and on the bucket if the search
+/// is there already.
+///
+/// # Errors
+/// If the first message is unreadable, or the consumer may not read its parent.
+pub fn read(
+    node: &Node,
+    search: &mut Search,
+    pull: &HeldPull,
+    limits: &ReadLimits,
+) -> Result<Option<ReadResult>, PullError> {
+    let (requested, min, max) = (pull.next, search.head.start as i64, search.head.end as i64);
+    let mut result = ReadResult {
+        status: ReadStatus::Found,
+        requested,
+        next: requested,
+        min,
+        max,
+        messages: MessageBatch::default(),
+    };
+    let outcome = fill(node, search, pull, limits, &mut result);
+    if result.next == requested {
+        outcome?;
+        if !search.is_finished() {
+            return Ok(None);
+        }
+        (result.status, result.next, result.min) = (ReadStatus::OffsetTooSmall, max, max);
+    } else if result.messages.count == 0 {
+        result.status = ReadStatus::NoMatchedMessage;
+    }
+    Ok(Some(result))
+}
+
+fn fill(
+    node: &Node,
+    search: &mut Search,
+    pull: &HeldPull,
+    limits: &ReadLimits,
+    result: &mut ReadResult,
+) -> Result<(), PullError> {
+    let (deadline, log_end) = (node.monotonic() + TURN, node.group.log.ends().committed.0);
+    let lowest = Some(node.group.log_start()).filter(|start| *start <= search.position()).unwrap_or_default();
+    while !search.is_finished() && search.position() >= lowest && node.monotonic() < deadline {
+        let step = search.step(node).map_err(|error| PullError::Read(error.to_string()))?;
+        let Some((offset, unit)) = step else { continue };
+        let view = message::parse(&unit).map_err(|error| PullError::Read(error.to_string()))?;
+        // This precedes the filter, which would otherwise reveal the properties.
+        check_parent(node, pull, &view).map_err(PullError::Invalid)?;
+        if matches(&pull.filter, &view) {
+            let batch = &mut result.messages;
+            let next = QueueUnit { offset: search.position(), size: unit.len() as u32, tag_hash: 0 };
+            if batch.count > 0 && limits.is_full(batch.count, batch.bytes, &next, log_end) {
+                break;
+            }
+            // A push consumer commits the queue offsets that its messages carry.
+            let mut copy = BytesMut::from(&*unit);
+            message::seal_unit(&mut copy, offset as i64, view.physical_offset, view.store_timestamp_ms);
+            batch.push(copy.freeze(), 1);
+        }
+        search.advance_past(offset);
+        result.next = offset as i64 + 1;
+    }
+    Ok(())
+}
+
+fn check_parent(node: &Node, pull: &HeldPull, view: &MessageView<'_>) -> Result<(), InvalidPull> {
+    permit_message(node, &pull.context.request, &[Action::Sub], view.unit).map_err(InvalidPull::Rejected)?;
+    let tables = node.group.tables();
+    // A send may have been stored just after its topic was deleted. It must not block the queue.
+    if tables.topic(view.topic).is_some() {
+        readable_queues(&tables, view.topic)?;
+    }
+    check_not_banned(&tables, &pull.context.header.consumer_group, view.topic)
+}
+
+fn matches(filter: &Filter, view: &MessageView<'_>) -> bool {
+    match filter {
+        Filter::Sql(expression) => expression.matches(properties::parse(&view.properties)),
+        filter => filter.matches_tag(view.tag_hash()),
+    }
+}
