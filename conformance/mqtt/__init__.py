@@ -1,0 +1,1 @@
+"""Tests of light queues, as rocketmq-mqtt and the Java client use them."""
