@@ -145,6 +145,15 @@ def test_following_reports_each_outage_and_fails_if_stopped_during_one(cluster, 
     assert "out of date" in process.log.read_text()
 
 
+def test_following_fails_if_stopped_before_it_has_the_archive(cluster, seaweed):
+    start(cluster, "localRetentionTime=1s", nodes=1)
+    seaweed.call("DELETE", seaweed.children(fill(cluster, seaweed))[0])
+    process = cluster.spawn("follow", command(cluster, "to", "--follow"))
+    wait_for("the notice", lambda: "retrying" in process.log.read_text(), TIMEOUT_S)
+    process.stop(signal.SIGTERM)
+    assert process.child.returncode == 1
+
+
 def test_a_released_backup_restores_after_an_upload(cluster, seaweed):
     backup(cluster, "list", fails_with="there is no backup")
     directory = ROOT / "store/testdata/backup-v1"

@@ -40,7 +40,7 @@ const BACKLOG_BYTES: u64 = 256 << 20;
     created if missing, and made private. The command can be \
     interrupted at any time and continues where it stopped. It needs a super user in tools.yml; if the group has no \
     users, run it on a node with -a 127.0.0.1:PORT.\n\nExit status: 0 once DIR has everything that was acknowledged \
-    before the command started, or when --follow is stopped with SIGTERM or Ctrl-C and has saved what it copied; or else 1."
+    before the command started, or when --follow is stopped with SIGTERM or Ctrl-C after it has caught up and saved its work; or else 1."
 )]
 #[command(help_template = with_examples("\
 Examples:
@@ -259,7 +259,7 @@ impl Session<'_, '_> {
             Ok(()) => {}
             Err(error) if matches!(error.downcast_ref(), Some(CopyError::Interrupted)) => {
                 self.copier.commit()?;
-                if !self.args.follow {
+                if !(self.args.follow && self.has_caught_up) {
                     return Err(error);
                 }
             }
