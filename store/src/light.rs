@@ -6,7 +6,6 @@ use std::ops::Range;
 
 use protocol::message::MessageView;
 use protocol::message::properties::{INNER_MULTI_DISPATCH, INNER_MULTI_QUEUE_OFFSET};
-use protocol::names;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -58,18 +57,10 @@ impl Matches {
     }
 }
 
-/// Whether a topic's messages can be in light queues. The others hold copies, which keep their properties.
-pub fn can_be_parent(topic: &str) -> bool {
-    !(topic.starts_with(names::RETRY_PREFIX)
-        || topic.starts_with(names::DLQ_PREFIX)
-        || names::is_system_topic(topic))
-}
-
-/// The light queues of a message, each with the message's offset in it.
-pub fn offsets_of<'v>(view: &'v MessageView<'_>) -> Vec<(&'v str, u64)> {
+/// The names and the offsets in a message's properties. A copy, such as a retry, has them too.
+pub fn listed_offsets<'v>(view: &'v MessageView<'_>) -> Vec<(&'v str, u64)> {
     let read = || {
-        let offsets =
-            view.property(INNER_MULTI_QUEUE_OFFSET).filter(|_| can_be_parent(view.topic))?.split(',');
+        let offsets = view.property(INNER_MULTI_QUEUE_OFFSET)?.split(',');
         let names = view.property(INNER_MULTI_DISPATCH)?.split(',');
         let parse = |digits: &str| digits.parse().ok().filter(|_| digits.len() == OFFSET_DIGITS);
         let pairs = (names.clone().count() == offsets.clone().count()).then_some(names.zip(offsets))?;
@@ -84,5 +75,5 @@ pub fn format_offsets(offsets: &[u64]) -> String {
 }
 
 pub(crate) fn index_keys_of(view: &MessageView<'_>) -> Vec<u64> {
-    offsets_of(view).into_iter().map(|(name, _)| NameHash::of(name).index_key()).collect()
+    listed_offsets(view).into_iter().map(|(name, _)| NameHash::of(name).index_key()).collect()
 }

@@ -14,7 +14,7 @@ use protocol::{Command, JsonError, RequestCode as code, names};
 
 use crate::access::permissions::{Permission, RequiredPermissions, Resource};
 use crate::node::services::access::denied::ResourceAccess;
-use crate::state::light_queues::NAMES_PER_BATCH_MAX;
+use crate::state::light_queues::{NAMES_PER_BATCH_MAX, can_be_parent};
 use crate::state::{Action, ResourceKind};
 
 /// Header fields that name topics, except in requests with one-letter field names.
@@ -188,7 +188,7 @@ pub fn light_queues_of(request: &Command) -> BTreeSet<String> {
             }
         }
     };
-    if SendRequest::topic_of(request).is_some_and(store::light::can_be_parent) {
+    if SendRequest::topic_of(request).is_some_and(can_be_parent) {
         if request.code == code::SEND_BATCH_MESSAGE
             || request.ext.get(batch_field).is_some_and(|flag| flag != "false")
         {

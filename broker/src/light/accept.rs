@@ -5,12 +5,12 @@ use std::collections::HashSet;
 use protocol::message::properties::{self, INNER_MULTI_DISPATCH, INNER_MULTI_QUEUE_OFFSET};
 use protocol::{ResponseCode as code, names};
 use store::codec::LEVEL_ADVICE;
-use store::light::{NameHash, can_be_parent, format_offsets};
+use store::light::{NameHash, format_offsets};
 
 use crate::access::authorize::printable;
 use crate::node::Node;
 use crate::request::Rejection;
-use crate::state::light_queues::{LIGHT_QUEUES_SINCE, NAMES_PER_BATCH_MAX};
+use crate::state::light_queues::{LIGHT_QUEUES_SINCE, NAMES_PER_BATCH_MAX, can_be_parent};
 
 /// RocketMQ's response code `LMQ_QUOTA_EXCEEDED`.
 pub const QUOTA_EXCEEDED: i32 = 2017;
@@ -71,7 +71,7 @@ impl Admission {
             }
         }
         for name in names {
-            if let Some(problem) = problem_with(node, topic, name) {
+            if let Some(problem) = problem_with(node, name) {
                 return illegal(format!(
                     "the light queue {:?} in {INNER_MULTI_DISPATCH} {problem}",
                     printable(name)
@@ -85,14 +85,14 @@ impl Admission {
         let (limit, mut assigned) =
             (node.live().messages.light_queues_max, node.services.light_offsets.lock());
         let tables = node.group.tables();
-        let heads = &tables.light_queues().heads;
-        let is_known = |name: &NameHash| heads.contains_key(name) || assigned.ends.contains_key(name);
+        let table = tables.light_queues();
+        let is_known = |name: &NameHash| table.contains(*name) || assigned.ends.contains_key(name);
         let hashes = names.iter().map(|name| NameHash::of(name));
         let new: Vec<_> = hashes.filter(|name| !is_known(name) && !self.new_names.contains(name)).collect();
-        let mut count = heads.len() + self.new_names.len() + new.len();
+        let mut count = table.count() + self.new_names.len() + new.len();
         if !new.is_empty() && (count..count + assigned.ends.len()).contains(&limit) {
-            assigned.prune(tables.light_queues());
-            count += assigned.ends.keys().filter(|name| !heads.contains_key(*name)).count();
+            assigned.prune(table);
+            count += assigned.ends.keys().filter(|name| !table.contains(**name)).count();
         }
         if !new.is_empty() && count > limit {
             let remark = format!(
@@ -105,15 +105,13 @@ impl Admission {
     }
 }
 
-fn problem_with(node: &Node, topic: &str, name: &str) -> Option<String> {
+fn problem_with(node: &Node, name: &str) -> Option<String> {
     Some(match name.strip_prefix(names::LMQ_PREFIX) {
         None => format!("does not start with {}", names::LMQ_PREFIX),
         Some(rest) if rest.starts_with('$') => "has the prefix of a lite topic".to_owned(),
         _ if name.len() > NAME_BYTES_MAX => format!("exceeds the limit of {NAME_BYTES_MAX} bytes"),
         _ if name.contains(char::is_control) => "contains a control character".to_owned(),
-        _ if name == topic || !node.group.tables().is_light_queue(name) => {
-            "has the name of a topic".to_owned()
-        }
+        _ if !node.group.tables().is_light_queue(name) => "has the name of a topic".to_owned(),
         _ => return None,
     })
 }

@@ -9,15 +9,15 @@ use std::ops::Range;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use protocol::message::{self, properties};
+use protocol::message::{self, MessageView, properties};
 use raft::{Proposal, ProposeError, Receipt};
 use store::codec;
-use store::light::{NameHash, format_offsets, offsets_of};
+use store::light::{NameHash, format_offsets};
 
-use crate::consumer::takeover::fork_points;
 use crate::node::Node;
+use crate::node::forks;
 use crate::node::services::light::AssignedOffsets;
-use crate::state::light_queues::{ChangeLightQueues, LIGHT_QUEUES_SINCE};
+use crate::state::light_queues::{ChangeLightQueues, LIGHT_QUEUES_SINCE, offsets_of, pending_queues_of};
 
 /// Like `propose_in_term`, for messages that may be in light queues.
 pub fn propose(
@@ -26,10 +26,13 @@ pub fn propose(
     mut proposal: Proposal,
 ) -> BoxFuture<'static, Result<Receipt, ProposeError>> {
     let placeholders = placeholders(&proposal.units);
-    if placeholders.is_empty() || node.group.views.borrow().group_feature_level < LIGHT_QUEUES_SINCE {
+    let reserved: Vec<_> = views(&proposal.units).flat_map(|view| pending_queues_of(&view)).collect();
+    if (placeholders.is_empty() && reserved.is_empty())
+        || node.group.views.borrow().group_feature_level < LIGHT_QUEUES_SINCE
+    {
         return node.group.raft.propose_in_term(term, proposal).boxed();
     }
-    let forks = fork_points::current(node).into_iter().filter(|point| !point.is_founding());
+    let forks = forks::current(node).into_iter().filter(|point| !point.is_founding());
     let (forked_at, now_us) = (forks.map(|point| point.commitlog_offset).max(), node.now_ms() * 1_000);
     let mut assigned = node.services.light_offsets.lock();
     if assigned.term != term {
@@ -65,14 +68,16 @@ pub fn propose(
     let early = (&mut outcome).now_or_never();
     if matches!(early, None | Some(Ok(_) | Err(ProposeError::Unknown))) {
         assigned.ends.extend(ends);
+        for name in reserved {
+            assigned.ends.entry(name).or_default();
+        }
     }
     early.map_or(outcome, |result| ready(result).boxed())
 }
 
 /// The bytes of `units` that are reserved for each message's offsets, with its queues.
 fn placeholders(units: &[u8]) -> Vec<(Range<usize>, Vec<NameHash>)> {
-    let placeholder = |unit| {
-        let view = message::parse(unit).ok()?;
+    let placeholder = |view: MessageView<'_>| {
         let digits = view.property(properties::INNER_MULTI_QUEUE_OFFSET)?;
         let names: Vec<_> = offsets_of(&view).into_iter().map(|(name, _)| NameHash::of(name)).collect();
         // The properties are borrowed, because the broker has encoded them from valid UTF-8.
@@ -80,5 +85,9 @@ fn placeholders(units: &[u8]) -> Vec<(Range<usize>, Vec<NameHash>)> {
             digits.as_ptr().addr().checked_sub(units.as_ptr().addr()).filter(|start| *start < units.len())?;
         (!names.is_empty()).then_some((start..start + digits.len(), names))
     };
-    message::walk(units).map_while(Result::ok).filter_map(placeholder).collect()
+    views(units).filter_map(placeholder).collect()
+}
+
+fn views(units: &[u8]) -> impl Iterator<Item = MessageView<'_>> {
+    message::walk(units).map_while(|unit| unit.and_then(message::parse).ok())
 }

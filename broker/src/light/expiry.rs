@@ -16,7 +16,7 @@ use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::submit::{SubmitError, Ticket, submit_effect};
 use crate::node::ticks::Ticks;
 use crate::state::Tables;
-use crate::state::light_queues::{ChangeLightQueues, Head};
+use crate::state::light_queues::ChangeLightQueues;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A sweep reads the whole table, so the pause after it grows by a second for every this many rows.
@@ -31,7 +31,7 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         let rows = {
             let (mut assigned, tables) = (node.services.light_offsets.lock(), node.group.tables());
             assigned.prune(tables.light_queues());
-            tables.light_queues().heads.len() + tables.light_queues().cursors.len()
+            tables.light_queues().count() + tables.light_queues().cursors.len()
         };
         if let Some(term) = node.group.serving_term().filter(|_| rows > 0 && node.monotonic() >= sweep_at) {
             if let Err(error) = sweep(&node, term).await {
@@ -48,35 +48,39 @@ async fn sweep(node: &Arc<Node>, term: u64) -> io::Result<()> {
         let (tables, mut horizons) = (node.group.tables().clone(), BTreeMap::new());
         let table = tables.light_queues();
         let expired = table.heads.iter().filter(|(_, head)| {
-            head.last < *horizons.entry(head.parent_hash).or_insert_with(|| horizon(node, &tables, head))
+            let mut parents = table.parents_of(head).into_iter();
+            parents.all(|topic| {
+                head.last < *horizons.entry(topic).or_insert_with_key(|topic| horizon(node, &tables, topic))
+            })
         });
         let queues: Vec<_> = expired.map(|(name, head)| (*name, head.end)).collect();
         let orphans = table.cursors.iter().filter(|((_, name), _)| !table.heads.contains_key(name));
-        Ok((queues, orphans.map(|(key, offset)| (*key, *offset)).collect::<Vec<_>>()))
+        let cursors: Vec<_> = orphans.map(|(key, offset)| (*key, *offset)).collect();
+        let unused = table.reservations.iter().filter(|(_, at)| **at < tables.log_start());
+        Ok((queues, cursors, unused.map(|(name, at)| (*name, *at)).collect::<Vec<_>>()))
     };
-    let (queues, cursors) = node.run_blocking(find).await?;
-    remove(node, Some(term), &queues, ChangeLightQueues::RemoveQueues).await.map_err(io::Error::other)?;
-    remove(node, Some(term), &cursors, ChangeLightQueues::RemoveCursors).await.map_err(io::Error::other)
+    let (queues, cursors, reservations) = node.run_blocking(find).await?;
+    let removals = async {
+        remove(node, Some(term), &queues, ChangeLightQueues::RemoveQueues).await?;
+        remove(node, Some(term), &cursors, ChangeLightQueues::RemoveCursors).await?;
+        remove(node, Some(term), &reservations, ChangeLightQueues::RemoveReservations).await
+    };
+    removals.await.map_err(io::Error::other)
 }
 
-/// A commitlog offset below which the queue's parents retain no message.
-fn horizon(node: &Node, tables: &Tables, head: &Head) -> CommitlogOffset {
-    let mut horizon = CommitlogOffset(u64::MAX);
-    for topic in tables.light_queues().parents_of(head) {
-        horizon = horizon.min(tables.log_start());
-        for (queue_id, _) in node.group.queues.ends_of(&topic) {
-            let archived = tables.archive().offsets(&topic, queue_id);
-            if !archived.is_empty() {
-                // A part that this node lacks may have earlier messages.
-                let run = node.group.archive.run_from((&topic, queue_id), archived.start);
-                let run = run.filter(|(_, offsets, _)| offsets.start <= archived.start);
-                let first_part =
-                    run.map(|(part, ..)| part).or_else(|| tables.archive().parts().first().copied());
-                horizon = first_part.map_or(horizon, |part| horizon.min(part.from));
-            }
-        }
-    }
-    horizon
+/// A commitlog offset below which the topic retains no message.
+fn horizon(node: &Node, tables: &Tables, topic: &str) -> CommitlogOffset {
+    let first_parts = node.group.queues.ends_of(topic).into_iter().filter_map(|(queue_id, _)| {
+        let first = tables.archive().offsets(topic, queue_id).next()?;
+        // A part that this node lacks may have earlier messages.
+        let run = node
+            .group
+            .archive
+            .run_from((topic, queue_id), first)
+            .filter(|(_, offsets, _)| offsets.start <= first);
+        run.map(|(part, ..)| part).or_else(|| tables.archive().parts().first().copied())
+    });
+    first_parts.map(|part| part.from).fold(tables.log_start(), Ord::min)
 }
 
 /// Removes a group's offsets in all light queues.

@@ -11,13 +11,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::message::{self, MessageView};
 use store::CommitlogOffset;
-use store::light::{Matches, NameHash, offsets_of};
+use store::light::{Matches, NameHash};
 use tracing::warn;
 
 use crate::lookup::try_unit_at;
 use crate::node::Node;
 use crate::node::services::light::{Bookmark, Target};
-use crate::state::light_queues::Head;
+use crate::state::light_queues::{Head, offsets_of};
 
 /// How long one request may search. Clients wait for 3 s.
 pub const SEARCH_TIMEOUT: Duration = Duration::from_millis(1_500);

@@ -7,6 +7,7 @@ pub mod confirm;
 pub mod confirm_error;
 pub mod deleted_unread;
 pub mod events;
+pub mod forks;
 pub mod group;
 pub mod grpc_addresses;
 pub mod leader;

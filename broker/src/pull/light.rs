@@ -8,9 +8,10 @@ use store::QueueUnit;
 use store::light::NameHash;
 
 use crate::access::permit_message;
-use crate::consumer::takeover::fork_points;
-use crate::light::search::Search;
+use crate::light::cursor;
+use crate::light::search::{SEARCH_TIMEOUT, Search, TIMEOUT_REMARK};
 use crate::node::Node;
+use crate::node::forks;
 use crate::node::services::light::Target;
 use crate::node::services::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
 use crate::node::services::pull::types::{Filter, HeldPull};
@@ -22,14 +23,33 @@ use crate::state::Action;
 /// How long a read keeps its reader before others get a turn.
 const TURN: Duration = Duration::from_millis(50);
 
+/// A read in progress.
+pub struct LightRead {
+    pub search: Search,
+    pub result: ReadResult,
+    /// In monotonic time.
+    deadline: Duration,
+}
+
 /// Plans a read from the queue offset `from`. Does no I/O.
 ///
 /// # Errors
 /// Returns the final result if there is nothing to read.
-pub fn plan(node: &Node, name: &str, from: i64) -> Result<Search, ReadResult> {
+pub fn plan(node: &Node, group: &str, name: &str, from: i64) -> Result<LightRead, ReadResult> {
     let next_offset = node.group.tables().light_queues().next_offset(NameHash::of(name)) as i64;
+    let empty = |status, next, min, max| ReadResult {
+        status,
+        requested: from,
+        next,
+        min,
+        max,
+        messages: MessageBatch::default(),
+    };
     let (min, max) = match Search::new(node, name, Target::QueueOffset(from.max(0) as u64)) {
-        Some(search) if from < search.head.end as i64 => return Ok(search),
+        Some(search) if from < search.head.end as i64 => {
+            let result = empty(ReadStatus::Found, from, search.head.start as i64, search.head.end as i64);
+            return Ok(LightRead { search, result, deadline: node.monotonic() + SEARCH_TIMEOUT });
+        }
         Some(search) => (search.head.start as i64, search.head.end as i64),
         // Its consumer has read a queue that has since expired, or waits for the first message.
         None if (0..=next_offset).contains(&from) => (from, from),
@@ -37,56 +57,59 @@ pub fn plan(node: &Node, name: &str, from: i64) -> Result<Search, ReadResult> {
     };
     // A new group may have replaced the one that the offset is from, without knowing it.
     let may_be_foreign =
-        || from < i64::MAX && fork_points::current(node).iter().any(|point| point.commitlog_offset == 0);
+        || from < i64::MAX && forks::current(node).iter().any(|point| point.commitlog_offset == 0);
     let (status, next) = match max {
         0 => (ReadStatus::NoMessageInQueue, 0),
         _ if from == max => (ReadStatus::OffsetOverflowOne, max),
-        _ => (ReadStatus::OffsetOverflowBadly, if may_be_foreign() { min } else { max }),
-    };
-    Err(ReadResult { status, requested: from, next, min, max, messages: MessageBatch::default() })
-}
-
-/// Reads for one turn, and returns `None` if the search needs another. Blocks on the disk, and on the bucket if the search
-/// is there already.
-///
-/// # Errors
-/// If the first message is unreadable, or the consumer may not read its parent.
-pub fn read(
-    node: &Node,
-    search: &mut Search,
-    pull: &HeldPull,
-    limits: &ReadLimits,
-) -> Result<Option<ReadResult>, PullError> {
-    let (requested, min, max) = (pull.next, search.head.start as i64, search.head.end as i64);
-    let mut result = ReadResult {
-        status: ReadStatus::Found,
-        requested,
-        next: requested,
-        min,
-        max,
-        messages: MessageBatch::default(),
-    };
-    let outcome = fill(node, search, pull, limits, &mut result);
-    if result.next == requested {
-        outcome?;
-        if !search.is_finished() {
-            return Ok(None);
+        _ => {
+            let stored = cursor::get(node, group, name);
+            (
+                ReadStatus::OffsetOverflowBadly,
+                stored.unwrap_or_else(|| if may_be_foreign() { min } else { max }),
+            )
         }
-        (result.status, result.next, result.min) = (ReadStatus::OffsetTooSmall, max, max);
-    } else if result.messages.count == 0 {
-        result.status = ReadStatus::NoMatchedMessage;
-    }
-    Ok(Some(result))
+    };
+    Err(empty(status, next, min, max))
 }
 
+impl LightRead {
+    /// Reads for one turn, and returns whether the result is final. Blocks on the disk, and on the bucket if the search is
+    /// there already.
+    ///
+    /// # Errors
+    /// If the first message is unreadable or takes too long to find, or the consumer may not read its parent.
+    pub fn take_turn(
+        &mut self,
+        node: &Node,
+        pull: &HeldPull,
+        limits: &ReadLimits,
+    ) -> Result<bool, PullError> {
+        let Self { search, result, deadline } = self;
+        let outcome = match fill(node, search, pull, limits, result) {
+            // rocketmq-mqtt takes a short batch for the end of the queue.
+            Ok(false) if node.monotonic() < *deadline => return Ok(false),
+            Ok(false) => Err(PullError::Read(TIMEOUT_REMARK.to_owned())),
+            outcome => outcome,
+        };
+        if result.next == result.requested {
+            outcome?;
+            (result.status, result.next, result.min) = (ReadStatus::OffsetTooSmall, result.max, result.max);
+        } else if result.messages.count == 0 {
+            result.status = ReadStatus::NoMatchedMessage;
+        }
+        Ok(true)
+    }
+}
+
+/// Returns whether the batch is complete.
 fn fill(
     node: &Node,
     search: &mut Search,
     pull: &HeldPull,
     limits: &ReadLimits,
     result: &mut ReadResult,
-) -> Result<(), PullError> {
-    let (deadline, log_end) = (node.monotonic() + TURN, node.group.log.ends().committed.0);
+) -> Result<bool, PullError> {
+    let deadline = node.monotonic() + TURN;
     let lowest = Some(node.group.log_start()).filter(|start| *start <= search.position()).unwrap_or_default();
     while !search.is_finished() && search.position() >= lowest && node.monotonic() < deadline {
         let step = search.step(node).map_err(|error| PullError::Read(error.to_string()))?;
@@ -97,8 +120,9 @@ fn fill(
         if matches(&pull.filter, &view) {
             let batch = &mut result.messages;
             let next = QueueUnit { offset: search.position(), size: unit.len() as u32, tag_hash: 0 };
-            if batch.count > 0 && limits.is_full(batch.count, batch.bytes, &next, log_end) {
-                break;
+            // The lower limits for old messages would make every batch short.
+            if batch.count > 0 && limits.is_full(batch.count, batch.bytes, &next, next.offset.0) {
+                return Ok(true);
             }
             // A push consumer commits the queue offsets that its messages carry.
             let mut copy = BytesMut::from(&*unit);
@@ -107,8 +131,11 @@ fn fill(
         }
         search.advance_past(offset);
         result.next = offset as i64 + 1;
+        if result.messages.count >= pull.context.header.max_msg_nums.max(1) as u64 {
+            return Ok(true);
+        }
     }
-    Ok(())
+    Ok(search.is_finished())
 }
 
 fn check_parent(node: &Node, pull: &HeldPull, view: &MessageView<'_>) -> Result<(), InvalidPull> {

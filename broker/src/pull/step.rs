@@ -15,7 +15,6 @@ use tracing::warn;
 use crate::clients::{sync, view};
 use crate::consumer::takeover::{self, Claim, Doubt};
 use crate::light::cursor;
-use crate::light::search::{SEARCH_TIMEOUT, Search, TIMEOUT_REMARK};
 use crate::node::Node;
 use crate::node::clients::QueueKey;
 use crate::node::confirm::confirm_local;
@@ -26,7 +25,7 @@ use crate::node::services::pull::types::{HeldPull, PullContext};
 use crate::node::submit::{self, Ticket};
 use crate::pull::check::check;
 use crate::pull::error::{InvalidPull, PullError};
-use crate::pull::light;
+use crate::pull::light::{self, LightRead};
 use crate::pull::read::{QueueRead, ReadLimits, ReadPlan, plan};
 use crate::request::RawRequest;
 use crate::state::{Change, OffsetRow};
@@ -168,8 +167,8 @@ pub fn read(node: &Arc<Node>, pull: HeldPull, attempt: Attempt) -> Step {
     // Get the term before reading, so that the data is at least as new as the term.
     let term = node.group.serving_term();
     if cursor::is_light(node, &header.topic, header.queue_id) {
-        return match light::plan(node, &header.topic, pull.next) {
-            Ok(search) => read_light(node, pull, search, node.monotonic(), term, attempt),
+        return match light::plan(node, &header.consumer_group, &header.topic, pull.next) {
+            Ok(planned) => read_light(node, pull, planned, term, attempt),
             Err(result) => decide(node, pull, result, term, attempt),
         };
     }
@@ -198,32 +197,31 @@ fn limits_of(node: &Node, context: &PullContext) -> Option<ReadLimits> {
     }
 }
 
-/// Gives the search of a light queue, which began at the monotonic time `started`, its next turn.
+/// Gives the read of a light queue its next turn.
 fn read_light(
     node: &Arc<Node>,
     pull: HeldPull,
-    mut search: Search,
-    started: Duration,
+    mut planned: LightRead,
     term: Option<u64>,
     attempt: Attempt,
 ) -> Step {
-    let pool = if search.position() < node.group.log_start() { &node.archive_readers } else { &node.readers };
+    let pool = if planned.search.position() < node.group.log_start() {
+        &node.archive_readers
+    } else {
+        &node.readers
+    };
     let Some(slot) = pool.reserve() else { return fail(node, pull.context, PullError::TooManyReads) };
     let node = Arc::clone(node);
     let turn = move || {
         let limits = limits_of(&node, &pull.context).ok_or(PullError::TooMuchUnread);
-        let result = match limits.and_then(|limits| light::read(&node, &mut search, &pull, &limits)) {
-            Ok(None) if node.monotonic() < started + SEARCH_TIMEOUT => {
-                return read_light(&node, pull, search, started, term, attempt);
-            }
-            Err(PullError::Read(_)) if term.is_none() => Err(PullError::NeedsLeader),
-            result => {
-                result.and_then(|result| result.ok_or_else(|| PullError::Read(TIMEOUT_REMARK.to_owned())))
-            }
-        };
-        search.save(&node);
-        match result {
-            Ok(result) => decide(&node, pull, result, term, attempt),
+        let outcome = limits.and_then(|limits| planned.take_turn(&node, &pull, &limits));
+        if matches!(outcome, Ok(false)) {
+            return read_light(&node, pull, planned, term, attempt);
+        }
+        planned.search.save(&node);
+        match outcome {
+            Ok(_) => decide(&node, pull, planned.result, term, attempt),
+            Err(PullError::Read(_)) if term.is_none() => fail(&node, pull.context, PullError::NeedsLeader),
             Err(error) => fail(&node, pull.context, error),
         }
     };

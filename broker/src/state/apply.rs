@@ -28,6 +28,7 @@ use crate::config::{FlushDiskType, LiveConfig};
 use crate::state::archive::{ArchiveTable, rows};
 use crate::state::half_messages::parse_half_source;
 use crate::state::legacy_delivery;
+use crate::state::light_queues;
 use crate::state::lock_clock::LockClock;
 use crate::state::{
     AppliedChanges, AppliedSends, Change, Effect, LeaseRange, LevelDelivered, NumberedChange, Outcome,
@@ -228,10 +229,14 @@ impl BrokerApply {
     }
 
     fn add_to_light_queues(&self, unit: &MessageView<'_>, offset: CommitlogOffset) {
-        let offsets = store::light::offsets_of(unit);
+        let offsets = light_queues::offsets_of(unit);
         if !offsets.is_empty() {
             self.tables.write().light_queues.append(unit.topic, offset, &offsets);
             self.listener.on_light_message(unit, &offsets);
+        }
+        let pending = light_queues::pending_queues_of(unit);
+        if !pending.is_empty() {
+            self.tables.write().light_queues.reserve(offset, &pending);
         }
     }
 

@@ -1,5 +1,7 @@
 //! The table of light queues: where each one begins and ends, and the consumer offsets in it. It holds no queue's name.
 
+use protocol::message::{MessageView, properties};
+use protocol::names;
 use serde::{Deserialize, Serialize};
 use store::CommitlogOffset;
 use store::codec::Record;
@@ -11,8 +13,7 @@ use super::shared::Table;
 pub const LIGHT_QUEUES_SINCE: u16 = 10;
 /// Bounds the time that the Raft thread spends on one send.
 pub const NAMES_PER_BATCH_MAX: usize = 4_096;
-/// Replaces the hash of a queue's parent once it has had several.
-const SEVERAL_PARENTS: u32 = 0;
+const PARENTS_MAX: usize = 4;
 
 /// A consumer group and a light queue.
 pub type CursorKey = (NameHash, NameHash);
@@ -26,8 +27,8 @@ pub struct Head {
     pub end: u64,
     pub first: CommitlogOffset,
     pub last: CommitlogOffset,
-    /// Identifies its [parents](LightQueues::parents_of).
-    pub parent_hash: u32,
+    /// The hashes of its parents, followed by zeros. With more parents than fit, all are zero.
+    parents: [u32; PARENTS_MAX],
 }
 
 /// The effect that changes the table, other than by a message.
@@ -41,6 +42,8 @@ pub enum ChangeLightQueues {
     RemoveQueues(Vec<(NameHash, u64)>),
     /// Removes the consumer offsets that still have these values.
     RemoveCursors(Vec<(CursorKey, u64)>),
+    /// Removes the reservations that are still for these messages.
+    RemoveReservations(Vec<(NameHash, CommitlogOffset)>),
 }
 
 impl Record for ChangeLightQueues {
@@ -59,6 +62,8 @@ pub struct LightQueues {
     parents: imbl::OrdSet<(u32, String)>,
     pub heads: Table<NameHash, Head>,
     pub cursors: Table<CursorKey, u64>,
+    /// The queues without a head that count toward the limit, each with its latest delayed or half message.
+    pub reservations: Table<NameHash, CommitlogOffset>,
 }
 
 impl Record for LightQueues {
@@ -85,25 +90,51 @@ impl LightQueues {
         self.heads.get(&name).map_or(self.floor, |head| head.end)
     }
 
-    /// The topics that may hold a queue's messages.
-    pub fn parents_of(&self, head: &Head) -> Vec<String> {
-        let rows = self.parents.range((head.parent_hash, String::new())..);
-        let rows = rows.take_while(|(hash, _)| [*hash, SEVERAL_PARENTS].contains(&head.parent_hash));
-        rows.map(|(_, topic)| topic.clone()).collect()
+    /// The number of queues, including reserved ones.
+    pub fn count(&self) -> usize {
+        self.heads.len() + self.reservations.len()
     }
 
-    /// Adds a message of `topic` to its queues. A salvage may add an old one again, at a later commitlog offset.
-    pub(super) fn append(&mut self, topic: &str, at: CommitlogOffset, offsets: &[(&str, u64)]) {
-        let parent @ (parent_hash, _) = parent_row(topic);
-        self.parents.insert(parent);
-        for &(name, start) in offsets {
-            let new = Head { start, end: start + 1, first: at, last: at, parent_hash };
-            let head = self.heads.entry(NameHash::of(name)).or_insert(new);
-            (head.end, head.last) = (head.end.max(new.end), head.last.max(at));
-            if head.parent_hash != parent_hash {
-                head.parent_hash = SEVERAL_PARENTS;
+    /// Whether a queue exists or is reserved.
+    pub fn contains(&self, name: NameHash) -> bool {
+        self.heads.contains_key(&name) || self.reservations.contains_key(&name)
+    }
+
+    /// The topics that may hold a queue's messages.
+    pub fn parents_of(&self, head: &Head) -> Vec<String> {
+        let with_hash =
+            |hash| self.parents.range((hash, String::new())..).take_while(move |row| row.0 == hash);
+        let name = |(_, topic): &(u32, String)| topic.clone();
+        match head.parents {
+            [0, ..] => self.parents.iter().map(name).collect(),
+            hashes => {
+                hashes.into_iter().take_while(|hash| *hash != 0).flat_map(with_hash).map(name).collect()
             }
         }
+    }
+
+    /// Adds a message of `topic` to its queues. A salvage may add an old one again, at any commitlog offset.
+    pub(super) fn append(&mut self, topic: &str, at: CommitlogOffset, offsets: &[(&str, u64)]) {
+        let parent @ (hash, _) = parent_row(topic);
+        self.parents.insert(parent);
+        for &(name, start) in offsets {
+            let name = NameHash::of(name);
+            self.reservations.remove(&name);
+            let new = Head { start, end: start + 1, first: at, last: at, parents: [hash, 0, 0, 0] };
+            let head = self.heads.entry(name).or_insert(new);
+            (head.start, head.first) = (head.start.min(start), head.first.min(at));
+            (head.end, head.last) = (head.end.max(new.end), head.last.max(at));
+            match head.parents.iter().position(|other| [hash, 0].contains(other)) {
+                Some(slot) if head.parents[0] != 0 => head.parents[slot] = hash,
+                _ => head.parents = [0; PARENTS_MAX],
+            }
+        }
+    }
+
+    /// Reserves the queues of the pending message at `at`.
+    pub(super) fn reserve(&mut self, at: CommitlogOffset, names: &[NameHash]) {
+        let new = names.iter().filter(|name| !self.heads.contains_key(*name));
+        self.reservations.extend(new.map(|name| (*name, at)));
     }
 
     /// Returns whether the change was accepted.
@@ -126,25 +157,51 @@ impl LightQueues {
                     }
                 }
             }
-            ChangeLightQueues::RemoveCursors(rows) => {
-                for (key, offset) in rows {
-                    if self.cursors.get(key) == Some(offset) {
-                        self.cursors.remove(key);
-                    }
-                }
-            }
+            ChangeLightQueues::RemoveCursors(rows) => remove_unchanged(&mut self.cursors, rows),
+            ChangeLightQueues::RemoveReservations(rows) => remove_unchanged(&mut self.reservations, rows),
         }
         true
     }
 }
 
+fn remove_unchanged<K: Ord + Clone, V: PartialEq + Clone>(table: &mut Table<K, V>, rows: &[(K, V)]) {
+    for (key, value) in rows {
+        if table.get(key) == Some(value) {
+            table.remove(key);
+        }
+    }
+}
+
+/// Whether a topic's messages can be in light queues. The others hold copies, which keep their properties.
+pub fn can_be_parent(topic: &str) -> bool {
+    !(topic.starts_with(names::RETRY_PREFIX)
+        || topic.starts_with(names::DLQ_PREFIX)
+        || names::is_system_topic(topic))
+}
+
+/// The light queues of a message, each with the message's offset in it.
+pub fn offsets_of<'v>(view: &'v MessageView<'_>) -> Vec<(&'v str, u64)> {
+    let offsets = store::light::listed_offsets(view);
+    if offsets.is_empty() || can_be_parent(view.topic) { offsets } else { Vec::new() }
+}
+
+/// The light queues that a delayed or half message will join.
+pub fn pending_queues_of(view: &MessageView<'_>) -> Vec<NameHash> {
+    if !names::is_system_topic(view.topic)
+        || !view.property(properties::REAL_TOPIC).is_some_and(can_be_parent)
+    {
+        return Vec::new();
+    }
+    store::light::listed_offsets(view).into_iter().map(|(name, _)| NameHash::of(name)).collect()
+}
+
 fn parent_row(topic: &str) -> (u32, String) {
-    (crc32c::crc32c(topic.as_bytes()), topic.to_owned())
+    (crc32c::crc32c(topic.as_bytes()).max(1), topic.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::ChangeLightQueues::{Commit, Enable, RemoveCursors, RemoveQueues};
+    use super::ChangeLightQueues::{Commit, Enable, RemoveCursors, RemoveQueues, RemoveReservations};
     use super::*;
     use crate::state::golden;
 
@@ -152,10 +209,28 @@ mod tests {
     fn encoding_is_stable() {
         let (mut table, key) = (LightQueues::default(), (NameHash::of("CG"), NameHash::of("%LMQ%a")));
         table.append("T", CommitlogOffset(100), &[("%LMQ%a", 7)]);
-        let changes = [Enable, Commit(key, 8), RemoveQueues(vec![(key.1, 5)]), RemoveCursors(vec![(key, 6)])];
+        table.reserve(CommitlogOffset(200), &[key.0, key.1]);
+        let changes = [
+            Enable,
+            Commit(key, 8),
+            RemoveQueues(vec![(key.1, 5)]),
+            RemoveCursors(vec![(key, 6)]),
+            RemoveReservations(vec![(key.0, CommitlogOffset(9))]),
+        ];
         assert!(changes.iter().all(|change| table.apply(change)));
         golden(&[table], &[]);
         golden(&changes, &[]);
+    }
+
+    #[test]
+    fn a_queue_knows_its_first_parents_and_follows_its_messages_down_in_a_salvage() {
+        let mut table = LightQueues::default();
+        table.append("unrelated", CommitlogOffset(1), &[("b", 0)]);
+        for (at, parents) in [(9, 1), (8, 2), (7, 3), (6, 4), (5, 6), (4, 7)] {
+            table.append(&format!("T{at}"), CommitlogOffset(at), &[("a", 0)]);
+            let head = table.heads[&NameHash::of("a")];
+            assert_eq!((head.first.0, head.last.0, table.parents_of(&head).len()), (at, 9, parents));
+        }
     }
 
     #[test]

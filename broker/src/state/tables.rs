@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use protocol::names;
 use store::codec::{MESSAGING_SINCE, Record};
-use store::light::NameHash;
 use store::{CommitlogOffset, Sections};
 
 use super::archive::{ArchiveTable, ChangeArchive};
@@ -359,9 +358,9 @@ impl Tables {
         name.starts_with(names::LMQ_PREFIX) && self.topic(name).is_none()
     }
 
-    /// Whether a new topic with this name would hide a light queue.
-    pub fn has_light_queue(&self, name: &str) -> bool {
-        self.is_light_queue(name) && self.light_queues.heads.contains_key(&NameHash::of(name))
+    /// Whether a new topic with this name could hide a light queue, whose first message may still be pending.
+    pub fn would_hide_light_queue(&self, name: &str, takes_light_sends: bool) -> bool {
+        self.is_light_queue(name) && (takes_light_sends || self.light_queues.is_enabled)
     }
 
     /// The consumers that have a position in this log.

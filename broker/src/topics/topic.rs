@@ -39,7 +39,7 @@ pub enum TopicError {
     System(String),
     #[error("topic {0} already exists")]
     Exists(String),
-    #[error("{0} is the name of a light queue")]
+    #[error("{0} is the name of a light queue, which needs no creation")]
     LightQueue(String),
     /// `field` names the queue count that is out of range.
     #[error("{field} {queues} is not in 0..={QUEUES_MAX}")]
@@ -180,7 +180,7 @@ fn build_config(
     if is_system(node, &requested.topic) {
         return Err(TopicError::System(requested.topic));
     }
-    if node.group.tables().has_light_queue(&requested.topic) {
+    if node.group.tables().would_hide_light_queue(&requested.topic, node.config.messages.light_queues) {
         return Err(TopicError::LightQueue(requested.topic));
     }
     for (field, queues) in

@@ -55,7 +55,7 @@ async fn every_kind_of_send_reaches_its_light_queues_once() {
     peer.send("U", 0, &(to(&format!("{A},{B},{A},")) + "TAGS\u{1}x\u{2}"), "both").await;
     peer.ok(send_batch([(to(B), "member".into()), (String::new(), "other".into())])).await;
     let both = peer.pull(GROUP, A, 0, 0).await;
-    assert_eq!(store::light::offsets_of(&both.units()[0]), [(A, 0), (B, 1)]);
+    assert_eq!(store::light::listed_offsets(&both.units()[0]), [(A, 0), (B, 1)]);
     for (offset, delay) in [(3, "DELAY\u{1}1\u{2}"), (4, "TIMER_DELAY_MS\u{1}300\u{2}")] {
         peer.send("T", 0, &(to(B) + delay), "late").await;
         assert_eq!(bodies(&peer.ok(pull(GROUP, B, 0, offset, 6, 60_000)).await), ["late"]);
@@ -86,10 +86,13 @@ async fn every_kind_of_send_reaches_its_light_queues_once() {
 
 #[tokio::test]
 async fn bad_names_and_those_beyond_the_limit_are_refused() {
-    let node = Node::start_newest("maxLmqConsumeQueueNum=2").await;
+    let node = Node::start_newest("enableLmq=false").await;
+    node.connect().await.send("%LMQ%topic", 0, &to(B), "ordinary").await;
+    let node = node.restart("maxLmqConsumeQueueNum=2").await;
     let peer = node.connect().await;
-    peer.create_topic("%LMQ%topic", 1, 6).await;
-    peer.send("T", 0, &to(&format!("{A},{B}")), "1").await;
+    assert_eq!(bodies(&peer.pull("G", "%LMQ%topic", 0, 0).await.0), ["ordinary"]);
+    peer.send("T", 0, &(to(A) + "DELAY\u{1}18\u{2}"), "pending").await;
+    peer.send("T", 0, &to(B), "1").await;
     for (names, reason) in [
         ("plain".to_owned(), "does not start with"),
         ("%LMQ%$T$a".to_owned(), "lite topic"),
@@ -102,9 +105,11 @@ async fn bad_names_and_those_beyond_the_limit_are_refused() {
         let remark = peer.call(send("T", 0, &to(&names), "refused")).await.remark.unwrap_or_default();
         assert!(remark.contains(reason), "{remark}");
     }
-    for request in
-        [create_topic(B, 1, 6), send(B, 0, "", "refused"), send_batch(vec![(to(B), "x".into()); 4_097])]
-    {
+    for request in [
+        create_topic("%LMQ%new", 1, 6),
+        send(B, 0, "", "refused"),
+        send_batch(vec![(to(B), "x".into()); 4_097]),
+    ] {
         assert!(peer.call(request).await.remark.unwrap().contains("light queue"));
     }
     for number in 0..5 {
@@ -143,6 +148,7 @@ async fn messages_and_offsets_survive_the_loss_of_the_index_and_new_ones_jump_ah
     }
     assert_eq!(peer.consumer_offset(GROUP, A, 0).await, (0, Some(40)));
     // The disk may have been rolled back, so a consumer may be far beyond the old end.
+    assert_eq!(peer.pull(GROUP, A, 0, 5_000).await.number("nextBeginOffset"), 40);
     peer.send("T", 0, &to(A), "new").await;
     assert_eq!(read(&peer, A, 5_000).await, ["new"]);
     assert_eq!(read(&peer, A, 99).await, ["99", "new"]);

@@ -12,9 +12,10 @@ use tracing::{info, warn};
 use crate::config::live::FORK_POINTS;
 use crate::node::Node;
 use crate::node::committed_end::CommittedEnd;
+use crate::node::forks::{current, read};
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::notice::{self, NOTICES_SINCE, Notice};
-use crate::node::services::takeover::{ForkPoint, Start, hides_rollback};
+use crate::node::services::takeover::{ForkPoint, hides_rollback};
 use crate::node::submit::{self, SubmitError, Ticket};
 use crate::node::ticks::Ticks;
 use crate::state::Change;
@@ -25,23 +26,8 @@ const HOUR: Duration = Duration::from_secs(3_600);
 /// A topic may keep its messages for longer than the log does, so a short `fileReservedTime` does not shorten the guard.
 const LIFETIME_HOURS_MIN: u64 = 72;
 
-/// The fork points in the log, oldest first, unless the list is unreadable.
-fn read(node: &Node) -> Option<Vec<ForkPoint>> {
-    serde_json::from_str(node.group.tables().properties().get(FORK_POINTS).map_or("[]", |json| json)).ok()
-}
-
 fn recorded(node: &Node) -> Vec<ForkPoint> {
     read(node).unwrap_or_default()
-}
-
-/// The recorded fork points, and those of this node that the log may still lack.
-pub fn current(node: &Node) -> Vec<ForkPoint> {
-    let start = Start {
-        opened_at: node.group.log.opened_at().0,
-        time_ms: node.started_ms,
-        remembered_ends: node.registrar.remembered_ends(),
-    };
-    node.services.takeover.points(|| read(node), &start, node.group.applied_end())
 }
 
 /// Whether neither a name server nor a peer has said if another group has had the name.

@@ -28,6 +28,7 @@ pub use self::rule::Claim;
 use self::rule::Position;
 use crate::node::Node;
 use crate::node::clients::QueueKey;
+use crate::node::forks;
 use crate::node::services::takeover::ForkPoint;
 pub use crate::node::services::verified_consumers::Lookup;
 use crate::state::verifications::{Fact, Occurrence};
@@ -64,7 +65,7 @@ pub fn record_lookup(node: &Node, topic: &str, queue_id: i32, lookup: Lookup) {
 pub fn record_end_lookup(node: &Node, topic: &str, queue_id: i32, client: SocketAddr, end: i64) {
     let state = &node.services.takeover;
     let is_seek = state.is_active() && state.consumers.lock().end_seek(topic, queue_id, client);
-    if !(is_seek && fork_points::current(node).iter().any(|point| point.is_takeover)) {
+    if !(is_seek && forks::current(node).iter().any(|point| point.is_takeover)) {
         record_lookup(node, topic, queue_id, Lookup::Offset(client.ip(), end));
     }
 }
@@ -99,7 +100,7 @@ pub fn is_stale_commit(node: &Node, key: QueueKey<'_>, client: SocketAddr, queue
     let Some(mut doubted) = unconsumed_since_rewind(node, key) else {
         // Another member may have been verified in its place.
         return queue_offset > max
-            && fork_points::current(node).iter().any(|point| !point.is_founding())
+            && forks::current(node).iter().any(|point| !point.is_founding())
             && state.consumers.lock().is_verified(key, client);
     };
     let mut consumers = state.consumers.lock();
@@ -178,7 +179,7 @@ async fn try_check(
     } else {
         consumers.lock().probations.allows_commit(key, client, queue_offset, evidence.has_queried_stored)
     };
-    let mut points = fork_points::current(node);
+    let mut points = forks::current(node);
     points.retain(|point| !point.precedes(evidence.group_verified));
     let may_skip = queue_offset > position.stored.unwrap_or(0) && !is_on_course;
     let ends = if may_skip { queue_ends_at(node, key, &points).await } else { Vec::new() };
@@ -251,7 +252,7 @@ fn position(
 fn record_verification(node: &Node, key: QueueKey<'_>, client: Option<SocketAddr>, now: Occurrence) {
     let fact = Fact::Verified(owned(key), client.map(|client| client.ip()));
     let recorded = node.group.tables().verifications().get(&fact);
-    if !fork_points::current(node).iter().all(|point| point.precedes(recorded)) {
+    if !forks::current(node).iter().all(|point| point.precedes(recorded)) {
         recorder::add(node, &[(fact, now)]);
     }
 }

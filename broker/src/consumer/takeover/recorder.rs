@@ -12,8 +12,9 @@ use raft::Proposal;
 use store::codec;
 use tracing::debug;
 
-use super::{fork_points, stash};
+use super::stash;
 use crate::node::Node;
+use crate::node::forks;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::notice::{self, Notice};
 use crate::node::submit::{self, Ticket};
@@ -130,7 +131,7 @@ async fn prune(node: &Node) {
     let state = &node.services.takeover;
     let unrecorded = state.unrecorded.lock().clone();
     let tables = node.group.tables().clone();
-    let points = fork_points::current(node);
+    let points = forks::current(node);
     state
         .consumers
         .lock()

@@ -10,7 +10,7 @@ use crate::state::light_queues::LightQueues;
 /// The size of each of the two generations of bookmarks.
 const BOOKMARKS_MAX: usize = 8_192;
 
-/// The ends that the queues will have once this term's proposals are applied.
+/// The ends that the queues will have once this term's proposals are applied, or 0 for a reservation.
 #[derive(Default)]
 pub struct AssignedOffsets {
     pub term: u64,
@@ -20,7 +20,9 @@ pub struct AssignedOffsets {
 impl AssignedOffsets {
     /// Forgets the ends that `table` has reached.
     pub fn prune(&mut self, table: &LightQueues) {
-        self.ends.retain(|name, end| *end > table.next_offset(*name));
+        self.ends.retain(
+            |name, end| if *end == 0 { !table.contains(*name) } else { *end > table.next_offset(*name) },
+        );
         self.ends.shrink_to(2 * self.ends.len());
     }
 }

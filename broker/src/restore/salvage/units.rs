@@ -4,11 +4,11 @@ use bytes::BytesMut;
 use protocol::message::{self, MessageView, UnitFields, properties, sys_flag};
 use store::StoredEntry;
 use store::backup::SegmentCopy;
-use store::light::{NameHash, offsets_of};
+use store::light::NameHash;
 
 use crate::restore::error::{RestoreError, io_at};
 use crate::restore::new_store::{NewStore, copy_unit};
-use crate::state::light_queues::{ChangeLightQueues, LIGHT_QUEUES_SINCE};
+use crate::state::light_queues::{ChangeLightQueues, LIGHT_QUEUES_SINCE, offsets_of};
 
 /// Calls `visit` with each entry of `files`, and with its messages that belong to a queue.
 pub(super) fn for_each_entry(

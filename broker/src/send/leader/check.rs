@@ -91,7 +91,7 @@ pub fn validate(
             check_queue(header.queue_id, topic)?;
             destination.layout = TopicLayout::from(topic);
         }
-        None if tables.has_light_queue(&header.topic) => {
+        None if tables.would_hide_light_queue(&header.topic, config.messages.light_queues) => {
             let remark = format!(
                 "{} is a light queue; send to a topic, and name it in INNER_MULTI_DISPATCH",
                 header.topic

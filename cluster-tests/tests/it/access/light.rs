@@ -19,7 +19,8 @@ async fn a_client_needs_the_light_queue_and_the_parent() {
     let (root, app) =
         (admin(cluster, Some(("root", "secret"))).await, admin(cluster, Some(("app", "pw"))).await);
     root.create_user_at(&addr, &user("app", "pw", "Normal")).await.unwrap();
-    let mut acl = allowed(&["Group:app", "Topic:%LMQ%own*", &format!("Topic:{TOPIC}")]);
+    let mut acl = allowed(&["Group:app", "Topic:%LMQ%own*", &format!("Topic:{TOPIC}"), "Topic:%LMQ%own@2"]);
+    acl.policies[0].entries[3].decision = Some("Deny".into());
     acl.policies[0].entries[1..].iter_mut().for_each(|entry| entry.actions.push("Pub".into()));
     root.set_acl_at(&addr, &acl).await.unwrap();
     root.update_broker_config_at(&addr, "accessMode=enforce\nautoCreateTopicEnable=true\n").await.unwrap();
@@ -40,6 +41,7 @@ async fn a_client_needs_the_light_queue_and_the_parent() {
         (&root, send("private", "%LMQ%own;1"), code::SUCCESS),
         (&app, pull("%LMQ%own;1", 0), code::SUCCESS),
         (&app, pull("%LMQ%own;1", 1), code::NO_PERMISSION),
+        (&app, pull("%LMQ%own@2", 0), code::NO_PERMISSION),
         (&app, pull("%LMQ%other", 0), code::NO_PERMISSION),
     ] {
         let response = client.ask_at(&addr, request.clone()).await.unwrap();

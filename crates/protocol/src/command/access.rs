@@ -111,6 +111,8 @@ pub fn can_match(resource: &str) -> bool {
         !name.starts_with(names::RETRY_PREFIX) && names::validate_group(&name.replace('.', "_")).is_ok();
     match kind.trim().to_ascii_lowercase().as_str() {
         "any" | "topic" | "group" | "cluster" if pattern == "*" => true,
+        // Light queues and their groups may have almost any character.
+        "topic" | "group" if name.starts_with(names::LMQ_PREFIX) => !name.contains([',', '*']),
         "topic" | "group" => is_name,
         "cluster" => !name.is_empty() && !name.contains('*'),
         _ => false,
