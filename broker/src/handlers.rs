@@ -267,6 +267,17 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
             &[Permission(Topic, &[Delete])],
             async_handler!(topics::requests::delete_topic),
         ),
+        // Each deletion has an entry of its own, so no sequence number covers the whole list.
+        code::DELETE_TOPIC_IN_BROKER_LIST => leader_only(
+            Never,
+            &[Permission(Topic, &[Delete])],
+            async_handler!(topics::requests::delete_topic_list),
+        ),
+        code::DELETE_SUBSCRIPTION_GROUP_LIST => leader_only(
+            Never,
+            &[Permission(Group, &[Delete])],
+            async_handler!(topics::requests::delete_group_list),
+        ),
         code::GET_ALL_TOPIC_CONFIG => {
             any_node(&[Permission(Topics, &[List])], infallible_handler!(topics::requests::all_topics))
         }

@@ -40,7 +40,7 @@ const _: () = assert!(BODY_AT == 12);
 /// | 7 | `pop-give-back`: returning a popped message without using up a delivery attempt |
 /// | 8 | `set-user`, `users`: access control; TLS between nodes that share a secret |
 /// | 9 | a replicated log start; peer health polling; `identity` 2: the store records the level |
-/// | 10 | send quotas: `set-user-attributes`, `user-attributes`, `sends-users`; the archive |
+/// | 10 | send quotas: `set-user-attributes`, `user-attributes`, `sends-users`; the archive; light queues |
 pub const FEATURE_LEVEL: u16 = 10;
 /// The first feature level at which entries can carry effects, and every command is an effect.
 pub const EFFECTS_SINCE: u16 = 3;

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use protocol::code::dry_run;
 use protocol::command::admin::{
-    CreateGroups, CreateTopics, QueryAssignment, SetMessageRequestMode, SubscriptionGroupConfig,
+    CreateGroups, CreateTopics, DeleteGroups, DeleteTopics, QueryAssignment, SetMessageRequestMode,
+    SubscriptionGroupConfig,
 };
 use protocol::command::heartbeat::{CheckClientConfig, HeartbeatData, LockBatch};
 use protocol::command::pop::BatchAckRequest;
@@ -146,6 +147,8 @@ fn named_resources(request: &Command) -> Result<NamedResources, JsonError> {
             let list = CreateGroups::read(body)?.group_config_list;
             groups.extend(list.into_iter().map(|group| group.group_name));
         }
+        code::DELETE_TOPIC_IN_BROKER_LIST => topics.extend(DeleteTopics::read(body)?.topic_list),
+        code::DELETE_SUBSCRIPTION_GROUP_LIST => groups.extend(DeleteGroups::read(body)?.group_name_list),
         // The names of light queues and their groups may contain separators.
         code::PULL_MESSAGE
         | code::LITE_PULL_MESSAGE
@@ -233,6 +236,18 @@ mod tests {
             (PUB, request(code::SEND_MESSAGE).with("topic", "T"), Some(vec!["Topic:T [Pub]"])),
             (PUB, request(code::SEND_MESSAGE_V2).with("b", "%RETRY%g"), Some(vec!["Group:g [Sub]"])),
             (PUB, request(code::SEND_MESSAGE_V2), None),
+            (
+                SUB,
+                request(code::DELETE_TOPIC_IN_BROKER_LIST)
+                    .with("topic", "V")
+                    .with_body(r#"{"topicList":["T","U"]}"#),
+                Some(vec!["Topic:T [Sub]", "Topic:U [Sub]"]),
+            ),
+            (
+                SUB,
+                request(code::DELETE_SUBSCRIPTION_GROUP_LIST).with_body(r#"{"groupNameList":["g"]}"#),
+                Some(vec!["Group:g [Sub]"]),
+            ),
             (PUB, request(code::END_TRANSACTION), Some(vec![])),
             (PUB, request(code::END_TRANSACTION).with("topic", names::HALF_TOPIC), Some(vec![])),
             (SUB, pull.clone().with("topic", "T"), Some(vec!["Topic:T [Sub]", "Group:g [Sub]"])),

@@ -16,7 +16,7 @@ use super::safety::{self, SafetySettings};
 use super::{AccessMode, BrokerConfig};
 
 /// The properties that may be set at runtime. Code must read them from the live configuration on every use.
-pub const CHANGEABLE: [&str; 28] = [
+pub const CHANGEABLE: [&str; 29] = [
     "accessMode",
     "archiveDeleteDelay",
     "archiveUrl",
@@ -27,6 +27,7 @@ pub const CHANGEABLE: [&str; 28] = [
     "cleanFileForciblyEnable",
     "deleteWhen",
     "diskMaxUsedSpaceRatio",
+    "enableMixedMessageType",
     "fileReservedTime",
     "groupAddress",
     "localRetentionTime",

@@ -66,6 +66,8 @@ pub struct Messages {
     /// `enablePropertyFilter`: whether consumers may filter with SQL92. Default true. RocketMQ's default is
     /// false, which makes such consumers fail at startup.
     pub property_filter: bool,
+    /// `enableMixedMessageType`: whether a topic may get `message.type=MIXED`. Default false.
+    pub mixed_type: bool,
     /// `enableLmq` and `enableMultiDispatch`: whether sends reach the light queues that they name. Default true.
     pub light_queues: bool,
     /// `maxLmqConsumeQueueNum`: the most light queues. Every segment keeps a checkpoint with all of them, so the
@@ -172,6 +174,7 @@ impl Messages {
                 "s",
             ) as u32,
             property_filter: reader.bool("enablePropertyFilter", true),
+            mixed_type: reader.bool("enableMixedMessageType", false),
             light_queues: ["enableLmq", "enableMultiDispatch"].map(|name| reader.bool(name, true))
                 == [true; 2],
             light_queues_max: reader.bounded_integer(

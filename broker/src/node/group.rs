@@ -354,12 +354,7 @@ impl Group {
             }
             self.submit_together(ticket, changes).await
         };
-        match submitted.await {
-            Err(error) if is_partial && error.is_definite() => {
-                Err(SubmitError::Unknown(format!("only the first part of the list was stored: {error}")))
-            }
-            result => result,
-        }
+        submitted.await.map_err(|error| error.in_list(is_partial))
     }
 
     async fn submit_together(&self, ticket: Ticket, changes: Vec<Change>) -> Result<(), SubmitError> {

@@ -30,6 +30,15 @@ impl SubmitError {
     pub fn is_definite(&self) -> bool {
         !matches!(self, Self::Unknown(_))
     }
+
+    /// The error for a whole list of changes, whose earlier ones have taken effect if it `is_partial`.
+    #[must_use]
+    pub fn in_list(self, is_partial: bool) -> Self {
+        if is_partial && self.is_definite() {
+            return Self::Unknown(format!("only the first part of the list was stored: {self}"));
+        }
+        self
+    }
 }
 
 /// The conditions under which a change is proposed.

@@ -8,6 +8,7 @@ use crate::state::retention::{RESERVE_ATTRIBUTE, SIZE_ATTRIBUTE, TIME_ATTRIBUTE}
 use crate::state::{GroupConfig, TopicConfig, WINDOW_ATTRIBUTE};
 
 /// The definition of a topic or group attribute.
+#[derive(Clone, Copy)]
 pub struct Attribute {
     name: &'static str,
     /// Whether it can be changed after creation.
@@ -15,6 +16,7 @@ pub struct Attribute {
     values: Values,
 }
 
+#[derive(Clone, Copy)]
 enum Values {
     OneOf(&'static [&'static str]),
     /// An inclusive range.
@@ -64,6 +66,9 @@ pub const TOPIC_ATTRIBUTES: &[Attribute] = &[
         values: Values::Parsed(parse_size, "a positive size such as 512M or 200G"),
     },
 ];
+/// Takes precedence with `enableMixedMessageType`. Such a topic behaves like one without a type.
+pub const MIXED_TYPE: Attribute =
+    Attribute { name: MESSAGE_TYPE, is_changeable: true, values: Values::OneOf(&["MIXED"]) };
 pub const MESSAGE_TYPE: &str = "message.type";
 const PRIORITY: &str = "PRIORITY";
 

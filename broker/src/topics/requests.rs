@@ -1,13 +1,13 @@
-//! Handlers for topic requests (codes 17, 18, 21, 202, 215, 300, 305, 351 and 7127) and group requests (200,
-//! 201, 207, 225, 352 and 353).
+//! Handlers for topic requests (codes 17, 18, 21, 202, 215, 300, 305, 351, 5002 and 7127) and group requests (200,
+//! 201, 207, 225, 352, 353 and 5003).
 
 use std::sync::Arc;
 
 use protocol::ResponseCode as code;
 use protocol::command::admin::{
-    CreateGroups, CreateTopic, CreateTopics, DeleteGroup, GetTopicConfig, GroupForbidden, GroupList,
-    GroupRequest, SubscriptionGroupConfig, SubscriptionGroupWrapper, TopicConfigWrapper, TopicRequest,
-    UpdateGroupForbidden,
+    CreateGroups, CreateTopic, CreateTopics, DeleteGroup, DeleteGroups, DeleteTopics, GetTopicConfig,
+    GroupForbidden, GroupList, GroupRequest, SubscriptionGroupConfig, SubscriptionGroupWrapper,
+    TopicConfigWrapper, TopicRequest, UpdateGroupForbidden,
 };
 use protocol::route::{TopicConfig as TopicJson, TopicList};
 
@@ -46,6 +46,7 @@ impl From<TopicError> for RequestError {
         let code = match error {
             TopicError::Submit(error) => return error.into(),
             TopicError::Attribute(_)
+            | TopicError::Unsupported(_)
             | TopicError::DedupUnsupported
             | TopicError::QuotasUnsupported
             | TopicError::RetentionUnsupported => code::SYSTEM_ERROR,
@@ -67,7 +68,13 @@ impl From<TopicError> for RequestError {
 
 /// Handles `DELETE_TOPIC_IN_BROKER` (215).
 pub async fn delete_topic(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
-    topic::delete(&node, &request, TopicRequest::read(&request)?.topic).await?;
+    topic::delete(&node, &request, &[TopicRequest::read(&request)?.topic]).await?;
+    Ok(success(&request).into())
+}
+
+/// Handles `DELETE_TOPIC_IN_BROKER_LIST` (5002).
+pub async fn delete_topic_list(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    topic::delete(&node, &request, &DeleteTopics::read(&request.body)?.topic_list).await?;
     Ok(success(&request).into())
 }
 
@@ -147,6 +154,18 @@ impl From<GroupError> for RequestError {
 pub async fn delete_group(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = DeleteGroup::read(&request)?;
     group::delete(&node, &request, header.group_name, header.clean_offset).await?;
+    Ok(success(&request).into())
+}
+
+/// Handles `DELETE_SUBSCRIPTION_GROUP_LIST` (5003).
+pub async fn delete_group_list(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    let DeleteGroups { group_name_list: groups, clean_offset } = DeleteGroups::read(&request.body)?;
+    if groups.is_empty() || groups.iter().any(|group| group.trim().is_empty()) {
+        return Err(RequestError::rejected(code::INVALID_PARAMETER, "The specified group name is blank."));
+    }
+    for (done, group) in groups.into_iter().enumerate() {
+        group::delete(&node, &request, group, clean_offset).await.map_err(|error| error.in_list(done > 0))?;
+    }
     Ok(success(&request).into())
 }
 

@@ -17,7 +17,7 @@ use crate::state::quota::{QUOTAS_SINCE, Quota};
 use crate::state::retention::Retention;
 use crate::state::{Change, FilterType, TopicConfig, WINDOW_ATTRIBUTE};
 use crate::stats::name as stat;
-use crate::topics::attributes::{self, AttributeError, TOPIC_ATTRIBUTES};
+use crate::topics::attributes::{self, AttributeError, MIXED_TYPE, TOPIC_ATTRIBUTES};
 use crate::topics::create;
 use crate::topics::layout::{self, LayoutError};
 
@@ -27,6 +27,15 @@ const ATTRIBUTES_BYTES_MAX: usize = 4_096;
 const PERM_BITS: i32 = 0xf;
 /// Limit on the queues of a topic.
 pub const QUEUES_MAX: i32 = 65_536;
+
+/// RocketMQ's kinds of topic that are left out, each with its workaround.
+const UNSUPPORTED: [(&str, &str); 2] = [
+    ("queue.type=BatchCQ", "batch consume queues; omit queue.type, since every topic takes batches"),
+    (
+        "cleanup.policy=COMPACTION",
+        "compacted topics; use +retention.time=forever to keep every key's last message",
+    ),
+];
 
 /// The reason why a topic operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +61,8 @@ pub enum TopicError {
     AttributesTooLong { bytes: usize },
     #[error("MIXED message type is not supported.")]
     Mixed,
+    #[error("Trireme has no {0}")]
+    Unsupported(&'static str),
     #[error("perm {0} has bits set outside {PERM_BITS}")]
     Perm(i32),
     #[error(transparent)]
@@ -200,16 +211,22 @@ fn build_config(
     if attributes.len() > ATTRIBUTES_BYTES_MAX {
         return Err(TopicError::AttributesTooLong { bytes: attributes.len() });
     }
-    if attributes.split(',').any(|part| part == "+message.type=MIXED") {
+    let sets = |setting| attributes.split(',').any(|part| part.strip_prefix('+') == Some(setting));
+    if let Some((_, advice)) = UNSUPPORTED.iter().find(|(setting, _)| sets(*setting)) {
+        return Err(TopicError::Unsupported(advice));
+    }
+    let is_mixed = sets("message.type=MIXED");
+    if is_mixed && !node.live().messages.mixed_type {
         return Err(TopicError::Mixed);
     }
+    let supported = [is_mixed.then_some(MIXED_TYPE).as_slice(), TOPIC_ATTRIBUTES].concat();
     if requested.perm & !PERM_BITS != 0 {
         return Err(TopicError::Perm(requested.perm));
     }
     let before = existing.map(|topic| &topic.attributes);
     let attributes =
         node.services.recent_removals.drop_repeats(&requested.topic, attributes, before, node.monotonic());
-    let attributes = attributes::apply_changes(&attributes, TOPIC_ATTRIBUTES, before)?;
+    let attributes = attributes::apply_changes(&attributes, &supported, before)?;
     if attributes.contains_key(WINDOW_ATTRIBUTE) && !create::supports_dedup(node) {
         return Err(TopicError::DedupUnsupported);
     }
@@ -252,27 +269,32 @@ pub fn is_system(node: &Node, topic: &str) -> bool {
         || topic == names::reply_topic(cluster)
 }
 
-/// Deletes a topic and records an event with the client's address.
+/// Deletes topics one after another, and records an event for each with the client's address.
 ///
 /// # Errors
-/// Fails for a blank name or a system topic, or if the change does not commit.
-pub async fn delete(node: &Node, request: &Request, topic: String) -> Result<(), TopicError> {
-    if topic.trim().is_empty() {
+/// Deletes none if any name is blank or that of a system topic. Also fails if a change does not commit.
+pub async fn delete(node: &Node, request: &Request, topics: &[String]) -> Result<(), TopicError> {
+    if topics.is_empty() || topics.iter().any(|topic| topic.trim().is_empty()) {
         return Err(TopicError::Blank);
     }
-    if is_system(node, &topic) {
-        return Err(TopicError::System(topic));
+    if let Some(topic) = topics.iter().find(|topic| is_system(node, topic)) {
+        return Err(TopicError::System(topic.clone()));
     }
     if request.is_dry_run() {
         return Ok(());
     }
-    let change = Change::DeleteTopic { topic: topic.clone(), now_ms: node.now_ms() };
-    node.group.submit_with(request.ticket(), vec![change]).await?;
     let client = request.origin.client();
-    let text = format!("{client} deleted topic {topic}");
-    node.events.record("configuration", text, json!({"by": client.to_string(), "topic": topic}));
-    node.stats.remove_topic(&topic);
-    node.clients().pull_offsets.forget_topic(&topic);
+    for (done, topic) in topics.iter().enumerate() {
+        let change = Change::DeleteTopic { topic: topic.clone(), now_ms: node.now_ms() };
+        node.group
+            .submit_with(request.ticket(), vec![change])
+            .await
+            .map_err(|error| error.in_list(done > 0))?;
+        let text = format!("{client} deleted topic {topic}");
+        node.events.record("configuration", text, json!({"by": client.to_string(), "topic": topic}));
+        node.stats.remove_topic(topic);
+        node.clients().pull_offsets.forget_topic(topic);
+    }
     create::publish_routes(node).await;
     Ok(())
 }

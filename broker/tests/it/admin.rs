@@ -362,3 +362,53 @@ async fn retry_settings_that_would_not_work_as_written_are_refused() {
     peer.ok(update(r#""groupRetryPolicy":{"type":"CUSTOMIZED","exponentialRetryPolicy":null}"#)).await;
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_list_is_deleted_only_if_all_of_its_names_are_valid() {
+    let node = Node::start_newest("").await;
+    let peer = node.connect().await;
+    for name in ["A", "B", "C"] {
+        peer.send(name, 0, "", "text").await;
+        peer.pull(name, "A", 0, 0).await;
+        peer.ok(update_offset(name, "A", 0, 1)).await;
+    }
+    let groups = |body: &'static str| Command::request(code::DELETE_SUBSCRIPTION_GROUP_LIST).with_body(body);
+    let topics = |body: &'static str| Command::request(code::DELETE_TOPIC_IN_BROKER_LIST).with_body(body);
+    for request in [
+        groups("{}"),
+        groups(r#"{"groupNameList":["A"," "]}"#),
+        topics("{}"),
+        topics(r#"{"topicList":["A","TBW102"]}"#),
+    ] {
+        assert_eq!(peer.call(request).await.code, ResponseCode::INVALID_PARAMETER);
+    }
+    peer.ok(groups(r#"{"cleanOffset":true,"groupNameList":["B","missing","C"]}"#)).await;
+    peer.ok(topics(r#"{"topicList":["B","missing","C","B"]}"#)).await;
+    for (name, is_kept) in [("A", true), ("B", false), ("C", false)] {
+        assert_eq!(peer.consumer_offset(name, "A", 0).await.1 == Some(1), is_kept);
+        assert_eq!(
+            peer.call(Command::request(code::GET_TOPIC_CONFIG).with("topic", name)).await.code == 0,
+            is_kept
+        );
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn mixed_topics_need_their_switch_and_other_kinds_name_a_workaround() {
+    let node = Node::start("").await;
+    let peer = node.connect().await;
+    let create = |attribute| create_topic("T", 1, 6).with("attributes", attribute);
+    for (attribute, text) in [
+        ("+message.type=MIXED", "not supported"),
+        ("+queue.type=BatchCQ", "omit"),
+        ("+cleanup.policy=COMPACTION", "forever"),
+    ] {
+        assert!(peer.call(create(attribute)).await.remark.unwrap().contains(text));
+    }
+    peer.ok(Command::request(code::UPDATE_BROKER_CONFIG).with_body("enableMixedMessageType=true")).await;
+    peer.ok(create("+message.type=MIXED")).await;
+    let topic = peer.ok(Command::request(code::GET_TOPIC_CONFIG).with("topic", "T")).await;
+    assert_eq!(json(&topic.body)["attributes"]["message.type"], "MIXED");
+    node.stop().await;
+}

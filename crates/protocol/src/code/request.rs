@@ -301,6 +301,10 @@ super::table::codes! {
     AUTH_GET_ACL = 3009,
     /// To the broker.
     AUTH_LIST_ACL = 3010,
+    /// To the broker.
+    DELETE_TOPIC_IN_BROKER_LIST = 5002,
+    /// To the broker.
+    DELETE_SUBSCRIPTION_GROUP_LIST = 5003,
     /// To the broker. A Trireme extension.
     EXPLAIN_MESSAGE = 7110,
     /// To the broker. A Trireme extension.

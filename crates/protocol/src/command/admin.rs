@@ -199,6 +199,20 @@ json_body! {
         pub topic_config_list: Vec<TopicConfig> => "topicConfigList",
     }
 
+    /// Request 5002: topics to delete.
+    pub struct DeleteTopics {
+        /// Their names.
+        pub topic_list: Vec<String> => "topicList",
+    }
+
+    /// Request 5003: consumer groups to delete.
+    pub struct DeleteGroups {
+        /// Whether to delete their offsets too.
+        pub clean_offset: bool => "cleanOffset",
+        /// Their names.
+        pub group_name_list: Vec<String> => "groupNameList",
+    }
+
     /// Request 400: gets the queues that the broker assigns to a consumer.
     pub struct QueryAssignment {
         /// The client.
