@@ -15,8 +15,8 @@ use crate::frontend::{combined_port, http};
 use crate::request::{BatchHandler, HandlerFn, HandlerSpec, RetryPolicy, ServedBy, success};
 use crate::state::Action::{Create, Delete, Get, List, Pub, Sub, Update};
 use crate::{
-    access, admin, assignment, catalog, clients, compat, consumer, locks, lookup, pop, pull, reply, retry,
-    send, timer, topics, transaction, usage, why,
+    access, admin, assignment, catalog, clients, compat, consumer, lite, locks, lookup, pop, pull, reply,
+    retry, send, timer, topics, transaction, usage, why,
 };
 
 /// Wraps a handler that responds immediately.
@@ -95,6 +95,8 @@ const fn at_most_once(spec: HandlerSpec) -> HandlerSpec {
 
 /// The retry policy for a single state change whose response carries nothing but success.
 const RETRY_CHANGE: RetryPolicy = RetryPolicy::BySequence(success_response, &RetryPolicy::Never);
+const RETRY_LITE: RetryPolicy =
+    RetryPolicy::BySequence(lite::wire::rebuild_response, &RetryPolicy::IfNotApplied);
 
 #[expect(clippy::unnecessary_wraps, reason = "must match the signature of `RebuildResponse`")]
 fn success_response(request: &Command, _: &[Bytes]) -> Option<Command> {
@@ -176,6 +178,18 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::POLLING_INFO => {
             leader_only(Idempotent, GET_TOPIC_AND_GROUP, sync_handler!(pop::requests::polling_info))
         }
+        code::SYNC_LITE_SUBSCRIPTIONS => {
+            leader_only(RETRY_LITE, CONSUME, async_handler!(lite::subscribe::sync))
+        }
+        // After an unknown outcome, the caller's next request gives back what this one has leased.
+        code::LEASE_LITE_MESSAGES => leader_only(IfNotApplied, CONSUME, async_handler!(lite::receive::lease)),
+        code::SETTLE_LITE_LEASES => leader_only(RETRY_LITE, CONSUME, async_handler!(lite::settle::settle)),
+        code::GET_BROKER_LITE_INFO => listing(GET_CLUSTER, infallible_handler!(lite::info::broker)),
+        code::GET_PARENT_TOPIC_INFO => listing(GET_TOPIC, sync_handler!(lite::info::parent)),
+        code::GET_LITE_TOPIC_INFO => listing(GET_TOPIC, sync_handler!(lite::info::topic)),
+        code::GET_LITE_CLIENT_INFO => listing(GET_TOPIC_AND_GROUP, sync_handler!(lite::info::client)),
+        code::GET_LITE_GROUP_INFO => listing(GET_GROUP, sync_handler!(lite::info::group)),
+        code::TRIGGER_LITE_DISPATCH => leader_only(Idempotent, GET_GROUP, sync_handler!(lite::info::trigger)),
         code::HEART_BEAT => any_node(CONSUME, async_handler!(clients::requests::heartbeat)),
         code::UNREGISTER_CLIENT => {
             any_node(&[Permission(Group, &[Sub])], infallible_handler!(clients::requests::unregister))

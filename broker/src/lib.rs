@@ -24,6 +24,7 @@ mod frontend;
 mod handlers;
 mod housekeeping;
 mod light;
+mod lite;
 mod locks;
 mod lookup;
 mod metrics;

@@ -1,6 +1,7 @@
 //! Opens a node: the store, the consume queues, the tables and the Raft node.
 
 pub(crate) mod foreign;
+mod waker;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,13 +10,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use parking_lot::{Mutex, RwLock};
 use platform::watch;
 use platform::{AlignedTimer, DiskLock, Platform, Spawner};
-use protocol::message::MessageView;
 use protocol::message::id::UniqueKeys;
 use raft::{Member, NodeConfig, Timing, node_name};
 use rand::Rng;
 use remoting::{Client, ClientConfig};
 use store::archive::{Archive, PartDir};
-use store::{FlushMode, KeyIndex, QueueOffset, QueueOptions, Queues};
+use store::{FlushMode, KeyIndex, QueueOptions, Queues};
 use tokio::sync::mpsc;
 
 use crate::config::{BrokerConfig, FlushDiskType, LiveConfig};
@@ -37,6 +37,7 @@ use crate::node::second_name::SecondName;
 use crate::node::services::archiver::Archiver;
 use crate::node::services::backups::Backups;
 use crate::node::services::lag_cache::LagCache;
+use crate::node::services::lite::clock::LeaseClock;
 use crate::node::services::object_storage::ObjectStorage;
 use crate::node::services::pop::claims::QueueClaims;
 use crate::node::services::pop::waiters::{FORWARDED_POLLS_MAX, PopWaiters};
@@ -53,7 +54,7 @@ use crate::node::services::timer::state::TimerState;
 use crate::node::verified_cache::VerifiedCache;
 use crate::node::write_rate::WriteRate;
 use crate::node::{Clients, Node, Services};
-use crate::state::apply::{AppliedRequests, BrokerApply, Listener, Signals};
+use crate::state::apply::{AppliedRequests, BrokerApply, Signals};
 use crate::state::lock_clock::LockClock;
 use crate::state::{LeaseRange, Tables};
 use crate::stats::Stats;
@@ -188,41 +189,6 @@ pub async fn open_here(config: BrokerConfig, platform: &Platform) -> Result<Open
     Ok(store.into_node(raft, &peers))
 }
 
-/// Wakes held pulls and pops when a message is applied.
-struct LongPollWaker {
-    pulls: Arc<HeldPulls>,
-    pops: [Arc<PopWaiters>; 2],
-    /// Receives the held pulls for which a message has arrived.
-    woken: mpsc::UnboundedSender<HeldPull>,
-}
-
-impl Listener for LongPollWaker {
-    fn on_message(&self, unit: &MessageView<'_>, queue_offset: QueueOffset) {
-        for waiters in self.pops.iter().filter(|waiters| !waiters.is_empty()) {
-            waiters.notify(unit.topic, unit.queue_id, unit.tag_hash());
-        }
-        self.wake_pulls(unit, unit.topic, unit.queue_id, queue_offset.0);
-    }
-
-    fn on_light_message(&self, unit: &MessageView<'_>, offsets: &[(&str, u64)]) {
-        for (name, offset) in offsets {
-            self.wake_pulls(unit, name, 0, *offset);
-        }
-    }
-}
-
-impl LongPollWaker {
-    fn wake_pulls(&self, unit: &MessageView<'_>, topic: &str, queue_id: i32, queue_offset: u64) {
-        if self.pulls.is_empty() {
-            return;
-        }
-        for pull in self.pulls.take_matching(topic, queue_id, queue_offset as i64, unit.tag_hash()) {
-            // The receiver is only dropped at shutdown.
-            let _ = self.woken.send(pull);
-        }
-    }
-}
-
 /// The parts of a node that are opened before Raft starts.
 struct Store {
     config: BrokerConfig,
@@ -281,7 +247,10 @@ fn open_store(
     let live = Arc::new(LiveConfig::new(config.clone()));
     let taken = AppliedRequests::new(platform.rng.rng("run").random());
     let lock_clock = Arc::new(LockClock::new(Arc::clone(&platform.clock)));
-    let waker = LongPollWaker {
+    let (lite_waiters, light_offsets) = (Arc::default(), Arc::default());
+    let waker = waker::LongPollWaker {
+        lite: Arc::clone(&lite_waiters),
+        light_offsets: Arc::clone(&light_offsets),
         pulls: Arc::clone(&held_pulls),
         pops: [&pops, &parked_receives].map(Arc::clone),
         woken,
@@ -349,7 +318,11 @@ fn open_store(
         quota_buckets: Buckets::default(),
         headroom: Headroom::default(),
         archiver: Archiver::default(),
-        light_offsets: Mutex::default(),
+        light_offsets,
+        lite_waiters,
+        lite_clock: LeaseClock::default(),
+        lite: Mutex::default(),
+        lite_letter_claims: TermClaims::default(),
         light_bookmarks: Mutex::default(),
         object_storage: ObjectStorage::default(),
         tls_server: tls::Server::for_hosts(config.tls.clone(), config.network.hosts(), platform)?,

@@ -34,6 +34,7 @@ use crate::housekeeping::{
     second_name, shortage, step_down, system_topics,
 };
 use crate::light;
+use crate::lite;
 use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::submit::{self, Ticket};
@@ -149,6 +150,7 @@ async fn run_until_shutdown(
         .spawn(platform::in_current_group(transaction::run_check_backs(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(revive::revive(Arc::clone(&node), leased, stopping.clone())));
     tasks.spawn(platform::in_current_group(queue_flush::flush(Arc::clone(&node), stopping.clone())));
+    tasks.spawn(platform::in_current_group(lite::upkeep::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(light::expiry::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(settle::run(Arc::clone(&node))));
     tasks.spawn(platform::in_current_group(forward::run(Arc::clone(&node))));

@@ -162,7 +162,13 @@ impl Message {
         };
         let mut message = Self::new(topic, body).with_flag(line.flag.unwrap_or(0));
         for (name, value) in line.properties.into_iter().flatten() {
-            if DELIVERY_PROPERTIES.contains(&name.as_str()) || SEND_PROPERTIES.contains(&name.as_str()) {
+            // The broker derives a lite topic's queue from the topic that the message is sent to.
+            let is_derived = name == properties::INNER_MULTI_DISPATCH
+                && value.get().trim_start_matches('"').starts_with(protocol::command::lite::QUEUE_PREFIX);
+            if is_derived
+                || DELIVERY_PROPERTIES.contains(&name.as_str())
+                || SEND_PROPERTIES.contains(&name.as_str())
+            {
                 continue;
             }
             // A number keeps its text, which a float would round or reformat.

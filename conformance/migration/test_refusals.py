@@ -82,6 +82,13 @@ def test_start_changes_nothing_until_the_concerns_of_the_plan_are_settled(cluste
     assert {topic["step"] for topic in move(cluster, "status")["topics"]} == {"not started"}
 
 
+def test_a_mixed_topic_can_move_once_the_new_group_allows_it(cluster):
+    switch = ["updateBrokerConfig", "-b", cluster.master(NEW), "-k", "enableMixedMessageType", "-v"]
+    cluster.admin(*switch, "true")
+    assert refusal(cluster, "start") == {"skip:batch", "reorder:fifo", "paused:fifo"}
+    cluster.admin(*switch, "false")
+
+
 def test_the_metadata_is_copied(moved):
     for address in map(moved.master, (OLD, NEW)):
         assert "Topic:orders" in moved.admin("getAcl", "-b", address, "-s", "User:shop")

@@ -58,7 +58,7 @@ DIFFERENCES = [
     Difference("exportConfigs|exportMetrics", r"- .*(command failed|NullPointerException|was not written)|\+ (/|export <)", OLD_TOOL, "4"),
     Difference("haStatus", r"[-+] ", REPLICATION),
     Difference("updateTopic, unknown attribute value", r"[-+] .*CODE: 1 DESC: value is not in set: \[",
-               "MIXED is left out: it is refused, and by RocketMQ, too, unless enableMixedMessageType"),
+               "the list has the types of RocketMQ 5.5"),
     Difference("updateTopic, queues below 0", r"- create topic to |- TopicConfig \[topicName=AdminMinus,", BELOW_0),
     Difference("updateTopic, queues below 0", REFUSED + ".*(command failed|CODE: 29)", BELOW_0),
     Difference("topicList|statsAll, all|exportM", r"- (\S+ )?(/topicConfigTable/)?AdminMinus\b", BELOW_0),

@@ -19,7 +19,7 @@ use crate::state::light_queues::{NAMES_PER_BATCH_MAX, can_be_parent};
 use crate::state::{Action, ResourceKind};
 
 /// Header fields that name topics, except in requests with one-letter field names.
-const TOPIC_FIELDS: [&str; 2] = ["topic", "topicList"];
+const TOPIC_FIELDS: [&str; 3] = ["topic", "topicList", "parentTopic"];
 /// Header fields that name consumer groups.
 const GROUP_FIELDS: [&str; 7] =
     ["consumerGroup", "group", "groupName", "srcGroup", "destGroup", "compareGroup", "filterGroups"];

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::arrivals::Arrivals;
@@ -37,18 +36,12 @@ pub(super) async fn by_retention(
         return Ok(());
     }
     let now_ms = node.now_ms();
-    let clock = (is_requested || is_clock_trusted(node).await).then(|| (now_ms, arrivals.clone()));
+    let clock = (is_requested || profiles::is_clock_trusted(node).await).then(|| (now_ms, arrivals.clone()));
     let is_log_due = is_requested || retention::is_due(node)?;
     let mut starts =
         node.run_blocking(move |node| find_starts(node, limited, clock.as_ref(), is_log_due)).await?;
     starts.retain(|topic, _| node.group.tables().retention(topic) == tables.retention(topic));
     cut(writer, starts, node.group.reserve.is_short(node.group.log_start())).await
-}
-
-/// Whether the wall clock has not jumped, and a majority agrees with it.
-async fn is_clock_trusted(node: &Node) -> bool {
-    let agreeing = profiles::survey(node).await.values().filter(|profile| !profile.has_clock_skew()).count();
-    node.clock_jumped_ms.load(Ordering::Relaxed) == 0 && 2 * agreeing > node.group.views.borrow().voters.len()
 }
 
 fn find_starts(

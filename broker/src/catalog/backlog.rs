@@ -7,7 +7,7 @@ use protocol::command::catalog::{Lag, Progress};
 use protocol::command::heartbeat::MessageModel;
 
 use crate::clients::view;
-use crate::consumer::lag::{Position, Unacked, age_ms, oldest};
+use crate::consumer::lag::{Position, Unacked, age_ms, of_lite_group, oldest};
 use crate::consumer::progress::consumed_topics;
 use crate::lookup::store_time_at;
 use crate::node::Node;
@@ -52,7 +52,8 @@ impl<'a> TimeReader<'a> {
         }
         let lagging = || queues.iter().filter(|queue| queue.messages() > 0);
         let now_ms = self.node.now_ms() as i64;
-        let mut age = self.can_afford(lagging().count()).then_some(0);
+        let mut age =
+            (self.can_afford(lagging().count()) && !lagging().any(|queue| queue.is_lite)).then_some(0);
         for queue in lagging() {
             if age.is_some() {
                 let store_ms = self.store_ms(queue.topic, queue.queue_id, queue.first_unconsumed());
@@ -71,6 +72,8 @@ pub struct Backlog<'a> {
     pub queue_id: i32,
     pub position: Position,
     unacked: Unacked,
+    /// Whether it stands for all lite topics of a parent, whose age is unknown.
+    is_lite: bool,
 }
 
 impl Backlog<'_> {
@@ -89,12 +92,16 @@ pub fn backlogs<'a>(node: &Node, group: &str, topic: &'a str) -> Vec<Backlog<'a>
     if is_broadcasting(node, group) {
         return Vec::new();
     }
+    if let Some((position, unacked)) = of_lite_group(node, group, topic) {
+        return vec![Backlog { topic, queue_id: 0, position, unacked, is_lite: true }];
+    }
     let queues = node.group.tables().topic(topic).map_or(0, |topic| topic.read_queue_nums);
     let backlog = |queue_id| Backlog {
         topic,
         queue_id,
         position: Position::of(node, group, topic, queue_id),
         unacked: Unacked::of(node, group, topic, queue_id),
+        is_lite: false,
     };
     (0..queues).map(backlog).collect()
 }

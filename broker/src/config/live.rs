@@ -16,7 +16,7 @@ use super::safety::{self, SafetySettings};
 use super::{AccessMode, BrokerConfig};
 
 /// The properties that may be set at runtime. Code must read them from the live configuration on every use.
-pub const CHANGEABLE: [&str; 29] = [
+pub const CHANGEABLE: [&str; 31] = [
     "accessMode",
     "archiveDeleteDelay",
     "archiveUrl",
@@ -32,6 +32,7 @@ pub const CHANGEABLE: [&str; 29] = [
     "groupAddress",
     "localRetentionTime",
     "longPollingEnable",
+    "maxLiteSubscriptionCount",
     "maxLmqConsumeQueueNum",
     "maxMessageSize",
     "maxTransferBytesOnMessageInDisk",
@@ -39,6 +40,7 @@ pub const CHANGEABLE: [&str; 29] = [
     "maxTransferCountOnMessageInDisk",
     "maxTransferCountOnMessageInMemory",
     "memberCopyBytesPerSecond",
+    "minLiteTTl",
     "rejectTransactionMessage",
     "shortPollingTimeMills",
     "syncFlushTimeout",

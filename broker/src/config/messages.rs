@@ -73,6 +73,10 @@ pub struct Messages {
     /// `maxLmqConsumeQueueNum`: the most light queues. Every segment keeps a checkpoint with all of them, so the
     /// default is one for each KiB of a segment.
     pub light_queues_max: usize,
+    /// `maxLiteSubscriptionCount`: the most subscriptions to lite topics. Default 100,000.
+    pub lite_subscriptions_max: u64,
+    /// `minLiteTTl`: the shortest time after which a lite topic expires. Default 15 minutes.
+    pub lite_expiry_ms_min: u64,
     /// `popInflightMessageThreshold`: the most unacknowledged popped messages per group and queue. Default
     /// 10,000.
     pub pop_inflight_max: u64,
@@ -183,6 +187,13 @@ impl Messages {
                 0..=5_000_000,
                 "",
             ) as usize,
+            lite_subscriptions_max: reader.bounded_integer(
+                "maxLiteSubscriptionCount",
+                100_000,
+                0..=2_000_000,
+                "",
+            ),
+            lite_expiry_ms_min: reader.bounded_integer("minLiteTTl", 900_000, 0..=u64::from(u32::MAX), "ms"),
             pop_inflight_max: reader.bounded_integer(
                 "popInflightMessageThreshold",
                 10_000,

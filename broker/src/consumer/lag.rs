@@ -51,6 +51,23 @@ impl Unacked {
     }
 }
 
+/// The lag of a lite group on its parent, as if all of the parent's messages were in one queue. A blocked lite topic counts as
+/// one message in flight.
+pub fn of_lite_group(node: &Node, group: &str, topic: &str) -> Option<(Position, Unacked)> {
+    let (lag, count) = node
+        .group
+        .tables()
+        .lite()
+        .group(topic, group)
+        .map(|(_, group)| (group.lag, group.leases.blocked_count()))?;
+    let end = node.group.queues.ends_of(topic).into_iter().map(|(_, end)| end).sum::<u64>().max(lag);
+    let next = (end - lag) as i64;
+    Some((
+        Position { stored: Some(next), next, end: end as i64 },
+        Unacked { count: count as i64, ..Unacked::default() },
+    ))
+}
+
 /// The group's most recent offset, whether applied or still buffered.
 pub fn latest_offset(node: &Node, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
     let buffered = node.group.pending_offset(group, topic, queue_id);

@@ -212,6 +212,8 @@ pub enum ResetError {
          single consumer is running, once for each"
     )]
     Broadcasting(String),
+    #[error("group {0} has an offset in each lite topic; to move one, subscribe to it with an offset option")]
+    Lite(String),
     #[error(transparent)]
     Search(#[from] SearchError),
 }
@@ -228,6 +230,9 @@ pub fn rows_to_reset(node: &Node, header: &ResetOffset) -> Result<Vec<OffsetRow>
         };
         if tables.group(&header.group).is_none() {
             return Err(ResetError::UnknownGroup(header.group.clone()));
+        }
+        if tables.lite_parent_of(&header.group) == Some(&header.topic) {
+            return Err(ResetError::Lite(header.group.clone()));
         }
         if let Some(queue_id) = header.queue_id.filter(|id| *id >= 0 && !has_queue(node, topic, *id)) {
             return Err(ResetError::UnknownQueue { queue_id, topic: header.topic.clone() });

@@ -8,7 +8,7 @@ use protocol::command::admin::{
 use protocol::command::offset::{CloneGroupOffset, QueryCorrectionOffset};
 use protocol::names::{self, NameError};
 
-use crate::consumer::lag::{Position, Unacked, latest_offset};
+use crate::consumer::lag::{Position, Unacked, latest_offset, of_lite_group};
 use crate::consumer::offset;
 use crate::lookup::store_time_at;
 use crate::node::Node;
@@ -87,7 +87,20 @@ fn reported_queues(node: &Node, group: &str, topic: &str) -> Vec<i32> {
 /// Returns empty statistics if the topic does not exist.
 fn stats_of_topic(node: &Node, group: &str, topic: &str) -> ConsumeStats {
     let mut stats = ConsumeStats::default();
-    for queue_id in reported_queues(node, group, topic) {
+    let mut queues = reported_queues(node, group, topic);
+    if let Some((Position { next, end, .. }, unacked)) =
+        of_lite_group(node, group, topic).filter(|_| !queues.is_empty())
+    {
+        let offsets = OffsetWrapper {
+            broker_offset: end,
+            consumer_offset: next,
+            last_timestamp: 0,
+            pull_offset: next + unacked.count,
+        };
+        stats.offset_table.insert(node.group.message_queue(topic, 0), offsets);
+        queues.clear();
+    }
+    for queue_id in queues {
         let Position { next: consumer_offset, end: broker_offset, .. } =
             Position::of(node, group, topic, queue_id);
         let last_timestamp = store_time_at(node, topic, queue_id, consumer_offset - 1).unwrap_or(0);
@@ -198,6 +211,12 @@ pub async fn clone_offsets(
 ) -> Result<(), CloneError> {
     names::validate_group(&header.dest_group)?;
     offset::check_movable(node, &header.dest_group)?;
+    if let Some(group) = [&header.src_group, &header.dest_group]
+        .into_iter()
+        .find(|group| node.group.tables().lite_parent_of(group).is_some())
+    {
+        return Err(offset::ResetError::Lite(group.clone()).into());
+    }
     if is_dry_run {
         return Ok(());
     }

@@ -217,7 +217,8 @@ impl From<ResetError> for RequestError {
             ResetError::UnknownGroup(_) => code::SUBSCRIPTION_GROUP_NOT_EXIST,
             ResetError::UnknownQueue { .. }
             | ResetError::ImplausibleTime { .. }
-            | ResetError::Broadcasting(_) => code::INVALID_PARAMETER,
+            | ResetError::Broadcasting(_)
+            | ResetError::Lite(_) => code::INVALID_PARAMETER,
             ResetError::OutOfRange { .. } | ResetError::Search(_) => code::SYSTEM_ERROR,
         };
         Self::rejected(code, error)

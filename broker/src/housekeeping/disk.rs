@@ -55,7 +55,9 @@ pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
 async fn check_disk(node: &Arc<Node>) -> io::Result<()> {
     let (path, segment_bytes) = (&node.config.storage.commitlog, node.config.storage.segment_bytes);
     let appended = node.group.log.ends().appended.0;
-    let space = node.platform.disk.space(path)?;
+    let mut space = node.platform.disk.space(path)?;
+    // No segment can be deleted without a checkpoint at its end, and the newest checkpoint is replaced by a copy.
+    space.available_bytes = space.available_bytes.saturating_sub(2 * node.group.tables().light_bytes());
     let (used, available) = (used_percent(space), space.available_bytes);
     let release_bytes = release_bytes(node, available).await;
     node.group.raft.set_reserved_bytes(release_bytes);

@@ -200,3 +200,10 @@ pub fn safety_alarms(node: &Node) -> Vec<String> {
     });
     profiles.weak_older_builds.iter().cloned().chain(tls).collect()
 }
+
+/// Whether the wall clock has not jumped, and a majority agrees with it.
+pub async fn is_clock_trusted(node: &Node) -> bool {
+    let agreeing = survey(node).await.values().filter(|profile| !profile.has_clock_skew()).count();
+    node.clock_jumped_ms.load(std::sync::atomic::Ordering::Relaxed) == 0
+        && 2 * agreeing > node.group.views.borrow().voters.len()
+}

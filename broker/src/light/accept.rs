@@ -1,19 +1,20 @@
-//! Validates the light queues that a send names.
+//! Validates the light queues and the lite topic that a send names.
 
 use std::collections::HashSet;
 
+use protocol::command::lite;
 use protocol::message::properties::{self, INNER_MULTI_DISPATCH, INNER_MULTI_QUEUE_OFFSET};
 use protocol::{ResponseCode as code, names};
 use store::codec::LEVEL_ADVICE;
 use store::light::{NameHash, format_offsets};
 
+use super::assign::OFFSET_MAX;
 use crate::access::authorize::printable;
 use crate::node::Node;
 use crate::request::Rejection;
 use crate::state::light_queues::{LIGHT_QUEUES_SINCE, NAMES_PER_BATCH_MAX, can_be_parent};
 
-/// RocketMQ's response code `LMQ_QUOTA_EXCEEDED`.
-pub const QUOTA_EXCEEDED: i32 = 2017;
+pub const CURSORS_PER_QUEUE: usize = 2;
 const NAME_BYTES_MAX: usize = 512;
 const NAMES_PER_MESSAGE_MAX: usize = 256;
 
@@ -23,11 +24,17 @@ pub struct Admission {
     /// Whether any message needs [`super::assign::propose`].
     pub has_names: bool,
     /// The number of names in the current send.
-    pub names_in_send: usize,
+    names_in_send: usize,
+    /// Whether its topic has `message.type=LITE`.
+    is_lite: bool,
     new_names: HashSet<NameHash>,
 }
 
 impl Admission {
+    pub fn begin_send(&mut self, is_lite: bool) {
+        (self.names_in_send, self.is_lite) = (0, is_lite);
+    }
+
     /// Checks a message for `topic`, and makes room for its offsets in the properties `stored`.
     ///
     /// # Errors
@@ -37,13 +44,18 @@ impl Admission {
             return Ok(()); // a retry or a dead letter, whose original is in the queues
         }
         properties::remove(stored, INNER_MULTI_QUEUE_OFFSET);
-        let list =
-            properties::get(stored, INNER_MULTI_DISPATCH).filter(|_| node.config.messages.light_queues);
-        let Some(list) = list else { return Ok(()) };
-        let mut seen = HashSet::new();
-        let names: Vec<_> = list.split(',').filter(|name| !name.is_empty() && seen.insert(*name)).collect();
+        let lite_queue = lite_queue(topic, self.is_lite, stored)?;
+        // Once the group has light queues, no single node's file may turn them off.
+        let is_on = || node.config.messages.light_queues || node.group.tables().light_queues().is_enabled;
+        let list = properties::get(stored, INNER_MULTI_DISPATCH).filter(|_| is_on());
+        if list.is_none() && lite_queue.is_none() {
+            return Ok(());
+        }
+        let (names, mut seen) =
+            (list.unwrap_or_default().split(',').chain(lite_queue.as_deref()), HashSet::new());
+        let names: Vec<_> = names.filter(|name| !name.is_empty() && seen.insert(*name)).collect();
         self.names_in_send += names.len();
-        self.check(node, topic, &names)?;
+        self.check(node, topic, &names, lite_queue.as_deref())?;
         let (list, offsets) = (names.join(","), format_offsets(&vec![0; names.len()]));
         properties::set(stored, INNER_MULTI_DISPATCH, &list);
         properties::append(stored, INNER_MULTI_QUEUE_OFFSET, &offsets);
@@ -51,7 +63,13 @@ impl Admission {
         Ok(())
     }
 
-    fn check(&mut self, node: &Node, topic: &str, names: &[&str]) -> Result<(), Rejection> {
+    fn check(
+        &mut self,
+        node: &Node,
+        topic: &str,
+        names: &[&str],
+        lite_queue: Option<&str>,
+    ) -> Result<(), Rejection> {
         let illegal = |remark: String| Err(Rejection::new(code::MESSAGE_ILLEGAL, remark));
         if node.group.views.borrow().group_feature_level < LIGHT_QUEUES_SINCE {
             let remark = format!("light queues require feature level {LIGHT_QUEUES_SINCE}; {LEVEL_ADVICE}");
@@ -70,7 +88,7 @@ impl Admission {
                 ));
             }
         }
-        for name in names {
+        for name in names.iter().filter(|name| Some(**name) != lite_queue) {
             if let Some(problem) = problem_with(node, name) {
                 return illegal(format!(
                     "the light queue {:?} in {INNER_MULTI_DISPATCH} {problem}",
@@ -82,27 +100,50 @@ impl Admission {
     }
 
     fn reserve(&mut self, node: &Node, names: &[&str]) -> Result<(), Rejection> {
-        let (limit, mut assigned) =
-            (node.live().messages.light_queues_max, node.services.light_offsets.lock());
-        let tables = node.group.tables();
-        let table = tables.light_queues();
-        let is_known = |name: &NameHash| table.contains(*name) || assigned.ends.contains_key(name);
-        let hashes = names.iter().map(|name| NameHash::of(name));
-        let new: Vec<_> = hashes.filter(|name| !is_known(name) && !self.new_names.contains(name)).collect();
-        let mut count = table.count() + self.new_names.len() + new.len();
-        if !new.is_empty() && (count..count + assigned.ends.len()).contains(&limit) {
-            assigned.prune(table);
-            count += assigned.ends.keys().filter(|name| !table.contains(**name)).count();
-        }
-        if !new.is_empty() && count > limit {
-            let remark = format!(
-                "{count} light queues would exceed maxLmqConsumeQueueNum={limit}; the existing ones still work"
-            );
-            return Err(Rejection::new(QUOTA_EXCEEDED, remark));
-        }
-        self.new_names.extend(new);
-        Ok(())
+        let (limit, term) = (node.live().messages.light_queues_max, node.group.serving_term());
+        let (assigned, tables) = (node.services.light_offsets.lock(), node.group.tables());
+        let none = HashSet::new();
+        let in_flight = if term == Some(assigned.term) { &assigned.new_names } else { &none };
+        let new = names.iter().filter(|name| !tables.has_light_queue(name)).map(|name| NameHash::of(name));
+        let new: Vec<_> =
+            new.filter(|name| !in_flight.contains(name) && !self.new_names.contains(name)).collect();
+        let count = tables.light_queue_count() + in_flight.len() + self.new_names.len() + new.len();
+        let cursors = tables.light_cursor_count();
+        let excess = if new.is_empty() {
+            return Ok(());
+        } else if count > limit {
+            format!("{count} light queues and lite topics would exceed maxLmqConsumeQueueNum={limit}")
+        } else if cursors > CURSORS_PER_QUEUE * limit {
+            format!(
+                "lite topics have {cursors} consumer offsets, more than twice maxLmqConsumeQueueNum={limit}"
+            )
+        } else if tables.lite().totals.is_full() {
+            "the table of lite topics is full".to_owned()
+        } else {
+            self.new_names.extend(new);
+            return Ok(());
+        };
+        Err(Rejection::new(code::LMQ_QUOTA_EXCEEDED, format!("{excess}; the existing ones still work")))
     }
+}
+
+/// The light queue of a message's lite topic. A message must have one if and only if its topic is a parent.
+fn lite_queue(topic: &str, is_parent: bool, stored: &str) -> Result<Option<String>, Rejection> {
+    let remark = match (properties::get(stored, properties::LITE_TOPIC), is_parent) {
+        (None, false) => return Ok(None),
+        (None, true) => format!(
+            "topic {topic} has message.type=LITE, so a message needs the property {}",
+            properties::LITE_TOPIC
+        ),
+        (Some(_), false) => {
+            format!("the message has a lite topic, but topic {topic} does not have message.type=LITE")
+        }
+        (Some(name), true) => match lite::validate_name(name) {
+            Ok(()) => return Ok(Some(lite::queue_name(topic, name))),
+            Err(error) => error.to_string(),
+        },
+    };
+    Err(Rejection::new(code::MESSAGE_ILLEGAL, remark))
 }
 
 fn problem_with(node: &Node, name: &str) -> Option<String> {
@@ -112,6 +153,10 @@ fn problem_with(node: &Node, name: &str) -> Option<String> {
         _ if name.len() > NAME_BYTES_MAX => format!("exceeds the limit of {NAME_BYTES_MAX} bytes"),
         _ if name.contains(char::is_control) => "contains a control character".to_owned(),
         _ if !node.group.tables().is_light_queue(name) => "has the name of a topic".to_owned(),
+        // Only a salvage of forged offsets gets this far.
+        _ if node.group.tables().next_light_offset(name) > OFFSET_MAX / 10 * 9 => {
+            "has run out of offsets".to_owned()
+        }
         _ => return None,
     })
 }

@@ -5,15 +5,15 @@ use raft::Proposal;
 use store::codec;
 use store::light::NameHash;
 
-use super::accept::QUOTA_EXCEEDED;
+use super::accept::CURSORS_PER_QUEUE;
 use crate::node::Node;
 use crate::node::group::SUBMIT_TIMEOUT;
+use crate::node::lite_writer::LiteWriter;
 use crate::node::submit::{Ticket, submit_effect};
 use crate::request::RequestError;
 use crate::state::Outcome;
 use crate::state::light_queues::ChangeLightQueues;
-
-const CURSORS_PER_QUEUE: usize = 2;
+use crate::state::lite::change::{LiteChange, LiteOutcome};
 
 /// Whether a request for this topic and queue id concerns a light queue.
 pub fn is_light(node: &Node, topic: &str, queue_id: i32) -> bool {
@@ -30,14 +30,12 @@ pub fn queue_ends(node: &Node, topic: &str, queue_id: i32) -> (i64, i64) {
     if !is_light(node, topic, queue_id) {
         return node.group.queue_ends(topic, queue_id);
     }
-    let head = node.group.tables().light_queues().heads.get(&NameHash::of(topic)).copied();
-    head.map_or((0, 0), |head| (head.start as i64, head.end as i64))
+    node.group.tables().light_span(topic).map_or((0, 0), |span| (span.start as i64, span.end as i64))
 }
 
 /// The offset that `group` has stored.
 pub fn get(node: &Node, group: &str, name: &str) -> Option<i64> {
-    let key = (NameHash::of(group), NameHash::of(name));
-    node.group.tables().light_queues().cursors.get(&key).map(|offset| *offset as i64)
+    node.group.tables().light_cursor(group, name).map(|offset| offset as i64)
 }
 
 /// Stores an offset in the current term, or not at all.
@@ -57,7 +55,6 @@ pub async fn commit(node: &Node, group: &str, name: &str, offset: i64) -> Result
     {
         let (tables, limit) =
             (node.group.tables(), CURSORS_PER_QUEUE * node.live().messages.light_queues_max);
-        let table = tables.light_queues();
         if !is_implicit_group(group) && tables.group(group).is_none() {
             return Err(RequestError::rejected(
                 code::SUBSCRIPTION_GROUP_NOT_EXIST,
@@ -65,18 +62,24 @@ pub async fn commit(node: &Node, group: &str, name: &str, offset: i64) -> Result
             ));
         }
         // Without a cursor, the group will start at the queue's first message anyway.
-        if !table.heads.contains_key(&key.1) && offset <= table.next_offset(key.1) {
+        if tables.light_span(name).is_none() && offset <= tables.next_light_offset(name) {
             return Ok(());
         }
-        if !table.is_enabled {
+        if !tables.light_queues().is_enabled {
             return Err(invalid());
         }
-        if table.cursors.len() >= limit && !table.cursors.contains_key(&key) {
+        if tables.light_cursor_count() >= limit && tables.light_cursor(group, name).is_none() {
             let remark = format!(
                 "light queues have reached their limit of {limit} consumer offsets; raise maxLmqConsumeQueueNum"
             );
-            return Err(RequestError::rejected(QUOTA_EXCEEDED, remark));
+            return Err(RequestError::rejected(code::LMQ_QUOTA_EXCEEDED, remark));
         }
+    }
+    if let Some(parent) = protocol::command::lite::parent_of(name) {
+        let outcome = LiteWriter::new(node, Ticket::in_term(term), parent, group)
+            .submit(LiteChange::Commit(key.1, offset))
+            .await?;
+        return if outcome == LiteOutcome::Done { Ok(()) } else { Err(invalid()) };
     }
     let record =
         codec::encode(&ChangeLightQueues::Commit(key, offset)).expect("a fixed-size record always encodes");

@@ -8,7 +8,7 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use protocol::message::{self, MessageView};
 use store::CommitlogOffset;
 use store::light::{Matches, NameHash};
@@ -17,7 +17,7 @@ use tracing::warn;
 use crate::lookup::try_unit_at;
 use crate::node::Node;
 use crate::node::services::light::{Bookmark, Target};
-use crate::state::light_queues::{Head, offsets_of};
+use crate::state::light_queues::{Span, offsets_of};
 
 /// How long one request may search. Clients wait for 3 s.
 pub const SEARCH_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -27,8 +27,7 @@ const STRIDE_BYTES_MIN: u64 = 16 << 10;
 
 /// The search of one queue, as far as it reached when the search began.
 pub struct Search {
-    pub head: Head,
-    name: String,
+    pub span: Span,
     hash: NameHash,
     parents: Vec<String>,
     target: Target,
@@ -41,21 +40,43 @@ impl Search {
     /// Starts or resumes a search, unless the queue does not exist. Does no I/O.
     pub fn new(node: &Node, name: &str, target: Target) -> Option<Self> {
         let (hash, tables) = (NameHash::of(name), node.group.tables());
-        let head = *tables.light_queues().heads.get(&hash)?;
-        let bookmark = node.services.light_bookmarks.lock().take((hash, target)).unwrap_or(match target {
-            Target::QueueOffset(offset) if offset <= head.start => reading_from(head.first.0),
-            _ => Bookmark { undecided: head.first.0..head.last.0 + 1, probe: head.last.0, next: head.last.0 },
-        });
-        let parents = tables.light_queues().parents_of(&head);
-        Some(Self {
-            head,
-            name: name.to_owned(),
-            hash,
-            parents,
-            target,
-            bookmark,
-            candidates: VecDeque::new(),
-        })
+        let parents = match protocol::command::lite::parent_of(name) {
+            Some(parent) => vec![parent.to_owned()],
+            None => tables.light_queues().parents_of(tables.light_queues().heads.get(&hash)?),
+        };
+        Some(Self::within(node, hash, tables.light_span(name)?, parents, target))
+    }
+
+    /// Like [`Self::new`], for a queue that the caller has looked up.
+    pub fn within(node: &Node, hash: NameHash, span: Span, parents: Vec<String>, target: Target) -> Self {
+        let bookmark =
+            node.services.light_bookmarks.lock().take((hash, span.first, target)).unwrap_or(match target {
+                Target::QueueOffset(offset) if offset <= span.start => reading_from(span.first.0),
+                _ => Bookmark {
+                    undecided: span.first.0..span.last.0 + 1,
+                    probe: span.last.0,
+                    next: span.last.0,
+                },
+            });
+        Self { span, hash, parents, target, bookmark, candidates: VecDeque::new() }
+    }
+
+    /// Takes steps until one returns a message, or none is left.
+    ///
+    /// # Errors
+    /// If a step fails, or the monotonic time `deadline` passes.
+    pub fn find(mut self, node: &Node, deadline: Duration) -> io::Result<Option<(u64, Bytes)>> {
+        while !self.is_finished() {
+            let step = if node.monotonic() < deadline {
+                self.step(node)
+            } else {
+                Err(io::Error::other(TIMEOUT_REMARK))
+            };
+            if let Some(found) = step.inspect_err(|_| self.save(node))? {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
     }
 
     /// The commitlog offset at which the next step reads.
@@ -65,14 +86,14 @@ impl Search {
 
     /// Whether no message is left.
     pub fn is_finished(&self) -> bool {
-        self.bookmark.undecided.is_empty() && self.position() > self.head.last
+        self.bookmark.undecided.is_empty() && self.position() > self.span.last
     }
 
     /// Lets the next search for the same message continue here.
     pub fn save(&self, node: &Node) {
         if !self.is_finished() {
             let bookmark = Bookmark { next: self.position().0, ..self.bookmark.clone() };
-            node.services.light_bookmarks.lock().put((self.hash, self.target), bookmark);
+            node.services.light_bookmarks.lock().put((self.hash, self.span.first, self.target), bookmark);
         }
     }
 
@@ -84,7 +105,7 @@ impl Search {
     pub fn step(&mut self, node: &Node) -> io::Result<Option<(u64, Bytes)>> {
         let Bookmark { undecided, probe, next } = self.bookmark.clone();
         let Some(&at) = self.candidates.front() else {
-            let end = if undecided.is_empty() { self.head.last.0 + 1 } else { undecided.end };
+            let end = if undecided.is_empty() { self.span.last.0 + 1 } else { undecided.end };
             if next < end {
                 let found = self.look_up(node, CommitlogOffset(next)..CommitlogOffset(end))?;
                 (self.candidates, self.bookmark.next) = (found.offsets.into(), found.end.0);
@@ -99,8 +120,11 @@ impl Search {
             result => result?,
         };
         let view = unit.as_deref().map(message::parse).transpose().map_err(io::Error::other)?;
-        let offset =
-            view.iter().flat_map(offsets_of).find(|(name, _)| *name == self.name).map(|(_, offset)| offset);
+        let offset = view
+            .iter()
+            .flat_map(offsets_of)
+            .find(|(name, _)| NameHash::of(name) == self.hash)
+            .map(|(_, offset)| offset);
         match view.zip(offset) {
             Some((view, offset)) if !undecided.is_empty() => {
                 let rest = match self.target {
@@ -133,7 +157,7 @@ impl Search {
 
     fn narrow(&mut self, node: &Node, undecided: Range<u64>) {
         let (Range { start, end }, log_start) = (undecided.clone(), node.group.log_start().0);
-        let stride = self.head.last.0.saturating_sub(end).max(STRIDE_BYTES_MIN);
+        let stride = self.span.last.0.saturating_sub(end).max(STRIDE_BYTES_MIN);
         let probe = start.midpoint(end).max(end.saturating_sub(stride));
         // A message in the log must not depend on the bucket.
         let probe = if end > log_start { probe.max(log_start) } else { probe };
@@ -166,19 +190,16 @@ impl Search {
 /// # Errors
 /// If the search fails or takes too long.
 pub fn first_from(node: &Node, name: &str, target: Target) -> io::Result<Option<(u64, i64)>> {
-    let Some(mut search) = Search::new(node, name, target) else { return Ok(None) };
-    let deadline = node.monotonic() + SEARCH_TIMEOUT;
-    while !search.is_finished() {
-        let step = if node.monotonic() < deadline {
-            search.step(node)
-        } else {
-            Err(io::Error::other(TIMEOUT_REMARK))
-        };
-        if let Some((offset, unit)) = step.inspect_err(|_| search.save(node))? {
-            return Ok(Some((offset, message::parse(&unit).map_err(io::Error::other)?.store_timestamp_ms)));
-        }
-    }
-    Ok(None)
+    let Some(search) = Search::new(node, name, target) else { return Ok(None) };
+    let Some((offset, unit)) = search.find(node, node.monotonic() + SEARCH_TIMEOUT)? else { return Ok(None) };
+    Ok(Some((offset, message::parse(&unit).map_err(io::Error::other)?.store_timestamp_ms)))
+}
+
+/// A copy of a message whose queue offset is that in a light queue.
+pub fn with_queue_offset(view: &MessageView<'_>, offset: u64) -> Bytes {
+    let mut copy = BytesMut::from(view.unit);
+    message::seal_unit(&mut copy, offset as i64, view.physical_offset, view.store_timestamp_ms);
+    copy.freeze()
 }
 
 fn reading_from(offset: u64) -> Bookmark {

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use crate::consumer::lag::{Position, age_ms, oldest};
+use crate::consumer::lag::{Position, age_ms, of_lite_group, oldest};
 use crate::lookup::store_time_at;
 use crate::node::Node;
 use crate::node::services::lag_cache::{LagKey, LagKind};
@@ -66,6 +66,9 @@ pub(super) fn compute_all(node: &Node) -> Vec<Lag> {
             offsets.entry(format!("{topic}@{group}")).or_default().entry(queue_id as i32).or_default();
         }
     }
+    offsets.extend(
+        node.group.tables().lite().groups().map(|(topic, group, _)| (format!("{topic}@{group}"), [].into())),
+    );
     let now_ms = node.now_ms() as i64;
     let mut ages = node.services.lag_cache.0.lock();
     let mut lookup = TimeLookup { cached: &ages, current: HashMap::new(), reads_left: READS_MAX };
@@ -80,6 +83,12 @@ pub(super) fn compute_all(node: &Node) -> Vec<Lag> {
             ready: 0,
             ready_age_ms: Some(0),
         };
+        if let Some((position, unacked)) =
+            of_lite_group(node, group, topic).filter(|(position, _)| position.remaining() > 0)
+        {
+            let messages = position.remaining();
+            lag = Lag { messages, age_ms: None, ready: messages - unacked.count, ready_age_ms: None, ..lag };
+        }
         for queue_id in queues.keys() {
             let Position { next: offset, end: max, .. } = Position::of(node, group, topic, *queue_id);
             if offset >= max {

@@ -7,6 +7,7 @@ mod bucket;
 mod clients;
 mod health;
 mod lag;
+mod light;
 mod raft;
 mod storage;
 mod timers;
@@ -54,6 +55,7 @@ fn collect(node: &Node, topics: &[TopicUsage], out: &mut Families<'_>) -> fmt::R
     storage::collect(node, out)?;
     traffic::collect(node, out)?;
     usage::collect(node, topics, out)?;
+    light::collect(node, out)?;
     timers::collect(node, out)?;
     clients::collect(node, out)
 }

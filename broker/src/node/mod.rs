@@ -11,6 +11,7 @@ pub mod forks;
 pub mod group;
 pub mod grpc_addresses;
 pub mod leader;
+pub mod lite_writer;
 pub mod local_time;
 pub mod member_call;
 pub mod notice;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::names;
 use raft::{CallError, Priority, Proposal, ProposeError, Receipt};
-use store::codec::{self, CodecError, MESSAGING_SINCE};
+use store::codec::{self, CodecError, MESSAGING_SINCE, Record};
 
 use crate::node::peer_call::{PeerRequest, PeerResponse};
 use crate::state::{CancelDelayed, Change, ChangeId, NumberedChange, Outcome};
@@ -140,6 +140,16 @@ pub async fn submit_effect(
     proposal: Proposal,
     timeout: Duration,
 ) -> Result<Outcome, SubmitError> {
+    submit_for(raft, ticket, proposal, timeout).await
+}
+
+/// Like [`submit_effect`], for an effect with another type of outcome.
+pub(super) async fn submit_for<O: Record>(
+    raft: &raft::Node,
+    ticket: Ticket,
+    proposal: Proposal,
+    timeout: Duration,
+) -> Result<O, SubmitError> {
     match await_outcome(raft.propose_in(ticket.term, ticket.stamp(proposal)), timeout).await {
         Err(LocalSubmitError::NotLeader { .. }) => Err(SubmitError::NoLeader),
         Err(LocalSubmitError::Other(error)) => Err(error),
@@ -164,10 +174,10 @@ fn with_change(proposal: Proposal, change: &Change, level: u16) -> Result<Propos
     }
 }
 
-async fn await_outcome(
+async fn await_outcome<O: Record>(
     proposed: impl Future<Output = Result<Receipt, ProposeError>>,
     timeout: Duration,
-) -> Result<Outcome, LocalSubmitError> {
+) -> Result<O, LocalSubmitError> {
     let receipt = match tokio::time::timeout(timeout, proposed).await {
         Err(_) => {
             return Err(LocalSubmitError::Other(SubmitError::Unknown(format!(

@@ -79,7 +79,7 @@ pub async fn ack(
 ///
 /// # Errors
 /// Fails if it is not the leader of the ticket's term.
-pub(super) fn pin_to_serving_term(node: &Node, ticket: Ticket) -> Result<Ticket, PopError> {
+pub fn pin_to_serving_term(node: &Node, ticket: Ticket) -> Result<Ticket, PopError> {
     let serving_term = node.group.serving_term();
     let serving_term =
         serving_term.filter(|serving_term| ticket.term.is_none_or(|term| term == *serving_term));

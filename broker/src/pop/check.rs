@@ -82,15 +82,33 @@ pub fn parse_filter(
 /// # Errors
 /// Returns the first check that fails.
 pub async fn check(node: &Node, params: &PopParams) -> Result<(), PopError> {
-    check_topic(node, params)?;
+    let attempt_bytes = params.attempt.as_ref().map_or(0, String::len);
+    if attempt_bytes > ATTEMPT_BYTES_MAX {
+        let remark =
+            format!("attemptId of {attempt_bytes} bytes exceeds the limit of {ATTEMPT_BYTES_MAX} bytes");
+        return rejected(code::INVALID_PARAMETER, remark);
+    }
+    check_topic(node, &params.topic, params.queue_id, params.count)?;
     ensure_group(node, &params.group).await?;
+    check_group(node, &params.group, &params.topic)
+}
+
+/// Checks the permissions of the broker, the topic and an existing group.
+///
+/// # Errors
+/// Returns the first check that fails.
+pub fn check_readable(node: &Node, group: &str, topic: &str) -> Result<(), PopError> {
+    check_topic(node, topic, -1, 1)?;
+    check_group(node, group, topic)
+}
+
+fn check_group(node: &Node, group: &str, topic: &str) -> Result<(), PopError> {
     let tables = node.group.tables();
-    let group = &params.group;
     if !tables.group(group).is_some_and(|config| config.consume_enable) {
         return rejected(code::NO_PERMISSION, format!("subscription group no permission, {group}"));
     }
-    if !tables.may_read(group, &params.topic) {
-        let remark = format!("the consumer group[{group}] is forbidden for topic[{}]", params.topic);
+    if !tables.may_read(group, topic) {
+        let remark = format!("the consumer group[{group}] is forbidden for topic[{topic}]");
         return rejected(code::NO_PERMISSION, remark);
     }
     Ok(())
@@ -110,19 +128,12 @@ pub async fn ensure_group(node: &Node, name: &str) -> Result<(), PopError> {
 /// Limit on an attempt id, which stays in a replicated table until the next attempt. Clients send 36 bytes.
 pub const ATTEMPT_BYTES_MAX: usize = 255;
 
-fn check_topic(node: &Node, params: &PopParams) -> Result<(), PopError> {
-    let PopParams { topic, queue_id, count, attempt, .. } = params;
-    let attempt_bytes = attempt.as_ref().map_or(0, String::len);
-    if attempt_bytes > ATTEMPT_BYTES_MAX {
-        let remark =
-            format!("attemptId of {attempt_bytes} bytes exceeds the limit of {ATTEMPT_BYTES_MAX} bytes");
-        return rejected(code::INVALID_PARAMETER, remark);
-    }
+fn check_topic(node: &Node, topic: &str, queue_id: i32, count: i32) -> Result<(), PopError> {
     if !perm::is_readable(node.live().identity.permission as i32) {
         let remark = format!("the broker[{}] pop message is forbidden", node.group.name());
         return rejected(code::NO_PERMISSION, remark);
     }
-    if *count > pop::MESSAGES_MAX {
+    if count > pop::MESSAGES_MAX {
         let remark = format!(
             "the broker[{}] pop message's num is greater than {}",
             node.group.name(),
@@ -137,7 +148,7 @@ fn check_topic(node: &Node, params: &PopParams) -> Result<(), PopError> {
     if !config.is_readable() {
         return rejected(code::NO_PERMISSION, format!("the topic[{topic}] peeking message is forbidden"));
     }
-    if *queue_id >= config.read_queue_nums {
+    if queue_id >= config.read_queue_nums {
         let remark = format!(
             "queueId[{queue_id}] is illegal, topic:[{topic}] topicConfig.readQueueNums:[{}]",
             config.read_queue_nums

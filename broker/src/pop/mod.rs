@@ -340,7 +340,7 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
     if popped.messages.is_empty() {
         return Ok(RoundResult::Contended);
     }
-    record_stats(node, params, &popped);
+    record_stats(node, &params.topic, &params.group, &popped.messages);
     if popped.rest > 0 {
         node.services.pop_waiters.wake_one(&params.topic, &params.group, params.queue_id.max(ANY_QUEUE));
     }
@@ -397,10 +397,10 @@ fn is_retrying(node: &Node, params: &PopParams, queue: &PoppedQueue) -> bool {
         && node.group.tables().popped(queue).is_some_and(|popped| popped.has_redeliveries(attempt))
 }
 
-fn record_stats(node: &Node, params: &PopParams, popped: &PopResult) {
-    let (count, bytes) =
-        (popped.messages.len() as u64, popped.messages.iter().map(Bytes::len).sum::<usize>());
-    let key = format!("{}@{}", params.topic, params.group);
+/// Counts messages as delivered.
+pub fn record_stats(node: &Node, topic: &str, group: &str, messages: &[Bytes]) {
+    let (count, bytes) = (messages.len() as u64, messages.iter().map(Bytes::len).sum::<usize>());
+    let key = format!("{topic}@{group}");
     node.stats.counter(stat::GROUP_GET_NUMS, &key).add(count);
     node.stats.counter(stat::GROUP_GET_SIZE, &key).add(bytes as u64);
     node.stats.counter(stat::BROKER_GET_NUMS, &node.config.identity.cluster).add(count);

@@ -2,19 +2,17 @@
 
 use std::time::Duration;
 
-use bytes::BytesMut;
-use protocol::message::{self, MessageView, properties};
+use protocol::message::{self, MessageView};
 use store::QueueUnit;
-use store::light::NameHash;
 
 use crate::access::permit_message;
 use crate::light::cursor;
-use crate::light::search::{SEARCH_TIMEOUT, Search, TIMEOUT_REMARK};
+use crate::light::search::{SEARCH_TIMEOUT, Search, TIMEOUT_REMARK, with_queue_offset};
 use crate::node::Node;
 use crate::node::forks;
 use crate::node::services::light::Target;
 use crate::node::services::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
-use crate::node::services::pull::types::{Filter, HeldPull};
+use crate::node::services::pull::types::HeldPull;
 use crate::pull::check::{check_not_banned, readable_queues};
 use crate::pull::error::{InvalidPull, PullError};
 use crate::pull::read::ReadLimits;
@@ -36,7 +34,7 @@ pub struct LightRead {
 /// # Errors
 /// Returns the final result if there is nothing to read.
 pub fn plan(node: &Node, group: &str, name: &str, from: i64) -> Result<LightRead, ReadResult> {
-    let next_offset = node.group.tables().light_queues().next_offset(NameHash::of(name)) as i64;
+    let next_offset = node.group.tables().next_light_offset(name) as i64;
     let empty = |status, next, min, max| ReadResult {
         status,
         requested: from,
@@ -46,18 +44,21 @@ pub fn plan(node: &Node, group: &str, name: &str, from: i64) -> Result<LightRead
         messages: MessageBatch::default(),
     };
     let (min, max) = match Search::new(node, name, Target::QueueOffset(from.max(0) as u64)) {
-        Some(search) if from < search.head.end as i64 => {
-            let result = empty(ReadStatus::Found, from, search.head.start as i64, search.head.end as i64);
+        Some(search) if from < search.span.end as i64 => {
+            let result = empty(ReadStatus::Found, from, search.span.start as i64, search.span.end as i64);
             return Ok(LightRead { search, result, deadline: node.monotonic() + SEARCH_TIMEOUT });
         }
-        Some(search) => (search.head.start as i64, search.head.end as i64),
+        Some(search) => (search.span.start as i64, search.span.end as i64),
         // Its consumer has read a queue that has since expired, or waits for the first message.
         None if (0..=next_offset).contains(&from) => (from, from),
         None => (0, 0),
     };
-    // A new group may have replaced the one that the offset is from, without knowing it.
-    let may_be_foreign =
-        || from < i64::MAX && forks::current(node).iter().any(|point| point.commitlog_offset == 0);
+    // A new group may have replaced the one that the offset is from, without knowing it. So may a new lite topic.
+    let may_be_foreign = || {
+        from < i64::MAX
+            && (protocol::command::lite::parent_of(name).is_some()
+                || forks::current(node).iter().any(|point| point.commitlog_offset == 0))
+    };
     let (status, next) = match max {
         0 => (ReadStatus::NoMessageInQueue, 0),
         _ if from == max => (ReadStatus::OffsetOverflowOne, max),
@@ -117,7 +118,7 @@ fn fill(
         let view = message::parse(&unit).map_err(|error| PullError::Read(error.to_string()))?;
         // This precedes the filter, which would otherwise reveal the properties.
         check_parent(node, pull, &view).map_err(PullError::Invalid)?;
-        if matches(&pull.filter, &view) {
+        if pull.filter.matches(&view) {
             let batch = &mut result.messages;
             let next = QueueUnit { offset: search.position(), size: unit.len() as u32, tag_hash: 0 };
             // The lower limits for old messages would make every batch short.
@@ -125,9 +126,7 @@ fn fill(
                 return Ok(true);
             }
             // A push consumer commits the queue offsets that its messages carry.
-            let mut copy = BytesMut::from(&*unit);
-            message::seal_unit(&mut copy, offset as i64, view.physical_offset, view.store_timestamp_ms);
-            batch.push(copy.freeze(), 1);
+            batch.push(with_queue_offset(&view, offset), 1);
         }
         search.advance_past(offset);
         result.next = offset as i64 + 1;
@@ -146,11 +145,4 @@ fn check_parent(node: &Node, pull: &HeldPull, view: &MessageView<'_>) -> Result<
         readable_queues(&tables, view.topic)?;
     }
     check_not_banned(&tables, &pull.context.header.consumer_group, view.topic)
-}
-
-fn matches(filter: &Filter, view: &MessageView<'_>) -> bool {
-    match filter {
-        Filter::Sql(expression) => expression.matches(properties::parse(&view.properties)),
-        filter => filter.matches_tag(view.tag_hash()),
-    }
 }

@@ -282,7 +282,7 @@ async fn execute_remote(node: Arc<Node>, spec: HandlerSpec, request: Request, si
     let (request, hold) = Hold::choose(&node, request);
     let request = Arc::new(if spec.forwards_client_id { with_client_id(&node, request) } else { request });
     let send = |request| forward_until_resolved(&node, spec, request);
-    let forwarded = if request.code == RequestCode::POP_MESSAGE {
+    let forwarded = if matches!(request.code, RequestCode::POP_MESSAGE | RequestCode::LEASE_LITE_MESSAGES) {
         large_pop::forward(&node, &request, send).await
     } else {
         send(Arc::clone(&request)).await

@@ -21,6 +21,7 @@ use super::salvage::{after_gap, before_gap};
 use super::upload::Uploader;
 use crate::config::BrokerConfig;
 use crate::config::live::RESTORED_AT;
+use crate::state::lite::change::{ChangeLiteTopics, LiteChange, Settlement};
 use crate::state::retention::Retention;
 use crate::state::{AdvanceLogStart, Change, LOG_START_SINCE};
 
@@ -103,9 +104,32 @@ impl NewStore<'_> {
             overdue_messages: self.count_overdue(&self.log.reader()).map_err(io_at(&storage.root))?,
             open_transactions: self.tables.read().half_messages().count() as u64,
         };
+        self.drop_lite_clients()?;
         self.amend(outcome)?;
         self.close()?;
         Ok(outcome)
+    }
+
+    /// Ends the subscriptions and leases of lite topics, which would keep them from their current owners.
+    fn drop_lite_clients(&mut self) -> Result<(), RestoreError> {
+        let table = self.tables.read().lite().clone();
+        for (parent, name, group) in table.groups() {
+            let clients = group.subscriptions.clients().map(|(_, id)| LiteChange::DropClient(id.to_owned()));
+            let give_back = Settlement::Postpone { invisible_ms: 0, lease_id: 0, counts_as_attempt: false };
+            let leases = group
+                .leases
+                .due(u64::MAX)
+                .map(|name| LiteChange::Settle(give_back, group.leases.handles_in(name).collect()));
+            for change in clients.chain(leases) {
+                self.append_effect(&ChangeLiteTopics {
+                    parent: parent.clone(),
+                    group: name.clone(),
+                    now_ms: 0,
+                    change,
+                })?;
+            }
+        }
+        Ok(())
     }
 
     /// Appends the log start and the properties in which the new group differs from the old one.
@@ -116,8 +140,9 @@ impl NewStore<'_> {
         }
         let mut properties = self.source.plan.properties.clone();
         properties.retain(|name, value| self.tables.read().properties().get(name) != Some(value));
-        let has_retention =
-            self.tables.read().topics().any(|topic| Retention::of(&topic.attributes).is_promised());
+        let has_retention = self.tables.read().topics().any(|topic| {
+            Retention::of(&topic.attributes).is_promised() || topic.lite_expiry_minutes().is_some()
+        });
         let may_expire =
             outcome.open_transactions > 0 || has_retention || self.source.plan.archive.bytes() > 0;
         let time = self.source.plan.restored_at_ms.filter(|_| may_expire);

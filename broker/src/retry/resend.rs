@@ -19,6 +19,8 @@ use protocol::{ResponseCode as code, names, perm};
 use raft::Proposal;
 
 use crate::access;
+use crate::light::accept::Admission;
+use crate::light::assign;
 use crate::lookup;
 use crate::node::Node;
 use crate::request::{Rejection, Request};
@@ -47,7 +49,7 @@ enum LetterError {
     #[error("consumer group {0} does not exist; resend with --to-topic instead")]
     NoGroup(String),
     #[error(
-        "the members of {0} are FIFO or pull consumers that read no retry topic; resend with --to-topic instead"
+        "the members of {0} are FIFO, lite or pull consumers that read no retry topic; resend with --to-topic instead"
     )]
     NoReader(String),
     #[error(transparent)]
@@ -66,6 +68,7 @@ pub struct Batch {
     units: BytesMut,
     count: u32,
     new_topics: Vec<TopicConfig>,
+    light: Admission,
 }
 
 /// Reads the letters at the given commitlog offsets and builds their copies. `status` is the result of a
@@ -110,7 +113,8 @@ pub async fn store(node: &Node, request: &Request, batch: Batch) -> Result<Vec<L
     let proposal = with_missing_resources(node, proposal, batch.new_topics, Vec::new()).await;
     let proposal = proposal.map_err(SendError::NotCreated)?;
     let ticket = request.ticket();
-    propose::await_commit(node, node.group.raft.propose_in(ticket.term, ticket.stamp(proposal))).await?;
+    let term = ticket.term.unwrap_or_else(|| node.group.views.borrow().term);
+    propose::await_commit(node, assign::propose(node, term, ticket.stamp(proposal))).await?;
     if has_new_topics {
         create::publish_routes(node).await;
     }
@@ -158,7 +162,7 @@ impl Resend<'_> {
             return Ok(earlier);
         }
         let target = self.target(origin)?;
-        let copy = self.copy(&letter, origin, &target)?;
+        let copy = self.copy(&letter, origin, &target, &mut batch.light)?;
         if self.header.is_to_topic {
             // Anyone who can send to the dead-letter topic can make up a letter's origin.
             access::permit_message(self.node, self.request, &[Action::Pub], &copy)
@@ -231,7 +235,8 @@ impl Resend<'_> {
         letter: &MessageView<'_>,
         origin: &str,
         target: &TopicConfig,
-    ) -> Result<BytesMut, UnitError> {
+        light: &mut Admission,
+    ) -> Result<BytesMut, LetterError> {
         // A copy in the topic is the origin of its own retries, and is not added to light queues again.
         let is_dropped = |name: &&str| {
             DELIVERY_PROPERTIES.contains(name)
@@ -242,6 +247,12 @@ impl Resend<'_> {
         let mut stored = properties::to_text(kept);
         properties::set(&mut stored, properties::UNIQ_KEY, &unique_key(letter));
         properties::append(&mut stored, RESENT_FROM, &letter.physical_offset.to_string());
+        // Lite consumers have no other way to get it.
+        if target.is_lite() {
+            properties::remove(&mut stored, properties::INNER_MULTI_DISPATCH);
+            light.begin_send(true);
+            light.admit(self.node, &target.name, &mut stored).map_err(LetterError::Denied)?;
+        }
         let queue_id = if self.header.is_to_topic {
             let key_hash = letter.property(properties::SHARDING_KEY).map(java_hash_code);
             let spread = key_hash.map_or(letter.queue_offset, i64::from);
@@ -287,10 +298,13 @@ fn pops(node: &Node, group: &str, topic: &str) -> bool {
         && (0..queues).any(|queue_id| tables.popped(&queue(queue_id)).is_some())
 }
 
-/// Whether the group would never read a retry of `topic`: it pops in order, or it has members online and they are
+/// Whether the group would never read a retry of `topic`: it consumes lite topics, it pops in order, or it has members online and they are
 /// pull consumers that do not subscribe to its retry topic.
 pub fn ignores_retries(node: &Node, group: &str, topic: &str) -> bool {
-    // This comes first, because a gRPC simple consumer registers as a pull consumer.
+    if node.group.tables().lite_parent_of(group) == Some(topic) {
+        return true;
+    }
+    // This comes next, because a gRPC simple consumer registers as a pull consumer.
     if pops(node, group, topic) {
         return node.group.tables().group(group).is_some_and(|config| config.consume_message_orderly);
     }

@@ -29,6 +29,7 @@ use crate::state::archive::{ArchiveTable, rows};
 use crate::state::half_messages::parse_half_source;
 use crate::state::legacy_delivery;
 use crate::state::light_queues;
+use crate::state::lite::parent::LiteListener;
 use crate::state::lock_clock::LockClock;
 use crate::state::{
     AppliedChanges, AppliedSends, Change, Effect, LeaseRange, LevelDelivered, NumberedChange, Outcome,
@@ -42,6 +43,14 @@ pub trait Listener: Send + 'static {
 
     /// Called once it is visible in its light queues too, with their names and its offsets.
     fn on_light_message(&self, _unit: &MessageView<'_>, _offsets: &[(&str, u64)]) {}
+
+    /// Called once a pending message has reserved a light queue.
+    fn on_light_reservation(&self, _name: &str) {}
+
+    /// The observer of lite topics.
+    fn lite(&self) -> &dyn LiteListener {
+        &()
+    }
 }
 
 /// Notifications from the state machine to the rest of the broker.
@@ -230,13 +239,13 @@ impl BrokerApply {
 
     fn add_to_light_queues(&self, unit: &MessageView<'_>, offset: CommitlogOffset) {
         let offsets = light_queues::offsets_of(unit);
-        if !offsets.is_empty() {
-            self.tables.write().light_queues.append(unit.topic, offset, &offsets);
-            self.listener.on_light_message(unit, &offsets);
+        for queue in &offsets {
+            self.tables.write().append_light(unit, offset, *queue, self.listener.lite());
         }
-        let pending = light_queues::pending_queues_of(unit);
-        if !pending.is_empty() {
-            self.tables.write().light_queues.reserve(offset, &pending);
+        self.listener.on_light_message(unit, &offsets);
+        for name in light_queues::pending_queues_of(unit) {
+            self.tables.write().reserve_light(name, offset);
+            self.listener.on_light_reservation(name);
         }
     }
 
@@ -291,6 +300,9 @@ impl BrokerApply {
                 &Outcome::Done { changed: self.tables.write().light_queues.apply(change) },
                 log_index,
             ),
+            Effect::ChangeLiteTopics(effect) => {
+                encode_outcome(&self.tables.write().change_lite(effect, self.listener.lite()), log_index)
+            }
             Effect::SetUserAttributes(effect) => {
                 let changed = self.tables.write().set_user_attributes(effect);
                 encode_outcome(&Outcome::Done { changed }, log_index)
@@ -346,9 +358,7 @@ impl BrokerApply {
             // The receiver is dropped only at shutdown.
             let _ = self.signals.leased.send(leased);
         }
-        let value = codec::encode(&outcome)
-            .inspect_err(|error| error!(log_index, %error, "failed to encode the outcome of an effect"));
-        Bytes::from(value.unwrap_or_default())
+        encode_outcome(&outcome, log_index)
     }
 
     fn apply_change(&self, change: &Change) -> Outcome {
@@ -432,7 +442,7 @@ impl BrokerApply {
 
 /// Encodes an outcome for the proposer. On failure it returns an empty value, which the proposer treats as
 /// unknown.
-fn encode_outcome(outcome: &Outcome, log_index: u64) -> Bytes {
+fn encode_outcome(outcome: &impl codec::Record, log_index: u64) -> Bytes {
     let value = codec::encode(outcome)
         .inspect_err(|error| error!(log_index, %error, "failed to encode the outcome of an effect"));
     Bytes::from(value.unwrap_or_default())
@@ -537,6 +547,10 @@ impl Apply for BrokerApply {
 
     fn holds_feature_level(&self) -> bool {
         self.tables.read().holds_feature_level()
+    }
+
+    fn checkpoint_bytes(&self) -> u64 {
+        self.tables.read().light_bytes()
     }
 
     fn requires_sync_flush(&self) -> bool {

@@ -8,6 +8,7 @@ use store::codec::{self, CodecError, EFFECTS_SINCE, Record};
 
 use super::archive::{ChangeArchive, ExpireMessages};
 use super::light_queues::ChangeLightQueues;
+use super::lite::change::ChangeLiteTopics;
 use super::verifications::ChangeVerifications;
 use super::{
     Ack, AdvanceLogStart, CancelDelayed, Change, ChangeLease, GiveBack, HalfEnded, HalvesChecked,
@@ -62,6 +63,8 @@ pub enum Effect {
     ChangeVerifications(ChangeVerifications),
     /// Changes the table of light queues.
     ChangeLightQueues(ChangeLightQueues),
+    /// Changes the table of lite topics.
+    ChangeLiteTopics(ChangeLiteTopics),
     /// Records the sequence numbers of its units. It changes no table.
     SendRange(SendRange),
     /// Assigns a sequence number to the preceding effects. It changes no table.
@@ -98,6 +101,7 @@ impl Effect {
             Some(ExpireMessages::KIND) => codec::decode(record).map(Self::ExpireMessages),
             Some(ChangeVerifications::KIND) => codec::decode(record).map(Self::ChangeVerifications),
             Some(ChangeLightQueues::KIND) => codec::decode(record).map(Self::ChangeLightQueues),
+            Some(ChangeLiteTopics::KIND) => codec::decode(record).map(Self::ChangeLiteTopics),
             _ => codec::decode(record).map(Self::Change),
         }
     }

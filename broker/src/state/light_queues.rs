@@ -18,15 +18,37 @@ const PARENTS_MAX: usize = 4;
 /// A consumer group and a light queue.
 pub type CursorKey = (NameHash, NameHash);
 
-/// One light queue. Its offsets increase in log order, but may have gaps.
+/// The ends of a light queue. Its offsets increase in log order, but may have gaps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Head {
+pub struct Span {
     /// The queue offset of its first message, which may have expired.
     pub start: u64,
     /// The queue offset after its last message.
     pub end: u64,
     pub first: CommitlogOffset,
     pub last: CommitlogOffset,
+}
+
+impl Span {
+    pub(super) fn of_message(offset: u64, at: CommitlogOffset) -> Self {
+        Self { start: offset, end: offset + 1, first: at, last: at }
+    }
+
+    /// A salvage may add an old message again, at any commitlog offset.
+    pub(super) fn union(self, other: Self) -> Self {
+        Self {
+            start: self.start.min(other.start),
+            end: self.end.max(other.end),
+            first: self.first.min(other.first),
+            last: self.last.max(other.last),
+        }
+    }
+}
+
+/// One light queue, other than a lite topic's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Head {
+    pub span: Span,
     /// The hashes of its parents, followed by zeros. With more parents than fit, all are zero.
     parents: [u32; PARENTS_MAX],
 }
@@ -87,17 +109,12 @@ impl Section for LightQueues {
 impl LightQueues {
     /// The lowest offset that the queue's next message may get.
     pub fn next_offset(&self, name: NameHash) -> u64 {
-        self.heads.get(&name).map_or(self.floor, |head| head.end)
+        self.heads.get(&name).map_or(self.floor, |head| head.span.end)
     }
 
     /// The number of queues, including reserved ones.
     pub fn count(&self) -> usize {
         self.heads.len() + self.reservations.len()
-    }
-
-    /// Whether a queue exists or is reserved.
-    pub fn contains(&self, name: NameHash) -> bool {
-        self.heads.contains_key(&name) || self.reservations.contains_key(&name)
     }
 
     /// The topics that may hold a queue's messages.
@@ -113,28 +130,16 @@ impl LightQueues {
         }
     }
 
-    /// Adds a message of `topic` to its queues. A salvage may add an old one again, at any commitlog offset.
-    pub(super) fn append(&mut self, topic: &str, at: CommitlogOffset, offsets: &[(&str, u64)]) {
+    /// Adds a message of `topic` to a queue.
+    pub(super) fn append(&mut self, topic: &str, name: NameHash, span: Span) {
         let parent @ (hash, _) = parent_row(topic);
         self.parents.insert(parent);
-        for &(name, start) in offsets {
-            let name = NameHash::of(name);
-            self.reservations.remove(&name);
-            let new = Head { start, end: start + 1, first: at, last: at, parents: [hash, 0, 0, 0] };
-            let head = self.heads.entry(name).or_insert(new);
-            (head.start, head.first) = (head.start.min(start), head.first.min(at));
-            (head.end, head.last) = (head.end.max(new.end), head.last.max(at));
-            match head.parents.iter().position(|other| [hash, 0].contains(other)) {
-                Some(slot) if head.parents[0] != 0 => head.parents[slot] = hash,
-                _ => head.parents = [0; PARENTS_MAX],
-            }
+        let head = self.heads.entry(name).or_insert(Head { span, parents: [hash, 0, 0, 0] });
+        head.span = head.span.union(span);
+        match head.parents.iter().position(|other| [hash, 0].contains(other)) {
+            Some(slot) if head.parents[0] != 0 => head.parents[slot] = hash,
+            _ => head.parents = [0; PARENTS_MAX],
         }
-    }
-
-    /// Reserves the queues of the pending message at `at`.
-    pub(super) fn reserve(&mut self, at: CommitlogOffset, names: &[NameHash]) {
-        let new = names.iter().filter(|name| !self.heads.contains_key(*name));
-        self.reservations.extend(new.map(|name| (*name, at)));
     }
 
     /// Returns whether the change was accepted.
@@ -186,13 +191,13 @@ pub fn offsets_of<'v>(view: &'v MessageView<'_>) -> Vec<(&'v str, u64)> {
 }
 
 /// The light queues that a delayed or half message will join.
-pub fn pending_queues_of(view: &MessageView<'_>) -> Vec<NameHash> {
+pub fn pending_queues_of<'v>(view: &'v MessageView<'_>) -> Vec<&'v str> {
     if !names::is_system_topic(view.topic)
         || !view.property(properties::REAL_TOPIC).is_some_and(can_be_parent)
     {
         return Vec::new();
     }
-    store::light::listed_offsets(view).into_iter().map(|(name, _)| NameHash::of(name)).collect()
+    store::light::listed_offsets(view).into_iter().map(|(name, _)| name).collect()
 }
 
 fn parent_row(topic: &str) -> (u32, String) {
@@ -208,8 +213,8 @@ mod tests {
     #[test]
     fn encoding_is_stable() {
         let (mut table, key) = (LightQueues::default(), (NameHash::of("CG"), NameHash::of("%LMQ%a")));
-        table.append("T", CommitlogOffset(100), &[("%LMQ%a", 7)]);
-        table.reserve(CommitlogOffset(200), &[key.0, key.1]);
+        table.append("T", NameHash::of("%LMQ%a"), Span::of_message(7, CommitlogOffset(100)));
+        table.reservations.insert(key.0, CommitlogOffset(200));
         let changes = [
             Enable,
             Commit(key, 8),
@@ -225,11 +230,14 @@ mod tests {
     #[test]
     fn a_queue_knows_its_first_parents_and_follows_its_messages_down_in_a_salvage() {
         let mut table = LightQueues::default();
-        table.append("unrelated", CommitlogOffset(1), &[("b", 0)]);
+        table.append("unrelated", NameHash::of("b"), Span::of_message(0, CommitlogOffset(1)));
         for (at, parents) in [(9, 1), (8, 2), (7, 3), (6, 4), (5, 6), (4, 7)] {
-            table.append(&format!("T{at}"), CommitlogOffset(at), &[("a", 0)]);
+            table.append(&format!("T{at}"), NameHash::of("a"), Span::of_message(0, CommitlogOffset(at)));
             let head = table.heads[&NameHash::of("a")];
-            assert_eq!((head.first.0, head.last.0, table.parents_of(&head).len()), (at, 9, parents));
+            assert_eq!(
+                (head.span.first.0, head.span.last.0, table.parents_of(&head).len()),
+                (at, 9, parents)
+            );
         }
     }
 
@@ -237,13 +245,13 @@ mod tests {
     fn a_send_that_races_with_the_removal_survives_in_either_order() {
         for is_removed_first in [true, false] {
             let (mut table, name) = (LightQueues::default(), NameHash::of("a"));
-            table.append("T", CommitlogOffset(100), &[("a", 0)]);
+            table.append("T", NameHash::of("a"), Span::of_message(0, CommitlogOffset(100)));
             if is_removed_first {
                 table.apply(&RemoveQueues(vec![(name, 1)]));
             }
-            table.append("U", CommitlogOffset(200), &[("a", 1)]);
+            table.append("U", NameHash::of("a"), Span::of_message(1, CommitlogOffset(200)));
             table.apply(&RemoveQueues(vec![(name, 1)]));
-            assert_eq!(table.heads[&name].end, 2);
+            assert_eq!(table.heads[&name].span.end, 2);
             assert_eq!(table.parents_of(&table.heads[&name]).len(), if is_removed_first { 1 } else { 2 });
         }
     }

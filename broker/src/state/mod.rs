@@ -23,6 +23,8 @@ mod half_effects;
 mod half_messages;
 pub mod legacy_delivery;
 pub mod light_queues;
+mod light_tables;
+pub mod lite;
 mod lock;
 pub mod lock_clock;
 mod log_start;

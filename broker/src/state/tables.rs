@@ -22,6 +22,7 @@ use super::groups::Groups;
 use super::half_effects::{HalfEnded, HalvesChecked};
 use super::half_messages::{HalfMessages, HalfNotOpen, HalfSource};
 use super::light_queues::LightQueues;
+use super::lite::table::LiteTopics;
 use super::lock::QueueLocks;
 use super::log_start::{AdvanceLogStart, LogStart};
 use super::offsets::{ConsumerOffsets, PendingResets};
@@ -113,6 +114,7 @@ tables! {
     archive: ArchiveTable,
     verifications: Verifications,
     light_queues: LightQueues,
+    lite: LiteTopics,
 }
 
 /// The limit on the tables' total size. They live in memory, so requests that would grow them further are
@@ -138,7 +140,7 @@ impl Tables {
                 self.drop_topic(topic);
                 done(changed)
             }
-            Change::PutGroups { groups, only_new, now_ms } => self.groups.put(groups, *only_new, *now_ms),
+            Change::PutGroups { groups, only_new, now_ms } => self.put_groups(groups, *only_new, *now_ms),
             Change::DeleteGroup { group, clean_offsets, now_ms } => {
                 self.delete_retry_topics(change, *now_ms);
                 done(self.delete_group(group, *clean_offsets, *now_ms))
@@ -204,8 +206,24 @@ impl Tables {
         }
     }
 
+    fn put_groups(&mut self, groups: &[GroupConfig], only_new: bool, now_ms: u64) -> Outcome {
+        let parents: Vec<_> =
+            groups.iter().map(|group| self.lite_parent_of(&group.name).map(str::to_owned)).collect();
+        let outcome = self.groups.put(groups, only_new, now_ms);
+        for (GroupConfig { name, .. }, parent) in groups.iter().zip(parents) {
+            self.lite.rebind(name, parent.as_deref(), self.groups.by_name.get(name));
+        }
+        outcome
+    }
+
+    /// The parent whose lite topics `group` consumes.
+    pub fn lite_parent_of(&self, group: &str) -> Option<&str> {
+        self.group(group)?.lite_parent()
+    }
+
     /// Deletes a group and returns whether it existed.
     fn delete_group(&mut self, group: &str, clean_offsets: bool, now_ms: u64) -> bool {
+        self.lite.rebind(group, self.groups.by_name.get(group).and_then(GroupConfig::lite_parent), None);
         let changed = self.groups.remove(group, now_ms);
         if clean_offsets {
             self.offsets.drop_group(group);
@@ -374,14 +392,19 @@ impl Tables {
         self.verifications.add(&change.added);
     }
 
-    /// The topics that `group` has stored offsets on.
+    /// The topics that `group` has stored offsets on, and the parent of its lite topics.
     pub fn topics_consumed_by<'a>(&'a self, group: &str) -> impl Iterator<Item = &'a str> {
-        self.offsets.offsets.get(group).into_iter().flat_map(|topics| topics.keys().map(String::as_str))
+        let parent = self.lite_parent_of(group);
+        let topics =
+            self.offsets.offsets.get(group).into_iter().flat_map(|topics| topics.keys().map(String::as_str));
+        topics.filter(move |topic| Some(*topic) != parent).chain(parent)
     }
 
-    /// The groups that have stored offsets on `topic`.
+    /// The groups that have stored offsets on `topic`, or consume its lite topics.
     pub fn groups_consuming<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a str> {
-        self.offsets.groups_of(topic)
+        let bound =
+            self.lite.parent(topic).into_iter().flat_map(|parent| parent.groups.keys().map(String::as_str));
+        self.offsets.groups_of(topic).filter(|group| self.lite.group(topic, group).is_none()).chain(bound)
     }
 
     /// Every stored offset as `topic@group` -> queue id -> offset, the layout of `consumerOffset.json`.

@@ -2,7 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use protocol::command::lite::BIND_ATTRIBUTE;
+use protocol::names;
+
 use crate::config::units::{parse_count, parse_time};
+use crate::state::light_queues::can_be_parent;
+use crate::state::lite::attributes as lite;
 use crate::state::quota::{BYTES_ATTRIBUTE, MESSAGES_ATTRIBUTE, parse_size};
 use crate::state::retention::{RESERVE_ATTRIBUTE, SIZE_ATTRIBUTE, TIME_ATTRIBUTE};
 use crate::state::{GroupConfig, TopicConfig, WINDOW_ATTRIBUTE};
@@ -25,6 +30,11 @@ enum Values {
     Parsed(fn(&str) -> Option<u64>, &'static str),
 }
 
+const fn changeable(name: &'static str, values: Values) -> Attribute {
+    Attribute { name, is_changeable: true, values }
+}
+
+const FLAG_VALUES: Values = Values::OneOf(&["true", "false"]);
 const DURATION_VALUES: Values = Values::Range(-1, i64::MAX);
 const MESSAGE_QUOTA: Attribute = Attribute {
     name: MESSAGES_ATTRIBUTE,
@@ -48,8 +58,18 @@ pub const TOPIC_ATTRIBUTES: &[Attribute] = &[
     Attribute {
         name: MESSAGE_TYPE,
         is_changeable: true,
-        values: Values::OneOf(&["UNSPECIFIED", "TRANSACTION", "FIFO", "DELAY", "NORMAL", PRIORITY]),
+        values: Values::OneOf(&[
+            "UNSPECIFIED",
+            "TRANSACTION",
+            "FIFO",
+            "MIXED",
+            "DELAY",
+            "NORMAL",
+            PRIORITY,
+            lite::LITE_TYPE,
+        ]),
     },
+    changeable(lite::EXPIRY, Values::Range(-1, 30 * 24 * 60)),
     Attribute { name: RESERVE_ATTRIBUTE, is_changeable: true, values: DURATION_VALUES },
     // A Trireme extension: the deduplication window in seconds.
     Attribute { name: WINDOW_ATTRIBUTE, is_changeable: true, values: DURATION_VALUES },
@@ -66,15 +86,27 @@ pub const TOPIC_ATTRIBUTES: &[Attribute] = &[
         values: Values::Parsed(parse_size, "a positive size such as 512M or 200G"),
     },
 ];
-/// Takes precedence with `enableMixedMessageType`. Such a topic behaves like one without a type.
-pub const MIXED_TYPE: Attribute =
-    Attribute { name: MESSAGE_TYPE, is_changeable: true, values: Values::OneOf(&["MIXED"]) };
 pub const MESSAGE_TYPE: &str = "message.type";
 const PRIORITY: &str = "PRIORITY";
 
-/// The group attributes, following `SubscriptionGroupAttributes` in RocketMQ 5.4.
-pub const GROUP_ATTRIBUTES: &[Attribute] =
-    &[Attribute { name: PRIORITY_FACTOR, is_changeable: true, values: Values::Range(0, 100) }];
+/// The group attributes, following `SubscriptionGroupAttributes` in RocketMQ 5.5.
+pub const GROUP_ATTRIBUTES: &[Attribute] = &[
+    changeable(PRIORITY_FACTOR, Values::Range(0, 100)),
+    changeable(
+        BIND_ATTRIBUTE,
+        Values::Parsed(
+            |name| (names::validate_topic(name).is_ok() && can_be_parent(name)).then_some(0),
+            "the name of an ordinary topic",
+        ),
+    ),
+    changeable(lite::MODEL, Values::OneOf(&["Shared", lite::EXCLUSIVE])),
+    changeable(lite::WILDCARD, FLAG_VALUES),
+    changeable(lite::RESET_ON_TAKEOVER, FLAG_VALUES),
+    changeable(lite::RESET_ON_UNSUBSCRIBE, FLAG_VALUES),
+    changeable(lite::CLIENT_QUOTA, Values::Range(-1, i64::MAX)),
+    // It sizes a queue that only RocketMQ has.
+    changeable("lite.sub.client.max.event.cnt", Values::Range(10, i64::MAX)),
+];
 const PRIORITY_FACTOR: &str = "priority.factor";
 
 /// Whether pops return this topic's messages in priority order.

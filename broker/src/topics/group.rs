@@ -3,11 +3,13 @@
 use protocol::command::admin::{SubscriptionGroupConfig, UpdateGroupForbidden};
 use protocol::names::{self, NameError};
 use serde_json::json;
+use store::codec::LEVEL_ADVICE;
 
 use crate::light;
 use crate::node::Node;
 use crate::node::submit::{SubmitError, Ticket};
 use crate::request::{Rejection, Request};
+use crate::state::light_queues::LIGHT_QUEUES_SINCE;
 use crate::state::{Change, GroupConfig, TopicConfig};
 use crate::topics::attributes::{self, AttributeError, GROUP_ATTRIBUTES};
 use crate::topics::create;
@@ -32,6 +34,8 @@ pub enum GroupError {
     RetryPolicy(#[from] RetryPolicyError),
     #[error("retryMaxTimes {0} would mean no retries, not unlimited ones; use 0 or a large number")]
     NegativeRetries(i32),
+    #[error("lite topics require feature level {LIGHT_QUEUES_SINCE}; {LEVEL_ADVICE}")]
+    LiteUnsupported,
     #[error(transparent)]
     Attributes(#[from] AttributeError),
     /// The group does not exist and cannot be created automatically.
@@ -68,7 +72,12 @@ pub async fn update(
             ..group
         })
     });
-    let groups = groups.collect::<Result<_, _>>()?;
+    let groups = groups.collect::<Result<Vec<_>, _>>()?;
+    if groups.iter().any(|group| group.lite_parent().is_some())
+        && node.group.views.borrow().group_feature_level < LIGHT_QUEUES_SINCE
+    {
+        return Err(GroupError::LiteUnsupported);
+    }
     if request.is_dry_run() {
         return Ok(());
     }

@@ -49,6 +49,7 @@ impl From<TopicError> for RequestError {
             | TopicError::Unsupported(_)
             | TopicError::DedupUnsupported
             | TopicError::QuotasUnsupported
+            | TopicError::LiteUnsupported
             | TopicError::RetentionUnsupported => code::SYSTEM_ERROR,
             TopicError::InvalidName(_)
             | TopicError::Blank
@@ -144,6 +145,7 @@ impl From<GroupError> for RequestError {
             | GroupError::RetryQueues(_)
             | GroupError::RetryPolicy(_)
             | GroupError::NegativeRetries(_)
+            | GroupError::LiteUnsupported
             | GroupError::RetryPolicyTooLong { .. } => code::INVALID_PARAMETER,
         };
         Self::rejected(code, error)

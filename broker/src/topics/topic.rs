@@ -13,11 +13,12 @@ use crate::node::Node;
 use crate::node::submit::SubmitError;
 use crate::request::Request;
 use crate::state::archive::ARCHIVE_SINCE;
+use crate::state::light_queues::{LIGHT_QUEUES_SINCE, can_be_parent};
 use crate::state::quota::{QUOTAS_SINCE, Quota};
 use crate::state::retention::Retention;
 use crate::state::{Change, FilterType, TopicConfig, WINDOW_ATTRIBUTE};
 use crate::stats::name as stat;
-use crate::topics::attributes::{self, AttributeError, MIXED_TYPE, TOPIC_ATTRIBUTES};
+use crate::topics::attributes::{self, AttributeError, TOPIC_ATTRIBUTES};
 use crate::topics::create;
 use crate::topics::layout::{self, LayoutError};
 
@@ -71,6 +72,8 @@ pub enum TopicError {
     DedupUnsupported,
     #[error("quotas require feature level {QUOTAS_SINCE}; {LEVEL_ADVICE}")]
     QuotasUnsupported,
+    #[error("lite topics require feature level {LIGHT_QUEUES_SINCE}; {LEVEL_ADVICE}")]
+    LiteUnsupported,
     #[error("retention by topic requires feature level {ARCHIVE_SINCE}; {LEVEL_ADVICE}")]
     RetentionUnsupported,
     #[error(transparent)]
@@ -215,18 +218,22 @@ fn build_config(
     if let Some((_, advice)) = UNSUPPORTED.iter().find(|(setting, _)| sets(*setting)) {
         return Err(TopicError::Unsupported(advice));
     }
-    let is_mixed = sets("message.type=MIXED");
-    if is_mixed && !node.live().messages.mixed_type {
+    if sets("message.type=LITE") && node.group.views.borrow().group_feature_level < LIGHT_QUEUES_SINCE {
+        return Err(TopicError::LiteUnsupported);
+    }
+    if sets("message.type=LITE") && !can_be_parent(&requested.topic) {
+        return Err(TopicError::Unsupported("lite topics in retry or dead-letter topics"));
+    }
+    if sets("message.type=MIXED") && !node.live().messages.mixed_type {
         return Err(TopicError::Mixed);
     }
-    let supported = [is_mixed.then_some(MIXED_TYPE).as_slice(), TOPIC_ATTRIBUTES].concat();
     if requested.perm & !PERM_BITS != 0 {
         return Err(TopicError::Perm(requested.perm));
     }
     let before = existing.map(|topic| &topic.attributes);
     let attributes =
         node.services.recent_removals.drop_repeats(&requested.topic, attributes, before, node.monotonic());
-    let attributes = attributes::apply_changes(&attributes, &supported, before)?;
+    let attributes = attributes::apply_changes(&attributes, TOPIC_ATTRIBUTES, before)?;
     if attributes.contains_key(WINDOW_ATTRIBUTE) && !create::supports_dedup(node) {
         return Err(TopicError::DedupUnsupported);
     }

@@ -15,6 +15,7 @@
 //! | `membership.rs`, `resets.rs` | Its inputs that are not replicated |
 
 mod inquiry;
+mod lite;
 mod membership;
 mod message;
 mod record;

@@ -6,6 +6,7 @@ use protocol::message::properties;
 use protocol::{names, perm};
 
 use super::inquiry::{Inquiry, abbreviate};
+use super::lite;
 use super::membership::{Membership, Selection};
 use super::record::Record;
 use super::resets::Resets;
@@ -55,7 +56,8 @@ impl Case<'_> {
             notes: self.notes(&verdict, &membership),
             verdict,
             retry: self.copy.filter(|copy| !is_dead_letter(copy)).map(|copy| self.retry(copy)),
-            consumer_offset: self.offset_in(latest),
+            consumer_offset: lite::verdict(self.inquiry, self.group, latest)
+                .map_or_else(|| self.offset_in(latest), |(_, offset)| offset),
             members: self.inquiry.knows_all_clients.then_some(membership.client_ids.len()),
         }
     }
@@ -97,6 +99,21 @@ impl Case<'_> {
 
     fn of_original(&self, membership: &Membership) -> Verdict {
         let record = self.record;
+        if let Some((verdict, _)) = lite::verdict(self.inquiry, self.group, record) {
+            return match (verdict, &membership.selection) {
+                (verdict @ (Verdict::Invisible { .. } | Verdict::Unknown { .. }), _) => verdict,
+                (_, Selection::Rejects(verdict)) => verdict.clone(),
+                (Verdict::Passed { .. }, selection) => {
+                    self.passed(record, matches!(selection, Selection::Accepts))
+                }
+                _ if record.queue_offset
+                    < self.inquiry.node.group.queue_ends(&record.topic, record.queue_id).0 =>
+                {
+                    Verdict::DeletedUnread
+                }
+                (verdict, _) => self.blocker(record, membership).unwrap_or(verdict),
+            };
+        }
         if let Some(verdict) = self.pop_verdict(record) {
             return verdict;
         }

@@ -140,7 +140,8 @@ async fn messages_and_offsets_survive_the_loss_of_the_index_and_new_ones_jump_ah
     let (index, dir) = (node.store().join("index"), node.stop().await);
     assert!(!OsDisk.list(&index).unwrap().is_empty());
     OsDisk.remove_dir_all(&index).unwrap();
-    let node = Node::start_in(dir, "").await.restart("").await;
+    // Light queues stay on once they exist.
+    let node = Node::start_in(dir, "").await.restart("enableLmq=false").await;
     let peer = node.connect().await;
     OsDisk.remove_file(&OsDisk.list(&index).unwrap()[0]).unwrap();
     for from in (0..100).step_by(7) {

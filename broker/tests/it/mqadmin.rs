@@ -103,7 +103,7 @@ async fn attributes_are_rejected_with_rocketmq_texts() {
         (
             "New",
             "+message.type=ODD",
-            "value is not in set: [UNSPECIFIED, TRANSACTION, FIFO, DELAY, NORMAL, PRIORITY]",
+            "value is not in set: [UNSPECIFIED, TRANSACTION, FIFO, MIXED, DELAY, NORMAL, PRIORITY, LITE]",
         ),
         ("New", "+reserve.time=-2", "value is not in range(-1, 9223372036854775807)"),
         ("New", "+reserve.time=long", "value is not in range(-1, 9223372036854775807)"),

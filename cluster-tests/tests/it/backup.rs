@@ -48,7 +48,7 @@ async fn run(cluster: &Cluster, line: &str) -> (bool, String, String) {
     (output.status.success(), text(output.stdout), text(output.stderr))
 }
 
-async fn json(cluster: &Cluster, line: &str) -> Value {
+pub async fn json(cluster: &Cluster, line: &str) -> Value {
     let (is_ok, out, err) = run(cluster, &format!("{line} --json")).await;
     assert!(is_ok, "{line}: {out}{err}");
     serde_json::from_str(&out).unwrap()
@@ -59,7 +59,7 @@ async fn assert_fails(cluster: &Cluster, line: &str, expected: &str) {
     assert!(!is_ok && (out.contains(expected) || err.contains(expected)), "{line}: {out}{err}");
 }
 
-async fn get(cluster: &Cluster, node: usize, path: &str) -> HttpResponse {
+pub async fn get(cluster: &Cluster, node: usize, path: &str) -> HttpResponse {
     web::client::get(&TokioNet, &cluster.http_addr(node), path, REQUEST_TIMEOUT).await.unwrap()
 }
 

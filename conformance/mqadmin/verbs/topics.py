@@ -22,7 +22,7 @@ TOPIC_VERBS = [
          versions=FIVE, refused="CODE: 1  DESC: unsupported key: no.such"),
     Verb("updateTopic, unknown attribute value",
          ["updateTopic", "-c", CLUSTER, "-t", "AdminTyped", "-a", "+message.type=ODD"], versions=FIVE,
-         refused="CODE: 1  DESC: value is not in set: [UNSPECIFIED, TRANSACTION, FIFO, DELAY, NORMAL, PRIORITY]"),
+         refused="CODE: 1  DESC: value is not in set: [UNSPECIFIED, TRANSACTION, FIFO, MIXED, DELAY, NORMAL, PRIORITY, LITE]"),
     Verb("updateTopic, mixed", ["updateTopic", "-c", CLUSTER, "-t", "AdminTyped", "-a", "+message.type=MIXED"],
          versions=FIVE, refused="CODE: 29  DESC: MIXED message type is not supported."),
     Verb("updateTopic, attribute without sign",

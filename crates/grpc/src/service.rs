@@ -11,7 +11,8 @@ use crate::messages::{
     EndTransactionRequest, ForwardMessageToDeadLetterQueueRequest, HeartbeatRequest, Message,
     NotifyClientTerminationRequest, QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest,
     QueryRouteResponse, RecallMessageRequest, RecallMessageResponse, ReceiveMessageRequest,
-    SendMessageRequest, SendMessageResponse, Status, TelemetryCommand, Timestamp,
+    SendMessageRequest, SendMessageResponse, Status, SyncLiteSubscriptionRequest, TelemetryCommand,
+    Timestamp,
 };
 use crate::metadata::Metadata;
 
@@ -94,6 +95,9 @@ pub trait Messaging: Send + Sync + 'static {
         metadata: Metadata,
         request: ForwardMessageToDeadLetterQueueRequest,
     ) -> Outcome<()>;
+
+    /// `SyncLiteSubscription`.
+    fn sync_lite(self: Arc<Self>, metadata: Metadata, request: SyncLiteSubscriptionRequest) -> Outcome<()>;
 
     /// `Telemetry`. `incoming` ends when the client closes its side or sends something malformed. The server
     /// drops the returned stream if the client cancels the call or the connection closes.

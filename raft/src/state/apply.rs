@@ -83,6 +83,11 @@ pub trait Apply: Send + 'static {
         false
     }
 
+    /// The approximate size of a checkpoint. Large ones are written less often.
+    fn checkpoint_bytes(&self) -> u64 {
+        0
+    }
+
     /// Whether the state requires each entry to be flushed before it is acknowledged, whatever the configuration says.
     /// It is called after every entry.
     fn requires_sync_flush(&self) -> bool {

@@ -40,6 +40,8 @@ pub(crate) type RaftHandle = Raft<TypeConfig, StateMachine>;
 /// A checkpoint is taken after this many bytes, and at each segment boundary, which bounds the replay after a
 /// restart.
 const CHECKPOINT_BYTES: u64 = 256 << 20;
+/// A large state waits for this multiple of its own size.
+const CHECKPOINT_SIZE_FACTOR: u64 = 8;
 /// The fixed cost charged for each entry. Small entries still take time to replay, and consumer offsets alone
 /// can fill a log with them.
 const ENTRY_COST_BYTES: u64 = 4 << 10;
@@ -295,6 +297,7 @@ impl StateMachine {
         }
         self.applied = Some(log_point(&id));
         if self.since_checkpoint_bytes >= CHECKPOINT_BYTES
+            && self.since_checkpoint_bytes >= CHECKPOINT_SIZE_FACTOR * self.apply().checkpoint_bytes()
             && let Some(checkpoint) = self.capture(self.next_offset)
         {
             self.writer.save(&self.files, checkpoint, CheckpointKind::Newest, None);

@@ -28,6 +28,7 @@ const BROKER_LAYERS: &[&[&str]] = &[
         "filter",
         "housekeeping",
         "light",
+        "lite",
         "locks",
         "lookup",
         "metrics",

@@ -29,13 +29,14 @@ pub async fn ack(caller: &Caller, request: AckMessageRequest) -> Result<AckMessa
             format!("{count} entries exceed the limit of {ENTRIES_MAX} entries"),
         ));
     }
-    let started = request.entries.into_iter().map(|AckMessageEntry { message_id, receipt_handle }| {
-        let acked = consumer.parse(&receipt_handle).map(|receipt| consumer.ack(&receipt));
-        async {
-            let status = async { acked?.await }.await.err().unwrap_or_else(Status::ok);
-            AckMessageResultEntry { message_id, receipt_handle, status: Some(status) }
-        }
-    });
+    let started =
+        request.entries.into_iter().map(|AckMessageEntry { message_id, receipt_handle, .. }| {
+            let acked = consumer.parse(&receipt_handle).map(|receipt| consumer.ack(&receipt));
+            async {
+                let status = async { acked?.await }.await.err().unwrap_or_else(Status::ok);
+                AckMessageResultEntry { message_id, receipt_handle, status: Some(status) }
+            }
+        });
     let entries: Vec<_> = join_all(started).await;
     let status = status::combined(entries.iter().filter_map(|entry| entry.status.as_ref()));
     Ok(AckMessageResponse { status: Some(status), entries })

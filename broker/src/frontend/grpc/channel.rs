@@ -9,7 +9,7 @@ use grpc::messages::{
     EndTransactionRequest, ForwardMessageToDeadLetterQueueRequest, HeartbeatRequest,
     NotifyClientTerminationRequest, QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest,
     QueryRouteResponse, RecallMessageRequest, RecallMessageResponse, ReceiveMessageRequest,
-    SendMessageRequest, SendMessageResponse, Status, TelemetryCommand,
+    SendMessageRequest, SendMessageResponse, Status, SyncLiteSubscriptionRequest, TelemetryCommand,
 };
 use grpc::{Delivery, Link, Messaging, Metadata, Outcome, TelemetryStream};
 use platform::watch;
@@ -21,7 +21,7 @@ use super::members::{Members, Streamless};
 use super::pipeline::Pipeline;
 use super::renewal::{CloseCause, Renewals};
 use super::sdk::Sdk;
-use super::{ack, names, receive, route, send, telemetry, transaction};
+use super::{ack, lite_subscriptions, names, receive, route, send, telemetry, transaction};
 use crate::access::authorize::authenticate_call;
 use crate::config::AccessMode;
 use crate::node::Node;
@@ -131,6 +131,7 @@ impl Messaging for Channel {
             self.members.terminate(&caller, group).await?;
             if let Some(group) = group {
                 self.renewals.release(&caller, group);
+                lite_subscriptions::clear(&caller, group).await;
             }
             Ok(())
         })
@@ -162,7 +163,8 @@ impl Messaging for Channel {
             let _open = Arc::clone(&self.long_calls);
             self.members.record_receive(&caller, &request)?;
             let subscribed_at = self.members.subscribed_at(&caller, &request);
-            receive::receive(caller, self.renewals.clone(), request, subscribed_at).await
+            let client_type = self.members.client_type(&caller);
+            receive::receive(caller, self.renewals.clone(), request, subscribed_at, client_type).await
         })
     }
 
@@ -184,6 +186,10 @@ impl Messaging for Channel {
         request: ForwardMessageToDeadLetterQueueRequest,
     ) -> Outcome<()> {
         Box::pin(async move { ack::dead_letter(&self.caller(metadata)?, request).await })
+    }
+
+    fn sync_lite(self: Arc<Self>, metadata: Metadata, request: SyncLiteSubscriptionRequest) -> Outcome<()> {
+        Box::pin(async move { lite_subscriptions::sync(&self.caller(metadata)?, request).await })
     }
 
     fn telemetry(

@@ -40,6 +40,7 @@ struct KnownProperties<'a> {
     message_group: Option<&'a str>,
     trace_context: Option<&'a str>,
     priority: Option<&'a str>,
+    lite_topic: Option<&'a str>,
     prepared: Option<&'a str>,
     delay_level: Option<&'a str>,
     retry_topic: Option<&'a str>,
@@ -59,6 +60,7 @@ impl<'a> KnownProperties<'a> {
             properties::BORN_HOST => &mut self.born_host,
             properties::SHARDING_KEY => &mut self.message_group,
             properties::TRACE_CONTEXT => &mut self.trace_context,
+            properties::LITE_TOPIC => &mut self.lite_topic,
             properties::PRIORITY => &mut self.priority,
             properties::TRANSACTION_PREPARED => &mut self.prepared,
             properties::DELAY_TIME_LEVEL => &mut self.delay_level,
@@ -85,6 +87,11 @@ pub fn message(unit: &Bytes, topic: &str, sdk: Sdk) -> Result<Message, ConvertEr
         if !is_reserved(name) {
             user_properties.insert(name.to_owned(), value.to_owned());
         }
+    }
+    if known.lite_topic.is_some() {
+        // An application that copies the user properties into a new message must not address the same lite topic.
+        user_properties
+            .retain(|name, _| name != properties::LITE_TOPIC && name != properties::INNER_MULTI_DISPATCH);
     }
     let system_properties = SystemProperties {
         body_digest: Some(grpc::digest::md5(&body)),
@@ -136,6 +143,7 @@ fn system_properties(view: &MessageView<'_>, known: &KnownProperties<'_>, topic:
         trace_context: text(known.trace_context),
         dead_letter_queue: dead_letter_origin(known, topic, &message_id),
         priority: known.priority.and_then(|priority| priority.parse().ok()),
+        lite_topic: text(known.lite_topic),
         message_id,
         ..SystemProperties::default()
     }
@@ -158,6 +166,8 @@ fn message_type(view: &MessageView<'_>, known: &KnownProperties<'_>, due_ms: Opt
         MessageType::Fifo
     } else if known.priority.is_some() {
         MessageType::Priority
+    } else if known.lite_topic.is_some() {
+        MessageType::Lite
     } else {
         MessageType::Normal
     }

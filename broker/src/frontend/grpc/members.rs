@@ -85,6 +85,8 @@ pub struct Member {
 /// change of their subscriptions minutes later, and the Rust SDK lists none.
 #[derive(Clone, Default)]
 struct Unlisted {
+    /// From its settings or its heartbeats. A receive does not show whether it wants lite topics.
+    client_type: Option<ClientType>,
     transaction_topics: BTreeSet<String>,
     subscriptions: BTreeMap<String, SubscriptionData>,
     /// See [`Member::subscribed_at`].
@@ -224,7 +226,16 @@ impl Members {
         let group = names::group(request.group.as_ref())?;
         let consumer = settings::consumer_data(request.client_type(), group, Vec::new())?;
         authorize_group(caller, group).await?;
-        self.register(caller, consumer, None).await
+        self.register(caller, consumer, None).await?;
+        if request.client_type() != ClientType::Unspecified {
+            self.find(caller).iter().for_each(|member| member.record_type(request.client_type()));
+        }
+        Ok(())
+    }
+
+    /// The caller's type, if this node has been told.
+    pub fn client_type(&self, caller: &Caller) -> Option<ClientType> {
+        self.find(caller).iter().find_map(|member| member.unlisted.lock().client_type)
     }
 
     /// Registers a consumer that has been authorized. If it has a stream, the stream does that.
@@ -308,6 +319,10 @@ impl Members {
 }
 
 impl Member {
+    pub fn record_type(&self, client_type: ClientType) {
+        self.unlisted.lock().client_type.get_or_insert(client_type);
+    }
+
     pub fn connection(&self) -> &Arc<LocalConnection> {
         &self.caller.connection
     }

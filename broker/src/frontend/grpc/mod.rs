@@ -12,6 +12,7 @@
 //! | `route/` | routes and assignments |
 //! | `send.rs`, `outgoing.rs`, `transaction.rs` | producers' calls |
 //! | `receive.rs`, `parking.rs`, `delivered.rs`, `ack.rs`, `renewal.rs`, `departures.rs` | consumers' calls |
+//! | `lite_subscriptions.rs`, `lite_receive.rs` | lite topics |
 //! | `telemetry.rs`, `members.rs`, `settings.rs`, `commands.rs` | registration, settings and the broker's commands |
 
 mod acceptor;
@@ -24,6 +25,8 @@ mod commands;
 mod delivered;
 mod departures;
 mod leased;
+mod lite_receive;
+mod lite_subscriptions;
 mod members;
 mod names;
 mod outgoing;

@@ -32,3 +32,12 @@ pub fn group(resource: Option<&Resource>) -> Result<&str, Status> {
     }
     Ok(name)
 }
+
+/// Checks the name of a lite topic.
+///
+/// # Errors
+/// Returns `ILLEGAL_LITE_TOPIC` if it is invalid.
+pub fn lite_topic(name: &str) -> Result<(), Status> {
+    protocol::command::lite::validate_name(name)
+        .map_err(|error| Status::new(Code::IllegalLiteTopic, error.to_string()))
+}

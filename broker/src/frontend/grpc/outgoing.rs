@@ -44,12 +44,13 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
-    /// The message group of a FIFO message.
+    /// The message group or the lite topic, which selects the queue.
     pub fn group(&self) -> Option<&str> {
-        if self.kind == MessageType::Normal {
-            return None;
+        match self.kind {
+            MessageType::Normal => None,
+            MessageType::Lite => properties::get(&self.properties, properties::LITE_TOPIC),
+            _ => properties::get(&self.properties, properties::SHARDING_KEY),
         }
-        properties::get(&self.properties, properties::SHARDING_KEY)
     }
 }
 
@@ -174,14 +175,15 @@ fn add_identity(text: &mut String, system: &SystemProperties) -> Result<(), Stat
     Ok(())
 }
 
-/// Adds the properties that make a message transactional, delayed, FIFO or prioritized.
+/// Adds the properties that make a message transactional, delayed, FIFO, prioritized or lite.
 fn add_delivery_options(
     text: &mut String,
     system: &SystemProperties,
     context: Context,
 ) -> Result<(), Status> {
-    if system.lite_topic.as_ref().is_some_and(|name| !name.is_empty()) {
-        return Err(Status::new(Code::Unsupported, "lite topics are not supported"));
+    if let Some(name) = system.lite_topic.as_ref().filter(|name| !name.is_empty()) {
+        super::names::lite_topic(name)?;
+        properties::set(text, properties::LITE_TOPIC, name);
     }
     if system.message_type() == MessageType::Transaction {
         properties::append(text, properties::TRANSACTION_PREPARED, "true");
@@ -224,6 +226,7 @@ fn kind_of(text: &str) -> MessageType {
         (properties::TIMER_DELIVER_MS, MessageType::Delay),
         (properties::SHARDING_KEY, MessageType::Fifo),
         (properties::PRIORITY, MessageType::Priority),
+        (properties::LITE_TOPIC, MessageType::Lite),
     ];
     kinds
         .into_iter()

@@ -1,11 +1,14 @@
-//! Lets a receive wait at its own node while its queue is drained.
+//! Lets a receive wait at its own node while its queue or its lite topics are drained.
 //!
 //! A FIFO push consumer has a receive open for every queue, and each would otherwise ask the leader once a second.
 
 use std::time::Duration;
 
+use store::light::NameHash;
+
 use super::receipt::Consumer;
 use crate::consumer::lag::Position;
+use crate::node::services::pop::waiters::WaitHandle;
 use crate::node::services::pull::types::Filter;
 use crate::state::{PoppedQueue, retry_topic_of};
 
@@ -21,4 +24,29 @@ pub async fn stays_drained(consumer: &Consumer, queue_id: i32, limit: Duration) 
         && is_drained(topic, queue_id)
         && is_drained(&retries, 0)
         && tokio::time::timeout(limit, waiter.woken()).await.is_err()
+}
+
+/// Like [`stays_drained`], for the consumer's lite topics. If one is ready already, the leader has just failed to lease it, so
+/// this waits up to `backoff` for another.
+pub async fn lite_topics_stay_drained(consumer: &Consumer, limit: Duration, backoff: Duration) -> bool {
+    let (node, client_id) = (&consumer.caller.node, &consumer.caller.metadata.client_id);
+    let is_caught_up = node.group.is_caught_up();
+    // The lock on the tables keeps a wakeup from getting lost.
+    let (waiter, is_drained) = match node.group.tables().lite().group(&consumer.topic, &consumer.group) {
+        Some((_, group)) if is_caught_up => (
+            node.services.lite_waiters.receive(&consumer.group, group, client_id),
+            group.ready_for(NameHash::of(client_id), NameHash::default()).next().is_none(),
+        ),
+        _ => (None, false),
+    };
+    !wait(waiter, if is_drained { limit } else { backoff }).await && is_drained
+}
+
+/// Waits up to `limit`, and returns whether the waiter was woken.
+pub async fn wait(waiter: Option<WaitHandle>, limit: Duration) -> bool {
+    let Some(mut waiter) = waiter else {
+        tokio::time::sleep(limit).await;
+        return false;
+    };
+    tokio::time::timeout(limit, waiter.woken()).await.is_ok()
 }

@@ -2,7 +2,7 @@
 //!
 //! A receipt handle is the handle of a pop, with the message's queue offset. All of it is replicated state, so it
 //! works at any node and after a failover. The time in it is never compared with a clock: only the lease table says
-//! whether a lease has ended.
+//! whether a lease has ended. A lite topic's handle ends with its name, and has the lease's id in place of that time.
 
 use std::fmt::Write;
 
@@ -10,15 +10,20 @@ use grpc::messages::{Code, Status};
 use protocol::command::pop::{AckRequest, ChangeInvisibleRequest, ChangeInvisibleResponse};
 use protocol::pop::Handle;
 use protocol::{Command, RequestCode, ResponseCode as code};
+use rand::Rng;
 
 use super::caller::Caller;
 use super::status;
+use crate::lite::wire::{LiteRequest, SettleRequest};
 use crate::pop::ack::queue_of;
 use crate::pop::requests::ATTEMPTS_FIELD;
+use crate::state::lite::change::{self as lite, Settlement};
 use crate::state::{LeaseHandle, PoppedQueue};
 
 /// The longest invisible time, as in RocketMQ's proxy.
 pub const INVISIBLE_MS_MAX: i64 = 12 * 3_600_000;
+/// The fields of a pop's handle.
+const HANDLE_WORDS: usize = 8;
 
 /// Identifies the lease of one message.
 #[derive(Clone, Debug)]
@@ -26,17 +31,19 @@ pub struct Receipt {
     pub handle: Handle,
     /// The message's queue offset.
     pub offset: i64,
+    pub lite_topic: Option<String>,
 }
 
 impl Receipt {
     pub fn new(handle: Handle, offset: i64) -> Self {
-        Self { handle: Handle { offset: Some(offset), ..handle }, offset }
+        Self { handle: Handle { offset: Some(offset), ..handle }, offset, lite_topic: None }
     }
 
     /// The receipt handle. Unlike `to_string`, this allocates only once.
     pub fn text(&self) -> String {
         let mut text = String::with_capacity(self.handle.broker_name.len() + 64);
         let _ = write!(text, "{}", self.handle);
+        text.extend(self.lite_topic.iter().flat_map(|name| [" ", name]));
         text
     }
 
@@ -66,7 +73,8 @@ impl Consumer {
     pub fn parse(&self, text: &str) -> Result<Receipt, Status> {
         let invalid = |reason: &str| Status::new(Code::InvalidReceiptHandle, reason);
         let handle: Option<Handle> = text.parse().ok();
-        let receipt = handle.and_then(|handle| Some(Receipt { offset: handle.offset?, handle }));
+        let lite_topic = text.split(' ').nth(HANDLE_WORDS).map(str::to_owned);
+        let receipt = handle.and_then(|handle| Some(Receipt { offset: handle.offset?, handle, lite_topic }));
         let receipt = receipt.ok_or_else(|| invalid("the receipt handle is malformed"))?;
         if receipt.handle.broker_name != self.caller.node.group.name() {
             return Err(invalid("the receipt handle was issued by another broker group"));
@@ -84,13 +92,31 @@ impl Consumer {
         queue_of(&self.group, &self.topic, receipt.handle.queue_id, &receipt.handle)
     }
 
+    /// The lease's key in the table of lite topics, if it is there.
+    pub fn lite_handle(&self, receipt: &Receipt) -> Option<lite::Handle> {
+        let name = lite::hash(&self.topic, receipt.lite_topic.as_ref()?);
+        Some(lite::Handle { name, offset: receipt.offset as u64, lease_id: receipt.handle.pop_ms as u64 })
+    }
+
+    pub fn lite_command(&self, request: &impl LiteRequest) -> Command {
+        request.to_command(&self.topic, &self.group)
+    }
+
+    /// A new id for a lease in a lite topic.
+    pub fn new_lease_id(&self) -> u64 {
+        self.caller.node.rng.lock().random::<u64>() >> 1
+    }
+
     /// Acknowledges a message. Like the other requests here, this starts at once, and runs to its end even if the
     /// future is dropped.
     ///
     /// # Errors
     /// Returns `INVALID_RECEIPT_HANDLE` if no retry can succeed.
     pub fn ack(&self, receipt: &Receipt) -> impl Future<Output = Result<(), Status>> + use<> {
-        self.settle(Command::request(RequestCode::ACK_MESSAGE), receipt)
+        self.settle(match self.lite_handle(receipt) {
+            Some(handle) => self.lite_command(&SettleRequest::Settle(Settlement::Ack, vec![handle])),
+            None => Command::request(RequestCode::ACK_MESSAGE).with_header(&self.header(receipt)),
+        })
     }
 
     /// Moves a message to the group's dead-letter topic. The letter records `attempts`, if that is positive.
@@ -102,7 +128,12 @@ impl Consumer {
         receipt: &Receipt,
         attempts: i32,
     ) -> impl Future<Output = Result<(), Status>> + use<> {
-        self.settle(Command::request(RequestCode::DEAD_LETTER_POPPED).with(ATTEMPTS_FIELD, attempts), receipt)
+        self.settle(match self.lite_handle(receipt) {
+            Some(handle) => self.lite_command(&SettleRequest::DeadLetter { handle, attempts }),
+            None => Command::request(RequestCode::DEAD_LETTER_POPPED)
+                .with(ATTEMPTS_FIELD, attempts)
+                .with_header(&self.header(receipt)),
+        })
     }
 
     /// Has a message redelivered in `invisible_ms`, and returns its new receipt. With `suspend`, the delivery that
@@ -116,23 +147,39 @@ impl Consumer {
         invisible_ms: i64,
         suspend: bool,
     ) -> impl Future<Output = Result<Receipt, Status>> + use<> {
-        let AckRequest { consumer_group, topic, queue_id, offset, handle } = self.header(&receipt);
-        let header =
-            ChangeInvisibleRequest { consumer_group, topic, queue_id, handle, offset, invisible_ms, suspend };
-        let response =
-            self.request(Command::request(RequestCode::CHANGE_MESSAGE_INVISIBLETIME).with_header(&header));
+        let lite = self.lite_handle(&receipt).map(|handle| (handle, self.new_lease_id()));
+        let response = self.request(if let Some((handle, lease_id)) = lite {
+            let settlement = Settlement::Postpone {
+                invisible_ms: invisible_ms as u64,
+                lease_id,
+                counts_as_attempt: !suspend,
+            };
+            self.lite_command(&SettleRequest::Settle(settlement, vec![handle]))
+        } else {
+            let AckRequest { consumer_group, topic, queue_id, offset, handle } = self.header(&receipt);
+            let header = ChangeInvisibleRequest {
+                consumer_group,
+                topic,
+                queue_id,
+                handle,
+                offset,
+                invisible_ms,
+                suspend,
+            };
+            Command::request(RequestCode::CHANGE_MESSAGE_INVISIBLETIME).with_header(&header)
+        });
         async move {
-            let changed = ChangeInvisibleResponse::read(&response.await?).map_err(status::malformed_reply)?;
-            Ok(Receipt::new(Handle { pop_ms: changed.pop_ms, invisible_ms, ..receipt.handle }, offset))
+            let response = response.await?;
+            let pop_ms = match lite {
+                Some((_, lease_id)) => lease_id as i64,
+                None => ChangeInvisibleResponse::read(&response).map_err(status::malformed_reply)?.pop_ms,
+            };
+            Ok(Receipt { handle: Handle { pop_ms, invisible_ms, ..receipt.handle }, ..receipt })
         }
     }
 
-    fn settle(
-        &self,
-        request: Command,
-        receipt: &Receipt,
-    ) -> impl Future<Output = Result<(), Status>> + use<> {
-        let response = self.request(request.with_header(&self.header(receipt)));
+    fn settle(&self, request: Command) -> impl Future<Output = Result<(), Status>> + use<> {
+        let response = self.request(request);
         async { response.await.map(drop) }
     }
 

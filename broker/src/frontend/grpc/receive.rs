@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use grpc::Delivery;
-use grpc::messages::{Code, ReceiveMessageRequest, Status, Timestamp};
+use grpc::messages::{ClientType, Code, ReceiveMessageRequest, Status, Timestamp};
 use protocol::command::pop::{NotificationRequest, PopRequest, PopResponse};
 use protocol::message::{self, MessageView, properties};
 use protocol::pop::{Handle, MESSAGES_MAX, Origin, Parts};
@@ -24,6 +24,8 @@ use tracing::debug;
 
 use super::caller::Caller;
 use super::leased::{Leased, LeasedMessage};
+use super::lite_receive::LiteReceive;
+use super::lite_subscriptions::binding_probe;
 use super::receipt::{Consumer, Receipt, check_invisible_time};
 use super::renewal::{self, Renewals};
 use super::{names, parking, settings, status};
@@ -42,6 +44,8 @@ const POP_WAIT_MAX: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The same, while the topic does not exist or the leader refuses.
 const BACKOFF_INTERVAL: Duration = Duration::from_millis(200);
+/// The first pause while this node shows a lite topic as ready, but the leader leases nothing. It doubles each time.
+const LITE_BACKOFF_MIN: Duration = Duration::from_millis(1);
 /// How much of the client's deadline is left for the response to travel.
 const DEADLINE_RESERVE: Duration = Duration::from_millis(250);
 /// How long after the poll time the last pop may take. It is also what the SDKs add to get their deadline.
@@ -62,13 +66,14 @@ pub async fn receive(
     renewals: Renewals,
     request: ReceiveMessageRequest,
     subscribed_at: Option<CommitlogOffset>,
+    client_type: Option<ClientType>,
 ) -> Result<Delivery, Status> {
     check_lengths(&request)?;
     let (poll_time, time_limit) = poll_times(&request, caller.metadata.timeout);
     let poll = Poll::new(&caller, renewals, request, subscribed_at, poll_time)?;
     let (sender, receiver) = oneshot::channel();
     platform::spawn(async move {
-        let result = poll.run(|| sender.is_closed()).await;
+        let result = poll.run(client_type, || sender.is_closed()).await;
         let _ = sender.send(result);
     });
     let result = tokio::select! {
@@ -190,7 +195,11 @@ impl Poll {
         Ok(Self { consumer, pop, subscription, subscribed_at, renewals, deadline })
     }
 
-    async fn run(self, is_canceled: impl Fn() -> bool) -> Result<Leased, Status> {
+    async fn run(
+        self,
+        client_type: Option<ClientType>,
+        is_canceled: impl Fn() -> bool,
+    ) -> Result<Leased, Status> {
         let caller = &self.consumer.caller;
         let node = &caller.node;
         let (mut available_at, opened_at) = (node.monotonic(), node.monotonic());
@@ -199,16 +208,19 @@ impl Poll {
         let is_unwanted = || {
             is_canceled() || has_left() || caller.is_leaving() || !caller.connection.connection().is_open()
         };
+        let (mut lite, mut backoff) = (LiteReceive::new(&self.consumer, client_type), LITE_BACKOFF_MIN);
         loop {
             let started_at = node.monotonic();
-            let round = self.round().await?;
+            let (rules, is_lite) = (self.group_rules(), lite.applies(&self.consumer));
+            let round = self.round(rules, is_lite.then_some(&lite)).await?;
+            lite.is_repeated |= matches!(round, Round::Unavailable(_));
             let now = node.monotonic();
             if !matches!(round, Round::Unavailable(_)) {
                 available_at = now;
             }
             let is_over = now >= self.deadline && !matches!(round, Round::GroupPending);
             let may_park = matches!(round, Round::Empty)
-                && self.group_rules().is_some_and(|rules| self.queue_id(rules) >= 0);
+                && rules.is_some_and(|rules| is_lite || self.queue_id(rules) >= 0);
             let (interval, status) = match round {
                 Round::Found(messages) if messages.is_empty() => (Duration::ZERO, no_message()),
                 Round::Found(messages) => {
@@ -217,6 +229,8 @@ impl Poll {
                     return if has_left() { Err(no_message()) } else { Ok(leased) };
                 }
                 Round::Unavailable(status) if now >= available_at + ELECTION_MAX => (RETRY_INTERVAL, status),
+                Round::Empty if is_lite && may_park => (Duration::ZERO, no_message()),
+                Round::Refused(status) if is_lite => (RETRY_INTERVAL, status),
                 Round::Empty | Round::GroupPending | Round::Unavailable(_) => (RETRY_INTERVAL, no_message()),
                 Round::TopicPending => (BACKOFF_INTERVAL, no_message()),
                 Round::Refused(status) => (BACKOFF_INTERVAL, status),
@@ -229,10 +243,7 @@ impl Poll {
                 tokio::time::sleep(pause).await;
             }
             let wait = || self.deadline.saturating_sub(node.monotonic()).min(POP_WAIT_MAX);
-            while may_park
-                && !is_unwanted()
-                && parking::stays_drained(&self.consumer, self.pop.queue_id, wait()).await
-            {
+            while may_park && !is_unwanted() && self.stays_drained(is_lite.then_some(backoff), wait()).await {
                 available_at = node.monotonic();
                 if available_at >= self.deadline {
                     return Err(no_message());
@@ -241,12 +252,19 @@ impl Poll {
             if is_unwanted() {
                 return Err(no_message());
             }
+            backoff = (2 * backoff).min(RETRY_INTERVAL);
         }
     }
 
-    async fn round(&self) -> Result<Round, Status> {
+    async fn stays_drained(&self, lite_backoff: Option<Duration>, limit: Duration) -> bool {
+        match lite_backoff {
+            Some(backoff) => parking::lite_topics_stay_drained(&self.consumer, limit, backoff).await,
+            None => parking::stays_drained(&self.consumer, self.pop.queue_id, limit).await,
+        }
+    }
+
+    fn pop_request(&self, rules: Option<GroupRules>) -> Command {
         let caller = &self.consumer.caller;
-        let rules = self.group_rules();
         let mut request = if let Some(rules) = rules {
             let wait = self.deadline.saturating_sub(caller.node.monotonic()).min(POP_WAIT_MAX);
             let poll_ms = wait.as_micros().div_ceil(1_000) as i64;
@@ -265,6 +283,16 @@ impl Poll {
         if let Some(offset) = self.subscribed_at {
             request.ext.insert_number(SUBSCRIBED_AT_FIELD, offset.0);
         }
+        request
+    }
+
+    async fn round(&self, rules: Option<GroupRules>, lite: Option<&LiteReceive>) -> Result<Round, Status> {
+        let caller = &self.consumer.caller;
+        let request = match (lite, rules) {
+            (Some(lite), Some(_)) => lite.request(&self.consumer, &self.pop, self.renewals.is_some()),
+            (Some(_), None) => binding_probe(caller, &self.consumer.topic, &self.consumer.group),
+            (None, _) => self.pop_request(rules),
+        };
         let reply = match caller.call(request).await {
             Ok(reply) => reply,
             Err(status) => return Ok(Round::Unavailable(status)),
@@ -272,7 +300,13 @@ impl Poll {
         let failure = || status::of_response(&reply.head);
         let has_pops = || caller.node.group.views.borrow().group_feature_level >= MESSAGING_SINCE;
         Ok(match (reply.head.code, rules) {
-            (code::SUCCESS, Some(rules)) => Round::Found(self.deliverable(&reply, rules).await?),
+            (code::SUCCESS, Some(rules)) => {
+                let leased = match lite {
+                    Some(lite) => lite.messages(&self.consumer, &reply, self.pop.invisible_ms)?,
+                    None => self.popped(&reply)?,
+                };
+                Round::Found(self.deliverable(leased, rules).await?)
+            }
             (code::SUCCESS, None) => Round::GroupPending,
             (code::POLLING_TIMEOUT, _) => Round::Empty,
             (code::TOPIC_NOT_EXIST, _) if self.is_topic_pending() => Round::TopicPending,
@@ -335,22 +369,20 @@ impl Poll {
 
     /// Returns the messages of a pop that the client should get. Acknowledges those with the wrong tag, and
     /// dead-letters those that have used up their attempts. If that fails, a later pop finds them again.
-    async fn deliverable(&self, reply: &Reply, rules: GroupRules) -> Result<Vec<LeasedMessage>, Status> {
-        let header = PopResponse::read(&reply.head).map_err(status::malformed_reply)?;
+    async fn deliverable(
+        &self,
+        all: Vec<LeasedMessage>,
+        rules: GroupRules,
+    ) -> Result<Vec<LeasedMessage>, Status> {
         let (mut messages, mut acks, mut dead_letters) = (Vec::new(), Vec::new(), Vec::new());
-        let origin = origin_of(&header);
-        for chunk in iter::once(&reply.head.body).chain(&reply.chunks) {
-            for unit in message::walk(chunk) {
-                let view = unit.and_then(message::parse).map_err(status::malformed_reply)?;
-                let leased = self.leased(&header, origin, &view, chunk.slice_ref(view.unit));
-                if self.has_colliding_tag(&view) {
-                    acks.push(self.consumer.ack(&leased.receipt));
-                } else if leased.attempt > rules.attempts_max {
-                    // This lease is not an attempt, because the client never sees it.
-                    dead_letters.push(self.consumer.dead_letter(&leased.receipt, leased.attempt - 1));
-                } else {
-                    messages.push(leased);
-                }
+        for leased in all {
+            if self.has_colliding_tag(&leased.unit) {
+                acks.push(self.consumer.ack(&leased.receipt));
+            } else if leased.attempt > rules.attempts_max {
+                // This lease is not an attempt, because the client never sees it.
+                dead_letters.push(self.consumer.dead_letter(&leased.receipt, leased.attempt - 1));
+            } else {
+                messages.push(leased);
             }
         }
         let mut results = join_all(acks).await.into_iter().chain(join_all(dead_letters).await);
@@ -358,6 +390,18 @@ impl Poll {
             debug!(group = self.consumer.group, reason = status.message, "failed to remove a popped message");
             if messages.is_empty() {
                 return Err(status);
+            }
+        }
+        Ok(messages)
+    }
+
+    fn popped(&self, reply: &Reply) -> Result<Vec<LeasedMessage>, Status> {
+        let header = PopResponse::read(&reply.head).map_err(status::malformed_reply)?;
+        let (origin, mut messages) = (origin_of(&header), Vec::new());
+        for chunk in iter::once(&reply.head.body).chain(&reply.chunks) {
+            for unit in message::walk(chunk) {
+                let view = unit.and_then(message::parse).map_err(status::malformed_reply)?;
+                messages.push(self.leased(&header, origin, &view, chunk.slice_ref(view.unit)));
             }
         }
         Ok(messages)
@@ -391,12 +435,13 @@ impl Poll {
     }
 
     /// A pop compares only the hashes of tags, and these SDKs do not check the tag again.
-    fn has_colliding_tag(&self, view: &MessageView<'_>) -> bool {
+    fn has_colliding_tag(&self, unit: &[u8]) -> bool {
         let tags = &self.subscription.tags_set;
-        let is_wanted = |tag| tags.iter().any(|wanted| wanted == tag);
-        !tags.is_empty()
-            && self.subscription.matches(view.tag_hash())
-            && !is_wanted(view.property(properties::TAGS).unwrap_or_default())
+        let collides = |view: MessageView<'_>| {
+            let tag = view.property(properties::TAGS).unwrap_or_default();
+            self.subscription.matches(view.tag_hash()) && !tags.iter().any(|wanted| wanted == tag)
+        };
+        !tags.is_empty() && message::parse(unit).is_ok_and(collides)
     }
 }
 

@@ -18,8 +18,10 @@ use super::caller::Caller;
 use super::departures::Departures;
 use super::members::SILENCE_MAX;
 use super::receipt::{Consumer, Receipt};
+use crate::lite::wire::SettleRequest;
 use crate::node::Node;
 use crate::state::RENEWAL_SINCE;
+use crate::state::lite::change::Settlement;
 
 /// How long after its delivery a message is renewed at most, as in RocketMQ's proxy.
 const RENEWAL_MAX: Duration = Duration::from_secs(3 * 3_600);
@@ -36,6 +38,8 @@ const UNRENEWED_LEASE: Duration = Duration::from_secs(300);
 const PASS_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How long the last acknowledgements of a client that has left may take to arrive.
 const RELEASE_DELAY: Duration = Duration::from_millis(500);
+/// How long a node that is caught up may take to apply a lease.
+const APPLY_LAG_MAX: Duration = Duration::from_secs(3);
 /// The most leases in one renewal, and the most that are given back at once.
 const BATCH_MAX: usize = 512;
 
@@ -249,9 +253,15 @@ impl Holder {
         let Self { consumer, leases, .. } = self;
         let node = &consumer.caller.node;
         let (now, lease) = (node.monotonic(), lease(node));
+        let apply_lag_max = if node.group.is_caught_up() { APPLY_LAG_MAX } else { lease };
         let tables = node.group.tables();
         leases.retain(|held| {
             let age = now.saturating_sub(held.delivered_at);
+            if let Some(handle) = consumer.lite_handle(&held.receipt) {
+                let group = tables.lite().group(&consumer.topic, &consumer.group);
+                let is_held = group.is_some_and(|(_, group)| group.leases.contains(handle));
+                return age < if is_held { RENEWAL_MAX } else { apply_lag_max };
+            }
             match tables.popped(&consumer.queue_of(&held.receipt)) {
                 Some(popped) => age < RENEWAL_MAX && !popped.has_ended(held.receipt.lease()),
                 // The topic or the group was deleted, or this node has yet to apply the first pop.
@@ -265,7 +275,7 @@ impl Holder {
 /// Starts to renew leases. The future resolves to whether that succeeded.
 fn renew(consumer: &Consumer, due: &[&HeldLease], lease: Duration) -> impl Future<Output = bool> + use<> {
     let item = |held: &&HeldLease| {
-        let Receipt { handle, offset } = &held.receipt;
+        let Receipt { handle, offset, .. } = &held.receipt;
         BatchAck {
             consumer_group: consumer.group.clone(),
             topic: consumer.topic.clone(),
@@ -278,11 +288,17 @@ fn renew(consumer: &Consumer, due: &[&HeldLease], lease: Duration) -> impl Futur
             bits: vec![1],
         }
     };
-    let requests = join_all(due.chunks(BATCH_MAX).map(|batch| {
-        let body = BatchAckRequest { acks: batch.iter().map(item).collect() };
-        let body = body.to_json(consumer.caller.node.group.name());
-        consumer.caller.request(Command::request(RequestCode::RENEW_LEASES).with_body(body))
-    }));
+    let popped: Vec<_> = due.iter().filter(|held| held.receipt.lite_topic.is_none()).map(item).collect();
+    let popped = popped.chunks(BATCH_MAX).map(|acks| {
+        let body = BatchAckRequest { acks: acks.to_vec() }.to_json(consumer.caller.node.group.name());
+        Command::request(RequestCode::RENEW_LEASES).with_body(body)
+    });
+    let lite: Vec<_> = due.iter().filter_map(|held| consumer.lite_handle(&held.receipt)).collect();
+    let renewal = Settlement::Renew { invisible_ms: lease.as_millis() as u64 };
+    let lite = lite
+        .chunks(BATCH_MAX)
+        .map(|handles| consumer.lite_command(&SettleRequest::Settle(renewal, handles.to_vec())));
+    let requests = join_all(popped.chain(lite).map(|request| consumer.caller.request(request)));
     async {
         let failure = requests.await.into_iter().find_map(Result::err);
         failure

@@ -44,6 +44,8 @@ pub struct Sdk {
     pub reuses_client_id: bool,
     /// Its FIFO listeners can run message groups in parallel, and a shutdown waits for them.
     pub takes_fifo_batches: bool,
+    /// It subscribes to a lite topic by listing each character of the name.
+    pub splits_lite_names: bool,
 }
 
 /// What an SDK is assumed to do unless the table says otherwise.
@@ -61,6 +63,7 @@ const BASE: Sdk = Sdk {
     rejects_new_codes: false,
     reuses_client_id: false,
     takes_fifo_batches: false,
+    splits_lite_names: false,
 };
 
 impl Sdk {
@@ -89,7 +92,7 @@ impl Sdk {
                 ..BASE
             },
             Language::Cpp => cpp,
-            Language::Python => Self { backoff: Dialect::ListOnly, ..cpp },
+            Language::Python => Self { backoff: Dialect::ListOnly, splits_lite_names: true, ..cpp },
             Language::NodeJs if version().is_some_and(|version| version <= [1, 0, 8]) => Self {
                 address_lists: AddressLists::Ipv4WithoutScheme,
                 backoff: Dialect::ExponentialInMs,

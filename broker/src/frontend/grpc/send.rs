@@ -46,7 +46,10 @@ pub async fn send(
         // The error describes the topic.
         Err(status) => return authorize().await.and(Err(status)),
     };
-    let response = caller.request(to_command(&topic, queue_id, first, &messages)?).await?;
+    let response = caller
+        .request(to_command(&topic, queue_id, first, &messages)?)
+        .await
+        .map_err(|status| known_to(caller, status))?;
     if first.kind == MessageType::Transaction {
         members.record_transaction(caller, &topic);
     }
@@ -58,7 +61,8 @@ pub async fn send(
 
 /// Replaces a status code that the caller's SDK cannot parse.
 fn known_to(caller: &Caller, status: Status) -> Status {
-    let is_unknown = caller.sdk().rejects_new_codes && status.code() == Code::MessageBodyEmpty;
+    let is_unknown = caller.sdk().rejects_new_codes
+        && matches!(status.code(), Code::MessageBodyEmpty | Code::LiteTopicQuotaExceeded);
     if is_unknown { Status::new(Code::BadRequest, status.message) } else { status }
 }
 
@@ -98,7 +102,7 @@ fn convert_all(caller: &Caller, messages: Vec<Message>) -> Result<Vec<Outgoing>,
             return Err(Status::new(Code::MessageBodyTooLarge, text));
         }
         if converted.first().is_some_and(|first| !can_share_batch(first, &message)) {
-            let text = "a batch must consist of normal messages, or of FIFO messages of one message group";
+            let text = "a batch must consist of normal messages, of lite ones, or of FIFO messages of one message group";
             return Err(Status::new(Code::BadRequest, text));
         }
         converted.push(message);
@@ -107,8 +111,9 @@ fn convert_all(caller: &Caller, messages: Vec<Message>) -> Result<Vec<Outgoing>,
 }
 
 fn can_share_batch(first: &Outgoing, other: &Outgoing) -> bool {
-    matches!(first.kind, MessageType::Normal | MessageType::Fifo)
-        && (first.kind, first.group()) == (other.kind, other.group())
+    matches!(first.kind, MessageType::Normal | MessageType::Fifo | MessageType::Lite)
+        && first.kind == other.kind
+        && (first.kind == MessageType::Lite || first.group() == other.group())
 }
 
 /// Checks that the topic accepts the message, and returns the queue of its message group, if any.

@@ -71,11 +71,10 @@ pub fn consumer_data(
     subscriptions: Vec<SubscriptionData>,
 ) -> Result<ConsumerData, Status> {
     let consume_type = match client_type {
-        ClientType::PushConsumer | ClientType::Unspecified => ConsumeType::ConsumePassively,
-        ClientType::SimpleConsumer => ConsumeType::ConsumeActively,
-        ClientType::LitePushConsumer | ClientType::LiteSimpleConsumer => {
-            return Err(Status::new(Code::UnrecognizedClientType, "lite topics are not supported"));
+        ClientType::PushConsumer | ClientType::LitePushConsumer | ClientType::Unspecified => {
+            ConsumeType::ConsumePassively
         }
+        ClientType::SimpleConsumer | ClientType::LiteSimpleConsumer => ConsumeType::ConsumeActively,
         ClientType::Producer | ClientType::PullConsumer => {
             return Err(Status::new(
                 Code::UnrecognizedClientType,
@@ -91,6 +90,11 @@ pub fn consumer_data(
         subscription_data_set: subscriptions,
         unit_mode: false,
     })
+}
+
+/// Whether a client consumes lite topics.
+pub fn is_lite(client_type: ClientType) -> bool {
+    matches!(client_type, ClientType::LitePushConsumer | ClientType::LiteSimpleConsumer)
 }
 
 /// Translates a filter. An SQL92 expression is compiled when it is used.
@@ -129,6 +133,10 @@ pub fn complete(caller: &Caller, mut settings: Settings) -> Settings {
             subscription.fifo = Some(group.consume_message_orderly);
             subscription.receive_batch_size = Some(RECEIVE_BATCH_SIZE);
             subscription.long_polling_timeout = Some(Duration::from_ms(POLL_MS));
+            if group.lite_parent().is_some() {
+                subscription.lite_subscription_quota = Some(group.lite_quota() as i32);
+                subscription.max_lite_topic_size = Some(protocol::command::lite::NAME_BYTES_MAX as i32);
+            }
             let max_attempts = group.retry_max_times.saturating_add(1).max(1);
             settings.backoff_policy = Some(RetryPolicy {
                 max_attempts,

@@ -28,6 +28,8 @@ fn of_code(response_code: i32) -> Code {
         code::NO_PERMISSION => Code::Forbidden,
         // This is the only code after which a producer waits before it retries.
         code::SYSTEM_BUSY | code::SERVICE_NOT_AVAILABLE | code::POLLING_FULL => Code::TooManyRequests,
+        code::LMQ_QUOTA_EXCEEDED => Code::LiteTopicQuotaExceeded,
+        code::LITE_SUBSCRIPTION_QUOTA_EXCEEDED => Code::LiteSubscriptionQuotaExceeded,
         code::TOPIC_NOT_EXIST => Code::TopicNotFound,
         code::SUBSCRIPTION_GROUP_NOT_EXIST => Code::ConsumerGroupNotFound,
         code::SUBSCRIPTION_PARSE_FAILED => Code::IllegalFilterExpression,

@@ -6,16 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
-use grpc::messages::{Code, Command, PubSub, ReconnectEndpointsCommand, Settings, Status, TelemetryCommand};
+use grpc::messages::{
+    Code, Command, NotifyUnsubscribeLiteCommand, PubSub, ReconnectEndpointsCommand, Settings, Status,
+    TelemetryCommand,
+};
 use grpc::{StreamError, TelemetryStream};
 use protocol::RequestCode;
-use protocol::command::heartbeat::HeartbeatData;
+use protocol::command::heartbeat::{ConsumerData, HeartbeatData};
 use store::CommitlogOffset;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
 use super::caller::Caller;
 use super::commands::{self, ConsumerFacts};
+use super::lite_subscriptions::{Evictions, check_binding};
 use super::members::Member;
 use super::receive::notification;
 use super::settings;
@@ -41,6 +45,7 @@ pub fn serve(member: Arc<Member>, incoming: BoxStream<'static, TelemetryCommand>
         member,
         incoming,
         client: None,
+        evictions: Evictions::default(),
         refresh_at: Instant::now() + REFRESH_INTERVAL,
         connected_ms,
         start_deadline: None,
@@ -59,6 +64,7 @@ struct Session {
     member: Arc<Member>,
     incoming: BoxStream<'static, TelemetryCommand>,
     client: Option<Box<Client>>,
+    evictions: Evictions,
     refresh_at: Instant,
     connected_ms: u64,
     /// When the settings stop waiting for the start offsets. Set by the first attempt that fails.
@@ -76,6 +82,12 @@ struct Client {
     response: Option<Settings>,
 }
 
+impl Client {
+    fn lite_consumer(&self) -> Option<&ConsumerData> {
+        self.heartbeat.consumer_data_set.first().filter(|_| settings::is_lite(self.settings.client_type()))
+    }
+}
+
 impl Session {
     async fn next(&mut self) -> Option<Item> {
         while !self.is_over {
@@ -90,6 +102,9 @@ impl Session {
                 },
                 () = sleep_until(self.refresh_at) => self.refresh().await,
                 () = member.changed.notified() => self.refresh().await,
+                lite_topic = self.evictions.next(&member.caller) => {
+                    Some(Ok(command(Command::NotifyUnsubscribeLite(NotifyUnsubscribeLiteCommand { lite_topic }))))
+                }
                 received = self.incoming.next() => self.receive(received?).await,
             };
             if item.is_some() {
@@ -123,6 +138,7 @@ impl Session {
     fn adopt(&mut self, settings: Settings) -> Result<(), Status> {
         let caller = &self.member.caller;
         let mut heartbeat = settings::to_heartbeat(&caller.metadata.client_id, &settings)?;
+        self.member.record_type(settings.client_type());
         match self.client.take() {
             // SDKs repeat their settings. The subscriptions keep their versions.
             Some(client) if client.settings.pub_sub == settings.pub_sub => heartbeat = client.heartbeat,
@@ -140,6 +156,7 @@ impl Session {
     /// Registers the client, and returns its settings unless it already has them.
     async fn refresh(&mut self) -> Option<Item> {
         self.refresh_at = Instant::now() + REFRESH_INTERVAL;
+        self.evictions.group = None;
         match Box::pin(register(&self.member, self.client.as_deref())).await {
             Ok(()) => Box::pin(self.accept()).await,
             // Not every SDK reopens a stream that has failed.
@@ -164,7 +181,9 @@ impl Session {
     async fn accept(&mut self) -> Option<Item> {
         let (caller, client) = (&self.member.caller, self.client.as_mut()?);
         let attempted_at = Instant::now();
-        let new = new_subscriptions(&self.member, &client.heartbeat);
+        self.evictions.group = client.lite_consumer().map(|consumer| consumer.group_name.clone());
+        let is_lite = self.evictions.group.is_some();
+        let new = if is_lite { Vec::new() } else { new_subscriptions(&self.member, &client.heartbeat) };
         let stored = store_start_offsets(caller, &new).await;
         if !new.is_empty() {
             // Only the tables show success, because a leader of an older build ignores the request.
@@ -226,6 +245,11 @@ async fn register(member: &Member, client: Option<&Client>) -> Result<(), Status
     if client.response.is_none() {
         for producer in &client.heartbeat.producer_data_set {
             member.caller.authorize(RequestCode::CHECK_PRODUCE_ACCESS, &producer.group_name, None).await?;
+        }
+        if let Some(ConsumerData { group_name, subscription_data_set, .. }) = client.lite_consumer() {
+            for subscription in subscription_data_set {
+                check_binding(&member.caller, &subscription.topic, group_name).await?;
+            }
         }
     }
     member.caller.request(member.heartbeat(client.heartbeat.clone())).await.map(drop)

@@ -5,7 +5,7 @@ use grpc::messages::{Code, MessageType, Status};
 use crate::state::TopicConfig;
 use crate::topics::attributes::MESSAGE_TYPE;
 
-/// Returns the types that `topic` accepts. Without a `message.type` it accepts all of them, as it does from
+/// Returns the types that `topic` accepts. Without a `message.type` it accepts all but `LITE`, as it does from
 /// remoting clients, and so does a topic that the first send will create.
 pub fn accepted(topic: Option<&TopicConfig>) -> &'static [MessageType] {
     of_attribute(topic.and_then(|topic| topic.attributes.get(MESSAGE_TYPE)).map(String::as_str))
@@ -13,13 +13,14 @@ pub fn accepted(topic: Option<&TopicConfig>) -> &'static [MessageType] {
 
 /// Like [`accepted`], for the value of the attribute.
 pub fn of_attribute(message_type: Option<&str>) -> &'static [MessageType] {
-    use MessageType::{Delay, Fifo, Normal, Priority, Transaction};
+    use MessageType::{Delay, Fifo, Lite, Normal, Priority, Transaction};
     match message_type {
         Some("NORMAL") => &[Normal],
         Some("FIFO") => &[Fifo],
         Some("DELAY") => &[Delay],
         Some("TRANSACTION") => &[Transaction],
         Some("PRIORITY") => &[Priority],
+        Some("LITE") => &[Lite],
         _ => &[Normal, Fifo, Delay, Transaction, Priority],
     }
 }
@@ -36,6 +37,10 @@ pub fn check(topic: Option<&TopicConfig>, actual: MessageType) -> Result<(), Sta
                 name(*expected),
                 name(actual)
             ),
+        )),
+        types if !types.contains(&actual) => Err(Status::new(
+            Code::MessagePropertyConflictWithType,
+            "a message with a lite topic needs a topic with message.type=LITE",
         )),
         _ => Ok(()),
     }

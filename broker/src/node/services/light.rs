@@ -1,29 +1,34 @@
 //! The in-memory state of light queues.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
+use store::CommitlogOffset;
 use store::light::NameHash;
-
-use crate::state::light_queues::LightQueues;
 
 /// The size of each of the two generations of bookmarks.
 const BOOKMARKS_MAX: usize = 8_192;
 
-/// The ends that the queues will have once this term's proposals are applied, or 0 for a reservation.
+/// What this term's proposals will change once they are applied.
 #[derive(Default)]
 pub struct AssignedOffsets {
     pub term: u64,
     pub ends: HashMap<NameHash, u64>,
+    /// The queues that they create or reserve.
+    pub new_names: HashSet<NameHash>,
 }
 
 impl AssignedOffsets {
-    /// Forgets the ends that `table` has reached.
-    pub fn prune(&mut self, table: &LightQueues) {
-        self.ends.retain(
-            |name, end| if *end == 0 { !table.contains(*name) } else { *end > table.next_offset(*name) },
-        );
-        self.ends.shrink_to(2 * self.ends.len());
+    /// Records that the tables have a queue, up to `end`.
+    pub fn release(&mut self, name: &str, end: u64) {
+        if self.ends.is_empty() && self.new_names.is_empty() {
+            return;
+        }
+        let name = NameHash::of(name);
+        self.new_names.remove(&name);
+        if self.ends.get(&name).is_some_and(|assigned| *assigned <= end) {
+            self.ends.remove(&name);
+        }
     }
 }
 
@@ -45,16 +50,19 @@ pub struct Bookmark {
     pub next: u64,
 }
 
+/// A queue, its first message, and what is wanted.
+type BookmarkKey = (NameHash, CommitlogOffset, Target);
+
 /// The searches that a client is likely to continue.
 #[derive(Default)]
-pub struct Bookmarks([HashMap<(NameHash, Target), Bookmark>; 2]);
+pub struct Bookmarks([HashMap<BookmarkKey, Bookmark>; 2]);
 
 impl Bookmarks {
-    pub fn take(&mut self, key: (NameHash, Target)) -> Option<Bookmark> {
+    pub fn take(&mut self, key: BookmarkKey) -> Option<Bookmark> {
         self.0.iter_mut().find_map(|generation| generation.remove(&key))
     }
 
-    pub fn put(&mut self, key: (NameHash, Target), bookmark: Bookmark) {
+    pub fn put(&mut self, key: BookmarkKey, bookmark: Bookmark) {
         if self.0[0].len() >= BOOKMARKS_MAX {
             self.0[1] = std::mem::take(&mut self.0[0]);
         }

@@ -9,6 +9,7 @@ pub mod archiver;
 pub mod backups;
 pub mod lag_cache;
 pub mod light;
+pub mod lite;
 pub mod notices;
 pub mod object_storage;
 pub mod pop;
@@ -151,9 +152,17 @@ pub struct Services {
     /// The state of the archive's tasks.
     pub archiver: Archiver,
     /// The offsets in light queues that this leader has assigned.
-    pub light_offsets: Mutex<light::AssignedOffsets>,
+    pub light_offsets: Arc<Mutex<light::AssignedOffsets>>,
     /// The positions of the consumers that are behind in a light queue.
     pub light_bookmarks: Mutex<light::Bookmarks>,
+    /// The clock that the leases of lite topics end by.
+    pub lite_clock: lite::clock::LeaseClock,
+    /// The lite consumers that wait at this node.
+    pub lite_waiters: Arc<lite::waiters::LiteWaiters>,
+    /// The leader's reads of lite topics, and its clients. Lock it before the tables.
+    pub lite: Mutex<lite::leader::LiteLeader>,
+    /// Like `dead_letter_claims`, by lite topic and queue offset.
+    pub lite_letter_claims: TermClaims<(store::light::NameHash, u64)>,
     /// The bucket, if any.
     pub object_storage: object_storage::ObjectStorage,
     /// TLS for this node's ports.

@@ -112,6 +112,12 @@ impl Metadata {
                 attributes: topic.attributes,
             };
             drop_unsupported(&name, &mut config.attributes, TOPIC_ATTRIBUTES, concerns);
+            if config.is_lite() {
+                concerns.add(
+                    &format!("lite:{name}"),
+                    "its lite topics start empty; only consumers of the whole topic get the old messages",
+                );
+            }
             self.topics.insert(name, config);
         }
         Ok(())

@@ -181,6 +181,7 @@ fn translate(store: &mut NewStore<'_>, losses: &Losses, effect: Effect) -> Resul
         Effect::SetUser(effect) => store.append_effect(&effect),
         Effect::SetUserAttributes(effect) => store.append_effect(&effect),
         Effect::HalvesChecked(_)
+        | Effect::ChangeLiteTopics(_)
         | Effect::Ack(_)
         | Effect::ChangeLease(_)
         | Effect::GiveBack(_)

@@ -51,9 +51,13 @@ pub(super) fn append_after_chain(
     store: &mut NewStore<'_>,
     view: &MessageView<'_>,
 ) -> Result<(), RestoreError> {
-    let (offsets, table) = (offsets_of(view), store.tables.read().light_queues().clone());
+    let offsets = offsets_of(view);
     let is_late = |(name, offset): &(&str, u64)| {
-        table.heads.get(&NameHash::of(name)).is_some_and(|head| *offset < head.end)
+        let tables = store.tables.read();
+        // A lite topic starts over after it has expired.
+        let lite = tables.lite().parent(view.topic).and_then(|parent| parent.heads.get(&NameHash::of(name)));
+        lite.is_none_or(|head| view.store_timestamp_ms <= head.last_ms)
+            && tables.light_span(name).is_some_and(|span| *offset < span.end)
     };
     if offsets.iter().any(is_late) {
         let (mut text, mut unit) = (view.properties.to_string(), BytesMut::new());
@@ -64,7 +68,7 @@ pub(super) fn append_after_chain(
         return append(store, &[message::parse(&unit).map_err(io_at(dir))?]);
     }
     if !offsets.is_empty()
-        && !table.is_enabled
+        && !store.tables.read().light_queues().is_enabled
         && store.source.backup.manifest().group.feature_level >= LIGHT_QUEUES_SINCE
     {
         store.append_effect(&ChangeLightQueues::Enable)?;

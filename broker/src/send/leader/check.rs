@@ -19,6 +19,8 @@ pub struct TopicLayout {
     pub queue_nums: i32,
     /// Whether messages may have several tags.
     pub filter_type: FilterType,
+    /// Whether messages need a lite topic.
+    pub is_lite: bool,
 }
 
 impl From<&TopicConfig> for TopicLayout {
@@ -27,6 +29,7 @@ impl From<&TopicConfig> for TopicLayout {
             write_queue_nums: topic.write_queue_nums,
             queue_nums: topic.write_queue_nums.max(topic.read_queue_nums),
             filter_type: topic.filter_type,
+            is_lite: topic.is_lite(),
         }
     }
 }

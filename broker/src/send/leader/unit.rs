@@ -83,6 +83,7 @@ pub fn prepare(
     };
     if !header.batch
         && !destination.is_dead_letter
+        && !destination.layout.is_lite
         && let Some(unique_key) = properties::plain_key(&header.properties)
     {
         let mut properties = String::with_capacity(header.properties.len() + BROKER_PROPERTIES_BYTES);
@@ -101,7 +102,7 @@ pub fn prepare(
         });
     }
     check_properties(&header.properties)?;
-    light.names_in_send = 0;
+    light.begin_send(destination.layout.is_lite);
     let mut recall_handle = None;
     let mut topic = destination.topic.clone();
     let (count, unique_key) = if header.batch {

@@ -22,7 +22,7 @@ fn label(number: u64) -> String {
 }
 
 /// Overwrites `text` in the backup's log.
-fn damage(cluster: &Cluster, text: &str) {
+pub fn damage(cluster: &Cluster, text: &str) {
     for path in OsDisk.list(&cluster.dir().join("b/log")).unwrap() {
         let file = OsDisk.open(&path, OpenMode::ReadWrite).unwrap();
         let mut bytes = vec![0; file.len().unwrap() as usize];

@@ -182,7 +182,7 @@ async fn check_invalid_settings(client: &GrpcClient) {
     for (settings, text) in [
         (Settings::default(), "no publishing or subscription"),
         (producer_settings("TBW102"), "system topic"),
-        (consumer_settings(ClientType::LitePushConsumer, TOPIC, "lite"), "lite topics"),
+        (consumer_settings(ClientType::LitePushConsumer, TOPIC, "lite"), "lite.bind.topic"),
     ] {
         let error = client.telemetry(settings).await.next().await.unwrap_err();
         assert!(error.message().contains(text), "{error}");

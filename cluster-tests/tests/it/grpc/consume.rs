@@ -6,6 +6,7 @@ mod fifo;
 mod gateway;
 mod idle;
 mod leases;
+mod lite;
 mod receives;
 mod start;
 mod upgrade;

@@ -112,7 +112,7 @@ async fn a_follower_takes_every_kind_of_send() {
     check_content(&group, &client).await;
     check_batches(&group, &client).await;
     check_recall(&group, &client).await;
-    check_invalid_messages(&client).await;
+    Box::pin(check_invalid_messages(&client)).await;
     check_topic_restrictions(&group, &client).await;
     assert!(pull_all(&group, TOPIC).await.is_empty(), "an invalid message was stored");
     group.cluster.finish().await.unwrap();
@@ -218,7 +218,8 @@ async fn check_invalid_messages(client: &GrpcClient) {
             with(|system| system.delivery_timestamp = Some(Timestamp { seconds: i64::MAX, nanos: 0 })),
             Code::IllegalDeliveryTime,
         ),
-        (with(|system| system.lite_topic = Some("lite".to_owned())), Code::Unsupported),
+        (with(|system| system.lite_topic = Some("lite".to_owned())), Code::MessagePropertyConflictWithType),
+        (with(|system| system.lite_topic = Some("a$b".to_owned())), Code::IllegalLiteTopic),
         (
             with(|system| {
                 system.set_message_type(MessageType::Transaction);

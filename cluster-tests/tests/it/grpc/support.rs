@@ -93,6 +93,7 @@ impl GrpcClient {
         let entry = |message| AckMessageEntry {
             message_id: system(message).message_id.clone(),
             receipt_handle: system(message).receipt_handle().to_owned(),
+            lite_topic: system(message).lite_topic.clone(),
         };
         let entries = messages.iter().map(entry).collect();
         let request = AckMessageRequest { group: resource(group), topic: messages[0].topic.clone(), entries };

@@ -26,6 +26,7 @@ pub(crate) mod group_client;
 mod ha_status;
 mod kv_config;
 mod leader;
+mod lite;
 mod log_level;
 mod members;
 mod move_in;
@@ -146,6 +147,14 @@ commands! {
         reset_offset::ResetOffsetByTime,
         reset_offset::SkipAccumulatedMessage,
         reset_offset::CloneGroupOffset,
+    ]
+    "Lite topics": [
+        lite::GetBrokerLiteInfo,
+        lite::GetParentTopicInfo,
+        lite::GetLiteTopicInfo,
+        lite::GetLiteClientInfo,
+        lite::GetLiteGroupInfo,
+        lite::TriggerLiteDispatch,
     ]
     "Messages": [
         tail::Tail,

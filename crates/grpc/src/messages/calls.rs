@@ -219,6 +219,8 @@ pub struct AckMessageEntry {
     pub message_id: String,
     #[prost(string, tag = "2")]
     pub receipt_handle: String,
+    #[prost(string, optional, tag = "3")]
+    pub lite_topic: Option<String>,
 }
 
 /// The outcome for one acknowledgment.
@@ -245,6 +247,8 @@ pub struct ChangeInvisibleDurationRequest {
     pub invisible_duration: Option<Duration>,
     #[prost(string, tag = "5")]
     pub message_id: String,
+    #[prost(string, optional, tag = "6")]
+    pub lite_topic: Option<String>,
     #[prost(bool, optional, tag = "7")]
     pub suspend: Option<bool>,
 }
@@ -273,6 +277,8 @@ pub struct ForwardMessageToDeadLetterQueueRequest {
     pub delivery_attempt: i32,
     #[prost(int32, tag = "6")]
     pub max_delivery_attempts: i32,
+    #[prost(string, optional, tag = "7")]
+    pub lite_topic: Option<String>,
 }
 
 /// The response to [`ForwardMessageToDeadLetterQueueRequest`].

@@ -154,6 +154,8 @@ pub enum Code {
     MessageBodyEmpty = 41_302,
     PreconditionFailed = 42_800,
     TooManyRequests = 42_900,
+    LiteTopicQuotaExceeded = 42_901,
+    LiteSubscriptionQuotaExceeded = 42_902,
     RequestHeaderFieldsTooLarge = 43_100,
     MessagePropertiesTooLarge = 43_101,
     InternalError = 50_000,

@@ -8,11 +8,13 @@
 mod calls;
 mod common;
 mod enums;
+mod lite;
 mod telemetry;
 mod time;
 
 pub use calls::*;
 pub use common::*;
 pub use enums::*;
+pub use lite::*;
 pub use telemetry::*;
 pub use time::*;

@@ -2,6 +2,7 @@
 
 use super::common::{Endpoints, FilterExpression, Message, Resource, Status};
 use super::enums::{ClientType, Language};
+use super::lite::NotifyUnsubscribeLiteCommand;
 use super::time::Duration;
 
 /// One item of the stream, in either direction.
@@ -9,7 +10,7 @@ use super::time::Duration;
 pub struct TelemetryCommand {
     #[prost(message, optional, tag = "1")]
     pub status: Option<Status>,
-    #[prost(oneof = "Command", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "Command", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub command: Option<Command>,
 }
 
@@ -30,6 +31,8 @@ pub enum Command {
     VerifyMessage(VerifyMessageCommand),
     #[prost(message, tag = "8")]
     ReconnectEndpoints(ReconnectEndpointsCommand),
+    #[prost(message, tag = "9")]
+    NotifyUnsubscribeLite(NotifyUnsubscribeLiteCommand),
 }
 
 /// A client's settings. The server returns them with its own values filled in.
@@ -84,6 +87,10 @@ pub struct Subscription {
     pub receive_batch_size: Option<i32>,
     #[prost(message, optional, tag = "5")]
     pub long_polling_timeout: Option<Duration>,
+    #[prost(int32, optional, tag = "6")]
+    pub lite_subscription_quota: Option<i32>,
+    #[prost(int32, optional, tag = "7")]
+    pub max_lite_topic_size: Option<i32>,
 }
 
 /// A subscription to one topic.

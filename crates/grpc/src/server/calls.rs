@@ -64,10 +64,7 @@ fn route(path: &str) -> Route {
         "Heartbeat" => unary(|s, m, r| Ok(confirm(s.heartbeat(m, decode(r)?)))),
         "NotifyClientTermination" => unary(|s, m, r| Ok(confirm(s.notify_termination(m, decode(r)?)))),
         "Telemetry" => Route::Telemetry,
-        "SyncLiteSubscription" => unary(|_, _, _| {
-            let status = Status::new(Code::NotImplemented, "Trireme does not support lite topics");
-            Ok(future::ready(status_item(status)).boxed())
-        }),
+        "SyncLiteSubscription" => unary(|s, m, r| Ok(confirm(s.sync_lite(m, decode(r)?)))),
         HEALTH_CHECK => Route::Health,
         _ => Route::Unimplemented(format!("Trireme does not implement {path}")),
     }

@@ -79,8 +79,6 @@ async fn any_authority_is_accepted() {
 async fn what_is_not_supported_says_so() {
     let fixture = Fixture::start().await;
     let client = fixture.client().await;
-    let lite = status_of(&client, "SyncLiteSubscription", &()).await;
-    assert!(lite.code() == Code::NotImplemented && lite.message.contains("lite topics"), "{lite:?}");
     for (client, method, text) in [
         (client.clone(), "PullMessage", "MessagingService/PullMessage"),
         (client.clone(), "/apache.rocketmq.v2.Admin/Heartbeat", "Admin/Heartbeat"),

@@ -168,6 +168,14 @@ impl Messaging for Recorder {
         fail("ForwardMessageToDeadLetterQueue")
     }
 
+    fn sync_lite(
+        self: Arc<Self>,
+        _: Metadata,
+        _: grpc::messages::SyncLiteSubscriptionRequest,
+    ) -> Outcome<()> {
+        fail("SyncLiteSubscription")
+    }
+
     fn telemetry(
         self: Arc<Self>,
         metadata: Metadata,

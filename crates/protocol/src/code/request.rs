@@ -340,6 +340,12 @@ super::table::codes! {
     /// To the broker. A Trireme extension.
     DEAD_LETTER_POPPED = 7144,
     /// To the broker. A Trireme extension.
+    SYNC_LITE_SUBSCRIPTIONS = 7145,
+    /// To the broker. A Trireme extension.
+    LEASE_LITE_MESSAGES = 7146,
+    /// To the broker. A Trireme extension.
+    SETTLE_LITE_LEASES = 7147,
+    /// To the broker. A Trireme extension.
     GET_USAGE = 7150,
     /// To the broker. A Trireme extension.
     UPDATE_USER_ATTRIBUTES = 7151,
@@ -365,6 +371,18 @@ super::table::codes! {
     POLLING_INFO = 200_055,
     /// To the broker.
     POP_ROLLBACK = 200_056,
+    /// To the broker.
+    GET_BROKER_LITE_INFO = 200_074,
+    /// To the broker.
+    GET_PARENT_TOPIC_INFO = 200_075,
+    /// To the broker.
+    GET_LITE_TOPIC_INFO = 200_076,
+    /// To the broker.
+    GET_LITE_CLIENT_INFO = 200_077,
+    /// To the broker.
+    GET_LITE_GROUP_INFO = 200_078,
+    /// To the broker.
+    TRIGGER_LITE_DISPATCH = 200_079,
     /// To the broker.
     BATCH_ACK_MESSAGE = 200_151,
 }

@@ -129,6 +129,10 @@ super::table::codes! {
     CONTROLLER_JRAFT_INTERNAL_ERROR = 2015,
     /// Controller mode only.
     CONTROLLER_BROKER_LIVE_INFO_NOT_EXISTS = 2016,
+    /// Too many light queues or lite topics.
+    LMQ_QUOTA_EXCEEDED = 2017,
+    /// Too many subscriptions to lite topics.
+    LITE_SUBSCRIPTION_QUOTA_EXCEEDED = 2018,
     /// No such user.
     USER_NOT_EXIST = 3001,
     /// No such policy.

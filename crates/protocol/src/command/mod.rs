@@ -6,6 +6,7 @@ pub mod catalog;
 pub mod dead_letter;
 mod envelope;
 pub mod heartbeat;
+pub mod lite;
 pub(crate) mod macros;
 pub mod offset;
 pub mod pop;

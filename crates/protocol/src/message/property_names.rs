@@ -83,6 +83,8 @@ pub const POP_CK_OFFSET: &str = "POP_CK_OFFSET";
 pub const FIRST_POP_TIME: &str = "1ST_POP_TIME";
 /// The key that chose the queue of an ordered message.
 pub const SHARDING_KEY: &str = "__SHARDINGKEY";
+/// The lite topic, within the message's topic.
+pub const LITE_TOPIC: &str = "__LITE_TOPIC";
 /// The priority, starting at 0. Higher priorities are popped first.
 pub const PRIORITY: &str = "_SYS_MSG_PRIORITY_";
 /// `PROPERTY_FORWARD_QUEUE_ID`

@@ -37,7 +37,6 @@ pub async fn query_route(caller: &Caller, request: QueryRouteRequest) -> Result<
     caller.authorize(RequestCode::CHECK_ROUTE_ACCESS, topic, None).await?;
     let mut groups = find_groups(caller, topic, request.endpoints.as_ref()).await?;
     // Go and Rust use every queue, whatever its permission.
-    let is_usable = |group: &TopicGroup| readable_queues(group).max(writable_queues(group)) > 0;
     if groups.iter().any(is_usable) {
         groups.retain(is_usable);
     }
@@ -74,7 +73,7 @@ pub async fn query_assignment(
     for group in &groups {
         let ids = match readable_queues(group) {
             ..=0 => continue,
-            count @ ..=QUEUES_MAX if is_orderly => 0..count,
+            count @ ..=QUEUES_MAX if is_orderly && !group.topic.is_lite() => 0..count,
             _ => ALL_QUEUES..0,
         };
         for id in ids {
@@ -94,7 +93,24 @@ async fn find_groups(
     topic: &str,
     configured: Option<&Endpoints>,
 ) -> Result<Vec<TopicGroup>, Status> {
-    groups::find(&caller.node, topic, Client::new(caller.sdk(), configured)?).await
+    let groups = groups::find(&caller.node, topic, Client::new(caller.sdk(), configured)?).await?;
+    // Producers would spread a lite topic over all groups, while most SDKs subscribe at only one.
+    if groups.iter().any(|group| group.topic.is_lite()) {
+        let names: Vec<_> =
+            groups.iter().filter(|group| is_usable(group)).map(|group| group.name.as_str()).collect();
+        if names.len() > 1 {
+            let text = format!(
+                "topic {topic} has lite topics and must be on one broker group, but is on {}; delete it from all but one",
+                names.join(", ")
+            );
+            return Err(Status::new(Code::BadRequest, text));
+        }
+    }
+    Ok(groups)
+}
+
+fn is_usable(group: &TopicGroup) -> bool {
+    readable_queues(group).max(writable_queues(group)) > 0
 }
 
 fn readable_queues(group: &TopicGroup) -> i32 {

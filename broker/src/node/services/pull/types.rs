@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::command::pull::PullRequest;
+use protocol::message::{MessageView, properties};
 use protocol::subscription::SubscriptionData;
 use sql92::Expression;
 
@@ -70,6 +71,14 @@ pub enum Filter {
 }
 
 impl Filter {
+    /// Whether a message passes. Tags are compared by their hashes.
+    pub fn matches(&self, view: &MessageView<'_>) -> bool {
+        match self {
+            Self::Sql(expression) => expression.matches(properties::parse(&view.properties)),
+            _ => self.matches_tag(view.tag_hash()),
+        }
+    }
+
     /// Whether every message matches.
     pub fn matches_all(&self) -> bool {
         match self {

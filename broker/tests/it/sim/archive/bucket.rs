@@ -19,7 +19,7 @@ const LINKED: &str =
 const SLOW: Fault = Fault::Slow(Duration::from_secs(5));
 
 impl Fixture {
-    async fn linked(seed: u64) -> Self {
+    pub(super) async fn linked(seed: u64) -> Self {
         let fixture = Self::start_with(seed, LINKED).await;
         wait("the link", || fixture.nodes().all(|node| node.group.has_bucket())).await;
         fixture
@@ -35,11 +35,11 @@ impl Fixture {
         fixture
     }
 
-    fn storage(&self) -> MutexGuard<'_, State> {
+    pub(super) fn storage(&self) -> MutexGuard<'_, State> {
         self.cluster.system.storage.lock()
     }
 
-    async fn set(&self, properties: &'static str) -> anyhow::Result<()> {
+    pub(super) async fn set(&self, properties: &'static str) -> anyhow::Result<()> {
         self.set_or_force(properties, false).await
     }
 

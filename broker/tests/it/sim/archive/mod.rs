@@ -5,6 +5,7 @@ mod faults;
 mod floods;
 mod light;
 mod limits;
+mod lite;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

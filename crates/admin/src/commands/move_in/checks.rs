@@ -10,11 +10,23 @@ use super::side::{Side, concurrently};
 use super::step::Step;
 
 const MESSAGE_TYPE: &str = "message.type";
-const UNSUPPORTED_ATTRIBUTES: [(&str, &str); 4] = [
-    (MESSAGE_TYPE, "MIXED"),
-    (MESSAGE_TYPE, "LITE"),
-    ("queue.type", "BatchCQ"),
-    ("cleanup.policy", "COMPACTION"),
+/// The attributes that keep a topic from moving, each with its workaround.
+const OBSTACLES: [(&str, &str, &str); 3] = [
+    (
+        MESSAGE_TYPE,
+        "LITE",
+        "lite topics cannot span two broker groups; drain them, delete the topic, and create it on Trireme",
+    ),
+    (
+        "queue.type",
+        "BatchCQ",
+        "Trireme has no batch consume queues; create an ordinary topic, which takes batches too",
+    ),
+    (
+        "cleanup.policy",
+        "COMPACTION",
+        "Trireme has no compaction; create a topic with +retention.time=forever",
+    ),
 ];
 /// Limits that must not be lower on the target.
 pub(super) const LIMITS: [&str; 3] = ["maxMessageSize", "timerMaxDelaySec", "fileReservedTime"];
@@ -24,13 +36,14 @@ pub(super) const DELAY_LEVELS: &str = "messageDelayLevel";
 
 /// The reason why a topic cannot move, if there is one.
 pub(super) fn obstacle(source: &Side, target: &Side, topic: &TopicConfig) -> Option<String> {
-    let has =
-        |(name, value): &&(&str, &str)| topic.attributes.get(*name).is_some_and(|actual| actual == value);
+    let has = |name: &str, value: &str| topic.attributes.get(name).is_some_and(|actual| actual == value);
     let existing = target.topics.get(&topic.topic_name);
     if source.static_topics.contains(&topic.topic_name) {
-        Some("Trireme has no static topics".to_owned())
-    } else if let Some((name, value)) = UNSUPPORTED_ATTRIBUTES.iter().find(has) {
-        Some(format!("Trireme does not support {name}={value}"))
+        Some("Trireme has no static topics; create an ordinary topic with as many queues".to_owned())
+    } else if let Some((.., advice)) = OBSTACLES.iter().find(|(name, value, _)| has(name, value)) {
+        Some((*advice).to_owned())
+    } else if has(MESSAGE_TYPE, "MIXED") && existing.is_none() && !target.is_on("enableMixedMessageType") {
+        Some("message.type=MIXED needs enableMixedMessageType=true on the new group".to_owned())
     } else if topic.perm & perm::READ == 0 {
         Some(format!("it is not readable on {}; if a move is holding it, complete that first", source.name))
     } else if existing.unwrap_or(topic).write_queue_nums > existing.unwrap_or(topic).read_queue_nums {
@@ -58,7 +71,11 @@ pub(super) fn features(source: &Side) -> Vec<Concern> {
             "authorization",
             "users may do anything on the old side, but only what their rules allow on Trireme",
         ),
-        (source.is_on("enableLmq"), "light-queues", "enableLmq is on, and Trireme has no light queues"),
+        (
+            source.is_on("enableLmq"),
+            "light-queues",
+            "Trireme has light queues and lite topics, but their messages and offsets do not move; drain them first",
+        ),
         (
             source.setting("defaultMessageRequestMode") == "POP",
             "defaultMessageRequestMode",

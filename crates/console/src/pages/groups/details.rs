@@ -4,7 +4,7 @@ use maud::{Markup, Render, html};
 use protocol::command::catalog::GroupDetails;
 
 use super::query::describe;
-use super::{edit, members, parts, reset};
+use super::{edit, lite, members, parts, reset};
 use crate::context::Context;
 use crate::page::{Page, PageError};
 use crate::pages::listing::{self, REFRESH_MS, yes_or_no};
@@ -15,6 +15,7 @@ use crate::ui::{Lang, format};
 pub async fn page(cx: &Context, name: &str) -> Result<Page, PageError> {
     let (group, lang) = (describe(cx, name).await?, cx.lang);
     let owners = Owners::ask(cx, &group).await;
+    let lite = lite::section(cx, &group).await;
     let body = html! {
         div.heading {
             h1 { span.muted { (lang.pick("Group", "消费者组")) } " " (user_text(name)) }
@@ -24,10 +25,11 @@ pub async fn page(cx: &Context, name: &str) -> Result<Page, PageError> {
         div.stack { (warnings(lang, &group)) (totals(lang, &group)) }
         (panel(lang.pick("Topics", "主题"), topics(cx, &group)))
         (panel(lang.pick("Members", "成员"), members::section(cx, &group)))
-        @if group.queue_count > 0 { (panel(lang.pick("Queues", "队列"), queues(cx, &group, &owners))) }
+        @if let Some(lite) = &lite { (panel(lang.pick("Lite topics", "轻量主题"), lite)) }
+        @else if group.queue_count > 0 { (panel(lang.pick("Queues", "队列"), queues(cx, &group, &owners))) }
         div.columns {
             (panel(lang.pick("Settings", "配置"), settings(lang, &group)))
-            (panel(lang.pick("Reset offsets", "重置位点"), reset::form(cx, &group)))
+            @if lite.is_none() { (panel(lang.pick("Reset offsets", "重置位点"), reset::form(cx, &group))) }
             (panel(lang.pick("Change", "修改"), edit::change_form(cx, &group.config)))
             (panel(lang.pick("Delete", "删除"), edit::delete_form(cx, name)))
         }

@@ -3,6 +3,7 @@
 mod details;
 pub mod edit;
 mod list;
+mod lite;
 mod members;
 mod parts;
 mod query;

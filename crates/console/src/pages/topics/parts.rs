@@ -14,7 +14,7 @@ use crate::ui::{Lang, format};
 /// The attribute that holds a topic's message type.
 pub const MESSAGE_TYPE: &str = "message.type";
 /// The message types that a new topic can have.
-pub const MESSAGE_TYPES: [&str; 5] = ["NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY"];
+pub const MESSAGE_TYPES: [&str; 6] = ["NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "LITE"];
 /// The broker's limit on the queues of a topic.
 pub const QUEUES_MAX: i32 = 65_536;
 

@@ -1,0 +1,71 @@
+//! Removes the lite topics that have been idle for too long, or whose messages are gone.
+
+use std::io;
+use std::sync::Arc;
+
+use crate::config::live::RESTORED_AT;
+use crate::housekeeping::profiles::is_clock_trusted;
+use crate::light::expiry::{BATCH_ROWS, horizon};
+use crate::node::Node;
+use crate::node::deleted_unread::Subscription;
+use crate::node::lite_writer::LiteWriter;
+use crate::node::submit::Ticket;
+use crate::state::Tables;
+use crate::state::lite::change::LiteChange;
+
+pub async fn sweep(node: &Arc<Node>, term: u64) -> io::Result<()> {
+    let tables = node.group.tables().clone();
+    let parents = tables.lite().parents().filter(|(_, parent)| !parent.heads.is_empty());
+    let parents: Vec<_> =
+        parents.map(|(topic, _)| (topic.clone(), idle_before_ms(node, &tables, topic))).collect();
+    drop(tables);
+    let trusts_clock =
+        parents.iter().any(|(_, before_ms)| before_ms.is_some()) && is_clock_trusted(node).await;
+    for (topic, before_ms) in parents {
+        sweep_parent(node, term, topic, before_ms.filter(|_| trusts_clock)).await?;
+    }
+    Ok(())
+}
+
+/// A lite topic has expired if its last message was stored before this time. A restore counts as a message.
+fn idle_before_ms(node: &Node, tables: &Tables, topic: &str) -> Option<i64> {
+    let age_ms = u64::from(tables.topic(topic)?.lite_expiry_minutes()?) * 60_000;
+    let before_ms = node.now_ms().saturating_sub(age_ms.max(node.live().messages.lite_expiry_ms_min)) as i64;
+    let restored_ms = tables.properties().get(RESTORED_AT).and_then(|ms| ms.parse().ok()).unwrap_or(0);
+    (restored_ms < before_ms).then_some(before_ms)
+}
+
+async fn sweep_parent(node: &Arc<Node>, term: u64, topic: String, before_ms: Option<i64>) -> io::Result<()> {
+    let find = move |node: &Node| {
+        let tables = node.group.tables().clone();
+        let (horizon, parent) = (horizon(node, &tables, &topic), tables.lite().parent(&topic));
+        let heads = parent.into_iter().flat_map(|parent| &parent.heads);
+        let expired = heads.filter(|(_, head)| head.span.last < horizon || Some(head.last_ms) < before_ms);
+        let rows: Vec<_> = expired.map(|(name, head)| (*name, head.span.last)).collect();
+        Ok((topic, horizon, rows))
+    };
+    let (topic, horizon, rows) = node.run_blocking(find).await?;
+    for batch in rows.chunks(BATCH_ROWS) {
+        // An expiry by time is what the user has asked for, so only retention counts as a loss.
+        let deleted = || batch.iter().filter(|(_, last)| *last < horizon);
+        let losses: Vec<(_, u64)> = {
+            let tables = node.group.tables();
+            let groups = tables.lite().parent(&topic).into_iter().flat_map(|parent| &parent.groups);
+            groups
+                .map(|(name, group)| (name.clone(), deleted().map(|(name, _)| group.lag_in(*name)).sum()))
+                .collect()
+        };
+        let writer = LiteWriter::new(node, Ticket::in_term(term), &topic, "");
+        writer.submit(LiteChange::Expire(batch.to_vec())).await.map_err(io::Error::other)?;
+        for (group, count) in losses.into_iter().filter(|(_, count)| *count > 0) {
+            *node
+                .services
+                .lite
+                .lock()
+                .deleted_unread
+                .entry(Subscription { group, topic: topic.clone() })
+                .or_default() += count;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,304 @@
+//! Lite topics under faults, retention and expiry. The clients send what the gRPC frontend would.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use broker::testing::{Change, GroupConfig};
+use protocol::command::lite::queue_name;
+use protocol::message::{parse, properties, walk};
+use protocol::{Command, RequestCode, ResponseCode};
+use rand::Rng;
+use serde_json::{Value, json};
+use simulator::{Stop, WALL_MS};
+use store::light::NameHash;
+use tokio::time::{Instant, sleep};
+
+use super::{CALL_TIMEOUT, FLOOD, Fixture, RECOVERY_TIMEOUT, addr, message, pull_quiet, wait};
+
+/// The name of the parent and of its group.
+const LITE: &str = "lite";
+const CLIENTS: [&str; 2] = ["x", "y"];
+
+/// Each message's body is a number that increases with every send.
+struct Lite {
+    fixture: Fixture,
+    last_number: u64,
+    /// The acknowledged sends that have yet to be delivered.
+    owed: BTreeSet<u64>,
+    /// The offset and the number of each delivery.
+    delivered: BTreeMap<String, Vec<(i64, u64)>>,
+}
+
+impl Lite {
+    async fn new(fixture: Fixture, topic: &[(&str, &str)], group: (&str, &str)) -> Self {
+        fixture.configure(LITE, &[topic, &[("message.type", "LITE")]].concat()).await;
+        let attributes =
+            [("lite.bind.topic", LITE), group].map(|(name, value)| (name.into(), value.into())).into();
+        let groups = vec![GroupConfig { attributes, ..GroupConfig::new(LITE) }];
+        fixture.submit(Change::PutGroups { groups, only_new: false, now_ms: 1 }).await;
+        fixture.set("minLiteTTl=0").await.unwrap();
+        Self { fixture, last_number: 0, owed: BTreeSet::new(), delivered: BTreeMap::new() }
+    }
+
+    /// Returns a successful response from a random node.
+    async fn call(&mut self, request: Command) -> Option<Command> {
+        let node = addr(self.fixture.cluster.pick_any());
+        let response = self.fixture.client.call(&node, request, CALL_TIMEOUT).await.ok();
+        response.filter(|response| response.code == ResponseCode::SUCCESS)
+    }
+
+    async fn request(&mut self, code: i32, body: Value) -> Option<Command> {
+        self.call(
+            Command::request(code)
+                .with("topic", LITE)
+                .with("consumerGroup", LITE)
+                .with_body(body.to_string()),
+        )
+        .await
+    }
+
+    async fn send_with(&mut self, name: &str, properties: &str) -> bool {
+        self.last_number += 1;
+        let number = self.last_number;
+        let send = message(
+            &format!("lite{number}"),
+            &format!("__LITE_TOPIC\u{1}{name}\u{2}{properties}"),
+            0,
+            0,
+            WALL_MS,
+        );
+        self.call(send.with("b", LITE).with_body(number.to_string())).await.is_some()
+            && self.owed.insert(number)
+    }
+
+    async fn send(&mut self, name: &str) -> bool {
+        self.send_with(name, "").await
+    }
+
+    async fn sync(&mut self, client: &str, action: Value, names: &[&str]) -> bool {
+        let body = json!({"client_id": client, "action": action, "names": names});
+        self.request(RequestCode::SYNC_LITE_SUBSCRIPTIONS, body).await.is_some()
+    }
+
+    async fn subscribe(&mut self, client: &str, names: &[&str]) -> bool {
+        self.sync(client, json!({"Add": "Unchanged"}), names).await
+    }
+
+    /// Leases messages for 10 s, and returns their handles.
+    async fn lease(&mut self, client: &str, id: u64, is_repeated: bool) -> Vec<Value> {
+        let body = json!({"client_id": client, "lease_id": id, "is_repeated": is_repeated, "invisible_ms": 10_000, "count": 32, "takes_batches": false});
+        let body = self
+            .request(RequestCode::LEASE_LITE_MESSAGES, body)
+            .await
+            .map(|response| response.body)
+            .unwrap_or_default();
+        let mut handles = Vec::new();
+        for view in walk(&body).map(|unit| parse(unit.unwrap()).unwrap()) {
+            let (name, number) = (
+                view.property(properties::LITE_TOPIC).unwrap(),
+                str::from_utf8(view.body).unwrap().parse().unwrap(),
+            );
+            self.owed.remove(&number);
+            self.delivered.entry(name.to_owned()).or_default().push((view.queue_offset, number));
+            handles.push(json!({"name": NameHash::of(&queue_name(LITE, name)), "offset": view.queue_offset, "lease_id": id}));
+        }
+        handles
+    }
+
+    /// Each client receives and acknowledges once.
+    async fn consume(&mut self) {
+        for client in CLIENTS {
+            let id = self.fixture.cluster.rng.random();
+            let handles = self.lease(client, id, false).await;
+            if !handles.is_empty() {
+                self.request(RequestCode::SETTLE_LITE_LEASES, json!({"Settle": ["Ack", handles]})).await;
+            }
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+
+    /// Consumes until at most `rest` messages are owed, within `limit` of simulated time.
+    async fn drain(&mut self, rest: usize, limit: Duration) {
+        let deadline = Instant::now() + limit;
+        while self.owed.len() > rest {
+            self.consume().await;
+            assert!(Instant::now() < deadline, "{:?} were not delivered", self.owed);
+        }
+    }
+
+    fn offsets(&self, name: &str) -> Vec<i64> {
+        self.delivered[name].iter().map(|(offset, _)| *offset).collect()
+    }
+
+    async fn finish(self) {
+        let table = |id| self.fixture.node(id).group.tables().lite().clone();
+        wait("all nodes have the same table", || (2..=3).all(|id| table(id) == table(1))).await;
+        self.fixture.stop().await;
+    }
+}
+
+const EXCLUSIVE: (&str, &str) = ("lite.sub.model", "Exclusive");
+const WILDCARD: (&str, &str) = ("lite.sub.wildcard", "true");
+const EXPIRING: &[(&str, &str)] = &[("lite.topic.expiration", "1")];
+const PROMPTLY: Duration = Duration::from_secs(2);
+
+#[tokio::test(start_paused = true)]
+async fn kills_and_truncations_during_sends_and_takeovers_lose_and_reorder_nothing() {
+    for seed in 1..=2 {
+        let (mut lite, names) =
+            (Lite::new(Fixture::start(seed).await, &[], EXCLUSIVE).await, ["a", "b", "c"]);
+        let mut acknowledged = BTreeSet::new();
+        assert!(lite.subscribe("x", &names).await);
+        for round in 0..6 {
+            let (leader, steps) =
+                (lite.fixture.leader().await.group.node_id(), lite.fixture.cluster.rng.random_range(1..30));
+            match round % 3 {
+                0 => lite.fixture.cluster.schedule_power_cut(leader, steps),
+                1 => lite.fixture.cluster.isolate(leader),
+                _ => lite.fixture.cluster.stop(leader, Stop::Kill).await,
+            }
+            for step in 0..12 {
+                acknowledged.extend(lite.send(names[step % 3]).await.then_some(lite.last_number));
+                lite.subscribe(CLIENTS[step % 2], &[names[step % 3]]).await;
+                lite.consume().await;
+                lite.fixture.cluster.check_nodes().await;
+            }
+            lite.fixture.cluster.end_faults().await;
+        }
+        lite.drain(0, RECOVERY_TIMEOUT).await;
+        assert!(acknowledged.len() > 20);
+        for deliveries in lite.delivered.values_mut() {
+            deliveries.dedup();
+            let numbers =
+                deliveries.iter().map(|(_, number)| number).filter(|number| acknowledged.contains(*number));
+            assert!(
+                deliveries.iter().map(|(offset, _)| *offset).eq(0..deliveries.len() as i64)
+                    && numbers.is_sorted(),
+                "{deliveries:?}"
+            );
+        }
+        lite.finish().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_delivers_at_once_keeps_open_leases_and_drops_silent_clients() {
+    let mut lite = Lite::new(Fixture::start(1).await, &[], EXCLUSIVE).await;
+    assert!(lite.subscribe("x", &["held", "lost", "free"]).await && lite.subscribe("y", &["other"]).await);
+    assert!(lite.sync("x", json!("Replace"), &[]).await, "a full set that is out of date");
+    for (id, name) in [(1, "held"), (2, "lost")] {
+        assert!(lite.send(name).await && lite.lease("x", id, false).await.len() == 1);
+    }
+    assert!(lite.send("held").await && lite.send("lost").await && lite.send("free").await);
+    let leader = lite.fixture.leader().await.group.node_id();
+    lite.fixture.cluster.stop(leader, Stop::Kill).await;
+    lite.drain(2, PROMPTLY).await;
+    lite.fixture.cluster.end_faults().await;
+    wait("all nodes are back", || lite.fixture.nodes().all(|node| node.group.is_caught_up())).await;
+    lite.lease("y", 2, true).await;
+    lite.drain(1, PROMPTLY).await;
+    assert_eq!((lite.offsets("held"), lite.offsets("lost")), (vec![0], vec![0, 0, 1]));
+    lite.drain(0, Duration::from_secs(10)).await;
+
+    // An acknowledgment may have gone to the dead node, which leaves a lease to end.
+    sleep(Duration::from_secs(15)).await;
+    let clock_ms = lite.fixture.leader().await.group.tables().lite().clock_ms;
+    for round in 0..7 {
+        sleep(Duration::from_secs(30)).await;
+        assert!(lite.sync("y", json!("Replace"), &["other"]).await);
+        assert!(
+            round > 4 || lite.fixture.node(1).group.tables().lite().clock_ms == clock_ms,
+            "an idle write"
+        );
+    }
+    assert_eq!(lite.fixture.node(1).group.tables().lite().totals.subscriptions, 1);
+    lite.finish().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn sends_that_race_with_the_expiry_and_a_kill_are_delivered() {
+    let mut lite = Lite::new(Fixture::start(1).await, EXPIRING, WILDCARD).await;
+    let names: Vec<_> = (0..50).map(|number| number.to_string()).collect();
+    for name in &names {
+        assert!(lite.send(name).await);
+    }
+    assert!(lite.send_with("delayed", "TIMER_DELAY_MS\u{1}70000\u{2}").await);
+    lite.drain(1, PROMPTLY).await;
+    sleep(Duration::from_secs(59)).await;
+    for name in &names {
+        if name == "15" {
+            let leader = lite.fixture.leader().await.group.node_id();
+            lite.fixture.cluster.stop(leader, Stop::Kill).await;
+            lite.fixture.cluster.end_faults().await;
+        }
+        lite.send(name).await;
+        sleep(Duration::from_millis(250)).await;
+    }
+    lite.drain(0, PROMPTLY).await;
+    assert_eq!([lite.offsets("0"), lite.offsets("49")], [[0, 1], [0, 0]]);
+    sleep(Duration::from_secs(75)).await;
+    assert_eq!(lite.fixture.node(1).group.tables().light_bytes(), 0);
+    lite.finish().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn archived_lite_topics_keep_their_offsets_on_a_new_disk() {
+    let mut lite = Lite::new(Fixture::start(1).await, &[("retention.time", "1d")], WILDCARD).await;
+    for name in ["a", "b"].repeat(5) {
+        assert!(lite.send(name).await);
+    }
+    lite.consume().await;
+    lite.fixture.flood_until(3).await;
+    lite.fixture.settle().await;
+    for id in 1..=3 {
+        lite.fixture.cluster.stop(id, Stop::Kill).await;
+        lite.fixture.cluster.replace_disk(id);
+        lite.fixture.cluster.end_faults().await;
+        lite.fixture.settle().await;
+    }
+    assert!(lite.send("a").await);
+    lite.drain(0, PROMPTLY).await;
+    assert_eq!(lite.offsets("a"), [0, 1, 2, 3, 4, 5]);
+    let pulled = lite.call(pull_quiet(1).with("topic", queue_name(LITE, "b"))).await.unwrap();
+    assert_eq!(walk(&pulled.body).count(), 4);
+    lite.finish().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_bucket_delays_only_the_lite_topics_in_it() {
+    let mut lite = Lite::new(Fixture::linked(1).await, &[], WILDCARD).await;
+    lite.fixture.set("localRetentionTime=1s").await.unwrap();
+    assert!(lite.send("old").await);
+    lite.fixture.send_all(FLOOD, 80).await;
+    lite.fixture.settle().await;
+    lite.fixture.storage().expired = [1, 2, 3].into();
+    assert!(lite.send("old").await && lite.send("new").await && lite.send("new").await);
+    lite.drain(2, PROMPTLY).await;
+    assert_eq!(Vec::from_iter(lite.delivered.keys()), ["new"]);
+    lite.fixture.storage().expired.clear();
+    lite.drain(0, RECOVERY_TIMEOUT).await;
+    assert_eq!(lite.offsets("old"), [0, 1]);
+    lite.finish().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_frees_itself_and_its_names_and_reports_the_unread_ones() {
+    let mut lite = Lite::new(Fixture::start(1).await, &[], WILDCARD).await;
+    lite.fixture.set("maxLmqConsumeQueueNum=250").await.unwrap();
+    let deadline = Instant::now() + 5 * RECOVERY_TIMEOUT;
+    let padding = format!("padding\u{1}{}\u{2}", "x".repeat(8_000));
+    while lite.owed.len() < 320 {
+        let is_stored = lite.send_with(&lite.last_number.to_string(), &padding).await;
+        sleep(Duration::from_millis(if is_stored { 10 } else { 500 })).await;
+        assert!(
+            Instant::now() < deadline,
+            "stuck after {} sends: {:?}",
+            lite.owed.len(),
+            lite.fixture.alarms()
+        );
+    }
+    wait("the alarm", || lite.fixture.has_alarm("that consumer group lite had not read")).await;
+    lite.owed = lite.owed.split_off(&lite.last_number);
+    lite.drain(0, RECOVERY_TIMEOUT).await;
+    lite.finish().await;
+}

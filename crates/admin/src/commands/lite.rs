@@ -1,0 +1,333 @@
+//! The commands about lite topics, with the names and options of RocketMQ 5.5.
+
+use anyhow::{bail, ensure};
+use client::protocol::command::lite::{
+    self, BrokerLiteInfo, LiteClientInfo, LiteGroupInfo, LiteTopicInfo, ParentTopicInfo,
+};
+use client::protocol::{Command, RequestCode, ResponseCode};
+use serde_json::json;
+
+use crate::command::AdminCommand;
+use crate::context::{Context, Target};
+use crate::report::{Report, Table};
+use crate::time;
+
+async fn ask(context: &Context, addr: &str, request: Command) -> anyhow::Result<Command> {
+    let response = context.admin().await?.ask_at(addr, request).await?;
+    ensure!(
+        response.code == ResponseCode::SUCCESS,
+        "{addr} responded with code {}: {}",
+        response.code,
+        response.remark.unwrap_or_default()
+    );
+    Ok(response)
+}
+
+#[derive(Debug, clap::Args)]
+struct Parent {
+    /// Topic with message.type=LITE
+    #[arg(short = 'p', long = "parentTopic", value_name = "TOPIC")]
+    topic: String,
+}
+
+impl Parent {
+    /// The name and the response of each broker group that has the topic.
+    async fn ask(&self, context: &Context, request: Command) -> anyhow::Result<Vec<(String, Command)>> {
+        let mut responses = Vec::new();
+        for (name, addr) in context.admin().await?.leaders_of_topic(&self.topic).await? {
+            responses.push((name, ask(context, &addr, request.clone()).await?));
+        }
+        Ok(responses)
+    }
+}
+
+/// Options of `getBrokerLiteInfo`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GetBrokerLiteInfo {
+    /// Address of a broker
+    #[arg(
+        short = 'b',
+        long = "brokerAddr",
+        value_name = "ADDR",
+        required_unless_present = "cluster",
+        conflicts_with = "cluster"
+    )]
+    broker: Option<String>,
+    /// Every broker group of this cluster
+    #[arg(short = 'c', long = "cluster", value_name = "CLUSTER")]
+    cluster: Option<String>,
+    /// Also list the parents and their consumer groups
+    #[arg(short = 'd', long = "showDetail")]
+    has_details: bool,
+}
+
+impl AdminCommand for GetBrokerLiteInfo {
+    const NAME: &'static str = "getBrokerLiteInfo";
+    const ABOUT: &'static str = "Count lite topics and their subscriptions";
+    const EXAMPLES: &'static [&'static str] = &["-c RaftCluster -d"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let mut brokers = Table::new(&[
+            ("addr", "Broker"),
+            ("queues", "Light queues"),
+            ("queuesMax", "Limit"),
+            ("subscriptions", "Subscriptions"),
+            ("consumerOffsets", "Offsets"),
+        ]);
+        let mut parents = Table::new(&[("addr", "Broker"), ("topic", "Parent"), ("groups", "Groups")]);
+        for addr in context.leaders(&Target { broker: self.broker, cluster: self.cluster }).await? {
+            let response = ask(context, &addr, Command::request(RequestCode::GET_BROKER_LITE_INFO)).await?;
+            let info = BrokerLiteInfo::read(&response.body)?;
+            brokers.push(vec![
+                json!(addr),
+                json!(info.queues),
+                json!(info.queues_max),
+                json!(info.subscriptions),
+                json!(info.consumer_offsets),
+            ]);
+            for (topic, groups) in info.groups {
+                parents.push(vec![json!(addr), json!(topic), json!(groups.join(","))]);
+            }
+        }
+        Ok(sections(brokers, self.has_details.then_some(("parents", parents))))
+    }
+}
+
+fn sections(brokers: Table, details: Option<(&'static str, Table)>) -> Report {
+    let tables = [("brokers", brokers)].into_iter().chain(details);
+    Report::Sections(tables.map(|(name, table)| (name, Report::Table(table))).collect())
+}
+
+/// Options of `getParentTopicInfo`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GetParentTopicInfo {
+    #[command(flatten)]
+    parent: Parent,
+}
+
+impl AdminCommand for GetParentTopicInfo {
+    const NAME: &'static str = "getParentTopicInfo";
+    const ABOUT: &'static str = "Show a parent's expiry, size and consumer groups";
+    const EXAMPLES: &'static [&'static str] = &["-p chats"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let header = lite::GetParentTopicInfo { topic: self.parent.topic.clone() };
+        let request = Command::request(RequestCode::GET_PARENT_TOPIC_INFO).with_header(&header);
+        let mut brokers = Table::new(&[
+            ("brokerName", "Broker"),
+            ("liteTopics", "Lite topics"),
+            ("expiryMinutes", "Expiry, minutes"),
+            ("groups", "Groups"),
+        ]);
+        for (name, response) in self.parent.ask(context, request).await? {
+            let info = ParentTopicInfo::read(&response.body)?;
+            let expiry = Some(info.expiry_minutes).filter(|minutes| *minutes > 0);
+            brokers.push(vec![
+                json!(name),
+                json!(info.lite_topics),
+                json!(expiry),
+                json!(info.groups.join(",")),
+            ]);
+        }
+        Ok(sections(brokers, None))
+    }
+}
+
+/// Options of `getLiteTopicInfo`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GetLiteTopicInfo {
+    #[command(flatten)]
+    parent: Parent,
+    /// Lite topic
+    #[arg(short = 'l', long = "liteTopic", value_name = "NAME", allow_hyphen_values = true)]
+    lite_topic: String,
+    /// Also list its subscribers
+    #[arg(short = 's', long = "showClientId")]
+    has_details: bool,
+}
+
+impl AdminCommand for GetLiteTopicInfo {
+    const NAME: &'static str = "getLiteTopicInfo";
+    const ABOUT: &'static str = "Show a lite topic's offsets and subscribers";
+    const EXAMPLES: &'static [&'static str] = &["-p chats -l session-7 -s"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let header =
+            lite::GetLiteTopicInfo { parent: self.parent.topic.clone(), lite_topic: self.lite_topic };
+        let request = Command::request(RequestCode::GET_LITE_TOPIC_INFO).with_header(&header);
+        let mut brokers = Table::new(&[
+            ("brokerName", "Broker"),
+            ("minOffset", "Min offset"),
+            ("maxOffset", "Max offset"),
+            ("lastUpdated", "Last message"),
+            ("subscribers", "Subscribers"),
+        ]);
+        let mut clients = Table::new(&[("group", "Group"), ("clientId", "Client")]);
+        for (name, response) in self.parent.ask(context, request).await? {
+            let LiteTopicInfo { offsets, subscribers, .. } = LiteTopicInfo::read(&response.body)?;
+            let updated = time::format_or_empty(offsets.last_update_timestamp);
+            brokers.push(vec![
+                json!(name),
+                json!(offsets.min_offset),
+                json!(offsets.max_offset),
+                json!(updated),
+                json!(subscribers.len()),
+            ]);
+            for subscriber in subscribers {
+                clients.push(vec![json!(subscriber.group), json!(subscriber.client_id)]);
+            }
+        }
+        Ok(sections(brokers, self.has_details.then_some(("subscribers", clients))))
+    }
+}
+
+/// Options of `getLiteClientInfo`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GetLiteClientInfo {
+    #[command(flatten)]
+    parent: Parent,
+    /// Consumer group
+    #[arg(short = 'g', long = "group", value_name = "GROUP")]
+    group: String,
+    /// Client id
+    #[arg(short = 'c', long = "clientId", value_name = "ID")]
+    client_id: String,
+    /// Also list up to 10,000 of its subscriptions
+    #[arg(short = 's', long = "showDetail")]
+    has_details: bool,
+}
+
+impl AdminCommand for GetLiteClientInfo {
+    const NAME: &'static str = "getLiteClientInfo";
+    const ABOUT: &'static str = "Show a client's subscriptions to lite topics";
+    const EXAMPLES: &'static [&'static str] = &["-p chats -g agents -c host@7@0 -s"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let header = lite::GetLiteClientInfo {
+            parent: self.parent.topic.clone(),
+            group: self.group,
+            client_id: self.client_id,
+            limit: Some(i32::MAX),
+        };
+        let request = Command::request(RequestCode::GET_LITE_CLIENT_INFO).with_header(&header);
+        let mut brokers = Table::new(&[
+            ("brokerName", "Broker"),
+            ("subscriptions", "Subscriptions"),
+            ("lastSeen", "Last seen"),
+        ]);
+        let mut names = Table::new(&[("liteTopic", "Lite topic")]);
+        for (name, response) in self.parent.ask(context, request).await? {
+            let info = LiteClientInfo::read(&response.body)?;
+            brokers.push(vec![
+                json!(name),
+                json!(info.count.max(0)),
+                json!(time::format_or_empty(info.last_seen_ms.max(0))),
+            ]);
+            for queue in info.queues {
+                names.push(vec![json!(queue.rsplit('$').next())]);
+            }
+        }
+        Ok(sections(brokers, self.has_details.then_some(("subscriptions", names))))
+    }
+}
+
+/// Options of `getLiteGroupInfo`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GetLiteGroupInfo {
+    #[command(flatten)]
+    parent: Parent,
+    /// Consumer group
+    #[arg(short = 'g', long = "group", value_name = "GROUP")]
+    group: String,
+    /// Show only this lite topic
+    #[arg(short = 'l', long = "liteTopic", value_name = "NAME", allow_hyphen_values = true)]
+    lite_topic: Option<String>,
+    /// Number of lite topics to list
+    #[arg(short = 'k', long = "topK", value_name = "COUNT", default_value = "20", value_parser = 1..=10_000)]
+    limit: i64,
+}
+
+impl AdminCommand for GetLiteGroupInfo {
+    const NAME: &'static str = "getLiteGroupInfo";
+    const ABOUT: &'static str = "Show the lag and owner of a group's lite topics";
+    const EXAMPLES: &'static [&'static str] = &["-p chats -g agents", "-p chats -g agents -l session-7"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let header = lite::GetLiteGroupInfo {
+            group: self.group,
+            lite_topic: self.lite_topic,
+            limit: Some(self.limit as i32),
+        };
+        let request = Command::request(RequestCode::GET_LITE_GROUP_INFO).with_header(&header);
+        let mut brokers = Table::new(&[("brokerName", "Broker"), ("lag", "Lag")]);
+        let mut names = Table::new(&[
+            ("liteTopic", "Lite topic"),
+            ("lag", "Lag"),
+            ("consumerOffset", "Offset"),
+            ("attempts", "Attempts"),
+            ("oldest", "Oldest"),
+            ("owner", "Owner"),
+        ]);
+        for (name, response) in self.parent.ask(context, request).await? {
+            let info = LiteGroupInfo::read(&response.body)?;
+            ensure!(
+                info.parent == self.parent.topic,
+                "group {} is bound to topic {}",
+                info.group,
+                info.parent
+            );
+            brokers.push(vec![json!(name), json!((info.lag >= 0).then_some(info.lag))]);
+            for row in info.by_lag {
+                let oldest = time::format_or_empty(row.oldest_ms.max(0));
+                names.push(vec![
+                    json!(row.lite_topic),
+                    json!(row.lag),
+                    json!(row.consumer_offset),
+                    json!(row.attempts),
+                    json!(oldest),
+                    json!(row.owner),
+                ]);
+            }
+        }
+        Ok(sections(brokers, Some(("liteTopics", names))))
+    }
+}
+
+/// Options of `triggerLiteDispatch`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct TriggerLiteDispatch {
+    #[command(flatten)]
+    parent: Parent,
+    /// Consumer group
+    #[arg(short = 'g', long = "group", value_name = "GROUP")]
+    group: String,
+    /// Only for this client
+    #[arg(short = 'c', long = "clientId", value_name = "ID")]
+    client_id: Option<String>,
+    /// Only on this broker group
+    #[arg(short = 'b', long = "brokerName", value_name = "NAME")]
+    broker_name: Option<String>,
+}
+
+impl AdminCommand for TriggerLiteDispatch {
+    const NAME: &'static str = "triggerLiteDispatch";
+    const ABOUT: &'static str = "Have RocketMQ look for undelivered lite messages";
+    const EXAMPLES: &'static [&'static str] = &["-p chats -g agents"];
+
+    async fn run(self, context: &Context) -> anyhow::Result<Report> {
+        let request = Command::request(RequestCode::TRIGGER_LITE_DISPATCH)
+            .with("group", &self.group)
+            .with("clientId", self.client_id.unwrap_or_default());
+        let mut leaders = context.admin().await?.leaders_of_topic(&self.parent.topic).await?;
+        leaders.retain(|(name, _)| self.broker_name.as_ref().is_none_or(|wanted| wanted == name));
+        if leaders.is_empty() {
+            bail!("topic {} is not on that broker group", self.parent.topic);
+        }
+        let mut brokers = Table::new(&[("brokerName", "Broker"), ("result", "Result")]);
+        for (name, addr) in leaders {
+            ask(context, &addr, request.clone()).await?;
+            brokers.push(vec![json!(name), json!("dispatched")]);
+        }
+        Ok(sections(brokers, None))
+    }
+}
