@@ -16,8 +16,16 @@ RECEIVE_MAX = 32
 RETRY_PAUSE_S = 0.05
 ACK_RETRY_S = 5
 
+
+@dataclasses.dataclass(frozen=True)
+class Suspend:
+    """A listener's result that postpones a lite topic."""
+
+    duration_ms: int
+
+
 # Decides whether a push consumer's listener succeeds. It may block.
-Handler = Callable[[Delivery], bool]
+Handler = Callable[[Delivery], bool | Suspend]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -37,6 +45,15 @@ class Subscription:
     topic: str
     filter: str = "*"
     filter_type: str = "tag"
+
+
+@dataclasses.dataclass(frozen=True)
+class LiteSubscription(Subscription):
+    """Binds a lite consumer to a parent topic."""
+
+    lite: bool = True
+    # The lease of Go's push consumer, which nothing renews.
+    invisible_ms: int = INVISIBLE_MS
 
 
 class Client:
@@ -108,6 +125,14 @@ class Consumer(Client):
         self.subscription = subscription
         self.deliveries: list[Delivery] = []
 
+    def subscribe(self, lite_topic: str, start: str | None = None, value: int | None = None) -> None:
+        """Adds a lite topic. `start` names an offset option, and `value` is its argument."""
+        self.call("subscribe_lite", lite_topic=lite_topic, start=start, value=value)
+
+    def unsubscribe(self, lite_topic: str) -> None:
+        """Removes a lite topic."""
+        self.call("unsubscribe_lite", lite_topic=lite_topic)
+
     def labels(self) -> set[str]:
         """The messages that have arrived so far."""
         return {delivery.message.label for delivery in list(self.deliveries)}
@@ -132,7 +157,9 @@ class PushConsumer(Consumer):
         threading.Thread(target=self._settle, args=(delivery,), daemon=True).start()
 
     def _settle(self, delivery: Delivery) -> None:
-        self.program.submit("settle", delivery=delivery.number, ok=self._handler(delivery))
+        result = self._handler(delivery)
+        suspend_ms = result.duration_ms if isinstance(result, Suspend) else None
+        self.program.submit("settle", delivery=delivery.number, ok=result is True, suspend_ms=suspend_ms)
 
 
 class SimpleConsumer(Consumer):

@@ -27,6 +27,7 @@ RENAMED = {
     "TelemetryCommand.PrintThreadStackTrace": "print_thread_stack_trace_command",
     "TelemetryCommand.VerifyMessage": "verify_message_command",
     "TelemetryCommand.ReconnectEndpoints": "reconnect_endpoints_command",
+    "TelemetryCommand.NotifyUnsubscribeLite": "notify_unsubscribe_lite_command",
 }
 
 
@@ -121,5 +122,4 @@ def compare(type_name: str, ours: dict[str, Member], theirs: dict[str, Member]) 
             yield f"{path} is unknown to the SDK"
         elif str(member).lower() != str(expected).lower():
             yield f"{path} is `{member}`, but the SDK has `{expected}`"
-    # The broker does not support lite topics.
-    yield from (f"{type_name}.{name} is missing" for name, _ in unmatched.values() if "lite" not in name.lower().split("_"))
+    yield from (f"{type_name}.{name} is missing" for name, _ in unmatched.values())

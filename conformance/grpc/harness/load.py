@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from .clients import RETRY_PAUSE_S, Consumer, Producer
 from .message import Message, check_deliveries, check_order, first_deliveries
-from .program import ProgramError, SdkError
+from .program import Json, ProgramError, SdkError
 from .scenario import Scenario
 from .sdk import Feature
 
@@ -40,10 +40,11 @@ def fifo_pause(consumer: Consumer, start: float, end: float) -> float:
 
 
 class Sender:
-    """Sends one message group in order. It repeats a message until it is acknowledged, as an application must."""
+    """Sends one message group or lite topic in order. It repeats a message until it is acknowledged, as an application must."""
 
-    def __init__(self, scenario: Scenario, producer: Producer, message_group: str) -> None:
-        self.message_group = message_group
+    def __init__(self, scenario: Scenario, producer: Producer, stream: str, is_lite: bool = False) -> None:
+        self.stream = stream
+        self._fields: Json = {"lite_topic" if is_lite else "message_group": stream}
         self.acknowledged: list[tuple[Message, float]] = []
         self._scenario, self._producer = scenario, producer
         self._latencies_s = collections.deque([0.0] * 9, maxlen=9)
@@ -61,7 +62,7 @@ class Sender:
 
     def _run(self) -> None:
         while not self._stopping.wait(self._interval_s()):
-            message = self._scenario.message(f"{self.message_group}-{len(self.acknowledged)}", message_group=self.message_group)
+            message = self._scenario.message(f"{self.stream}-{len(self.acknowledged)}", **self._fields)
             while not self._try(message):
                 if self._producer.closed.wait(RETRY_PAUSE_S):
                     return
@@ -113,7 +114,7 @@ class Load:
 
     def wait_until_flowing(self) -> None:
         """Waits until every consumer has received messages of every group that were sent after this call."""
-        awaited = {f"{sender.message_group}-{len(sender.acknowledged) + PROGRESS}" for sender in self._senders}
+        awaited = {f"{sender.stream}-{len(sender.acknowledged) + PROGRESS}" for sender in self._senders}
         for consumer in [self._unordered, *self._fifo]:
             self._scenario.wait_for_arrival(consumer, awaited)
 

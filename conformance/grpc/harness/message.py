@@ -30,11 +30,17 @@ class Message:
     message_group: str | None = None
     deliver_at_ms: int | None = None
     priority: int | None = None
+    lite_topic: str | None = None
 
     @property
     def label(self) -> str:
         """Its name within the case."""
         return self.properties.get("label", "(no label)")
+
+    @property
+    def stream(self) -> str | None:
+        """The message group or lite topic within which it is ordered."""
+        return self.message_group or self.lite_topic
 
     def to_json(self) -> Json:
         """Its form in a command."""
@@ -43,7 +49,7 @@ class Message:
     @classmethod
     def from_json(cls, fields: Json) -> "Message":
         """Reads its form in a reply or an event. Some SDKs report an absent value as empty or zero."""
-        optional = {name: fields.get(name) or None for name in ("tag", "message_group", "deliver_at_ms", "priority")}
+        optional = {name: fields.get(name) or None for name in ("tag", "message_group", "deliver_at_ms", "priority", "lite_topic")}
         keys, properties = tuple(fields.get("keys") or ()), fields.get("properties") or {}
         return cls(fields["topic"], base64.b64decode(fields["body"]), keys, properties, **optional)
 
@@ -68,11 +74,14 @@ class Delivery:
     number: int
     # When the runner saw it, in seconds since the epoch.
     at: float
+    # Not every SDK exposes it.
+    queue_offset: int | None = None
 
     @classmethod
     def from_json(cls, fields: Json) -> "Delivery":
         """Reads a delivery that has just arrived."""
-        return cls(Message.from_json(fields), fields["message_id"], fields["attempt"], fields["delivery"], time.time())
+        return cls(Message.from_json(fields), fields["message_id"], fields["attempt"], fields["delivery"], time.time(),
+                   fields.get("queue_offset"))
 
 
 def first_deliveries(deliveries: Iterable[Delivery]) -> list[Delivery]:
@@ -92,6 +101,7 @@ def check_content(sent: Message, got: Message) -> None:
         "keys": (sorted(sent.keys), sorted(got.keys)),
         "properties": (sent.properties, {name: got.properties.get(name) for name in sent.properties}),
         "message group": (sent.message_group, got.message_group),
+        "lite topic": (sent.lite_topic, got.lite_topic),
     }
     for name, (expected, actual) in pairs.items():
         expect(actual == expected, f"{sent.label}: sent {name} {expected!r}, got {actual!r}")
@@ -111,9 +121,9 @@ def check_deliveries(sent: Sequence[Message], deliveries: Sequence[Delivery]) ->
 
 
 def check_order(sent: Sequence[Message], deliveries: Sequence[Delivery]) -> None:
-    """Fails unless each message group first arrived in the order of `sent`."""
+    """Fails unless each message group or lite topic first arrived in the order of `sent`."""
     arrived = [delivery.message for delivery in first_deliveries(deliveries)]
-    for group in {message.message_group for message in sent}:
-        expected, actual = ([message.label for message in messages if message.message_group == group] for messages in (sent, arrived))
+    for stream in {message.stream for message in sent}:
+        expected, actual = ([message.label for message in messages if message.stream == stream] for messages in (sent, arrived))
         for wanted, got in zip(expected, actual):
-            expect(got == wanted, f"message group {group}: {got} arrived before {wanted}")
+            expect(got == wanted, f"{stream}: {got} arrived before {wanted}")

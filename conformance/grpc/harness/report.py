@@ -16,6 +16,7 @@ FEATURES = {
     "transactions": ("transactions", "check-back"),
     "SQL92": ("sql",),
     "push consumer": ("retries", "dead-letter", "dead-letter-fifo", "renewal"),
+    "lite topics": ("lite-order", "lite-unsubscribe", "lite-dead-letter", "lite-shared", "lite-exclusive", "lite-wildcard"),
 }
 # The endpoints and the fault of each case.
 PAUSE_CASES = {

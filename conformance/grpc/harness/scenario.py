@@ -142,10 +142,10 @@ class Scenario:
         """Polls until one message arrives."""
         return self.wait(f"a message at {consumer.name}", lambda: consumer.receive(1, invisible_ms))[0]
 
-    def wait_until_consumed(self, consumer: Consumer) -> None:
-        """Waits until the broker has nothing left to deliver to the consumer's group, and nothing unacknowledged."""
+    def wait_until_consumed(self, consumer: Consumer, lag: int = 0) -> None:
+        """Waits until the consumer's group has only `lag` messages that are undelivered or unacknowledged."""
         words = ("consumerProgress", "-g", consumer.subscription.group, "-t", self.name)
-        self.wait(f"the lag of {consumer.subscription.group} to reach 0", lambda: self.cluster.query(*words)["total"]["diffTotal"] == 0)
+        self.wait(f"the lag of {consumer.subscription.group} to reach {lag}", lambda: self.cluster.query(*words)["total"]["diffTotal"] == lag)
 
     def expect_deliveries(self, consumers: Sequence[Consumer], sent: Sequence[Message]) -> None:
         """Fails unless each consumer receives and acknowledges exactly these messages, intact."""

@@ -27,6 +27,13 @@ class Feature(enum.Enum):
     SQL = "SQL92 filters"
     CHANGE_INVISIBLE = "a call to change the invisible time"
     ENDPOINT_LIST = "a list of endpoints"
+    LITE = "lite topics"
+    LITE_SIMPLE = "a lite simple consumer"
+    LITE_START = "start offsets for lite topics"
+    LITE_SUSPEND = "a way to suspend a lite topic"
+
+
+LITE_FEATURES = frozenset({Feature.LITE, Feature.LITE_SIMPLE, Feature.LITE_START, Feature.LITE_SUSPEND})
 
 
 @dataclasses.dataclass(frozen=True)

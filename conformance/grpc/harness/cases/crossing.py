@@ -67,9 +67,9 @@ def tools(scenario: Scenario) -> None:
     scenario.wait("the consumer to leave", lambda: not members())
 
 
-def start_mqadmin(scenario: Scenario) -> Tool:
+def start_mqadmin(scenario: Scenario, version: str = MQADMIN_VERSION) -> Tool:
     """RocketMQ's own tool, for the rest of the case."""
-    mqadmin = Tool(MQADMIN_VERSION, scenario.programs.directory / scenario.unique("mqadmin"))
+    mqadmin = Tool(version, scenario.programs.directory / scenario.unique("mqadmin"))
     mqadmin.namesrv = scenario.cluster.namesrv
     scenario.cleanup.callback(mqadmin.end)
     return mqadmin

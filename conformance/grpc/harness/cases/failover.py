@@ -8,6 +8,7 @@ from servers.cluster import Node
 
 from ..case import Case
 from ..clients import Connection
+from ..lite_load import LiteLoad
 from ..load import Load
 from ..message import expect
 from ..scenario import Scenario
@@ -29,13 +30,20 @@ def follower_killed(scenario: Scenario) -> None:
 
 
 def leader_kills(scenario: Scenario) -> None:
-    """Kills the leader three times. Each one stays down until the load flows without it."""
+    """Kills the leader three times. Each one stays down until the load flows without it, on lite topics too."""
+    lite = LiteLoad(scenario) if Feature.LITE in scenario.sdk.features else None
     load = Load(scenario)
+    if lite:
+        lite.wait_until_flowing()
     for _ in range(KILLS):
         scenario.cluster.heal()
         scenario.cluster.leader().kill()
         load.wait_until_flowing()
+        if lite:
+            lite.expect_recovery()
     load.finish()
+    if lite:
+        lite.finish()
 
 
 def leader_kills_one_address(scenario: Scenario) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from suite.clients import DEPENDENCY_PLUGIN, maven, tool
 
-from ..sdk import Command, Feature, Sdk
+from ..sdk import LITE_FEATURES, Command, Feature, Sdk
 
 # These programs mostly wait, so they should start quickly and stay small.
 LIGHT = ("-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
@@ -38,8 +38,9 @@ def program(name: str, title: str, artifact: str, version: str, main: str, featu
     return Sdk(name, f"{title} {version}", features, install, lambda sdk, scratch: java(sdk, scratch, main, options), directory="jvm")
 
 
+JAVA = program("java", "Java", "rocketmq-client-java", "5.2.2", "JavaProgram", COMMON | LITE_FEATURES | {Feature.RECALL, Feature.PRIORITY})
 SDKS = [
-    program("java", "Java", "rocketmq-client-java", "5.2.2", "JavaProgram", COMMON | {Feature.RECALL, Feature.PRIORITY}),
+    JAVA,
     program("spring", "Spring Boot starter", "rocketmq-v5-client-spring-boot-starter", "2.3.1", "SpringProgram", COMMON),
 ]
 # The other side of the cases that cross between the protocols.

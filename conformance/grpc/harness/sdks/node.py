@@ -19,6 +19,6 @@ def command(sdk: Sdk, _scratch: pathlib.Path) -> Command:
 
 
 # The SDK parses a list of endpoints, but passes it to gRPC as a single host name.
-FEATURES = frozenset(Feature) - {Feature.BATCH, Feature.ENDPOINT_LIST}
+FEATURES = frozenset(Feature) - {Feature.BATCH, Feature.ENDPOINT_LIST, Feature.LITE_SIMPLE}
 DEFECTS = {"routed-follower-hangs": "its producers ignore later routes"}
 SDKS = [Sdk(name="node", title="Node 1.0.8", features=FEATURES, install=install, command=command, defects=DEFECTS)]

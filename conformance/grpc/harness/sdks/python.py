@@ -20,5 +20,6 @@ def command(sdk: Sdk, _scratch: pathlib.Path) -> Command:
     return [interpreter(sdk), sdk.source / "program.py"]
 
 
-PYTHON = Sdk(name="python", title="Python 5.1.2", features=frozenset(Feature) - {Feature.BATCH}, install=install, command=command)
+FEATURES = frozenset(Feature) - {Feature.BATCH, Feature.LITE_START, Feature.LITE_SUSPEND}
+PYTHON = Sdk(name="python", title="Python 5.1.2", features=FEATURES, install=install, command=command)
 SDKS = [PYTHON]

@@ -4,7 +4,7 @@ import pathlib
 
 from suite.clients import tool
 
-from ..sdk import Command, Feature, Sdk
+from ..sdk import LITE_FEATURES, Command, Feature, Sdk
 
 
 def target(sdk: Sdk) -> pathlib.Path:
@@ -20,7 +20,7 @@ def command(sdk: Sdk, _scratch: pathlib.Path) -> Command:
     return [target(sdk) / "debug" / "conformance-grpc"]
 
 
-FEATURES = frozenset(Feature) - {Feature.RECALL, Feature.PRIORITY, Feature.PUSH, Feature.CHANGE_INVISIBLE}
+FEATURES = frozenset(Feature) - LITE_FEATURES - {Feature.RECALL, Feature.PRIORITY, Feature.PUSH, Feature.CHANGE_INVISIBLE}
 DEFECTS = {"routed-follower-hangs": "it never refreshes a route"}
 RUST = Sdk(name="rust", title="Rust 5.0.0", features=FEATURES, install=install, command=command, defects=DEFECTS)
 SDKS = [RUST]

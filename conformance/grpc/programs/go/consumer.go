@@ -31,30 +31,52 @@ func startSimple(c *command) (object, error) {
 }
 
 func startPush(c *command) (object, error) {
-	return c.start(rmq.NewPushConsumer(c.config(),
-		rmq.WithPushSubscriptionExpressions(c.subscription()),
-		rmq.WithPushMessageListener(&rmq.FuncMessageListener{Consume: c.consume})))
+	listener := rmq.WithPushMessageListener(&rmq.FuncMessageListener{Consume: c.consume})
+	if c.Lite {
+		return c.start(rmq.NewLitePushConsumer(c.config(), rmq.NewLitePushConsumerConfig(c.Topic, milliseconds(c.InvisibleMs)), listener))
+	}
+	return c.start(rmq.NewPushConsumer(c.config(), rmq.WithPushSubscriptionExpressions(c.subscription()), listener))
+}
+
+func subscribeLite(c *command) (object, error) {
+	consumer, err := find[rmq.LitePushConsumer](&clients, c.Client)
+	if err != nil {
+		return nil, err
+	}
+	return nil, consumer.SubscribeLite(c.LiteTopic)
+}
+
+func unsubscribeLite(c *command) (object, error) {
+	consumer, err := find[rmq.LitePushConsumer](&clients, c.Client)
+	if err != nil {
+		return nil, err
+	}
+	return nil, consumer.UnSubscribeLite(c.LiteTopic)
 }
 
 // consume reports a message, and waits for the runner's verdict.
 func (c *command) consume(view *rmq.MessageView) rmq.ConsumerResult {
 	described := describe(view)
-	verdict := make(chan bool, 1)
+	verdict := make(chan rmq.ConsumerResult, 1)
 	verdicts.Store(described.Number, verdict)
 	defer verdicts.Delete(described.Number)
 	emit(object{"event": "message", "client": c.Client, "message": described})
-	if <-verdict {
-		return rmq.SUCCESS
-	}
-	return rmq.FAILURE
+	return <-verdict
 }
 
 func settle(c *command) (object, error) {
-	verdict, err := find[chan bool](&verdicts, c.Delivery)
+	verdict, err := find[chan rmq.ConsumerResult](&verdicts, c.Delivery)
 	if err != nil {
 		return nil, err
 	}
-	verdict <- c.OK
+	switch {
+	case c.SuspendMs > 0:
+		verdict <- rmq.NewConsumerResultSuspend(milliseconds(c.SuspendMs))
+	case c.OK:
+		verdict <- rmq.SUCCESS
+	default:
+		verdict <- rmq.FAILURE
+	}
 	return nil, nil
 }
 

@@ -35,6 +35,9 @@ type command struct {
 	InvisibleMs   int64    `json:"invisible_ms"`
 	Delivery      int64    `json:"delivery"`
 	OK            bool     `json:"ok"`
+	SuspendMs     int64    `json:"suspend_ms"`
+	Lite          bool     `json:"lite"`
+	LiteTopic     string   `json:"lite_topic"`
 }
 
 // object is a reply or an event.
@@ -54,6 +57,8 @@ var operations = map[string]func(*command) (object, error){
 	"ack":              ack,
 	"change_invisible": changeInvisible,
 	"settle":           settle,
+	"subscribe_lite":   subscribeLite,
+	"unsubscribe_lite": unsubscribeLite,
 }
 
 var outputLock sync.Mutex

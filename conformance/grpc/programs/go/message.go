@@ -17,14 +17,16 @@ type message struct {
 	MessageGroup *string           `json:"message_group"`
 	DeliverAtMs  *int64            `json:"deliver_at_ms"`
 	Priority     *int32            `json:"priority"`
+	LiteTopic    string            `json:"lite_topic"`
 }
 
 // delivery is the JSON form of a received message. The SDK does not expose its priority.
 type delivery struct {
 	message
-	Number    int64  `json:"delivery"`
-	MessageID string `json:"message_id"`
-	Attempt   int32  `json:"attempt"`
+	Number      int64  `json:"delivery"`
+	MessageID   string `json:"message_id"`
+	Attempt     int32  `json:"attempt"`
+	QueueOffset int64  `json:"queue_offset"`
 }
 
 var deliveries atomic.Int64
@@ -41,6 +43,9 @@ func (m *message) build() (*rmq.Message, error) {
 	if m.DeliverAtMs != nil {
 		built.SetDelayTimestamp(time.UnixMilli(*m.DeliverAtMs))
 	}
+	if m.LiteTopic != "" {
+		built.SetLiteTopic(m.LiteTopic)
+	}
 	if m.Priority != nil {
 		return built, built.SetPriority(*m.Priority)
 	}
@@ -55,6 +60,7 @@ func describe(view *rmq.MessageView) delivery {
 		Properties:   view.GetProperties(),
 		Tag:          view.GetTag(),
 		MessageGroup: view.GetMessageGroup(),
+		LiteTopic:    view.GetLiteTopic(),
 	}
 	if fields.Properties == nil {
 		fields.Properties = map[string]string{}
@@ -63,5 +69,5 @@ func describe(view *rmq.MessageView) delivery {
 		ms := at.UnixMilli()
 		fields.DeliverAtMs = &ms
 	}
-	return delivery{fields, deliveries.Add(1), view.GetMessageId(), view.GetDeliveryAttempt()}
+	return delivery{fields, deliveries.Add(1), view.GetMessageId(), view.GetDeliveryAttempt(), view.GetOffset()}
 }

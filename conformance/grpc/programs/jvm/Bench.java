@@ -76,13 +76,13 @@ public final class Bench extends Program {
         }
     }
 
-    private static ClientConfiguration configuration(Fields command) {
+    static ClientConfiguration configuration(Fields command) {
         // A cold JVM on a small machine can exceed the default of 3 s.
         return ClientConfiguration.newBuilder().setEndpoints(command.text("endpoints")).setRequestTimeout(Duration.ofSeconds(30)).build();
     }
 
     /** Bounds the requests in flight, and times them as a whole. */
-    private static final class Window {
+    static final class Window {
         private final int size;
         private final Semaphore free;
         private final long startNanos = System.nanoTime();
@@ -110,6 +110,10 @@ public final class Bench extends Program {
         Map<String, Object> finish() throws Exception {
             free.acquire(size);
             throwIfFailed();
+            return elapsed();
+        }
+
+        Map<String, Object> elapsed() {
             return Map.of("seconds", (System.nanoTime() - startNanos) / 1e9);
         }
 

@@ -45,7 +45,11 @@ abstract class GrpcProgram extends Program {
     }
 
     final ConsumeResult consume(String client, MessageView view) {
-        return deliver(client, describe(view)) ? ConsumeResult.SUCCESS : ConsumeResult.FAILURE;
+        return result(deliver(client, describe(view)));
+    }
+
+    ConsumeResult result(Fields verdict) {
+        return verdict.flag("ok") ? ConsumeResult.SUCCESS : ConsumeResult.FAILURE;
     }
 
     final TransactionResolution check(String client, MessageView view) {

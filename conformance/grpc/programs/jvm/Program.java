@@ -23,7 +23,7 @@ abstract class Program {
     final Map<String, AutoCloseable> clients = new ConcurrentHashMap<>();
     final AtomicLong lastDelivery = new AtomicLong();
 
-    private final Map<Long, CompletableFuture<Boolean>> verdicts = new ConcurrentHashMap<>();
+    private final Map<Long, CompletableFuture<Fields>> verdicts = new ConcurrentHashMap<>();
     private final PrintStream out = new PrintStream(new FileOutputStream(FileDescriptor.out), true, StandardCharsets.UTF_8);
     private final Gson gson = new Gson();
 
@@ -34,7 +34,7 @@ abstract class Program {
                 clients.remove(command.text("client")).close();
                 return DONE;
             case "settle":
-                verdicts.remove(command.number("delivery")).complete(command.flag("ok"));
+                verdicts.remove(command.number("delivery")).complete(command);
                 return DONE;
             default:
                 throw new UnsupportedOperationException(op);
@@ -63,9 +63,9 @@ abstract class Program {
         return type.cast(clients.get(command.text("client")));
     }
 
-    /** Reports a push consumer's message, and waits for the runner's verdict. */
-    final boolean deliver(String client, Map<String, Object> message) {
-        CompletableFuture<Boolean> verdict = new CompletableFuture<>();
+    /** Reports a push consumer's message, and waits for the `settle` command. */
+    final Fields deliver(String client, Map<String, Object> message) {
+        CompletableFuture<Fields> verdict = new CompletableFuture<>();
         verdicts.put((Long) message.get("delivery"), verdict);
         write(Map.of("event", "message", "client", client, "message", message));
         return verdict.join();

@@ -82,7 +82,7 @@ public final class RemotingProgram extends Program {
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(command.text("topic"), command.text("filter"));
         consumer.registerMessageListener((MessageListenerConcurrently) (batch, context) ->
-            deliver(command.text("client"), describe(batch.get(0)))
+            deliver(command.text("client"), describe(batch.get(0))).flag("ok")
                 ? ConsumeConcurrentlyStatus.CONSUME_SUCCESS : ConsumeConcurrentlyStatus.RECONSUME_LATER);
         consumer.start();
         return consumer;

@@ -4,7 +4,16 @@ import { Buffer } from "node:buffer";
 import process from "node:process";
 import { createInterface } from "node:readline";
 
-import { ConsumeResult, FilterExpression, Producer, PushConsumer, SimpleConsumer } from "rocketmq-client-nodejs";
+import {
+  ConsumeResult,
+  ConsumeResultSuspend,
+  FilterExpression,
+  LitePushConsumerImpl,
+  OffsetOption,
+  Producer,
+  PushConsumer,
+  SimpleConsumer,
+} from "rocketmq-client-nodejs";
 import definitions from "rocketmq-client-nodejs/proto/apache/rocketmq/v2/definition_pb.js";
 
 /** @import { MessageOptions, MessageView, SendReceipt } from "rocketmq-client-nodejs" */
@@ -15,6 +24,15 @@ const RESOLUTIONS = new Map([
   ["commit", TransactionResolution.COMMIT],
   ["rollback", TransactionResolution.ROLLBACK],
 ]);
+/** @type {Record<string, (value: number) => OffsetOption>} */
+const STARTS = {
+  last: () => OffsetOption.LAST_OFFSET,
+  min: () => OffsetOption.MIN_OFFSET,
+  max: () => OffsetOption.MAX_OFFSET,
+  offset: OffsetOption.ofOffset,
+  tail_n: OffsetOption.ofTailN,
+  timestamp: OffsetOption.ofTimestamp,
+};
 
 /** @type {Map<string, Producer | SimpleConsumer | PushConsumer>} */
 const clients = new Map();
@@ -79,6 +97,7 @@ function toMessage(fields) {
     messageGroup: fields.message_group ?? undefined,
     deliveryTimestamp: fields.deliver_at_ms ? new Date(fields.deliver_at_ms) : undefined,
     priority: fields.priority ?? undefined,
+    liteTopic: fields.lite_topic ?? undefined,
   };
 }
 
@@ -89,6 +108,7 @@ function describe(message) {
     delivery: ++deliveries,
     message_id: message.messageId,
     attempt: message.deliveryAttempt,
+    queue_offset: message.offset,
     topic: message.topic,
     body: message.body.toString("base64"),
     keys: message.keys,
@@ -97,6 +117,7 @@ function describe(message) {
     tag: message.tag || null,
     message_group: message.messageGroup || null,
     priority: message.priority || null,
+    lite_topic: message.liteTopic || null,
     deliver_at_ms: message.deliveryTimestamp?.getTime(),
   };
 }
@@ -142,7 +163,20 @@ const operations = {
       emit({ event: "message", client: command.client, message });
       return new Promise((resolve) => listeners.set(message.delivery, resolve));
     }
-    await start(command, new PushConsumer({ ...subscription(command), messageListener: { consume } }));
+    const options = { ...subscription(command), messageListener: { consume } };
+    const consumer = command.lite
+      ? new LitePushConsumerImpl({ ...options, bindTopic: command.topic })
+      : new PushConsumer(options);
+    await start(command, consumer);
+  },
+
+  async subscribe_lite(command) {
+    const option = STARTS[command.start]?.(command.value);
+    await clientOf(command, LitePushConsumerImpl).subscribeLite(command.lite_topic, option);
+  },
+
+  async unsubscribe_lite(command) {
+    await clientOf(command, LitePushConsumerImpl).unsubscribeLite(command.lite_topic);
   },
 
   async close(command) {
@@ -190,7 +224,8 @@ const operations = {
   },
 
   async settle(command) {
-    find(listeners, command.delivery)(command.ok ? ConsumeResult.SUCCESS : ConsumeResult.FAILURE);
+    const result = command.ok ? ConsumeResult.SUCCESS : ConsumeResult.FAILURE;
+    find(listeners, command.delivery)(command.suspend_ms ? ConsumeResultSuspend.of(command.suspend_ms) : result);
     listeners.delete(command.delivery);
   },
 };

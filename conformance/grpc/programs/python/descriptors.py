@@ -35,8 +35,9 @@ def main() -> None:
     for file in FILES:
         for name, message in file.message_types_by_name.items():
             definitions[name] = {field.name: [field.number, label_of(field), type_of(field)] for field in message.fields}
-        for name, enum in file.enum_types_by_name.items():
-            definitions[name] = {value.name: [value.number] for value in enum.values}
+        nested = [enum for message in file.message_types_by_name.values() for enum in message.enum_types]
+        for enum in [*file.enum_types_by_name.values(), *nested]:
+            definitions[enum.name] = {value.name: [value.number] for value in enum.values}
     print(json.dumps(definitions))
 
 

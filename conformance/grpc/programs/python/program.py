@@ -18,6 +18,8 @@ from rocketmq import (
     ConsumeResult,
     Credentials,
     FilterExpression,
+    LitePushConsumer,
+    LiteSimpleConsumer,
     Message,
     MessageListener,
     Producer,
@@ -84,7 +86,7 @@ def to_message(fields: Json) -> Message:
         message.keys = key  # the setter adds a key
     for name, value in fields["properties"].items():
         message.add_property(name, value)
-    for name in ("tag", "message_group", "priority"):
+    for name in ("tag", "message_group", "priority", "lite_topic"):
         if fields.get(name) is not None:
             setattr(message, name, fields[name])
     if fields.get("deliver_at_ms") is not None:
@@ -105,6 +107,7 @@ def describe(message: Message, number: int) -> Json:
         "properties": message.properties,
         "tag": message.tag,
         "message_group": message.message_group,
+        "lite_topic": message.lite_topic,
         # The SDK reports 0 for an absent value.
         "deliver_at_ms": message.delivery_timestamp or None,
         "priority": message.priority or None,
@@ -150,11 +153,25 @@ def producer(command: Json) -> None:
 
 
 def simple(command: Json) -> None:
-    start(command, SimpleConsumer(configuration(command), command["group"], subscription(command), seconds(command["await_ms"])))
+    if command.get("lite"):
+        start(command, LiteSimpleConsumer(command["topic"], configuration(command), command["group"], seconds(command["await_ms"])))
+    else:
+        start(command, SimpleConsumer(configuration(command), command["group"], subscription(command), seconds(command["await_ms"])))
 
 
 def push(command: Json) -> None:
-    start(command, PushConsumer(configuration(command), command["group"], Listener(command["client"]), subscription(command)))
+    if command.get("lite"):
+        start(command, LitePushConsumer(configuration(command), command["group"], command["topic"], Listener(command["client"])))
+    else:
+        start(command, PushConsumer(configuration(command), command["group"], Listener(command["client"]), subscription(command)))
+
+
+def subscribe_lite(command: Json) -> None:
+    clients[command["client"]].subscribe_lite(command["lite_topic"])
+
+
+def unsubscribe_lite(command: Json) -> None:
+    clients[command["client"]].unsubscribe_lite(command["lite_topic"])
 
 
 def close(command: Json) -> None:
@@ -204,7 +221,8 @@ def settle(command: Json) -> None:
 
 OPERATIONS: dict[str, Callable[[Json], Json | None]] = {
     operation.__name__: operation
-    for operation in (producer, simple, push, close, send, prepare, commit, rollback, recall, receive, ack, change_invisible, settle)
+    for operation in (producer, simple, push, close, send, prepare, commit, rollback, recall, receive, ack, change_invisible, settle,
+                      subscribe_lite, unsubscribe_lite)
 }
 
 
