@@ -181,8 +181,8 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::SYNC_LITE_SUBSCRIPTIONS => {
             leader_only(RETRY_LITE, CONSUME, async_handler!(lite::subscribe::sync))
         }
-        // After an unknown outcome, the caller's next request gives back what this one has leased.
-        code::LEASE_LITE_MESSAGES => leader_only(IfNotApplied, CONSUME, async_handler!(lite::receive::lease)),
+        // A repeated request first gives back what the earlier one has leased.
+        code::LEASE_LITE_MESSAGES => leader_only(Idempotent, CONSUME, async_handler!(lite::receive::lease)),
         code::SETTLE_LITE_LEASES => leader_only(RETRY_LITE, CONSUME, async_handler!(lite::settle::settle)),
         code::GET_BROKER_LITE_INFO => listing(GET_CLUSTER, infallible_handler!(lite::info::broker)),
         code::GET_PARENT_TOPIC_INFO => listing(GET_TOPIC, sync_handler!(lite::info::parent)),

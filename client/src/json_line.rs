@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use protocol::command::dead_letter::{DELIVERY_PROPERTIES, original_topic};
+use protocol::command::lite;
 use protocol::message::properties;
 use protocol::names;
 use serde::Deserialize;
@@ -162,13 +163,17 @@ impl Message {
         };
         let mut message = Self::new(topic, body).with_flag(line.flag.unwrap_or(0));
         for (name, value) in line.properties.into_iter().flatten() {
-            // The broker derives a lite topic's queue from the topic that the message is sent to.
-            let is_derived = name == properties::INNER_MULTI_DISPATCH
-                && value.get().trim_start_matches('"').starts_with(protocol::command::lite::QUEUE_PREFIX);
-            if is_derived
-                || DELIVERY_PROPERTIES.contains(&name.as_str())
-                || SEND_PROPERTIES.contains(&name.as_str())
-            {
+            if name == properties::INNER_MULTI_DISPATCH {
+                // The broker derives a lite topic's queue from the topic that the message is sent to.
+                let list = serde_json::from_str::<Option<String>>(value.get())?.unwrap_or_default();
+                let queues: Vec<_> =
+                    list.split_terminator(',').filter(|queue| lite::parent_of(queue).is_none()).collect();
+                if !queues.is_empty() {
+                    message = message.with_property(name, queues.join(","));
+                }
+                continue;
+            }
+            if DELIVERY_PROPERTIES.contains(&name.as_str()) || SEND_PROPERTIES.contains(&name.as_str()) {
                 continue;
             }
             // A number keeps its text, which a float would round or reformat.
@@ -225,6 +230,15 @@ mod tests {
         ] {
             let error = Message::from_json_line("T", line.as_bytes()).unwrap_err().to_string();
             assert!(error.contains(reason), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn the_queue_of_a_lite_topic_is_left_to_the_broker() {
+        for (list, kept) in [("%LMQ%$P$a", None), ("%LMQ%b,%LMQ%$P$a", Some("%LMQ%b"))] {
+            let line = format!(r#"{{"body":"x","properties":{{"INNER_MULTI_DISPATCH":"{list}"}}}}"#);
+            let message = Message::from_json_line("T", line.as_bytes()).unwrap();
+            assert_eq!(message.property(properties::INNER_MULTI_DISPATCH), kept);
         }
     }
 

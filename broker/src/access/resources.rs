@@ -251,6 +251,7 @@ mod tests {
             (PUB, request(code::END_TRANSACTION), Some(vec![])),
             (PUB, request(code::END_TRANSACTION).with("topic", names::HALF_TOPIC), Some(vec![])),
             (SUB, pull.clone().with("topic", "T"), Some(vec!["Topic:T [Sub]", "Group:g [Sub]"])),
+            (SUB, pull.clone().with("topic", "%LMQ%$T$a"), Some(vec!["Topic:T [Sub]", "Group:g [Sub]"])),
             (SUB, pull.clone().with("topic", "%RETRY%g"), Some(vec!["Group:g [Sub]"])),
             (
                 SUB,

@@ -39,14 +39,10 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
             if let Err(error) = sweep(&node, term).await {
                 debug!(%error, "failed to remove expired light queues; retrying");
             }
-            sweep_at = node.monotonic() + sweep_interval(rows);
+            sweep_at =
+                node.monotonic() + SWEEP_INTERVAL_MIN + Duration::from_secs((rows / ROWS_PER_SECOND) as u64);
         }
     }
-}
-
-/// The pause after a sweep of `rows`.
-pub fn sweep_interval(rows: usize) -> Duration {
-    SWEEP_INTERVAL_MIN + Duration::from_secs((rows / ROWS_PER_SECOND) as u64)
 }
 
 async fn sweep(node: &Arc<Node>, term: u64) -> io::Result<()> {

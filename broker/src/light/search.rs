@@ -18,6 +18,7 @@ use crate::lookup::try_unit_at;
 use crate::node::Node;
 use crate::node::services::light::{Bookmark, Target};
 use crate::state::light_queues::{Span, offsets_of};
+use crate::state::lite::parent::LiteHead;
 
 /// How long one request may search. Clients wait for 3 s.
 pub const SEARCH_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -30,6 +31,8 @@ pub struct Search {
     pub span: Span,
     hash: NameHash,
     parents: Vec<String>,
+    /// Older messages belong to an expired lite topic of the same name. A salvage can move those into the span.
+    since_ms: i64,
     target: Target,
     bookmark: Bookmark,
     /// The unread results of the last lookup, which precede `bookmark.next`.
@@ -40,15 +43,28 @@ impl Search {
     /// Starts or resumes a search, unless the queue does not exist. Does no I/O.
     pub fn new(node: &Node, name: &str, target: Target) -> Option<Self> {
         let (hash, tables) = (NameHash::of(name), node.group.tables());
-        let parents = match protocol::command::lite::parent_of(name) {
-            Some(parent) => vec![parent.to_owned()],
-            None => tables.light_queues().parents_of(tables.light_queues().heads.get(&hash)?),
-        };
-        Some(Self::within(node, hash, tables.light_span(name)?, parents, target))
+        if let Some(parent) = protocol::command::lite::parent_of(name) {
+            return Some(Self::of_lite_topic(
+                node,
+                parent,
+                hash,
+                *tables.lite().parent(parent)?.heads.get(&hash)?,
+                target,
+            ));
+        }
+        let head = tables.light_queues().heads.get(&hash)?;
+        Some(Self::within(node, hash, head.span, tables.light_queues().parents_of(head), target))
     }
 
-    /// Like [`Self::new`], for a queue that the caller has looked up.
-    pub fn within(node: &Node, hash: NameHash, span: Span, parents: Vec<String>, target: Target) -> Self {
+    /// Like [`Self::new`], for a lite topic that the caller has looked up.
+    pub fn of_lite_topic(node: &Node, parent: &str, hash: NameHash, head: LiteHead, target: Target) -> Self {
+        Self {
+            since_ms: head.first_ms,
+            ..Self::within(node, hash, head.span, vec![parent.to_owned()], target)
+        }
+    }
+
+    fn within(node: &Node, hash: NameHash, span: Span, parents: Vec<String>, target: Target) -> Self {
         let bookmark =
             node.services.light_bookmarks.lock().take((hash, span.first, target)).unwrap_or(match target {
                 Target::QueueOffset(offset) if offset <= span.start => reading_from(span.first.0),
@@ -58,7 +74,7 @@ impl Search {
                     next: span.last.0,
                 },
             });
-        Self { span, hash, parents, target, bookmark, candidates: VecDeque::new() }
+        Self { span, hash, parents, since_ms: i64::MIN, target, bookmark, candidates: VecDeque::new() }
     }
 
     /// Takes steps until one returns a message, or none is left.
@@ -122,6 +138,7 @@ impl Search {
         let view = unit.as_deref().map(message::parse).transpose().map_err(io::Error::other)?;
         let offset = view
             .iter()
+            .filter(|view| view.store_timestamp_ms >= self.since_ms)
             .flat_map(offsets_of)
             .find(|(name, _)| NameHash::of(name) == self.hash)
             .map(|(_, offset)| offset);

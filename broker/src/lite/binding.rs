@@ -101,7 +101,11 @@ pub fn client_key(client_id: &str) -> Result<NameHash, Rejection> {
 
 /// Lets the pipeline take a change that was never proposed to the next leader.
 pub fn retryable(error: SubmitError) -> RequestError {
-    if matches!(error, SubmitError::NoLeader) { RequestError::NotLeader } else { error.into() }
+    match error {
+        SubmitError::NoLeader => RequestError::NotLeader,
+        SubmitError::Unknown(reason) => RequestError::Unknown(reason),
+        SubmitError::Refused(_) => error.into(),
+    }
 }
 
 pub fn invalid(remark: impl Into<String>) -> Rejection {

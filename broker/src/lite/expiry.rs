@@ -3,6 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use store::{CommitlogOffset, QueueOffset};
+
 use crate::config::live::RESTORED_AT;
 use crate::housekeeping::profiles::is_clock_trusted;
 use crate::light::expiry::{BATCH_ROWS, horizon};
@@ -35,10 +37,27 @@ fn idle_before_ms(node: &Node, tables: &Tables, topic: &str) -> Option<i64> {
     (restored_ms < before_ms).then_some(before_ms)
 }
 
+/// Like [`horizon`], but follows the topic's own retention into the log. It holds for the messages that `tables` has.
+fn first_retained(node: &Node, tables: &Tables, topic: &str) -> CommitlogOffset {
+    let (horizon, queues) = (horizon(node, tables, topic), node.group.queues_of(topic).into_iter());
+    if !tables.archive().has_topic(topic) && !tables.retention(topic).has_limit() {
+        return horizon;
+    }
+    let firsts =
+        queues.map(|queue| match QueueOffset(tables.archive().offsets(topic, queue.queue_id()).start) {
+            start if start.0 > 0 && start == queue.max() => CommitlogOffset(u64::MAX),
+            start if start >= queue.min_in_log() => {
+                queue.unit(start).ok().flatten().map_or(horizon, |unit| unit.offset)
+            }
+            _ => horizon,
+        });
+    firsts.min().unwrap_or(horizon)
+}
+
 async fn sweep_parent(node: &Arc<Node>, term: u64, topic: String, before_ms: Option<i64>) -> io::Result<()> {
     let find = move |node: &Node| {
         let tables = node.group.tables().clone();
-        let (horizon, parent) = (horizon(node, &tables, &topic), tables.lite().parent(&topic));
+        let (horizon, parent) = (first_retained(node, &tables, &topic), tables.lite().parent(&topic));
         let heads = parent.into_iter().flat_map(|parent| &parent.heads);
         let expired = heads.filter(|(_, head)| head.span.last < horizon || Some(head.last_ms) < before_ms);
         let rows: Vec<_> = expired.map(|(name, head)| (*name, head.span.last)).collect();

@@ -16,8 +16,10 @@ use store::light::NameHash;
 use super::binding::{check_parent, invalid, look_up};
 use super::read;
 use crate::access::authorize::printable;
+use crate::light::search::first_from;
 use crate::node::Node;
-use crate::request::{HandlerResult, Rejection, Request, success};
+use crate::node::services::light::Target;
+use crate::request::{HandlerResult, Rejection, Request, Response, success};
 use crate::state::lite::change::hash;
 use crate::state::lite::group::LiteGroup;
 use crate::state::lite::parent::Parent;
@@ -30,7 +32,7 @@ const ROWS_DEFAULT: usize = 20;
 const READ_TIME_MAX: Duration = Duration::from_millis(500);
 
 /// Handles `GET_BROKER_LITE_INFO` (200074).
-pub fn broker(node: &Arc<Node>, request: &Request) -> crate::request::Response {
+pub fn broker(node: &Arc<Node>, request: &Request) -> Response {
     let tables = node.group.tables().clone();
     let (totals, parents) = (tables.lite().totals, || tables.topics().filter(|topic| topic.is_lite()));
     let info = BrokerLiteInfo {
@@ -80,8 +82,7 @@ pub fn topic(node: &Arc<Node>, request: &Request) -> HandlerResult {
         ids.map(|id| Subscriber { client_id: id.to_owned(), group: group_name.clone() })
     });
     let offsets = state.and_then(|state| state.heads.get(&name)).map(|head| {
-        let first =
-            read::search(node, &parent, name, head.span, 0).find(node, node.monotonic() + READ_TIME_MAX);
+        let first = read::search(node, &parent, name, *head, 0).find(node, node.monotonic() + READ_TIME_MAX);
         let min = first.map_or(head.span.start, |first| first.map_or(head.span.end, |(offset, _)| offset));
         TopicOffset {
             min_offset: min as i64,
@@ -143,11 +144,17 @@ pub fn group(node: &Arc<Node>, request: &Request) -> HandlerResult {
     if let Some(lite_topic) = header.lite_topic.filter(|name| !name.is_empty()) {
         let row = lag_in(node, topic, bound, checked_hash(topic, &lite_topic)?, deadline);
         info.lag = row.as_ref().map_or(-1, |row| row.lag);
+        let last_consumed_ms = |next: i64| {
+            let last = u64::try_from(next - 1).ok()?;
+            let (offset, stored_ms) =
+                first_from(node, &lite::queue_name(topic, &lite_topic), Target::QueueOffset(last)).ok()??;
+            (offset == last).then_some(stored_ms)
+        };
         info.offsets = row.as_ref().map(|&LiteLag { consumer_offset, lag, .. }| OffsetWrapper {
             broker_offset: consumer_offset + lag,
             consumer_offset,
             pull_offset: consumer_offset,
-            last_timestamp: 0,
+            last_timestamp: last_consumed_ms(consumer_offset).unwrap_or(0),
         });
         info.by_lag.extend(row.map(|row| LiteLag { lite_topic, ..row }));
     } else {
@@ -193,7 +200,7 @@ fn lag_in(
     deadline: Duration,
 ) -> Option<LiteLag> {
     let (head, offset) = parent.position(group, name)?;
-    let unit = read::search(node, topic, name, head.span, offset).find(node, deadline).ok().flatten();
+    let unit = read::search(node, topic, name, head, offset).find(node, deadline).ok().flatten();
     let view = unit.as_ref().and_then(|(_, unit)| message::parse(unit).ok());
     let text = view.as_ref().and_then(|view| view.property(properties::LITE_TOPIC));
     Some(LiteLag {

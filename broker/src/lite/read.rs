@@ -13,8 +13,8 @@ use crate::node::Node;
 use crate::node::services::light::Target;
 use crate::node::services::lite::leader::ReadBatch;
 use crate::node::services::pull::types::Filter;
-use crate::state::light_queues::Span;
 use crate::state::lite::change::Batch;
+use crate::state::lite::parent::LiteHead;
 
 /// A read in progress.
 pub struct Read {
@@ -36,8 +36,8 @@ pub struct Budget {
 }
 
 /// Starts a search at a queue offset.
-pub fn search(node: &Node, parent: &str, name: NameHash, span: Span, from: u64) -> Search {
-    Search::within(node, name, span, vec![parent.to_owned()], Target::QueueOffset(from))
+pub fn search(node: &Node, parent: &str, name: NameHash, head: LiteHead, from: u64) -> Search {
+    Search::of_lite_topic(node, parent, name, head, Target::QueueOffset(from))
 }
 
 pub fn bytes_of(read: &ReadBatch) -> usize {
@@ -46,11 +46,18 @@ pub fn bytes_of(read: &ReadBatch) -> usize {
 
 impl Read {
     /// Does no I/O.
-    pub fn new(node: &Node, parent: &str, name: NameHash, span: Span, from: u64) -> Self {
-        let batch = Batch { name, first: span.first, from, end: from, offsets: Vec::new() };
+    pub fn new(
+        node: &Node,
+        parent: &str,
+        name: NameHash,
+        head: LiteHead,
+        from: u64,
+        has_cursor: bool,
+    ) -> Self {
+        let batch = Batch { name, first: head.span.first, from, end: from, offsets: Vec::new() };
         Self {
-            search: search(node, parent, name, span, from),
-            found: ReadBatch { batch, units: Vec::new(), missing: 0, has_begun: from > span.start },
+            search: search(node, parent, name, head, from),
+            found: ReadBatch { batch, units: Vec::new(), missing: 0, has_cursor },
             count: 1,
         }
     }
@@ -72,8 +79,7 @@ impl Read {
             && node.monotonic() < budget.deadline
         {
             if search.is_finished() {
-                found.missing += search.span.end.saturating_sub(found.batch.end);
-                found.batch.end = search.span.end;
+                skip_to(found, search.span.end);
                 break;
             }
             if search.position() < budget.lowest {
@@ -81,14 +87,22 @@ impl Read {
             }
             let Some((offset, unit)) = search.step(node)? else { continue };
             let view = message::parse(&unit).map_err(io::Error::other)?;
+            skip_to(found, offset);
             if filter.matches(&view) {
                 found.batch.offsets.push(offset);
                 found.units.push(with_queue_offset(&view, offset));
             }
-            found.missing += offset.saturating_sub(found.batch.end);
             found.batch.end = offset + 1;
             search.advance_past(offset);
         }
         Ok(())
     }
+}
+
+/// A gap after a leased message is not counted, because the next read may come across it again.
+fn skip_to(found: &mut ReadBatch, offset: u64) {
+    if found.units.is_empty() {
+        found.missing += offset.saturating_sub(found.batch.end);
+    }
+    found.batch.end = offset;
 }

@@ -47,9 +47,7 @@ pub async fn lease(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
         wanted.expression.as_deref(),
     )?;
     wanted.count = wanted.count.clamp(1, MESSAGES_MAX as usize);
-    if wanted.is_repeated {
-        give_back(&binding, wanted.lease_id).await?;
-    }
+    give_back(&binding, wanted.lease_id).await?;
     let mut receive =
         Receive { binding, group_id, wanted, filter, claimed: Vec::new(), found: Vec::new(), obstacle: None };
     let reads = receive.select()?;
@@ -75,14 +73,11 @@ pub async fn lease(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
 
 /// Ends the leases whose response was lost, without using up an attempt.
 async fn give_back(binding: &Binding, lease_id: u64) -> Result<(), RequestError> {
-    let leases = binding.look_up(&binding.node.group.tables())?.1.leases.clone();
-    let find = move || {
-        let handles = leases.due(u64::MAX).flat_map(|name| leases.handles_in(name));
-        handles.filter(|handle| handle.lease_id == lease_id).collect::<Vec<_>>()
-    };
-    let handles = binding.node.readers.run(find).await.ok_or(PopError::TooManyReads)?;
+    let handles = binding.look_up(&binding.node.group.tables())?.1.leases.of_receive(lease_id);
     if !handles.is_empty() {
-        let settlement = Settlement::Postpone { invisible_ms: 0, lease_id, counts_as_attempt: false };
+        // Another id stops their renewal.
+        let settlement =
+            Settlement::Postpone { invisible_ms: 0, lease_id: !lease_id, counts_as_attempt: false };
         binding.submit(LiteChange::Settle(settlement, handles)).await?;
     }
     Ok(())
@@ -153,7 +148,8 @@ impl Receive {
                     self.obstacle.get_or_insert_with(|| text.clone());
                     continue;
                 }
-                if totals.is_full() && !parent.cursors.contains_key(&(name, group.id)) {
+                let has_cursor = parent.cursors.contains_key(&(name, group.id));
+                if totals.is_full() && !has_cursor {
                     self.obstacle.get_or_insert_with(|| {
                         "the table of lite topics has no room for another consumer offset".to_owned()
                     });
@@ -162,7 +158,7 @@ impl Receive {
                 if head.span.last < log_start && leader.slow_reads.len() >= SLOW_READS_MAX {
                     continue;
                 }
-                let mut read = Read::new(&node, &self.binding.parent, name, head.span, from);
+                let mut read = Read::new(&node, &self.binding.parent, name, head, from, has_cursor);
                 if takes_batch(name) {
                     read.count = room.min(group.lag_in(name) as usize).max(1);
                 }
@@ -255,10 +251,17 @@ impl Receive {
         {
             chunks.extend(read.units);
             attempts.extend(granted.iter().map(u32::to_string));
-            missing += if read.has_begun { read.missing } else { 0 };
+            missing += if read.has_cursor { read.missing } else { 0 };
         }
         let Binding { node, parent, group, .. } = &self.binding;
-        if missing > 0 {
+        // A failed send leaves a gap too.
+        if missing > 0
+            && node
+                .group
+                .queues_of(parent)
+                .into_iter()
+                .any(|queue| node.group.queue_ends(parent, queue.queue_id() as i32).0 > 0)
+        {
             let subscription = Subscription { group: group.clone(), topic: parent.clone() };
             *node.services.lite.lock().deleted_unread.entry(subscription).or_default() += missing;
         }

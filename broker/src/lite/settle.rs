@@ -74,7 +74,7 @@ async fn read_leased(binding: &Binding, handle: Handle) -> Result<Option<Bytes>,
     let Some(head) = binding.look_up(&node.group.tables())?.0.heads.get(&handle.name).copied() else {
         return Ok(None);
     };
-    let search = read::search(&node, &binding.parent, handle.name, head.span, handle.offset);
+    let search = read::search(&node, &binding.parent, handle.name, head, handle.offset);
     let found = binding.node.lookups.run(move || search.find(&node, node.monotonic() + SEARCH_TIMEOUT)).await;
     let found = found.ok_or(PopError::TooManyReads)?.map_err(|error| PopError::Read(error.to_string()))?;
     Ok(found.filter(|(offset, _)| *offset == handle.offset).map(|(_, unit)| unit))

@@ -14,6 +14,7 @@ use crate::node::Node;
 use crate::node::services::light::Target;
 use crate::pop::error::PopError;
 use crate::request::{HandlerResult, Rejection, Request};
+use crate::state::GroupConfig;
 use crate::state::lite::change::{LiteChange, LiteOutcome, Start, Subscribe, hash};
 
 /// An SDK's full set races with its other calls, and so does not undo a change that is younger than this.
@@ -56,6 +57,12 @@ fn difference(binding: &Binding, sync: SyncRequest) -> Result<Subscribe, Rejecti
         }
         binding.look_up(&tables)?.1.clone()
     };
+    let is_exclusive = node.group.tables().group(&binding.group).is_some_and(GroupConfig::is_lite_exclusive);
+    // A group that has become exclusive may still have several subscribers.
+    let is_current = |name: NameHash| {
+        group.subscriptions.contains(client, name)
+            && !(is_exclusive && group.subscriptions.subscribers(name).nth(1).is_some())
+    };
     let mut leader = node.services.lite.lock();
     let state = leader.clients.entry((group.id, client)).or_default();
     state.seen_at = now;
@@ -77,9 +84,7 @@ fn difference(binding: &Binding, sync: SyncRequest) -> Result<Subscribe, Rejecti
         SyncAction::Clear => (removed, names) = (listed.collect(), BTreeMap::new()),
         SyncAction::Replace => {
             removed.extend(listed.filter(|name| !names.contains_key(name) && is_settled(name)));
-            names.retain(|name, _| {
-                !group.is_wildcard && !group.subscriptions.contains(client, *name) && is_settled(name)
-            });
+            names.retain(|name, _| !group.is_wildcard && !is_current(*name) && is_settled(name));
         }
     }
     let start = if let SyncAction::Add(start) = action { start } else { Start::Unchanged };

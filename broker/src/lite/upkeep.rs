@@ -10,7 +10,6 @@ use tracing::{debug, warn};
 
 use super::expiry;
 use super::subscribe::RACE_WINDOW;
-use crate::light::expiry::sweep_interval;
 use crate::node::Node;
 use crate::node::lite_writer::{LiteWriter, lease_clock_ms};
 use crate::node::services::lite::leader::SlowRead;
@@ -20,6 +19,8 @@ use crate::state::lite::change::LiteChange;
 
 const LEASE_INTERVAL: Duration = Duration::from_millis(100);
 const TIDY_INTERVAL: Duration = Duration::from_secs(5);
+/// A sweep reads every head, and then pauses a second for this many.
+const NAMES_PER_SECOND: usize = 100_000;
 /// How long an unregistered client keeps its subscriptions, as in RocketMQ. Each leader counts afresh.
 const SILENCE_MAX: Duration = Duration::from_secs(180);
 /// How long the result of a background read waits for a receive.
@@ -146,7 +147,7 @@ async fn watch_expiry(node: &Arc<Node>, mut ticks: Ticks) {
             if let Err(error) = expiry::sweep(node, term).await {
                 debug!(%error, "failed to remove expired lite topics; retrying");
             }
-            sweep_at = node.monotonic() + sweep_interval(names).saturating_sub(TIDY_INTERVAL);
+            sweep_at = node.monotonic() + Duration::from_secs((names / NAMES_PER_SECOND) as u64);
         }
     }
 }

@@ -45,9 +45,8 @@ impl LiteRequest for SyncRequest {
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct LeaseRequest {
     pub client_id: String,
+    /// A request that repeats an id gives back the leases that have it.
     pub lease_id: u64,
-    /// Whether an earlier request with this id may have leased messages that never arrived.
-    pub is_repeated: bool,
     pub invisible_ms: u64,
     pub count: usize,
     /// Whether a lite topic may contribute several messages.

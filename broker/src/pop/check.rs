@@ -90,6 +90,13 @@ pub async fn check(node: &Node, params: &PopParams) -> Result<(), PopError> {
     }
     check_topic(node, &params.topic, params.queue_id, params.count)?;
     ensure_group(node, &params.group).await?;
+    if node.group.tables().lite_parent_of(&params.group) == Some(&params.topic) {
+        let remark = format!(
+            "consumer group {} has lite.bind.topic; use a lite consumer, or another group",
+            params.group
+        );
+        return rejected(code::INVALID_PARAMETER, remark);
+    }
     check_group(node, &params.group, &params.topic)
 }
 

@@ -61,6 +61,7 @@ impl From<TopicError> for RequestError {
             | TopicError::AttributesTooLong { .. }
             | TopicError::Layout(_)
             | TopicError::Mixed
+            | TopicError::SplitParent { .. }
             | TopicError::Perm(_) => code::INVALID_PARAMETER,
         };
         Self::rejected(code, error)

@@ -19,8 +19,8 @@ use crate::state::retention::Retention;
 use crate::state::{Change, FilterType, TopicConfig, WINDOW_ATTRIBUTE};
 use crate::stats::name as stat;
 use crate::topics::attributes::{self, AttributeError, TOPIC_ATTRIBUTES};
-use crate::topics::create;
 use crate::topics::layout::{self, LayoutError};
+use crate::topics::{create, placement};
 
 /// More than enough for every supported attribute.
 const ATTRIBUTES_BYTES_MAX: usize = 4_096;
@@ -49,7 +49,7 @@ pub enum TopicError {
     System(String),
     #[error("topic {0} already exists")]
     Exists(String),
-    #[error("{0} is the name of a light queue, which needs no creation")]
+    #[error("{0} is the name of a light queue, which needs no creation and expires by itself")]
     LightQueue(String),
     /// `field` names the queue count that is out of range.
     #[error("{field} {queues} is not in 0..={QUEUES_MAX}")]
@@ -74,6 +74,8 @@ pub enum TopicError {
     QuotasUnsupported,
     #[error("lite topics require feature level {LIGHT_QUEUES_SINCE}; {LEVEL_ADVICE}")]
     LiteUnsupported,
+    #[error("a parent of lite topics must be on one broker group, and {group} already has {topic}")]
+    SplitParent { topic: String, group: String },
     #[error("retention by topic requires feature level {ARCHIVE_SINCE}; {LEVEL_ADVICE}")]
     RetentionUnsupported,
     #[error(transparent)]
@@ -93,6 +95,7 @@ pub async fn update(node: &Node, request: &Request, requested: Vec<CreateTopic>)
         if request.ext.bool("force") != Some(true) {
             layout::check(node, existing.as_ref(), &topic)?;
         }
+        check_placement(node, existing.as_ref(), &topic).await?;
         topics.push(topic);
     }
     Ok(put(node, request, topics, false).await?)
@@ -108,10 +111,24 @@ pub async fn create_new(node: &Node, request: &Request, requested: CreateTopic) 
     if node.group.tables().topic(&topic.name).is_some() {
         return Err(TopicError::Exists(topic.name));
     }
+    check_placement(node, None, &topic).await?;
     put(node, request, vec![topic.clone()], true).await?;
     // Another request may have created it in the meantime.
     let is_other = node.group.tables().topic(&topic.name).is_some_and(|stored| *stored != topic);
     if is_other { Err(TopicError::Exists(topic.name)) } else { Ok(()) }
+}
+
+/// Refuses a new parent that another broker group has. If no name server can tell, gRPC route queries report it later.
+async fn check_placement(
+    node: &Node,
+    existing: Option<&TopicConfig>,
+    topic: &TopicConfig,
+) -> Result<(), TopicError> {
+    if !topic.is_lite() || existing.is_some_and(TopicConfig::is_lite) {
+        return Ok(());
+    }
+    let other = placement::other_group_with(node, &topic.name).await;
+    other.map_or(Ok(()), |group| Err(TopicError::SplitParent { topic: topic.name.clone(), group }))
 }
 
 /// Converts a topic from the list request to the single-topic form.
@@ -286,6 +303,9 @@ pub async fn delete(node: &Node, request: &Request, topics: &[String]) -> Result
     }
     if let Some(topic) = topics.iter().find(|topic| is_system(node, topic)) {
         return Err(TopicError::System(topic.clone()));
+    }
+    if let Some(topic) = topics.iter().find(|topic| node.group.tables().has_light_queue(topic)) {
+        return Err(TopicError::LightQueue(topic.clone()));
     }
     if request.is_dry_run() {
         return Ok(());

@@ -7,7 +7,6 @@ use store::light::NameHash;
 
 use super::inquiry::{Inquiry, abbreviate};
 use super::record::Record;
-use crate::node::lite_writer::lease_clock_ms;
 
 /// The verdict apart from filters and permissions, and the group's offset. `None` unless the group is bound to the topic.
 pub fn verdict(inquiry: &Inquiry, group: &str, record: &Record) -> Option<(Verdict, Option<i64>)> {
@@ -18,21 +17,11 @@ pub fn verdict(inquiry: &Inquiry, group: &str, record: &Record) -> Option<(Verdi
         return Some((Verdict::Unknown { reason: Uncertainty::Expired }, None));
     };
     let behind = offset as i64 - next as i64;
-    let lease = group
-        .leases
-        .holder(name)
-        .filter(|_| group.leases.handles_in(name).any(|handle| handle.offset == offset));
-    let verdict = match (lease, group.owner(name)) {
+    let verdict = match group.owner(name) {
         _ if behind < 0 => Verdict::Passed { is_filter_known: false },
-        (Some((_, until_ms)), _) => {
-            let remaining_ms = until_ms.saturating_sub(lease_clock_ms(&inquiry.node));
-            Verdict::Invisible {
-                until_ms: (inquiry.node.now_ms() as i64).saturating_add_unsigned(remaining_ms),
-            }
-        }
-        (None, Some(client_id)) => Verdict::Locked { behind, client_id: abbreviate(client_id) },
-        (None, None) if group.is_wildcard => Verdict::NotReached { behind, is_pulled: false },
-        (None, None) => Verdict::NotSubscribed,
+        Some(client_id) => Verdict::Locked { behind, client_id: abbreviate(client_id) },
+        None if group.is_wildcard => Verdict::NotReached { behind, is_pulled: false },
+        None => Verdict::NotSubscribed,
     };
     Some((verdict, Some(next as i64)))
 }

@@ -101,7 +101,7 @@ impl Case<'_> {
         let record = self.record;
         if let Some((verdict, _)) = lite::verdict(self.inquiry, self.group, record) {
             return match (verdict, &membership.selection) {
-                (verdict @ (Verdict::Invisible { .. } | Verdict::Unknown { .. }), _) => verdict,
+                (verdict @ Verdict::Unknown { .. }, _) => verdict,
                 (_, Selection::Rejects(verdict)) => verdict.clone(),
                 (Verdict::Passed { .. }, selection) => {
                     self.passed(record, matches!(selection, Selection::Accepts))

@@ -108,6 +108,7 @@ async fn bad_names_and_those_beyond_the_limit_are_refused() {
     for request in [
         create_topic("%LMQ%new", 1, 6),
         send(B, 0, "", "refused"),
+        Command::request(code::DELETE_TOPIC_IN_BROKER).with("topic", B),
         send_batch(vec![(to(B), "x".into()); 4_097]),
     ] {
         assert!(peer.call(request).await.remark.unwrap().contains("light queue"));

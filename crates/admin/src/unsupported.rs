@@ -5,7 +5,8 @@ use std::ffi::OsString;
 const ACCESS: &str = "it manages RocketMQ 4's ACLs; use createUser, createAcl and importAcl instead";
 const CONTROLLER: &str = "Trireme has no controller, because each group elects its own leader; see leader, status and transferLeader";
 const CONTAINER: &str = "Trireme has no broker containers; each node is a separate process";
-const STATIC: &str = "Trireme has no static topics; a queue stays in its broker group";
+const STATIC: &str =
+    "Trireme has no static topics; create an ordinary topic, whose queues stay in their broker group";
 const ROCKSDB: &str =
     "Trireme does not use RocksDB; topics, groups and offsets are in the replicated log; see exportMetadata";
 const COLD: &str = "Trireme has no cold data flow control";

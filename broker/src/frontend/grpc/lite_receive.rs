@@ -1,5 +1,6 @@
 //! The requests of a `ReceiveMessage` call for lite topics.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::iter;
 
 use grpc::messages::{ClientType, Status};
@@ -13,27 +14,30 @@ use super::leased::LeasedMessage;
 use super::receipt::{Consumer, Receipt};
 use super::{settings, status};
 use crate::lite::wire::{ATTEMPTS_FIELD, LeaseRequest};
+use crate::pop::start::is_new_group;
 use crate::state::TopicConfig;
 
 /// What a call keeps from one request to the next.
 pub struct LiteReceive {
     client_type: Option<ClientType>,
     lease_id: u64,
-    /// Set once a response may have been lost.
-    pub is_repeated: bool,
 }
 
 impl LiteReceive {
-    pub fn new(consumer: &Consumer, client_type: Option<ClientType>) -> Self {
-        Self { client_type, lease_id: consumer.new_lease_id(), is_repeated: false }
+    /// An SDK repeats its attempt id if it has missed the response, so the lease id follows from that.
+    pub fn new(consumer: &Consumer, client_type: Option<ClientType>, attempt_id: &str) -> Self {
+        let mut hasher = DefaultHasher::new();
+        (&consumer.caller.metadata.client_id, attempt_id).hash(&mut hasher);
+        Self { client_type, lease_id: hasher.finish() >> 1 }
     }
 
     /// Whether the call is for lite topics. If in doubt it is, because a pop would return those of all other clients.
     pub fn applies(&self, consumer: &Consumer) -> bool {
         let guess = || {
-            let tables = consumer.caller.node.group.tables();
-            tables.lite().group(&consumer.topic, &consumer.group).is_some()
-                || tables.topic(&consumer.topic).is_some_and(TopicConfig::is_lite)
+            let (tables, Consumer { topic, group, .. }) = (consumer.caller.node.group.tables(), consumer);
+            let is_parent = tables.topic(topic).is_some_and(TopicConfig::is_lite)
+                || tables.lite().parent(topic).is_some_and(|parent| !parent.heads.is_empty());
+            tables.lite().group(topic, group).is_some() || (is_parent && is_new_group(&tables, group, topic))
         };
         self.client_type.map_or_else(guess, settings::is_lite)
     }
@@ -57,7 +61,6 @@ impl LiteReceive {
         consumer.lite_command(&LeaseRequest {
             client_id: consumer.caller.metadata.client_id.clone(),
             lease_id: self.lease_id,
-            is_repeated: self.is_repeated,
             invisible_ms: pop.invisible_ms as u64,
             count: if is_serial { 1 } else { pop.max_msg_nums as usize },
             takes_batches: has_retries && self.client_type == Some(ClientType::LiteSimpleConsumer),

@@ -103,7 +103,7 @@ impl Consumer {
     }
 
     /// A new id for a lease in a lite topic.
-    pub fn new_lease_id(&self) -> u64 {
+    fn new_lease_id(&self) -> u64 {
         self.caller.node.rng.lock().random::<u64>() >> 1
     }
 

@@ -208,12 +208,13 @@ impl Poll {
         let is_unwanted = || {
             is_canceled() || has_left() || caller.is_leaving() || !caller.connection.connection().is_open()
         };
-        let (mut lite, mut backoff) = (LiteReceive::new(&self.consumer, client_type), LITE_BACKOFF_MIN);
+        let lite =
+            LiteReceive::new(&self.consumer, client_type, self.pop.attempt_id.as_deref().unwrap_or_default());
+        let mut backoff = LITE_BACKOFF_MIN;
         loop {
             let started_at = node.monotonic();
             let (rules, is_lite) = (self.group_rules(), lite.applies(&self.consumer));
             let round = self.round(rules, is_lite.then_some(&lite)).await?;
-            lite.is_repeated |= matches!(round, Round::Unavailable(_));
             let now = node.monotonic();
             if !matches!(round, Round::Unavailable(_)) {
                 available_at = now;
@@ -309,7 +310,7 @@ impl Poll {
             }
             (code::SUCCESS, None) => Round::GroupPending,
             (code::POLLING_TIMEOUT, _) => Round::Empty,
-            (code::TOPIC_NOT_EXIST, _) if self.is_topic_pending() => Round::TopicPending,
+            (code::TOPIC_NOT_EXIST, _) if lite.is_none() && self.is_topic_pending() => Round::TopicPending,
             (code::POLLING_FULL | code::SYSTEM_BUSY, _) => Round::Refused(failure()),
             (code::SERVICE_NOT_AVAILABLE, Some(_)) if !has_pops() => Round::Refused(failure()),
             (code::SERVICE_NOT_AVAILABLE, _) => Round::Unavailable(failure()),

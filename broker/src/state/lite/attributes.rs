@@ -42,6 +42,11 @@ impl GroupConfig {
         self.attributes.get(CLIENT_QUOTA).map_or(CLIENT_QUOTA_DEFAULT, parse)
     }
 
+    /// Whether a lite topic may have only one subscriber.
+    pub fn is_lite_exclusive(&self) -> bool {
+        self.has_attribute(MODEL, EXCLUSIVE)
+    }
+
     pub(super) fn has_attribute(&self, name: &str, value: &str) -> bool {
         self.attributes.get(name).is_some_and(|actual| actual == value)
     }

@@ -92,7 +92,7 @@ pub struct Batch {
 pub struct Handle {
     pub name: NameHash,
     pub offset: u64,
-    /// Random, so that no other lease has it, even after a restore.
+    /// Random, so that no other receive has it, even after a restore.
     pub lease_id: u64,
 }
 

@@ -41,6 +41,10 @@ impl LiteGroup {
         self.leases.holder(name).map(|(client_id, _)| client_id).or_else(subscriber)
     }
 
+    pub(super) fn wants(&self, name: NameHash) -> bool {
+        self.is_wildcard || self.subscriptions.subscribers(name).next().is_some()
+    }
+
     pub fn is_ready_for(&self, client: NameHash, name: NameHash) -> bool {
         self.ready.contains_key(&name) && (self.is_wildcard || self.subscriptions.contains(client, name))
     }
@@ -61,7 +65,7 @@ impl LiteGroup {
     pub(super) fn refresh(&mut self, name: NameHash, lag: u64, has_cursor: bool) -> bool {
         let was_ready = self.ready.remove(&name);
         self.lag = self.lag.saturating_sub(was_ready.or_else(|| self.waiting.remove(&name)).unwrap_or(0));
-        let is_wanted = self.is_wildcard || self.subscriptions.subscribers(name).next().is_some();
+        let is_wanted = self.wants(name);
         if lag == 0 || !(is_wanted || has_cursor) {
             return false;
         }

@@ -11,11 +11,14 @@ pub struct Leases {
     rows: Table<NameHash, Row>,
     /// When each blocked lite topic is released.
     deadlines: imbl::OrdSet<(u64, NameHash)>,
+    /// The blocked lite topics, by the lease id of the receive that they went to.
+    receives: imbl::OrdSet<(u64, NameHash)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Row {
     client_id: String,
+    lease_id: u64,
     /// In ascending order, from the group's offset on.
     deliveries: Vec<Delivery>,
 }
@@ -89,6 +92,12 @@ impl Leases {
         })
     }
 
+    /// The leases that still have the id that their receive gave them.
+    pub fn of_receive(&self, id: u64) -> Vec<Handle> {
+        let names = self.receives.range((id, NameHash::default())..).take_while(|row| row.0 == id);
+        names.flat_map(|(_, name)| self.handles_in(*name)).filter(|handle| handle.lease_id == id).collect()
+    }
+
     pub fn contains(&self, handle: Handle) -> bool {
         self.handles_in(handle.name).any(|other| other == handle)
     }
@@ -116,6 +125,7 @@ impl Leases {
             let later = earlier.iter().filter(|old| old.offset >= end).copied();
             *row = Row {
                 client_id: client_id.to_owned(),
+                lease_id: id,
                 deliveries: offsets.iter().map(lease).chain(later).collect(),
             };
             row.deliveries[..offsets.len()]
@@ -166,9 +176,13 @@ impl Leases {
         let mut row = self.rows.remove(&name).unwrap_or_default();
         if let Some(at_ms) = row.deadline_ms() {
             self.deadlines.remove(&(at_ms, name));
+            self.receives.remove(&(row.lease_id, name));
         }
         let result = change(&mut row);
-        self.deadlines.extend(row.deadline_ms().map(|at_ms| (at_ms, name)));
+        if let Some(at_ms) = row.deadline_ms() {
+            self.deadlines.insert((at_ms, name));
+            self.receives.insert((row.lease_id, name));
+        }
         if !row.deliveries.is_empty() {
             self.rows.insert(name, row);
         }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use store::CommitlogOffset;
 use store::light::NameHash;
 
-use super::attributes::{EXCLUSIVE, MODEL, RESET_ON_TAKEOVER, RESET_ON_UNSUBSCRIBE};
+use super::attributes::{RESET_ON_TAKEOVER, RESET_ON_UNSUBSCRIBE};
 use super::change::{
     Batch, ChangeLiteTopics, Handle, LiteChange, LiteOutcome, Settlement, Start, Subscribe, hash,
 };
@@ -59,9 +59,14 @@ impl Parent {
             Some(head) if new.last_ms > head.last_ms && new.span.start < head.span.end => self.remove(name),
             _ => {}
         }
+        let is_new = !self.heads.contains_key(&name);
         let head = self.heads.entry(name).or_insert(new);
         (head.span, head.last_ms) = (head.span.union(new.span), head.last_ms.max(new.last_ms));
         for (group_name, group) in &mut self.groups {
+            // With an offset, its messages count as lag or as lost, even after the subscriber has gone.
+            if is_new && group.wants(name) {
+                self.cursors.insert((name, group.id), new.span.start);
+            }
             Consumption { heads: &self.heads, cursors: &mut self.cursors, group_name, group, listener }
                 .refresh(name);
         }
@@ -219,7 +224,7 @@ impl Consumption<'_> {
         if new > 0 && (elsewhere + known.count() + new) as u64 > *limit {
             return LiteOutcome::OverLimit(*limit);
         }
-        let is_exclusive = config.has_attribute(MODEL, EXCLUSIVE);
+        let is_exclusive = config.is_lite_exclusive();
         for (name, text, start) in added {
             let subscriptions = &mut self.group.subscriptions;
             let rivals = subscriptions

@@ -38,7 +38,7 @@ impl Totals {
         (64 * self.names
             + 40 * self.cursors
             + 128 * self.subscriptions
-            + 160 * self.unacknowledged
+            + 192 * self.unacknowledged
             + 24 * self.backlog) as u64
     }
 

@@ -21,6 +21,7 @@ pub struct ResourceAccess {
 impl ResourceAccess {
     /// An access to a topic. A retry topic counts as its consumer group.
     pub fn topic(topic: &str, actions: &'static [Action]) -> Self {
+        let topic = protocol::command::lite::parent_of(topic).unwrap_or(topic);
         match owning_group(topic) {
             Some(group) => Self {
                 actions: group_actions(actions),

@@ -1,4 +1,4 @@
-//! What only the leader knows about lite topics. A successor needs none of it. The times are monotonic.
+//! The leader's own state of lite topics. A successor needs none of it. The times are monotonic.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -41,8 +41,8 @@ pub enum SlowRead {
 pub struct ReadBatch {
     pub batch: Batch,
     pub units: Vec<Bytes>,
-    /// The offsets in its range that have no message.
+    /// The offsets before its first message that have none.
     pub missing: u64,
-    /// Whether the group has consumed earlier messages. A new subscriber has not missed what was deleted before.
-    pub has_begun: bool,
+    /// Whether the group has an offset there. A new subscriber has not missed what was deleted before.
+    pub has_cursor: bool,
 }

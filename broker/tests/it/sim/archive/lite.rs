@@ -85,8 +85,8 @@ impl Lite {
     }
 
     /// Leases messages for 10 s, and returns their handles.
-    async fn lease(&mut self, client: &str, id: u64, is_repeated: bool) -> Vec<Value> {
-        let body = json!({"client_id": client, "lease_id": id, "is_repeated": is_repeated, "invisible_ms": 10_000, "count": 32, "takes_batches": false});
+    async fn lease(&mut self, client: &str, id: u64) -> Vec<Value> {
+        let body = json!({"client_id": client, "lease_id": id, "invisible_ms": 10_000, "count": 32, "takes_batches": false});
         let body = self
             .request(RequestCode::LEASE_LITE_MESSAGES, body)
             .await
@@ -109,7 +109,7 @@ impl Lite {
     async fn consume(&mut self) {
         for client in CLIENTS {
             let id = self.fixture.cluster.rng.random();
-            let handles = self.lease(client, id, false).await;
+            let handles = self.lease(client, id).await;
             if !handles.is_empty() {
                 self.request(RequestCode::SETTLE_LITE_LEASES, json!({"Settle": ["Ack", handles]})).await;
             }
@@ -187,7 +187,7 @@ async fn a_new_leader_delivers_at_once_keeps_open_leases_and_drops_silent_client
     assert!(lite.subscribe("x", &["held", "lost", "free"]).await && lite.subscribe("y", &["other"]).await);
     assert!(lite.sync("x", json!("Replace"), &[]).await, "a full set that is out of date");
     for (id, name) in [(1, "held"), (2, "lost")] {
-        assert!(lite.send(name).await && lite.lease("x", id, false).await.len() == 1);
+        assert!(lite.send(name).await && lite.lease("x", id).await.len() == 1);
     }
     assert!(lite.send("held").await && lite.send("lost").await && lite.send("free").await);
     let leader = lite.fixture.leader().await.group.node_id();
@@ -195,7 +195,7 @@ async fn a_new_leader_delivers_at_once_keeps_open_leases_and_drops_silent_client
     lite.drain(2, PROMPTLY).await;
     lite.fixture.cluster.end_faults().await;
     wait("all nodes are back", || lite.fixture.nodes().all(|node| node.group.is_caught_up())).await;
-    lite.lease("y", 2, true).await;
+    lite.lease("y", 2).await;
     lite.drain(1, PROMPTLY).await;
     assert_eq!((lite.offsets("held"), lite.offsets("lost")), (vec![0], vec![0, 0, 1]));
     lite.drain(0, Duration::from_secs(10)).await;
@@ -274,7 +274,7 @@ async fn an_unreadable_bucket_delays_only_the_lite_topics_in_it() {
     lite.fixture.storage().expired = [1, 2, 3].into();
     assert!(lite.send("old").await && lite.send("new").await && lite.send("new").await);
     lite.drain(2, PROMPTLY).await;
-    assert_eq!(Vec::from_iter(lite.delivered.keys()), ["new"]);
+    assert_eq!(lite.delivered.keys().collect::<Vec<_>>(), ["new"]);
     lite.fixture.storage().expired.clear();
     lite.drain(0, RECOVERY_TIMEOUT).await;
     assert_eq!(lite.offsets("old"), [0, 1]);
@@ -300,5 +300,31 @@ async fn a_full_disk_frees_itself_and_its_names_and_reports_the_unread_ones() {
     wait("the alarm", || lite.fixture.has_alarm("that consumer group lite had not read")).await;
     lite.owed = lite.owed.split_off(&lite.last_number);
     lite.drain(0, RECOVERY_TIMEOUT).await;
+    lite.finish().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topics_retention_removes_its_names_and_reports_the_unread_messages() {
+    let mut lite = Lite::new(Fixture::start(1).await, &[("retention.time", "60s")], EXCLUSIVE).await;
+    assert!(lite.subscribe("x", &["gone", "cut"]).await && lite.send("gone").await && lite.send("cut").await);
+    sleep(Duration::from_secs(50)).await;
+    assert!(lite.send("cut").await);
+    wait("one name is left", || lite.fixture.node(1).group.tables().light_queue_count() == 1).await;
+    lite.drain(2, PROMPTLY).await;
+    assert_eq!(lite.offsets("cut"), [1]);
+    wait("the alarm", || lite.fixture.has_alarm("deleted 2 messages of topic lite")).await;
+    lite.finish().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_becomes_exclusive_keeps_one_subscriber() {
+    let mut lite = Lite::new(Fixture::start(1).await, &[], ("lite.sub.model", "Shared")).await;
+    assert!(lite.sync("x", json!("Replace"), &["a"]).await && lite.sync("y", json!("Replace"), &["a"]).await);
+    let mut lite = Lite::new(lite.fixture, &[], EXCLUSIVE).await;
+    assert!(lite.send("a").await);
+    for (client, count) in [("x", 0), ("y", 1)] {
+        assert!(lite.sync(client, json!("Replace"), &["a"]).await);
+        assert_eq!(lite.lease(client, 1).await.len(), count);
+    }
     lite.finish().await;
 }

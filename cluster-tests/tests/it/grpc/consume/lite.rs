@@ -4,8 +4,8 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use grpc::messages::LiteSubscriptionAction::{self, CompleteAdd, PartialAdd};
 use grpc::messages::{
-    ClientType, Code, Command, Message, OffsetOption, OffsetType, Policy, SyncLiteSubscriptionRequest,
-    SyncLiteSubscriptionResponse,
+    ClientType, Code, Command, Message, OffsetOption, OffsetType, Policy, ReceiveMessageRequest,
+    SyncLiteSubscriptionRequest, SyncLiteSubscriptionResponse,
 };
 use harness::{ClusterOptions, GROUP_NAME, WAIT_TIMEOUT, eventually};
 use platform::{Disk, OsDisk};
@@ -16,14 +16,15 @@ use super::{
 };
 use crate::backup;
 use crate::grpc::support::{
-    GrpcClient, Telemetry, assert_code, consumer_settings, message, message_with, resource, system,
+    GrpcClient, Telemetry, assert_code, consumer_settings, message, message_with, receive_request, resource,
+    system,
 };
 
 impl Stage {
     /// Runs `trireme admin`, and returns its output, which is an error if it fails.
     async fn run(&self, line: &str) -> anyhow::Result<String> {
         let line = line.replace("LEADER", &self.group.leader_addr().await);
-        let output = self.group.cluster.admin(&Vec::from_iter(line.split(' '))).output().await?;
+        let output = self.group.cluster.admin(&line.split(' ').collect::<Vec<_>>()).output().await?;
         let text = String::from_utf8([output.stdout, output.stderr].concat())?;
         anyhow::ensure!(output.status.success(), text);
         Ok(text)
@@ -147,7 +148,10 @@ async fn a_takeover_waits_for_the_renewed_lease(stage: &Stage, name: &str) {
     let (old, mut notices) = stage.join(name, "old", ClientType::LitePushConsumer).await;
     send(&old, name, &["a0", "a1"]).await;
     subscribe(&old, name, "a").await;
-    collect(&old, &push(name), 1).await;
+    let repeated = ReceiveMessageRequest { attempt_id: Some("missed".to_owned()), ..push(name) };
+    for _ in 0..2 {
+        assert_eq!(deliveries(&collect(&old, &repeated, 1).await), [("a0", 1)]);
+    }
     subscribe(&new, name, "a").await;
     for _ in 0..2 {
         let notice = notices.next().await.unwrap().unwrap().command;
@@ -185,6 +189,8 @@ async fn a_subscription_moves_the_offset(stage: &Stage, name: &str) {
     }
     assert_eq!(sync(&client, name, PartialAdd, "a", Some(OffsetType::Offset(-1))).await, Code::BadRequest);
     assert_eq!(sync(&client, name, PartialAdd, "$", None).await, Code::IllegalLiteTopic);
+    let (ordinary, _stream) = stage.join(name, "ordinary", ClientType::SimpleConsumer).await;
+    assert_code(ordinary.receive(&simple(name)).await.status.as_ref(), Code::BadRequest);
 }
 
 async fn a_recreated_parent_inherits_nothing(stage: &Stage, name: &str) {
@@ -201,7 +207,13 @@ async fn a_recreated_parent_inherits_nothing(stage: &Stage, name: &str) {
     assert_eq!(system(&expect(&client, name, &[("a new", 1)]).await[0]).queue_offset(), 0);
     assert_ack(&client, name, &old, Code::InvalidReceiptHandle).await;
 
+    let ordinary = stage.connect(stage.leader, "ordinary").await;
+    let mut stream = ordinary.telemetry(consumer_settings(ClientType::SimpleConsumer, name, "all")).await;
+    stream.next().await.unwrap();
+    collect(&stage.connect(stage.leader, "moved").await, &receive_request(name, "all"), 1).await;
+
     // An ordinary pop would return every client's messages.
+    stage.run(&format!("updateTopic -b LEADER -t {name} -a +message.type=NORMAL")).await.unwrap();
     stage.run(&format!("deleteSubGroup -b LEADER -g {name}")).await.unwrap();
     for client in [client, stage.connect(stage.leader, "without-a-stream").await] {
         assert_code(client.receive(&simple(name)).await.status.as_ref(), Code::ConsumerGroupNotFound);
@@ -227,7 +239,7 @@ async fn tools_show_the_lag_and_the_owner(stage: &Stage, name: &str) {
         ("triggerLiteDispatch -p tools -g tools", "dispatched"),
         ("consumerProgress -g tools", "0 4 1 3"),
     ] {
-        let output = Vec::from_iter(stage.run(line).await.unwrap().split_whitespace()).join(" ");
+        let output = stage.run(line).await.unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(output.contains(expected), "{line}: {output}");
     }
     assert!(

@@ -58,6 +58,17 @@ async fn every_group_gives_the_same_route_even_without_a_name_server() {
     let response = outside.route("remoting_only").await;
     assert!(assert_code(response.status.as_ref(), Code::InternalServerError).ends_with("serve gRPC: Plain"));
 
+    for cluster in [cluster, &other] {
+        cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
+    }
+    let parent = topic("lite", 1, 1, Some("LITE"));
+    admin.create_topic_at(&cluster.broker_addr(leader), &parent).await.unwrap();
+    wait_for_route(&outside, "lite", "the parent", |queues| names(queues) == [GROUP_NAME]).await;
+    let refusal = admin.create_topic_at(&other.broker_addr(0), &parent).await.unwrap_err().to_string();
+    assert!(refusal.contains("must be on one broker group"), "{refusal}");
+    admin.create_topic_at(&other.broker_addr(0), &topic("lite", 1, 1, None)).await.unwrap();
+    wait_for_code(&inside, "lite", Code::BadRequest).await;
+
     admin.wipe_write_perm(OTHER).await.unwrap();
     wait_for_route(&outside, TOPIC, "a read-only group", |queues| queues[0].permission() == Permission::Read)
         .await;

@@ -18,7 +18,7 @@ fn features_of(level: u16) -> Option<&'static str> {
         9 => {
             "group-wide retention, freeing full disks by relocation, the shared client registry, lease renewal, and changing members"
         }
-        10 => "send quotas, retention by topic, object storage and light queues",
+        10 => "send quotas, retention by topic, object storage, light queues and lite topics",
         _ => "features that are newer than this tool",
     })
 }
