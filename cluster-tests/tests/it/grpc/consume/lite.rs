@@ -253,7 +253,7 @@ async fn tools_show_the_lag_and_the_owner(stage: &Stage, name: &str) {
     let get = async |path| {
         String::from_utf8(backup::get(&stage.group.cluster, stage.leader, path).await.body.to_vec()).unwrap()
     };
-    let page = get("/console/groups?name=tools&filter=a").await;
+    let page = get("/ui/groups?name=tools&filter=a").await;
     assert!(
         page.split("Lite topics").last().unwrap().contains("tools-first") && page.contains("Attempts"),
         "{page}"

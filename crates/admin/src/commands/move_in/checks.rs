@@ -72,7 +72,7 @@ pub(super) fn features(source: &Side) -> Vec<Concern> {
             "users may do anything on the old side, but only what their rules allow on Trireme",
         ),
         (
-            source.is_on("enableLmq"),
+            source.light_queues != Some(0),
             "light-queues",
             "Trireme has light queues and lite topics, but their messages and offsets do not move; drain them first",
         ),

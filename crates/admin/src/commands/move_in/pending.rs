@@ -89,7 +89,7 @@ impl Pending {
             ("timers", "timers, which include RocketMQ's pop leases", timers(admin, side).await?),
             ("transactions", "transactions that may be open", transactions(admin, side).await?),
             ("pops", "pops that may be unacknowledged", pops(admin, side).await?),
-            ("light-queues", "messages in light queues", (!side.is_on("enableLmq")).then_some(0)),
+            ("light-queues", "light queues and lite topics", side.light_queues.map(u64::cast_signed)),
         ] {
             match count {
                 Some(0) => {}

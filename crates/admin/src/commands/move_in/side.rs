@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 use client::protocol::command::admin::SubscriptionGroupWrapper;
+use client::protocol::command::lite::BrokerLiteInfo;
 use client::protocol::command::offset::ConsumerOffsetTable;
 use client::protocol::route::TopicConfig;
 use client::protocol::{Command, RequestCode, ResponseCode, names};
@@ -28,6 +29,8 @@ pub(super) struct Side {
     pub runtime: BTreeMap<String, String>,
     pub topics: BTreeMap<String, TopicConfig>,
     pub static_topics: BTreeSet<String>,
+    /// The number of light queues and lite topics, if known.
+    pub light_queues: Option<u64>,
     pub groups: SubscriptionGroupWrapper,
     /// By topic and consumer group.
     pub offsets: BTreeMap<String, BTreeMap<String, Offsets>>,
@@ -47,6 +50,13 @@ impl Side {
             ..Self::default()
         };
         side.name = side.setting("brokerName").to_owned();
+        side.light_queues = (!side.is_on("enableLmq")).then_some(0);
+        // Trireme has them on by default. The builds that know this property can count them.
+        if side.is_trireme() && side.settings.contains_key("maxLiteSubscriptionCount") {
+            let request = Command::request(RequestCode::GET_BROKER_LITE_INFO);
+            let response = call(admin, addr, "GET_BROKER_LITE_INFO", request).await?;
+            side.light_queues = Some(BrokerLiteInfo::read(&response.body)?.queues);
+        }
         let request = Command::request(RequestCode::GET_ALL_CONSUMER_OFFSET);
         let response = call(admin, addr, "GET_ALL_CONSUMER_OFFSET", request).await?;
         for (key, offsets) in ConsumerOffsetTable::read(&response.body)?.offset_table {
