@@ -33,6 +33,9 @@ def start_gateway(cluster: Cluster, distribution: pathlib.Path, parent: str, wil
     for server in ("meta", "cs"):
         cluster.spawn(f"gateway/{server}", [*java, f"-Duser.home={home / server}", f"org.apache.rocketmq.mqtt.{server}.starter.Startup"])
 
+    # It listens before it is initialized, and a client that connects in between makes its start fail.
+    wait_for(f"the gateway to initialize (logs: {home})", lambda: "start rocketmq mqtt" in (home / "cs.log").read_text(), 2 * TIMEOUT_S)
+
     # The distribution includes Paho for its examples.
     driver = Driver(cluster, "Paho", distribution / "lib", f"tcp://127.0.0.1:{mqtt}", USER, SECRET)
     probe = f"{parent}/probe"
