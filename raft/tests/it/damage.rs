@@ -55,7 +55,12 @@ async fn a_leader_keeps_serving_while_an_entry_for_a_follower_is_damaged() {
         .await;
         // The leader reads a request before it connects, so it may have had an intact copy in memory.
         if !is_reported && spare_attempts > 0 {
-            assert_eq!(group.settle().await.commands.len(), 31, "byte {byte}");
+            // Not `settle`, which would read the leader's damaged copy.
+            wait_for("the follower to apply everything", || {
+                let count = group.recorder(lagging).commands().len();
+                if count == 31 { Ok(()) } else { Err(count) }
+            })
+            .await;
             group.node(lagging).log().entries(damaged..damaged + 1, 1 << 20).unwrap()[0].verify().unwrap();
             spare_attempts -= 1;
             bytes.push(byte);
