@@ -78,14 +78,14 @@ pub fn look_up<'t>(
     })
 }
 
-/// Fails unless the topic is a parent, or still has lite topics from when it was.
+/// Fails unless the topic is a parent.
 pub fn check_parent(node: &Node, tables: &Tables, name: &str) -> Result<(), Rejection> {
-    let Some(topic) = tables.topic(name) else {
+    if tables.topic(name).is_none() {
         let remark =
             format!("topic {} does not exist on broker group {}", printable(name), node.group.name());
         return Err(Rejection::new(code::TOPIC_NOT_EXIST, remark));
-    };
-    if topic.is_lite() || tables.lite().parent(name).is_some_and(|parent| !parent.heads.is_empty()) {
+    }
+    if tables.is_lite_parent(name) {
         return Ok(());
     }
     Err(invalid(format!("topic {name} does not have message.type=LITE")))

@@ -65,6 +65,9 @@ async fn sweep_parent(node: &Arc<Node>, term: u64, topic: String, before_ms: Opt
     };
     let (topic, horizon, rows) = node.run_blocking(find).await?;
     for batch in rows.chunks(BATCH_ROWS) {
+        if idle_before_ms(node, &node.group.tables(), &topic) < before_ms {
+            break; // the expiry has been extended since
+        }
         // An expiry by time is what the user has asked for, so only retention counts as a loss.
         let deleted = || batch.iter().filter(|(_, last)| *last < horizon);
         let losses: Vec<(_, u64)> = {

@@ -174,7 +174,9 @@ pub fn group(node: &Arc<Node>, request: &Request) -> HandlerResult {
 
 /// Handles `TRIGGER_LITE_DISPATCH` (200079). The table always knows what is ready, so there is nothing to do.
 pub fn trigger(node: &Arc<Node>, request: &Request) -> HandlerResult {
-    parent_of(&node.group.tables(), &GetLiteGroupInfo::read(request)?.group)?;
+    let (group, tables) = (GetLiteGroupInfo::read(request)?.group, node.group.tables());
+    // RocketMQ's own command does not name the parent.
+    look_up(&tables, request.ext.get("parentTopic").unwrap_or(parent_of(&tables, &group)?), &group)?;
     Ok(success(request).into())
 }
 

@@ -18,13 +18,14 @@ use super::wire::{ATTEMPTS_FIELD, LeaseRequest};
 use crate::light::search::SEARCH_TIMEOUT;
 use crate::node::Node;
 use crate::node::deleted_unread::Subscription;
-use crate::node::services::lite::leader::{ReadBatch, SlowRead};
+use crate::node::services::lite::leader::{FilterText, LiteLeader, ReadBatch, SlowRead};
 use crate::node::services::pull::types::Filter;
 use crate::pop::check::{check_readable, parse_filter};
 use crate::pop::error::PopError;
 use crate::request::large_pop::{BYTES_MAX_FIELD, BYTES_NEEDED_FIELD};
 use crate::request::{HandlerResult, Request, RequestError, error_response, success};
 use crate::state::lite::change::{LiteChange, LiteOutcome, Settlement};
+use crate::state::lite::group::LiteGroup;
 
 /// How long the reads of one request may take together.
 const TURN: Duration = Duration::from_millis(50);
@@ -34,6 +35,7 @@ const SLOW_READS_MAX: usize = 64;
 const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 /// With more unacknowledged lite topics than this, each gets one message at a time, which keeps the table small.
 const BATCHED_NAMES_MAX: usize = 10_000;
+const TABLE_FULL: &str = "the table of lite topics has no room for another consumer offset; delete unused groups, or lower lite.topic.expiration";
 
 /// Handles `LEASE_LITE_MESSAGES` (7146). The response has no messages if it has only skipped some.
 pub async fn lease(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
@@ -102,6 +104,7 @@ impl Receive {
         let (now, log_start, mut reads) = (node.monotonic(), node.group.log_start(), Vec::new());
         let (leader, tables) = (&mut *node.services.lite.lock(), node.group.tables());
         let ((parent, group), totals) = (self.binding.look_up(&tables)?, tables.lite().totals);
+        let finished = finished_reads(leader, group, client);
         let state =
             leader.clients.entry((group.id, if group.is_wildcard { group.id } else { client })).or_default();
         state.seen_at = now;
@@ -111,19 +114,10 @@ impl Receive {
                 && group.leases.attempts(name) == 0
                 && totals.unacknowledged < BATCHED_NAMES_MAX
         };
+        let (mut room, mut bytes, own_filter) = (self.wanted.count, 0, self.filter_text());
+        let is_usable =
+            |read: &SlowRead| matches!(read, SlowRead::Finished { filter, .. } if *filter == own_filter);
         // Finished reads go first, or a long round would outlast them.
-        let mut finished: Vec<_> = leader
-            .slow_reads
-            .iter()
-            .filter(|(key, read)| {
-                key.0 == group.id
-                    && matches!(read, SlowRead::Finished { .. })
-                    && group.is_ready_for(client, key.1)
-            })
-            .map(|(key, _)| key.1)
-            .collect();
-        finished.sort_unstable();
-        let (mut room, mut bytes) = (self.wanted.count, 0);
         for name in
             finished.into_iter().chain(group.ready_for(client, state.last_served).take(CANDIDATES_MAX))
         {
@@ -133,8 +127,7 @@ impl Receive {
             else {
                 break;
             };
-            if leader.claims.contains(&key) || matches!(leader.slow_reads.get(&key), Some(SlowRead::Running))
-            {
+            if leader.claims.contains(&key) || !leader.slow_reads.get(&key).is_none_or(is_usable) {
                 continue;
             }
             if let Some(SlowRead::Finished { read, .. }) = leader.slow_reads.remove(&key)
@@ -150,9 +143,7 @@ impl Receive {
                 }
                 let has_cursor = parent.cursors.contains_key(&(name, group.id));
                 if totals.is_full() && !has_cursor {
-                    self.obstacle.get_or_insert_with(|| {
-                        "the table of lite topics has no room for another consumer offset".to_owned()
-                    });
+                    self.obstacle.get_or_insert_with(|| TABLE_FULL.to_owned());
                     continue;
                 }
                 if head.span.last < log_start && leader.slow_reads.len() >= SLOW_READS_MAX {
@@ -169,6 +160,10 @@ impl Receive {
             self.claimed.push(name);
         }
         Ok(reads)
+    }
+
+    fn filter_text(&self) -> FilterText {
+        [self.wanted.expression_type.clone(), self.wanted.expression.clone()]
     }
 
     /// Blocks on the disk.
@@ -199,7 +194,8 @@ impl Receive {
     }
 
     fn continue_in_background(&self, mut read: Read) {
-        let (Binding { node, parent, .. }, filter) = (self.binding.clone(), self.filter.clone());
+        let (binding, filter, filter_text) = (self.binding.clone(), self.filter.clone(), self.filter_text());
+        let node = Arc::clone(&binding.node);
         let key = (self.group_id, read.found.batch.name);
         let mut leader = self.binding.node.services.lite.lock();
         let Some(slot) = node.archive_readers.reserve().filter(|_| leader.slow_reads.len() < SLOW_READS_MAX)
@@ -214,16 +210,18 @@ impl Receive {
                 lowest: CommitlogOffset(0),
                 bytes: bytes_max(&node),
             };
-            let result = read.run(&node, &filter, budget);
+            let result =
+                read.run(&node, &filter, budget).map_err(|error| describe_failure(&binding, key.1, &error));
             let (mut leader, at) = (node.services.lite.lock(), node.monotonic());
             leader.slow_reads.remove(&key);
             match result {
-                Ok(true) => drop(leader.slow_reads.insert(key, SlowRead::Finished { read: read.found, at })),
+                Ok(true) => drop(
+                    leader
+                        .slow_reads
+                        .insert(key, SlowRead::Finished { read: read.found, filter: filter_text, at }),
+                ),
                 Ok(false) => {} // the next read resumes the search
-                Err(error) => drop(leader.failures.insert(
-                    key,
-                    (at + FAILURE_BACKOFF, format!("failed to read a lite topic of {parent}: {error}")),
-                )),
+                Err(text) => drop(leader.failures.insert(key, (at + FAILURE_BACKOFF, text))),
             }
         });
     }
@@ -232,10 +230,10 @@ impl Receive {
     fn keep_for_retry(&mut self) {
         let (mut leader, at) = (self.binding.node.services.lite.lock(), self.binding.node.monotonic());
         let room = (2 * SLOW_READS_MAX).saturating_sub(leader.slow_reads.len());
-        let kept = self.found.drain(..).take(room);
-        leader
-            .slow_reads
-            .extend(kept.map(|read| ((self.group_id, read.batch.name), SlowRead::Finished { read, at })));
+        for read in std::mem::take(&mut self.found).into_iter().take(room) {
+            let key = (self.group_id, read.batch.name);
+            leader.slow_reads.insert(key, SlowRead::Finished { read, filter: self.filter_text(), at });
+        }
     }
 
     async fn commit(&mut self, request: &Request) -> HandlerResult {
@@ -278,6 +276,26 @@ impl Drop for Receive {
             leader.claims.remove(&(self.group_id, *name));
         }
     }
+}
+
+/// The client's lite topics whose background reads have finished.
+fn finished_reads(leader: &LiteLeader, group: &LiteGroup, client: NameHash) -> Vec<NameHash> {
+    let reads = leader
+        .slow_reads
+        .iter()
+        .filter(|(key, read)| key.0 == group.id && matches!(read, SlowRead::Finished { .. }));
+    let mut names: Vec<_> =
+        reads.map(|(key, _)| key.1).filter(|name| group.is_ready_for(client, *name)).collect();
+    names.sort_unstable();
+    names
+}
+
+/// Only a subscription has the name of a lite topic.
+fn describe_failure(binding: &Binding, name: NameHash, error: &std::io::Error) -> String {
+    let tables = binding.node.group.tables();
+    let text = binding.look_up(&tables).ok().and_then(|(_, group)| group.subscriptions.text_of(name));
+    let subject = text.map_or_else(|| "a lite topic".to_owned(), |text| format!("lite topic {text}"));
+    format!("failed to read {subject} of {}: {error}", binding.parent)
 }
 
 fn bytes_max(node: &Node) -> usize {

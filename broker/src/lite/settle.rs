@@ -9,7 +9,7 @@ use super::read;
 use super::wire::{SettleRequest, response};
 use crate::light::search::SEARCH_TIMEOUT;
 use crate::node::Node;
-use crate::node::services::term_claims::ClaimError;
+use crate::node::submit::SubmitError;
 use crate::pop::error::PopError;
 use crate::request::{HandlerResult, Request, RequestError};
 use crate::retry::send_back::dead_letter_proposal;
@@ -44,16 +44,15 @@ fn is_held(binding: &Binding, handle: Handle) -> bool {
 async fn dead_letter(binding: &Binding, handle: Handle, attempts: i32) -> Result<LiteOutcome, RequestError> {
     let (node, writer) = (&binding.node, binding.writer());
     let term = binding.ticket.term.ok_or(RequestError::NotLeader)?;
-    let _claim = loop {
-        match node.services.lite_letter_claims.claim(term, (handle.name, handle.offset)) {
-            Ok(claim) => break claim,
-            Err(ClaimError::Busy(released)) => drop(released.await),
-            Err(ClaimError::StaleTerm | ClaimError::Unresolved) => return Err(RequestError::NotLeader),
-        }
-    };
+    let claim = node
+        .services
+        .lite_letter_claims
+        .claim_when_free(term, (handle.name, handle.offset, handle.lease_id))
+        .await;
     if !is_held(binding, handle) {
         return Ok(LiteOutcome::Stale);
     }
+    let mut claim = claim.ok_or(RequestError::NotLeader)?;
     let Some(unit) = read_leased(binding, handle).await? else {
         // Retention has deleted it. The next receive skips and reports it.
         let end = Settlement::Renew { invisible_ms: 0 };
@@ -62,7 +61,12 @@ async fn dead_letter(binding: &Binding, handle: Handle, attempts: i32) -> Result
     let ack = writer.encode(LiteChange::Settle(Settlement::Ack, vec![handle]))?;
     let attempts = Some(attempts).filter(|attempts| *attempts > 0);
     let (proposal, is_new_topic) = dead_letter_proposal(node, &binding.group, &unit, attempts, ack).await?;
-    let outcome = writer.propose(proposal).await.map_err(retryable)?;
+    claim.mark_proposed();
+    let outcome = writer.propose(proposal).await;
+    if !matches!(outcome, Err(SubmitError::Unknown(_))) {
+        claim.mark_settled();
+    }
+    let outcome = outcome.map_err(retryable)?;
     if is_new_topic {
         create::publish_routes(node).await;
     }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::node::Node;
-use crate::node::services::term_claims::ClaimError;
 use crate::node::submit::Ticket;
 use crate::pop::ack::{final_states, pin_to_serving_term, wake_if_unblocked};
 use crate::pop::error::PopError;
@@ -33,23 +32,16 @@ pub async fn dead_letter(
 ) -> Result<AckResult, RequestError> {
     let ticket = pin_to_serving_term(node, ticket)?;
     let term = ticket.term.ok_or(RequestError::NotLeader)?;
-    let mut claim = loop {
-        match node.services.dead_letter_claims.claim(term, (queue.clone(), held.offset)) {
-            Ok(claim) => break claim,
-            Err(ClaimError::Busy(released)) => drop(released.await),
-            Err(ClaimError::StaleTerm) => return Err(RequestError::NotLeader),
-            // The earlier entry may have been committed since.
-            Err(ClaimError::Unresolved) => {
-                return final_states(node, &queue, &[held])
-                    .map(|states| states[0])
-                    .ok_or(RequestError::NotLeader);
-            }
-        }
-    };
+    let claim = node
+        .services
+        .dead_letter_claims
+        .claim_when_free(term, (queue.clone(), held.offset, held.pop_ms))
+        .await;
     // Read the state after claiming, so that it includes any earlier request.
     if let Some(states) = final_states(node, &queue, &[held]) {
         return Ok(states[0]);
     }
+    let mut claim = claim.ok_or(RequestError::NotLeader)?;
     let record = read(node, queue.clone(), held.offset).await?;
     let ack = Ack { queue, handles: vec![held], now_ms: node.now_ms() as i64 };
     let (proposal, is_new_topic) =

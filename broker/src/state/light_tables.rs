@@ -10,11 +10,18 @@ use super::lite::change::{ChangeLiteTopics, LiteOutcome};
 use super::lite::parent::{LiteHead, LiteListener};
 use super::lite::table::LiteTopics;
 use super::tables::Tables;
+use super::topic::TopicConfig;
 
 impl Tables {
     /// The table of lite topics.
     pub fn lite(&self) -> &LiteTopics {
         &self.lite
+    }
+
+    /// Whether a topic is a parent, or still has lite topics from when it was.
+    pub fn is_lite_parent(&self, name: &str) -> bool {
+        self.topic(name).is_some_and(TopicConfig::is_lite)
+            || self.lite.parent(name).is_some_and(|parent| !parent.heads.is_empty())
     }
 
     /// Where a queue begins and ends, if it exists.

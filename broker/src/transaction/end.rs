@@ -17,7 +17,6 @@ use crate::access;
 use crate::delay;
 use crate::light;
 use crate::node::Node;
-use crate::node::services::term_claims::ClaimError;
 use crate::request::{Rejection, Request};
 use crate::state::{Action, HalfEnded, HalfState, TransactionEnd};
 use crate::stats::{MessageType, name as stat};
@@ -108,45 +107,37 @@ pub async fn end(
     if view.queue_offset != decision.half {
         return Err(EndError::WrongHalf);
     }
-    loop {
-        let mut claim = match node.services.half_claims.claim(term, decision.half) {
-            Ok(claim) => claim,
-            Err(ClaimError::Busy(released)) => {
-                let _ = released.await; // the channel closes on release
-                continue;
+    let mut claim =
+        node.services.half_claims.claim_when_free(term, decision.half).await.ok_or(EndError::NotLeader)?;
+    // Read the state after claiming, so that it includes any earlier decision.
+    let checks = match current_state(node, decision)? {
+        TransactionState::Ended => return Ok(()),
+        TransactionState::Open { checks } => checks,
+        TransactionState::TopicDeleted(topic) => {
+            debug!(topic, half = decision.half, "dropping a half message for a deleted topic");
+            claim.mark_proposed();
+            let ended = propose(node, term, None, decision.half, TransactionEnd::Abandoned).await;
+            if is_outcome_known(&ended) {
+                claim.mark_settled();
             }
-            Err(ClaimError::Unresolved | ClaimError::StaleTerm) => return Err(EndError::NotLeader),
-        };
-        // Read the state after claiming, so that it includes any earlier decision.
-        let checks = match current_state(node, decision)? {
-            TransactionState::Ended => return Ok(()),
-            TransactionState::Open { checks } => checks,
-            TransactionState::TopicDeleted(topic) => {
-                debug!(topic, half = decision.half, "dropping a half message for a deleted topic");
-                claim.mark_proposed();
-                let ended = propose(node, term, None, decision.half, TransactionEnd::Abandoned).await;
-                if is_outcome_known(&ended) {
-                    claim.mark_settled();
-                }
-                ended?;
-                return Err(EndError::TopicDeleted(topic));
-            }
-        };
-        let (end, unit) = if decision.is_commit {
-            (TransactionEnd::Committed, Some(committed_unit(node, &view, checks)?))
-        } else {
-            (TransactionEnd::RolledBack, None)
-        };
-        let bytes = unit.as_ref().map_or(0, |unit| unit.len() as u64);
-        claim.mark_proposed();
-        let ended = propose(node, term, unit, decision.half, end).await;
-        if is_outcome_known(&ended) {
-            claim.mark_settled();
+            ended?;
+            return Err(EndError::TopicDeleted(topic));
         }
-        ended?;
-        record_stats(node, &view, decision.is_commit, bytes);
-        return Ok(());
+    };
+    let (end, unit) = if decision.is_commit {
+        (TransactionEnd::Committed, Some(committed_unit(node, &view, checks)?))
+    } else {
+        (TransactionEnd::RolledBack, None)
+    };
+    let bytes = unit.as_ref().map_or(0, |unit| unit.len() as u64);
+    claim.mark_proposed();
+    let ended = propose(node, term, unit, decision.half, end).await;
+    if is_outcome_known(&ended) {
+        claim.mark_settled();
     }
+    ended?;
+    record_stats(node, &view, decision.is_commit, bytes);
+    Ok(())
 }
 
 /// The state of a half message, relative to the producer's decision.

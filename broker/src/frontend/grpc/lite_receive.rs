@@ -15,7 +15,6 @@ use super::receipt::{Consumer, Receipt};
 use super::{settings, status};
 use crate::lite::wire::{ATTEMPTS_FIELD, LeaseRequest};
 use crate::pop::start::is_new_group;
-use crate::state::TopicConfig;
 
 /// What a call keeps from one request to the next.
 pub struct LiteReceive {
@@ -35,9 +34,8 @@ impl LiteReceive {
     pub fn applies(&self, consumer: &Consumer) -> bool {
         let guess = || {
             let (tables, Consumer { topic, group, .. }) = (consumer.caller.node.group.tables(), consumer);
-            let is_parent = tables.topic(topic).is_some_and(TopicConfig::is_lite)
-                || tables.lite().parent(topic).is_some_and(|parent| !parent.heads.is_empty());
-            tables.lite().group(topic, group).is_some() || (is_parent && is_new_group(&tables, group, topic))
+            tables.lite().group(topic, group).is_some()
+                || (tables.is_lite_parent(topic) && is_new_group(&tables, group, topic))
         };
         self.client_type.map_or_else(guess, settings::is_lite)
     }

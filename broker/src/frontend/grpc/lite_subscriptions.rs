@@ -96,7 +96,7 @@ pub struct Evictions {
 }
 
 impl Evictions {
-    /// Waits for a lite topic that the client must be told about. It is safe to cancel.
+    /// Waits for the next lite topic that the client has lost. It is safe to cancel.
     pub async fn next(&mut self, caller: &Caller) -> String {
         let Some(group) = &self.group else { return std::future::pending().await };
         let (node, client_id) = (&caller.node, &caller.metadata.client_id);

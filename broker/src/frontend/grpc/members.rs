@@ -233,7 +233,7 @@ impl Members {
         Ok(())
     }
 
-    /// The caller's type, if this node has been told.
+    /// The caller's type, if it has declared one to this node.
     pub fn client_type(&self, caller: &Caller) -> Option<ClientType> {
         self.find(caller).iter().find_map(|member| member.unlisted.lock().client_type)
     }

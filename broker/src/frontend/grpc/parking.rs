@@ -15,7 +15,7 @@ use crate::state::{PoppedQueue, retry_topic_of};
 /// Waits up to `limit` for a message. Returns whether a pop would still find nothing, as far as this node knows.
 pub async fn stays_drained(consumer: &Consumer, queue_id: i32, limit: Duration) -> bool {
     let (node, Consumer { group, topic, .. }) = (&consumer.caller.node, consumer);
-    let Ok(mut waiter) = node.services.parked_receives.register(topic, group, queue_id, Filter::All) else {
+    let Ok(waiter) = node.services.parked_receives.register(topic, group, queue_id, Filter::All) else {
         return false;
     };
     let retries = retry_topic_of(&PoppedQueue { group: group.clone(), topic: topic.clone(), queue_id });
@@ -23,7 +23,7 @@ pub async fn stays_drained(consumer: &Consumer, queue_id: i32, limit: Duration) 
     node.group.is_caught_up()
         && is_drained(topic, queue_id)
         && is_drained(&retries, 0)
-        && tokio::time::timeout(limit, waiter.woken()).await.is_err()
+        && !wait(Some(waiter), limit).await
 }
 
 /// Like [`stays_drained`], for the consumer's lite topics. If one is ready already, the leader has just failed to lease it, so

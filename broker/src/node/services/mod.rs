@@ -102,7 +102,8 @@ pub struct Services {
     /// The half messages that this leader is ending.
     pub half_claims: TermClaims<i64>,
     /// The popped messages that are being moved to a dead-letter topic, by queue and queue offset.
-    pub dead_letter_claims: TermClaims<(PoppedQueue, i64)>,
+    /// They are keyed by offset and pop time, so that an unknown outcome does not block a later lease.
+    pub dead_letter_claims: TermClaims<(PoppedQueue, i64, i64)>,
     /// Topic and group attributes that were just removed.
     pub recent_removals: RecentRemovals,
     /// Which nodes clients may still have in their routes.
@@ -161,8 +162,8 @@ pub struct Services {
     pub lite_waiters: Arc<lite::waiters::LiteWaiters>,
     /// The leader's reads of lite topics, and its clients. Lock it before the tables.
     pub lite: Mutex<lite::leader::LiteLeader>,
-    /// Like `dead_letter_claims`, by lite topic and queue offset.
-    pub lite_letter_claims: TermClaims<(store::light::NameHash, u64)>,
+    /// Like `dead_letter_claims`, by lite topic, queue offset and lease id.
+    pub lite_letter_claims: TermClaims<(store::light::NameHash, u64, u64)>,
     /// The bucket, if any.
     pub object_storage: object_storage::ObjectStorage,
     /// TLS for this node's ports.

@@ -47,6 +47,16 @@ impl<K: Ord + Clone> TermClaims<K> {
         self.0.lock()
     }
 
+    /// Waits for the current holder, if any. Returns `None` if the subject cannot be claimed in this term.
+    pub async fn claim_when_free(&self, term: u64, subject: K) -> Option<TermClaim<'_, K>> {
+        loop {
+            match self.claim(term, subject.clone()) {
+                Err(ClaimError::Busy(released)) => drop(released.await),
+                result => return result.ok(),
+            }
+        }
+    }
+
     /// Claims `subject` in `term`. Claims from earlier terms are dropped, because their proposals are either
     /// applied by now or will never commit.
     ///

@@ -316,6 +316,7 @@ impl AdminCommand for TriggerLiteDispatch {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let request = Command::request(RequestCode::TRIGGER_LITE_DISPATCH)
+            .with("parentTopic", &self.parent.topic)
             .with("group", &self.group)
             .with("clientId", self.client_id.unwrap_or_default());
         let mut leaders = context.admin().await?.leaders_of_topic(&self.parent.topic).await?;

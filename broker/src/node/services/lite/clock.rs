@@ -25,3 +25,22 @@ impl LeaseClock {
         *self.0.lock() = Some(logged_ms as i64 - clock.monotonic().as_millis() as i64);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use platform::sim::SimClock;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn it_follows_the_leader_and_ignores_the_wall_clock() {
+        let (clock, lease_clock) = (SimClock::at(900_000), LeaseClock::default());
+        lease_clock.follow(&clock, 5_000);
+        clock.set_wall_ms(1);
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(lease_clock.now_ms(&clock, 5_000), 6_000);
+        assert_eq!(lease_clock.now_ms(&clock, 8_000), 8_000);
+    }
+}

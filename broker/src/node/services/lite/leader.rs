@@ -34,8 +34,16 @@ pub struct LiteClient {
 
 pub enum SlowRead {
     Running,
-    Finished { read: ReadBatch, at: Duration },
+    /// Only a receive with the same filter may take it, because it skips what that has rejected.
+    Finished {
+        read: ReadBatch,
+        filter: FilterText,
+        at: Duration,
+    },
 }
+
+/// The type and the expression of a filter.
+pub type FilterText = [Option<String>; 2];
 
 /// A batch with its messages.
 pub struct ReadBatch {

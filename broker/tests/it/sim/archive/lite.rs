@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use broker::testing::{Change, GroupConfig};
 use protocol::command::lite::queue_name;
+use protocol::message::batch::{self, BatchItem};
 use protocol::message::{parse, properties, walk};
 use protocol::{Command, RequestCode, ResponseCode};
 use rand::Rng;
@@ -48,13 +49,7 @@ impl Lite {
     }
 
     async fn request(&mut self, code: i32, body: Value) -> Option<Command> {
-        self.call(
-            Command::request(code)
-                .with("topic", LITE)
-                .with("consumerGroup", LITE)
-                .with_body(body.to_string()),
-        )
-        .await
+        self.call(command(code, &body)).await
     }
 
     async fn send_with(&mut self, name: &str, properties: &str) -> bool {
@@ -135,6 +130,10 @@ impl Lite {
         wait("all nodes have the same table", || (2..=3).all(|id| table(id) == table(1))).await;
         self.fixture.stop().await;
     }
+}
+
+fn command(code: i32, body: &Value) -> Command {
+    Command::request(code).with("topic", LITE).with("consumerGroup", LITE).with_body(body.to_string())
 }
 
 const EXCLUSIVE: (&str, &str) = ("lite.sub.model", "Exclusive");
@@ -326,5 +325,63 @@ async fn a_group_that_becomes_exclusive_keeps_one_subscriber() {
         assert!(lite.sync(client, json!("Replace"), &["a"]).await);
         assert_eq!(lite.lease(client, 1).await.len(), count);
     }
+    lite.finish().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_that_was_kept_for_another_filter_skips_nothing() {
+    let mut lite = Lite::new(Fixture::start(1).await, &[], WILDCARD).await;
+    assert!(lite.send("a").await && lite.send_with("a", "TAGS\u{1}rare\u{2}").await);
+    let narrow = json!({"client_id": "x", "lease_id": 1, "invisible_ms": 10_000, "count": 1, "takes_batches": false, "expression": "rare"});
+    let narrow = command(RequestCode::LEASE_LITE_MESSAGES, &narrow).with("maxResponseBytes", 1);
+    assert_eq!(lite.fixture.call(narrow).await.code, ResponseCode::POLLING_FULL);
+    lite.drain(0, Duration::from_secs(10)).await;
+    assert_eq!(lite.offsets("a"), [0, 1]);
+    lite.finish().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_longer_expiry_stops_a_sweep_in_progress() {
+    let lite = Lite::new(Fixture::start(1).await, EXPIRING, EXCLUSIVE).await;
+    for first in (0..3_000).step_by(100) {
+        let mut body = bytes::BytesMut::new();
+        for number in first..first + 100 {
+            let properties = format!("__LITE_TOPIC\u{1}{number}\u{2}");
+            batch::encode(&BatchItem { flag: 0, body: b"0", properties: properties.into() }, &mut body)
+                .unwrap();
+        }
+        let send = message(&format!("batch{first}"), "", 0, 0, WALL_MS)
+            .with("b", LITE)
+            .with("m", true)
+            .with_body(body);
+        assert_eq!(lite.fixture.call(send).await.code, ResponseCode::SUCCESS);
+    }
+    // All of them are overdue when the sweep begins.
+    lite.fixture.set("minLiteTTl=900000").await.unwrap();
+    sleep(Duration::from_secs(61)).await;
+    lite.fixture.set("minLiteTTl=0").await.unwrap();
+    let (leader, deadline) = (lite.fixture.leader().await, Instant::now() + RECOVERY_TIMEOUT);
+    let count = || leader.group.tables().light_queue_count();
+    while count() == 3_000 && Instant::now() < deadline {
+        sleep(Duration::from_millis(1)).await;
+    }
+    lite.fixture.configure(LITE, &[("message.type", "LITE"), ("lite.topic.expiration", "60")]).await;
+    sleep(PROMPTLY).await;
+    assert!((1..3_000).contains(&count()), "{} are left", count());
+    lite.finish().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_dead_letter_is_stored_once() {
+    let mut lite = Lite::new(Fixture::start(1).await, &[], WILDCARD).await;
+    assert!(lite.send("a").await);
+    let body = json!({"DeadLetter": {"handle": lite.lease("x", 1).await[0], "attempts": 1}});
+    let settle = || lite.fixture.call(command(RequestCode::SETTLE_LITE_LEASES, &body));
+    let (first, second) = tokio::join!(settle(), settle());
+    assert_eq!(
+        BTreeSet::from([first.code, second.code]),
+        [ResponseCode::SUCCESS, ResponseCode::NO_MESSAGE].into()
+    );
+    assert_eq!(lite.fixture.leader().await.group.queue_ends("%DLQ%lite", 0), (0, 1));
     lite.finish().await;
 }

@@ -242,6 +242,8 @@ async fn tools_show_the_lag_and_the_owner(stage: &Stage, name: &str) {
         let output = stage.run(line).await.unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(output.contains(expected), "{line}: {output}");
     }
+    let wrong_parent = stage.run("triggerLiteDispatch -p TBW102 -g tools").await.unwrap_err();
+    assert!(wrong_parent.to_string().contains("lite.bind.topic=TBW102"), "{wrong_parent}");
     assert!(
         stage
             .run("resetOffsetByTime -g tools -t tools -s now")
