@@ -1,145 +1,32 @@
 //! Cold reads on a stalled disk, read throttling, and rebuilding missing consume queues.
 
-use std::fs::File;
-use std::io::{self, IoSlice};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::{Condvar, Mutex};
-use platform::{Disk, DiskFile, DiskLock, FileIdentity, OpenMode, OsDisk, Platform, Space};
+use platform::{Disk, OsDisk, Platform};
 use protocol::{Command, RequestCode as code};
+use store::sim::{Gate, HookedDisk, Operation};
 
 use crate::support::*;
 
 const WITH_SUBSCRIPTION: i32 = 4;
 
-/// Blocks consume queue reads while it is closed.
-#[derive(Default)]
-struct Gate {
-    is_closed: Mutex<bool>,
-    opened: Condvar,
-}
-
-impl Gate {
-    fn set(&self, is_closed: bool) {
-        *self.is_closed.lock() = is_closed;
-        self.opened.notify_all();
-    }
-
-    fn pass(&self) {
-        self.opened.wait_while(&mut self.is_closed.lock(), |is_closed| *is_closed);
-    }
-}
-
 /// Opens the gate even if the test panics. Blocked threads would otherwise hang the shutdown.
-struct OpenOnDrop(Arc<Gate>);
+struct OpenOnDrop(Gate);
 
 impl Drop for OpenOnDrop {
     fn drop(&mut self) {
-        self.0.set(false);
+        self.0.set_closed(false);
     }
 }
 
 /// A disk whose consume queue reads go through a gate.
-struct GatedDisk(Arc<Gate>);
-
-struct GatedFile(Arc<dyn DiskFile>, Arc<Gate>);
-
-impl Disk for GatedDisk {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let file = OsDisk.open(path, mode)?;
-        if path.components().any(|part| part.as_os_str() == "consumequeue") {
-            return Ok(Arc::new(GatedFile(file, Arc::clone(&self.0))));
+fn gated_disk(gate: Gate) -> Arc<dyn Disk> {
+    Arc::new(HookedDisk::new(OsDisk, move |operation, path| {
+        if operation == Operation::Read && path.iter().any(|part| part == "consumequeue") {
+            gate.pass();
         }
-        Ok(file)
-    }
-
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        OsDisk.create_dir_all(path)
-    }
-
-    fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>> {
-        OsDisk.list(dir)
-    }
-
-    fn exists(&self, path: &Path) -> bool {
-        OsDisk.exists(path)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        OsDisk.rename(from, to)
-    }
-
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        OsDisk.remove_file(path)
-    }
-
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        OsDisk.remove_dir_all(path)
-    }
-
-    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        OsDisk.sync_dir(dir)
-    }
-
-    fn space(&self, path: &Path) -> io::Result<Space> {
-        OsDisk.space(path)
-    }
-
-    fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn DiskLock>>> {
-        OsDisk.lock(path)
-    }
-
-    fn boot_id(&self) -> String {
-        OsDisk.boot_id()
-    }
-
-    fn identity(&self, path: &Path) -> Option<FileIdentity> {
-        OsDisk.identity(path)
-    }
-
-    fn modified_ms(&self, path: &Path) -> Option<u64> {
-        OsDisk.modified_ms(path)
-    }
-}
-
-impl DiskFile for GatedFile {
-    fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        self.1.pass();
-        self.0.read_exact_at(buf, offset)
-    }
-
-    fn write_all_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        self.0.write_all_at(parts, offset)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
-    }
-
-    fn allocate(&self, bytes: u64) -> io::Result<()> {
-        self.0.allocate(bytes)
-    }
-
-    fn set_len(&self, bytes: u64) -> io::Result<()> {
-        self.0.set_len(bytes)
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        self.0.len()
-    }
-
-    fn start_write_back(&self, offset: u64, bytes: u64) {
-        self.0.start_write_back(offset, bytes);
-    }
-
-    fn drop_cache(&self, offset: u64, bytes: u64) {
-        self.0.drop_cache(offset, bytes);
-    }
-
-    fn as_file(&self) -> Option<&File> {
-        self.0.as_file()
-    }
+        Ok(())
+    }))
 }
 
 /// While cold reads hang on the disk, the same connection still serves sends, pulls of recent messages and
@@ -153,9 +40,8 @@ async fn cold_reads_do_not_block_other_requests() {
     }
     peer.send("Old", 0, "", "stored long ago").await;
     drop(peer);
-    let gate = Arc::new(Gate::default());
-    let _opens = OpenOnDrop(Arc::clone(&gate));
-    let disk: Arc<dyn Disk> = Arc::new(GatedDisk(Arc::clone(&gate)));
+    let gate = Gate::default();
+    let (_opens, disk) = (OpenOnDrop(gate.clone()), gated_disk(gate.clone()));
     let node = node.restart_on("", Platform { disk, ..Platform::os() }).await;
     let peer = node.connect().await;
     within("the node to lead", async {
@@ -165,7 +51,7 @@ async fn cold_reads_do_not_block_other_requests() {
     })
     .await;
     peer.pull("CG", "New", 0, 0).await; // creates the group
-    gate.set(true);
+    gate.set_closed(true);
     let old = pull("CG", "Old", 0, 0, WITH_SUBSCRIPTION, 0);
     let time = Command::request(code::SEARCH_OFFSET_BY_TIMESTAMP)
         .with("topic", "Old")
@@ -190,7 +76,7 @@ async fn cold_reads_do_not_block_other_requests() {
     for waiting in pulls.iter_mut().chain(&mut questions) {
         assert!(step(waiting).await.is_none(), "the disk has not answered");
     }
-    gate.set(false);
+    gate.set_closed(false);
     for pull in pulls {
         let response = PullResponse(pull.await);
         assert_eq!((response.units().len(), response.units()[0].body), (1, &b"stored long ago"[..]));

@@ -241,7 +241,7 @@ impl Group {
         let recorder = Recorder(Arc::default(), self.rejects_poison.contains(&id));
         let mut platform = Platform::os();
         if let Some(disk) = self.disks.get(&id) {
-            platform.disk = Arc::new(disk.clone());
+            platform.disk = disk.clone().into_disk();
         }
         let node = Node::start(config, platform, recorder.clone(), Arc::new(Echo)).unwrap();
         let before = self.members.get_mut(&id).unwrap().running.replace((node, recorder));

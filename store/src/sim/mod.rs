@@ -5,6 +5,7 @@
 //! directory is durable at once.
 
 mod file;
+mod hooks;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +22,7 @@ use rand::seq::IteratorRandom;
 
 pub use file::SECTOR_BYTES;
 use file::{Change, Inode};
+pub use hooks::{Gate, HookedDisk, Operation};
 
 /// A simulated disk. Clones share it.
 #[derive(Clone)]
