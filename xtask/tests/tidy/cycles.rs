@@ -1,7 +1,7 @@
 //! Import cycles between the files and between the top-level modules of a crate, and the broker's layers.
 //!
 //! A file uses another if one of its paths resolves, through any re-exports, to an item defined there. A
-//! re-export or a `mod` declaration alone is not a use, and test code does not count.
+//! re-export or a `mod` declaration alone is not a use, and unit tests do not count.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;
@@ -112,7 +112,7 @@ impl Crate {
         Some([&target[..], &path[1..]].concat())
     }
 
-    /// The file that defines the item at an resolve path. Returns `None` for a module or a foreign item.
+    /// The file that defines the item at an absolute path. Returns `None` for a module or a foreign item.
     fn defining_file(&self, path: &[String], hops: usize) -> Option<&Vec<String>> {
         let known = (0..=path.len()).rev().find_map(|length| self.files.get_key_value(&path[..length]))?;
         let (module, (_, source)) = known;
@@ -253,16 +253,17 @@ fn shortest_cycle<'a>(
     None
 }
 
-/// Runs `find` on each of the crates in `dirs`.
+/// Runs `find` on each of the crates in `dirs`. `root` is the subdirectory with their root modules.
 fn findings<'a>(
     dirs: impl IntoIterator<Item = &'a str>,
+    root: &str,
     find: impl Fn(&Crate) -> Vec<String>,
 ) -> Vec<String> {
     let texts = texts(&[".rs"]);
     let mut findings = Vec::new();
     for name in dirs {
         let files = texts.iter().filter_map(|(file, text)| {
-            let path = file.strip_prefix(name)?.strip_prefix("/src/")?;
+            let path = file.strip_prefix(name)?.strip_prefix(root)?;
             Some((path, text.as_str()))
         });
         let found = find(&Crate::new(&files.collect::<Vec<_>>()));
@@ -273,20 +274,26 @@ fn findings<'a>(
 
 #[test]
 fn files_have_no_import_cycles() {
-    let findings = findings(LAYERS.iter().map(|(dir, _)| *dir), Crate::cycles);
+    let findings = findings(LAYERS.iter().map(|(dir, _)| *dir), "/src/", Crate::cycles);
     assert_none("import cycle between files; move the shared definition", &findings);
 }
 
 #[test]
+fn the_simulations_and_their_neighbors_have_no_import_cycles() {
+    let findings = findings(["broker", "raft"], "/tests/it/", Crate::cycles);
+    assert_none("import cycle between test files; move the shared definition", &findings);
+}
+
+#[test]
 fn directories_have_no_import_cycles() {
-    let findings = findings(LAYERS.iter().map(|(dir, _)| *dir), Crate::directory_cycles);
+    let findings = findings(LAYERS.iter().map(|(dir, _)| *dir), "/src/", Crate::directory_cycles);
     assert_none("import cycle between directories; move the shared definition", &findings);
 }
 
 #[test]
 fn broker_modules_use_only_their_own_and_lower_layers() {
     let layer = |directory: &str| BROKER_LAYERS.iter().position(|layer| layer.contains(&directory));
-    let findings = findings(["broker"], |broker| {
+    let findings = findings(["broker"], "/src/", |broker| {
         let mut found = Vec::new();
         for (directory, used) in broker.directory_uses() {
             let Some(own) = layer(directory) else {

@@ -5,6 +5,7 @@
 
 mod archive;
 mod clients;
+mod faults;
 mod final_state;
 mod full_disks;
 mod joins;
@@ -16,6 +17,7 @@ mod process;
 mod replacement;
 mod restore;
 mod retention;
+mod scenario;
 mod snapshot_gap;
 mod transactions;
 mod wiped;
@@ -23,8 +25,9 @@ mod world;
 
 use std::ops::Range;
 
+use faults::Faults;
 use full_disks::Fill;
-use world::{Faults, Scenario};
+use scenario::Scenario;
 
 const FILLS: [Fill; 5] =
     [Fill::Followers, Fill::Ratio, Fill::DelayedBacklog, Fill::SmallDisks, Fill::LastByte];

@@ -6,8 +6,9 @@ use raft::{MemberChange, PlanStatus, View};
 use simulator::NODE_COUNT;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::faults::{Faults, random_fault};
 use super::process::{Cluster, POLL_INTERVAL, RECOVERY_TIMEOUT, peer_addr};
-use super::world::{Faults, World, random_fault};
+use super::world::World;
 
 /// A shorter drain, so that the whole change can happen while there are faults.
 pub const PROPERTIES: &str = "drainSecondsMax=1\n";

@@ -21,8 +21,9 @@ use tokio::time::{Instant, sleep};
 
 use super::ledger::Ledger;
 use super::process::{Brokers, Cluster, RECOVERY_TIMEOUT, client_platform};
+use super::scenario::Scenario;
 use super::transactions::Decisions;
-use super::world::{CLIENTS, Scenario, World};
+use super::world::{CLIENTS, World};
 
 const SEED: u64 = 1;
 const SAMPLES: usize = 100;
