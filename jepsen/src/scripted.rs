@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::raw_client::{Queue, RawClient};
-use harness::{Cluster, ClusterView, WAIT_TIMEOUT, node_name};
+use harness::{Cluster, ClusterView, WAIT_TIMEOUT, eventually, node_name};
 use platform::SeededRng;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::checker::{self, Validity};
 use crate::group::{NodeAddrs, Nodes};
@@ -26,6 +26,8 @@ use crate::workload::{Clients, Delay, Outstanding, SendOptions, Workloads, drain
 /// Four senders, each with at most one send every 5 ms, and no consumers.
 const LOG_WORKLOAD: &str =
     "use = 'log'\nrate = 800\nconcurrency = 4\ngroups = 0\nbody_bytes = 300\ntimeout = '3s'";
+/// Far below the `drainSecondsMax` of the tests.
+const ROUTE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Records the sends of one test in `history.jsonl`, in the cluster's directory.
 pub struct ScriptedRun {
@@ -67,6 +69,31 @@ impl ScriptedRun {
     /// Starts senders of the `log` workload that use only `addrs`.
     pub fn start_senders(&self, addrs: Vec<String>, has_unique_key: bool) -> Senders {
         self.start(addrs, self.clients.spec.clone(), SendOptions { has_unique_key, delay: None })
+    }
+
+    /// Like [`Self::start_senders`], with unique keys and at most `rate` sends a second in all.
+    pub fn start_paced_senders(&self, addr: String, rate: u32) -> Senders {
+        let spec = Workload { rate, ..self.clients.spec.clone() };
+        self.start(vec![addr], spec, SendOptions { has_unique_key: true, delay: None })
+    }
+
+    /// Like [`Self::start_paced_senders`], to whichever node the route names as the leader.
+    ///
+    /// # Panics
+    /// If there is no route within [`WAIT_TIMEOUT`].
+    pub async fn start_routed_senders(&self, rate: u32) -> Senders {
+        let addr = eventually("a route", WAIT_TIMEOUT, async || routed_leader(&self.clients).await).await;
+        let senders = self.start_paced_senders(addr, rate);
+        let (clients, nodes) = (self.clients.clone(), Arc::downgrade(&senders.clients.nodes));
+        tokio::spawn(async move {
+            while let Some(nodes) = nodes.upgrade() {
+                if let Some(addr) = routed_leader(&clients).await {
+                    nodes.set_addrs(0, NodeAddrs { client: addr.into(), http: None });
+                }
+                sleep(ROUTE_POLL_INTERVAL).await;
+            }
+        });
+        senders
     }
 
     /// The queues that [`Self::start_delayed_senders`] sends to. The test must create their topic.
@@ -146,6 +173,15 @@ impl ScriptedRun {
         ensure!(verdicts.is_empty(), "{verdicts:#?}\nhistory and logs: {}", cluster.dir().display());
         Ok(())
     }
+}
+
+async fn routed_leader(clients: &Clients) -> Option<String> {
+    let route = clients
+        .client
+        .route(&clients.namesrv, &clients.queues[0].topic, clients.spec.timeout.mean)
+        .await
+        .ok()?;
+    route["brokerDatas"][0]["brokerAddrs"]["0"].as_str().map(str::to_owned)
 }
 
 fn members(cluster: &Cluster) -> Arc<Nodes> {

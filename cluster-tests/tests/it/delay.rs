@@ -10,7 +10,7 @@ use jepsen::history::Outcome;
 use jepsen::scripted::Senders;
 use jepsen::workload::Delay;
 
-use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup, read_to_end};
 
 const DELAYS: [Delay; 4] = [Delay::Level(1), Delay::Level(2), Delay::Timer(1_700), Delay::Timer(6_300)];
 /// How long a healthy group may take to deliver the last message.
@@ -84,16 +84,9 @@ impl Reader {
     async fn read_to_end(&mut self, group: &TestGroup) {
         let addr = group.leader_addr().await;
         for (queue, next) in &mut self.queues {
-            loop {
-                let page = group.client.pull(&addr, queue, *next, 32, REQUEST_TIMEOUT).await.unwrap();
-                for message in page.messages {
-                    let value = message.body.clone().unwrap().value;
-                    self.delivered.entry(value).or_default().push(message);
-                }
-                *next = page.next;
-                if *next >= page.max {
-                    break;
-                }
+            for message in read_to_end(&group.client, &addr, queue, next).await {
+                let value = message.body.clone().unwrap().value;
+                self.delivered.entry(value).or_default().push(message);
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use harness::raw_client::{Queue, RawClient};
+use harness::raw_client::{PulledMessage, Queue, RawClient};
 use harness::{Cluster, ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually, seed};
 use jepsen::scripted::{ScriptedRun, Senders, Sends};
 use parking_lot::Mutex;
@@ -33,6 +33,28 @@ pub async fn wait_for_alarm(cluster: &Cluster, id: usize, text: &str) {
     let is_raised =
         |view: &ClusterView| view.status(id)?.alarms.iter().any(|alarm| alarm.contains(text)).then_some(());
     cluster.wait_for(&format!("the alarm {text:?}"), is_raised).await;
+}
+
+/// Reads a queue from the offset `next` to its end, and advances `next`. The offsets must have no gap.
+pub async fn read_to_end(
+    client: &RawClient,
+    addr: &str,
+    queue: &Queue,
+    next: &mut u64,
+) -> Vec<PulledMessage> {
+    let mut messages = Vec::new();
+    loop {
+        let page = client.pull(addr, queue, *next, 256, REQUEST_TIMEOUT).await.unwrap();
+        assert!(*next >= page.max || !page.messages.is_empty(), "nothing at offset {next} of {queue}");
+        for message in page.messages {
+            assert_eq!(message.queue_offset, *next, "a gap in {queue}");
+            messages.push(message);
+            *next += 1;
+        }
+        if *next >= page.max {
+            return messages;
+        }
+    }
 }
 
 /// A running group under test.

@@ -4,5 +4,4 @@ pub mod admission;
 pub mod commands;
 mod drill;
 mod interrupted;
-mod load;
 mod planned;

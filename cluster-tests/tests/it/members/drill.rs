@@ -4,17 +4,19 @@ use std::process::Output;
 use std::time::Duration;
 
 use harness::{Cluster, ClusterOptions, ClusterView, PeerNetwork, WAIT_TIMEOUT, eventually, node_name};
+use jepsen::scripted::Senders;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::load::RoutedLoad;
 use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
 /// Shorter than the two minutes after which a leader stops waiting for a leaving node.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+const SENDS_PER_SECOND: u32 = 200;
 
 pub struct Drill {
     pub group: TestGroup,
-    pub load: RoutedLoad,
+    load: Mutex<Senders>,
 }
 
 impl Drill {
@@ -22,8 +24,15 @@ impl Drill {
         let options = ClusterOptions { network: PeerNetwork::Direct, ..options }.with("drainSecondsMax", 2);
         let group = TestGroup::start_exclusive(options).await;
         group.cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
-        let load = RoutedLoad::start(&group).await;
-        Self { group, load }
+        let load = group.run.start_routed_senders(SENDS_PER_SECOND).await;
+        load.wait_for_acks(20).await;
+        Self { group, load: Mutex::new(load) }
+    }
+
+    /// Asserts that no send has failed since the last call.
+    pub async fn assert_all_acked(&self) {
+        let next = self.group.run.start_routed_senders(SENDS_PER_SECOND).await;
+        std::mem::replace(&mut *self.load.lock().await, next).stop().await.assert_all_acked();
     }
 
     pub fn cluster(&self) -> &Cluster {
@@ -96,7 +105,7 @@ impl Drill {
             (self.routed_addrs().await == addrs).then_some(())
         })
         .await;
-        self.load.wait_for_acks().await;
+        self.load.lock().await.wait_for_acks(20).await;
     }
 
     /// The broker addresses in the topic's route, sorted.
@@ -109,7 +118,7 @@ impl Drill {
 
     /// Checks the messages and the digests on every member, and shuts the group down.
     pub async fn verify(self) {
-        self.load.verify(&self.group).await;
+        self.load.into_inner().stop().await;
         self.group.verify().await;
     }
 }

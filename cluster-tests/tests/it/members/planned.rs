@@ -46,7 +46,7 @@ async fn change(drill: &Drill, line: &str, removed: Option<usize>) {
     drill.run(line).await;
     drill.settle(removed).await;
     drill.run(line).await;
-    drill.load.assert_all_acked(line);
+    drill.assert_all_acked().await;
 }
 
 /// Returns the removed node.
@@ -128,6 +128,6 @@ async fn assert_shut_out(drill: &Drill, machine: usize, reason: &str) {
     drill.settle(None).await;
     assert!(!drill.routed_addrs().await.contains(&addr), "{addr} is in the route");
     assert_eq!(cluster.view().await.term(), term, "it caused an election");
-    drill.load.assert_all_acked(&sentence);
+    drill.assert_all_acked().await;
     cluster.retire(machine).await.unwrap();
 }

@@ -7,7 +7,7 @@ use harness::raw_client::{Queue, RawClient};
 use protocol::message::id::parse_offset_message_id;
 
 use super::pipeline::{DEDUP_TOPIC, SendKind, SendRecord};
-use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
+use crate::fixture::{TestGroup, read_to_end};
 
 #[derive(Clone, Debug)]
 struct Location {
@@ -25,23 +25,15 @@ impl Log {
         let mut stored = HashMap::new();
         for queue in TestGroup::queues().into_iter().chain([Queue { topic: DEDUP_TOPIC.into(), queue_id: 0 }])
         {
-            let end = client.max_offset(addr, &queue, REQUEST_TIMEOUT).await.unwrap();
-            let mut next = 0;
-            while next < end {
-                let page = client.pull(addr, &queue, next, 256, REQUEST_TIMEOUT).await.unwrap();
-                assert!(!page.messages.is_empty(), "nothing at {queue} offset {next}, below its end {end}");
-                for message in page.messages {
-                    assert_eq!(message.queue_offset, next);
-                    let location = Location {
-                        queue: queue.clone(),
-                        queue_offset: next,
-                        commitlog_offset: message.commitlog_offset,
-                    };
-                    let value = message.body.unwrap().value;
-                    if let Some(first) = stored.insert(value.clone(), location.clone()) {
-                        panic!("{value} is stored twice: at {first:?} and {location:?}");
-                    }
-                    next += 1;
+            for message in read_to_end(client, addr, &queue, &mut 0).await {
+                let location = Location {
+                    queue: queue.clone(),
+                    queue_offset: message.queue_offset,
+                    commitlog_offset: message.commitlog_offset,
+                };
+                let value = message.body.unwrap().value;
+                if let Some(first) = stored.insert(value.clone(), location.clone()) {
+                    panic!("{value} is stored twice: at {first:?} and {location:?}");
                 }
             }
         }

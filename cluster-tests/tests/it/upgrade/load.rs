@@ -9,13 +9,14 @@ use client::Admin;
 use harness::outcome::Outcome;
 use harness::raw_client::{Queue, RawClient};
 use harness::{WAIT_TIMEOUT, body, eventually};
+use jepsen::scripted::Senders;
 use parking_lot::Mutex;
 use protocol::command::access::UserInfo;
 use tokio::sync::RwLock;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::fixture::{REQUEST_TIMEOUT, TestGroup};
+use crate::fixture::{REQUEST_TIMEOUT, TestGroup, read_to_end};
 
 /// A message whose pop response was lost reappears after this time.
 const INVISIBLE_TIME: Duration = Duration::from_secs(2);
@@ -24,8 +25,6 @@ const INVISIBLE_TIME: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Work {
     Plain,
-    /// Sends through the proxy, which cannot recover them while a node of the release leads. These may fail.
-    Proxied,
     Delayed,
     Timer,
     Transaction,
@@ -35,7 +34,7 @@ enum Work {
     Metadata,
 }
 
-const SENDS: [Work; 5] = [Work::Plain, Work::Proxied, Work::Delayed, Work::Timer, Work::Transaction];
+const SENDS: [Work; 4] = [Work::Plain, Work::Delayed, Work::Timer, Work::Transaction];
 
 impl Work {
     fn queue(self) -> Queue {
@@ -54,6 +53,8 @@ impl Work {
 /// The running workers.
 pub struct VariedLoad {
     shared: Arc<Shared>,
+    /// These sends may fail, because the proxy cannot recover them while a node of the release leads.
+    proxied: Senders,
     workers: Vec<(Work, Arc<AtomicU64>, JoinHandle<()>)>,
 }
 
@@ -61,7 +62,6 @@ struct Shared {
     client: RawClient,
     admin: Admin,
     nodes: Vec<String>,
-    proxy: String,
     /// The node that is being restarted. Each operation holds the read lock.
     avoided: RwLock<Option<usize>>,
     is_stopped: AtomicBool,
@@ -81,7 +81,6 @@ impl VariedLoad {
             client: group.client.clone(),
             admin: Admin::start(group.cluster.namesrv_addr().as_str()).await.unwrap(),
             nodes: group.cluster.broker_addrs(),
-            proxy,
             avoided: RwLock::default(),
             is_stopped: AtomicBool::new(false),
             expected: Mutex::default(),
@@ -93,7 +92,7 @@ impl VariedLoad {
             (work, Arc::clone(&done), tokio::spawn(Arc::clone(&shared).run(work, done)))
         };
         let workers = SENDS.into_iter().chain([Work::Pop, Work::Metadata]).map(start).collect();
-        Self { shared, workers }
+        Self { shared, proxied: group.run.start_paced_senders(proxy, 50), workers }
     }
 
     /// Keeps the workers away from a node, as routes do after a drain. Returns once none is using it.
@@ -103,6 +102,7 @@ impl VariedLoad {
 
     /// Waits until every worker has completed an operation at each node.
     pub async fn wait_for_progress(&self) {
+        self.proxied.wait_for_acks(3).await;
         let targets: Vec<_> =
             self.workers.iter().map(|(_, done, _)| done.load(Ordering::Relaxed) + 3).collect();
         for ((work, done, worker), target) in self.workers.iter().zip(targets) {
@@ -116,6 +116,7 @@ impl VariedLoad {
 
     /// Stops the workers, and asserts that everything they did is there, and no message twice.
     pub async fn verify(self, group: &TestGroup) {
+        self.proxied.stop().await;
         let shared = self.shared;
         shared.is_stopped.store(true, Ordering::Relaxed);
         let mut counts = BTreeMap::new();
@@ -160,7 +161,6 @@ impl Shared {
                 Work::Pop => self.pop(addr).await,
                 Work::Metadata => self.write_metadata(addr, &value, number).await,
                 Work::Transaction => self.transact(addr, value, number % 2 == 0).await,
-                Work::Proxied => self.send(&self.proxy, work, value).await,
                 Work::Plain | Work::Delayed | Work::Timer => self.send(addr, work, value).await,
             };
             done.fetch_add(has_succeeded.into(), Ordering::Relaxed);
@@ -177,8 +177,8 @@ impl Shared {
             (body::encode(&value, "0", 300), format!("UNIQ_KEY\u{1}{value}\u{2}{delay}"));
         let outcome =
             self.client.send_with_properties(addr, &work.queue(), body, &properties, REQUEST_TIMEOUT).await;
-        assert!(outcome == Outcome::Acked || work == Work::Proxied, "{value} to {addr}: {outcome:?}");
-        outcome == Outcome::Acked && self.expected.lock().entry(work).or_default().insert(value)
+        assert_eq!(outcome, Outcome::Acked, "{value} to {addr}");
+        self.expected.lock().entry(work).or_default().insert(value)
     }
 
     async fn transact(&self, addr: &str, value: String, commits: bool) -> bool {
@@ -231,17 +231,12 @@ impl Shared {
     async fn assert_delivered(&self, addr: &str, work: Work, expected: &BTreeSet<String>) {
         let (mut next, mut delivered) = (0, BTreeSet::new());
         eventually(&format!("all messages of {work:?}"), WAIT_TIMEOUT, async || {
-            loop {
-                let page = self.client.pull(addr, &work.queue(), next, 256, REQUEST_TIMEOUT).await.unwrap();
-                for value in page.messages.into_iter().map(|message| message.body.unwrap().value) {
-                    assert!(expected.contains(&value) || work == Work::Proxied, "{value} was rolled back");
-                    assert!(delivered.insert(value.clone()), "{value} was delivered twice");
-                }
-                next = page.next;
-                if next >= page.max {
-                    return delivered.is_superset(expected).then_some(());
-                }
+            for message in read_to_end(&self.client, addr, &work.queue(), &mut next).await {
+                let value = message.body.unwrap().value;
+                assert!(expected.contains(&value), "{value} was rolled back");
+                assert!(delivered.insert(value.clone()), "{value} was delivered twice");
             }
+            (delivered == *expected).then_some(())
         })
         .await;
     }
