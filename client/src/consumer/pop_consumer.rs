@@ -1,12 +1,13 @@
 //! The pop consumer, which leases individual messages from the broker and acknowledges each one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use protocol::command::pop::{
-    AckRequest, BatchAck, BatchAckRequest, ChangeInvisibleRequest, ChangeInvisibleResponse, PopRequest,
-    PopResponse,
+    AckRequest, BatchAck, BatchAckRequest, ChangeInvisibleRequest, ChangeInvisibleResponse,
+    NotificationRequest, PopRequest, PopResponse,
 };
 use protocol::message::properties;
 use protocol::pop::{Handle, Origin, Parts};
@@ -19,6 +20,7 @@ use crate::config::ClientConfig;
 use crate::core::{ClientCore, Tasks};
 use crate::error::ClientError;
 use crate::message::validate_group;
+use crate::queue::MessageQueue;
 use crate::received::ReceivedMessage;
 use crate::route_cache::MissingTopic;
 use crate::transport::{invalid_response, rejection_error};
@@ -69,6 +71,8 @@ pub struct PopConsumer {
     messages_max: i32,
     invisible: Duration,
     consume_from: ConsumeFrom,
+    /// With [`ConsumeFrom::Timestamp`], the queues in which the group is known to have a start.
+    started: Mutex<BTreeSet<MessageQueue>>,
     tasks: Tasks,
 }
 
@@ -133,7 +137,16 @@ impl PopConsumerBuilder {
         Filter::new("", &selector)?;
         let core = ClientCore::start(config, credentials, None).await?;
         let tasks = Tasks::new(vec![core.spawn_route_poll()]);
-        Ok(PopConsumer { core, group, selector, messages_max, invisible, consume_from, tasks })
+        Ok(PopConsumer {
+            core,
+            group,
+            selector,
+            messages_max,
+            invisible,
+            consume_from,
+            started: Mutex::default(),
+            tasks,
+        })
     }
 }
 
@@ -171,6 +184,12 @@ impl PopConsumer {
         let broker_name = brokers.swap_remove(self.core.next_id() as usize % brokers.len());
         let node = route.write_target(&broker_name, None, 1).map(str::to_owned);
         let node = node.ok_or_else(|| ClientError::NoLeader { broker_name: broker_name.clone() })?;
+        if let ConsumeFrom::Timestamp(ms) = self.consume_from {
+            for queue in route.read_queues(topic).into_iter().filter(|queue| queue.broker_name == broker_name)
+            {
+                self.start_at(queue, ms).await?;
+            }
+        }
         let result = tokio::select! {
             biased;
             result = self.pop_from(topic, &filter, &node, &broker_name, hold) => result,
@@ -194,6 +213,35 @@ impl PopConsumer {
         Ok(wanted)
     }
 
+    /// A pop can only start at either end of a queue, so a time has to become a stored offset first.
+    async fn start_at(&self, queue: MessageQueue, timestamp_ms: i64) -> Result<(), ClientError> {
+        if self.started.lock().contains(&queue) {
+            return Ok(());
+        }
+        let (core, timeout) = (&self.core, self.core.config.call_timeout);
+        if core.stored_offset(&self.group, &queue).await?.is_none() {
+            // This creates the group as a pop would, but leases nothing.
+            let header = NotificationRequest {
+                consumer_group: self.group.clone(),
+                topic: queue.topic.clone(),
+                queue_id: queue.queue_id,
+                born_ms: Some(core.wall_ms()),
+                ..NotificationRequest::default()
+            };
+            core.call_leader(
+                &queue.topic,
+                &queue.broker_name,
+                Command::request(RequestCode::NOTIFICATION).with_header(&header),
+                timeout,
+            )
+            .await?;
+            core.store_offset(&self.group, &queue, core.offset_at(&queue, timestamp_ms).await?, timeout)
+                .await?;
+        }
+        self.started.lock().insert(queue);
+        Ok(())
+    }
+
     async fn pop_from(
         &self,
         topic: &str,
@@ -210,7 +258,7 @@ impl PopConsumer {
             invisible_ms: self.invisible.as_millis() as i64,
             poll_ms: hold.as_millis() as i64,
             born_ms: Some(self.core.wall_ms()),
-            init_mode: i32::from(self.consume_from != ConsumeFrom::First),
+            init_mode: i32::from(self.consume_from == ConsumeFrom::Last),
             expression_type: Some(filter.expression_type().to_owned()),
             expression: Some(filter.expression().to_owned()),
             ..PopRequest::default()

@@ -39,6 +39,7 @@ mod old_stores;
 mod on_call;
 mod partition;
 mod pause;
+mod pop_consumer;
 mod proxy;
 mod proxy_failover;
 mod purge;
