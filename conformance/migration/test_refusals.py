@@ -143,8 +143,8 @@ def test_finish_needs_time_and_sees_the_queues_that_a_topic_no_longer_has(moved)
     with pytest.raises(AdminError, match=r"\[quietSeconds\]"):
         moved.admin("moveIn", "finish", "--from", OLD, "--to", NEW, "--quietSeconds", "0", "--accept", SKIPS)
     old = moved.master(OLD)
-    moved.admin("updateTopic", "-b", old, "-t", "shrunk", "-r", "2", "-w", "2")
-    send(old, "shrunk", queue_id=1)
+    moved.admin("updateTopic", "-b", old, "-t", "shrunk", "-r", "8", "-w", "8")
+    send(old, "shrunk", queue_id=5)
     call(old, remoting.UPDATE_AND_CREATE_TOPIC, topic="shrunk", defaultTopic="TBW102", readQueueNums=1, writeQueueNums=1, perm=6,
          topicFilterType="SINGLE_TAG", order="false")
     assert refusal(moved, "finish", "--accept", SKIPS) == {"skip:shrunk", "unread:shrunk"}

@@ -197,8 +197,11 @@ impl Admin {
         }
     }
 
-    /// Sends a request to one node; any code but 0 is an error.
-    async fn call(&self, addr: &str, request: Command) -> Result<Command, ClientError> {
+    /// Like [`Self::ask_at`], for a request that must succeed.
+    ///
+    /// # Errors
+    /// Fails if the node is unreachable, or responds with any code but 0.
+    pub async fn call(&self, addr: &str, request: Command) -> Result<Command, ClientError> {
         self.core.transport.call(addr, request, self.core.config.call_timeout).await
     }
 

@@ -4,24 +4,13 @@ use anyhow::{bail, ensure};
 use client::protocol::command::lite::{
     self, BrokerLiteInfo, LiteClientInfo, LiteGroupInfo, LiteTopicInfo, ParentTopicInfo,
 };
-use client::protocol::{Command, RequestCode, ResponseCode};
+use client::protocol::{Command, RequestCode};
 use serde_json::json;
 
 use crate::command::AdminCommand;
 use crate::context::{Context, Target};
 use crate::report::{Report, Table};
 use crate::time;
-
-async fn ask(context: &Context, addr: &str, request: Command) -> anyhow::Result<Command> {
-    let response = context.admin().await?.ask_at(addr, request).await?;
-    ensure!(
-        response.code == ResponseCode::SUCCESS,
-        "{addr} responded with code {}: {}",
-        response.code,
-        response.remark.unwrap_or_default()
-    );
-    Ok(response)
-}
 
 #[derive(Debug, clap::Args)]
 struct Parent {
@@ -35,7 +24,7 @@ impl Parent {
     async fn ask(&self, context: &Context, request: Command) -> anyhow::Result<Vec<(String, Command)>> {
         let mut responses = Vec::new();
         for (name, addr) in context.admin().await?.leaders_of_topic(&self.topic).await? {
-            responses.push((name, ask(context, &addr, request.clone()).await?));
+            responses.push((name, context.admin().await?.call(&addr, request.clone()).await?));
         }
         Ok(responses)
     }
@@ -76,7 +65,11 @@ impl AdminCommand for GetBrokerLiteInfo {
         ]);
         let mut parents = Table::new(&[("addr", "Broker"), ("topic", "Parent"), ("groups", "Groups")]);
         for addr in context.leaders(&Target { broker: self.broker, cluster: self.cluster }).await? {
-            let response = ask(context, &addr, Command::request(RequestCode::GET_BROKER_LITE_INFO)).await?;
+            let response = context
+                .admin()
+                .await?
+                .call(&addr, Command::request(RequestCode::GET_BROKER_LITE_INFO))
+                .await?;
             let info = BrokerLiteInfo::read(&response.body)?;
             brokers.push(vec![
                 json!(addr),
@@ -326,7 +319,7 @@ impl AdminCommand for TriggerLiteDispatch {
         }
         let mut brokers = Table::new(&[("brokerName", "Broker"), ("result", "Result")]);
         for (name, addr) in leaders {
-            ask(context, &addr, request.clone()).await?;
+            context.admin().await?.call(&addr, request.clone()).await?;
             brokers.push(vec![json!(name), json!("dispatched")]);
         }
         Ok(sections(brokers, None))

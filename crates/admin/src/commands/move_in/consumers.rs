@@ -9,7 +9,7 @@ use client::protocol::route::TopicConfig;
 use client::protocol::{Command, RequestCode, ResponseCode, json as lenient};
 
 use super::concern::Concern;
-use super::side::{Side, call, concurrently, is_user_group};
+use super::side::{Side, concurrently, is_user_group};
 use crate::commands::running_info::sorted_queues;
 use crate::report::plain;
 
@@ -127,9 +127,7 @@ async fn ask(admin: &Admin, side: &Side, group: &str, client_id: &str) -> Option
         jstack_enable: false,
     };
     let request = Command::request(RequestCode::GET_CONSUMER_RUNNING_INFO).with_header(&header);
-    let info =
-        lenient::parse(&call(admin, &side.addr, "GET_CONSUMER_RUNNING_INFO", request).await.ok()?.body)
-            .ok()?;
+    let info = lenient::parse(&admin.call(&side.addr, request).await.ok()?.body).ok()?;
     let queues = ["mqTable", "mqPopTable"].into_iter().flat_map(|table| sorted_queues(&info[table]));
     Some(Member {
         is_orderly: plain(&info["properties"]["PROP_CONSUMEORDERLY"]).parse().ok(),

@@ -9,7 +9,7 @@ use client::{Admin, ClientError};
 
 use super::concern::Concern;
 use super::options::MoveIn;
-use super::side::{Side, call};
+use super::side::Side;
 use crate::context::Context;
 use crate::progress::Progress;
 
@@ -82,9 +82,7 @@ impl<'a> Mover<'a> {
     pub async fn stale_route(&self, topic: &str, sides: [&Side; 2]) -> anyhow::Result<Option<String>> {
         for namesrv in self.admin.namesrv_addrs() {
             let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).with("topic", topic);
-            let route = TopicRouteData::read(
-                &call(self.admin, namesrv, "GET_ROUTEINFO_BY_TOPIC", request).await?.body,
-            )?;
+            let route = TopicRouteData::read(&self.admin.call(namesrv, request).await?.body)?;
             for side in sides {
                 if let Some(difference) = difference(&route, &side.name, side.topic(topic)?) {
                     return Ok(Some(format!("the route of {topic} at {namesrv} {difference}")));

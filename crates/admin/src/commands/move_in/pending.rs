@@ -14,7 +14,7 @@ use super::checks::DELAY_LEVELS;
 use super::concern::Concern;
 use super::consumers::Consumers;
 use super::mover::Mover;
-use super::side::{Side, call, concurrently};
+use super::side::{Side, concurrently};
 
 const TRANSACTION_GROUP: &str = "CID_RMQ_SYS_TRANS";
 const REVIVE_GROUP: &str = "CID_RMQ_SYS_REVIVE_GROUP";
@@ -23,6 +23,9 @@ const ACK_TAG_CODES: [i64; 2] = [96_393, 2_985_159];
 /// RocketMQ's proxies tell each other of their clients here.
 const PROXY_TOPIC: &str = "DefaultHeartBeatSyncerTopic";
 const QUEUES_MAX: i32 = 65_536;
+/// No request lists a topic's former queues, and RocketMQ allocates each one that is asked for. The search for them ends
+/// after this many in a row that were never used.
+const EMPTY_QUEUES_MAX: i32 = 16;
 const RECALL_SCAN_UNITS: i32 = 100_000;
 const REVIVE_PAGE: i32 = 1_000;
 
@@ -127,25 +130,28 @@ fn takes_clients_messages(side: &Side, topic: &str) -> bool {
 pub(super) async fn all_queues(admin: &Admin, side: &Side, topic: &str) -> anyhow::Result<Queues> {
     let mut queues = queues(admin, side, topic).await?;
     let consumed = side.offsets_of(topic).filter_map(|(_, offsets)| offsets.keys().last().copied());
-    let last_known = consumed.fold(side.topic(topic)?.read_queue_nums.saturating_sub(1), i32::max);
+    let mut last_known = consumed.fold(side.topic(topic)?.read_queue_nums.saturating_sub(1), i32::max);
+    let gap_max = if topic.starts_with(names::RETRY_PREFIX) { 1 } else { EMPTY_QUEUES_MAX };
     for queue_id in queues.keys().last().map_or(0, |last| last.saturating_add(1))..QUEUES_MAX {
         let range = queue(admin, side, topic, queue_id).await?;
-        if range.end <= 0 && queue_id > last_known {
+        if range.end > 0 {
+            last_known = last_known.max(queue_id);
+            queues.insert(queue_id, range);
+        } else if queue_id.saturating_sub(last_known) >= gap_max {
             break;
         }
-        queues.insert(queue_id, range);
     }
     Ok(queues)
 }
 
 /// One queue, which no configuration has to list.
 async fn queue(admin: &Admin, side: &Side, topic: &str, queue_id: i32) -> anyhow::Result<Range<i64>> {
-    let end = async |name, code| -> anyhow::Result<i64> {
+    let end = async |code| -> anyhow::Result<i64> {
         let request = Command::request(code).with("topic", topic).with("queueId", queue_id);
-        Ok(call(admin, &side.addr, name, request).await?.ext.required("offset")?.parse()?)
+        Ok(admin.call(&side.addr, request).await?.ext.required("offset")?.parse()?)
     };
-    Ok(end("GET_MIN_OFFSET", RequestCode::GET_MIN_OFFSET).await?
-        ..end("GET_MAX_OFFSET", RequestCode::GET_MAX_OFFSET).await?)
+    let max = end(RequestCode::GET_MAX_OFFSET).await?;
+    Ok(if max > 0 { end(RequestCode::GET_MIN_OFFSET).await?..max } else { 0..0 })
 }
 
 fn statistic(side: &Side, name: &str) -> Option<i64> {
@@ -154,9 +160,7 @@ fn statistic(side: &Side, name: &str) -> Option<i64> {
 
 async fn delays(admin: &Admin, side: &Side) -> anyhow::Result<Option<i64>> {
     let request = Command::request(RequestCode::GET_ALL_DELAY_OFFSET);
-    let offsets =
-        DelayOffsetTable::read(&call(admin, &side.addr, "GET_ALL_DELAY_OFFSET", request).await?.body)?
-            .offset_table;
+    let offsets = DelayOffsetTable::read(&admin.call(&side.addr, request).await?.body)?.offset_table;
     let (levels, mut count) = (side.setting(DELAY_LEVELS).split_whitespace().count() as i32, 0_i64);
     for level in 1..=levels {
         let range = queue(admin, side, names::SCHEDULE_TOPIC, level - 1).await?;
@@ -190,7 +194,7 @@ async fn has_waiting_recall(admin: &Admin, side: &Side) -> anyhow::Result<bool> 
         return Ok(false);
     }
     let request = Command::request(RequestCode::GET_TIMER_CHECK_POINT);
-    let checkpoint = call(admin, &side.addr, "GET_TIMER_CHECK_POINT", request).await?.body;
+    let checkpoint = admin.call(&side.addr, request).await?.body;
     let read_ms = u64::from_be_bytes(*checkpoint.first_chunk().context("the timer checkpoint is too short")?);
     let mut rest = queue(admin, side, names::TIMER_TOPIC, 0).await?;
     while !rest.is_empty() {

@@ -12,7 +12,7 @@ use super::concern::Concern;
 use super::consumers::Consumers;
 use super::mover::{Mover, Waits};
 use super::options::Verb;
-use super::side::{Side, call, concurrently, is_user_group};
+use super::side::{Side, concurrently, is_user_group};
 use super::step::Step;
 use super::users::Comparison;
 
@@ -64,7 +64,7 @@ async fn copy_request_modes(
     let admin = mover.admin;
     if !source.is_version_4() && !target.is_version_4() {
         let request = Command::request(RequestCode::GET_ALL_MESSAGE_REQUEST_MODE);
-        let response = call(admin, &source.addr, "GET_ALL_MESSAGE_REQUEST_MODE", request).await?;
+        let response = admin.call(&source.addr, request).await?;
         let table = lenient::parse(&response.body)?;
         let by_group = topics.iter().filter_map(|topic| table["messageRequestModeMap"][topic].as_object());
         for mode in by_group.flat_map(|groups| groups.values()) {
@@ -120,7 +120,7 @@ async fn store_offsets(
                 commit_offset: 0,
             };
             let request = Command::request(RequestCode::UPDATE_CONSUMER_OFFSET).with_header(&header);
-            call(mover.admin, &target.addr, "UPDATE_CONSUMER_OFFSET", request).await?;
+            mover.admin.call(&target.addr, request).await?;
         }
     }
     Ok(())

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
+use client::Admin;
 use client::protocol::command::admin::SubscriptionGroupWrapper;
 use client::protocol::command::lite::BrokerLiteInfo;
 use client::protocol::command::offset::ConsumerOffsetTable;
 use client::protocol::route::TopicConfig;
-use client::protocol::{Command, RequestCode, ResponseCode, names};
-use client::{Admin, ClientError, Outcome};
+use client::protocol::{Command, RequestCode, names};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Map, Value};
 
@@ -54,11 +54,11 @@ impl Side {
         // Trireme has them on by default. The builds that know this property can count them.
         if side.is_trireme() && side.settings.contains_key("maxLiteSubscriptionCount") {
             let request = Command::request(RequestCode::GET_BROKER_LITE_INFO);
-            let response = call(admin, addr, "GET_BROKER_LITE_INFO", request).await?;
+            let response = admin.call(addr, request).await?;
             side.light_queues = Some(BrokerLiteInfo::read(&response.body)?.queues);
         }
         let request = Command::request(RequestCode::GET_ALL_CONSUMER_OFFSET);
-        let response = call(admin, addr, "GET_ALL_CONSUMER_OFFSET", request).await?;
+        let response = admin.call(addr, request).await?;
         for (key, offsets) in ConsumerOffsetTable::read(&response.body)?.offset_table {
             if let Some((topic, group)) = key.split_once('@') {
                 side.offsets.entry(topic.to_owned()).or_default().insert(group.to_owned(), offsets);
@@ -137,27 +137,6 @@ impl Side {
 
 pub(super) fn is_user_group(group: &str) -> bool {
     !names::is_system_group(group) && !names::SYSTEM_GROUPS.contains(&group)
-}
-
-/// Sends a request for which [`Admin`] has no method. Any code but 0 is an error.
-pub(super) async fn call(
-    admin: &Admin,
-    addr: &str,
-    name: &'static str,
-    request: Command,
-) -> Result<Command, ClientError> {
-    let response = admin.ask_at(addr, request).await?;
-    if response.code == ResponseCode::SUCCESS {
-        return Ok(response);
-    }
-    let (code, remark) = (response.code, response.remark.unwrap_or_default());
-    Err(ClientError::Refused {
-        addr: addr.to_owned(),
-        request: name,
-        code,
-        remark,
-        outcome: Outcome::Unknown,
-    })
 }
 
 /// Runs requests a few at a time, and returns their results in order.
