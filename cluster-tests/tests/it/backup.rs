@@ -216,3 +216,23 @@ async fn a_backup_needs_a_super_user_and_its_own_group() {
     assert_fails(cluster, &format!("to d -a {}", cluster.namesrv_http_addr()), "does not serve backups")
         .await;
 }
+
+#[tokio::test]
+async fn a_backup_and_its_plan_refuse_a_log_that_was_rolled_back() {
+    let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..options("backup-diverged") }).await;
+    let cluster = &group.cluster;
+    cluster.stop(0).await.unwrap();
+    let old = cluster.copy_store(0).await.unwrap();
+    cluster.start_node(0).await.unwrap();
+    send(&group, 20).await;
+    let line = format!("to b -a {}", cluster.http_addr(0));
+    json(cluster, &line).await;
+    json(cluster, &format!("{line} --plan")).await;
+    cluster.stop(0).await.unwrap();
+    cluster.roll_back_store(0, &old).await.unwrap();
+    cluster.start_node(0).await.unwrap();
+    send(&group, 200).await;
+    for line in [format!("{line} --plan"), line] {
+        assert_fails(cluster, &line, "no longer matches").await;
+    }
+}

@@ -97,6 +97,28 @@ impl Waiter {
     }
 }
 
+/// Checks that the node's log is the one that the backup ends with. The group id does not guarantee that.
+pub(super) fn check_history(
+    waiter: &mut Waiter,
+    manifest: &Manifest,
+    source: &Source,
+    status: &SourceStatus,
+) -> Result<(), CopyError> {
+    let Some(last) = manifest.segments.last() else { return Ok(()) };
+    let log_index = last.last.log_index;
+    if log_index < status.first_index {
+        return Ok(());
+    }
+    if log_index <= status.last_index {
+        let entry = StoredEntry::parse(waiter.wait(source.clone().entries(log_index, log_index))??);
+        let entry = entry.and_then(|entry| entry.verify().map(|()| entry)).map_err(BackupError::BadEntry)?;
+        if last.ends_with(&entry) {
+            return Ok(());
+        }
+    }
+    Err(CopyError::Diverged { log_index })
+}
+
 /// Adds to one backup.
 pub(super) struct Copier<'a> {
     pub(super) waiter: &'a mut Waiter,
@@ -111,24 +133,6 @@ pub(super) struct Copier<'a> {
 impl<'a> Copier<'a> {
     pub(super) fn new(waiter: &'a mut Waiter, writer: BackupWriter, platform: Platform) -> Self {
         Self { waiter, writer, copied_bytes: 0, committed: None, platform }
-    }
-
-    /// Checks that the node's log is the one that the backup ends with. The group id does not guarantee that.
-    pub(super) fn check_history(&mut self, source: &Source, status: &SourceStatus) -> Result<(), CopyError> {
-        let Some(last) = self.writer.manifest().segments.last() else { return Ok(()) };
-        let log_index = last.last.log_index;
-        if log_index < status.first_index {
-            return Ok(());
-        }
-        if log_index <= status.last_index {
-            let entry = StoredEntry::parse(self.waiter.wait(source.clone().entries(log_index, log_index))??);
-            let entry =
-                entry.and_then(|entry| entry.verify().map(|()| entry)).map_err(BackupError::BadEntry)?;
-            if last.ends_with(&entry) {
-                return Ok(());
-            }
-        }
-        Err(CopyError::Diverged { log_index })
     }
 
     /// Copies everything that `status` offers and the backup lacks, in log order, and commits it. `trusted_ms` is the

@@ -15,7 +15,9 @@ use store::backup::{
     Backup, BackupError, BackupWriter, Manifest, SourceStatus, missing_parts, prunable_part_bytes,
 };
 
-use super::copy::{Copier, CopyError, Waiter, check_shared_disk, missing_bytes, part_bytes, space_at};
+use super::copy::{
+    Copier, CopyError, Waiter, check_history, check_shared_disk, missing_bytes, part_bytes, space_at,
+};
 use super::inspect::with_advice;
 use super::source::{Finder, NoSource, Offer, Source, SourceError, trusted_ms};
 use super::storage::{Storage, StorageArgs};
@@ -156,13 +158,9 @@ fn run_session<'a>(
     if args.plan {
         let manifest =
             Backup::check_destination(&*storage.disk, &storage.dir, &offer.group).map_err(advise)?;
-        print_plan(
-            args,
-            storage,
-            &manifest.unwrap_or_else(|| Manifest::empty(offer.group.clone())),
-            &offer,
-            &platform,
-        )?;
+        let manifest = manifest.unwrap_or_else(|| Manifest::empty(offer.group.clone()));
+        check_history(waiter, &manifest, &offer.source, &offer.status)?;
+        print_plan(args, storage, &manifest, &offer, &platform)?;
         return Ok(ExitCode::SUCCESS);
     }
     let writer = BackupWriter::open(Arc::clone(&storage.disk), &storage.dir, &offer.group).map_err(advise)?;
@@ -346,7 +344,7 @@ impl Session<'_, '_> {
                 ));
             }
             if !std::mem::replace(&mut is_checked, true) {
-                self.copier.check_history(&source, &status)?;
+                check_history(self.copier.waiter, self.copier.writer.manifest(), &source, &status)?;
             }
             self.copy_round(&source, &status)?;
             let is_recheck_due = self.served_at.saturating_sub(chosen_at) >= LEADER_RECHECK_INTERVAL;

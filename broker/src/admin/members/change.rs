@@ -136,8 +136,14 @@ fn to_view(
     let survived = |conditions: &Conditions, voters| {
         conditions::quorum(conditions, voters).failures_survived().unwrap_or(0) as u64
     };
+    let added = request.add.as_ref().map(|(id, _)| *id);
+    let moved = added.filter(|_| added == request.remove && plan.status == raft::PlanStatus::New);
+    conditions.extend(moved.map(|id| (id, Condition::Unresponsive)));
     let before = survived(&conditions, &plan.voters_before);
-    conditions.extend(request.add.as_ref().map(|(id, _)| (*id, Condition::Follower)));
+    // Unless it keeps its store, a member that moves has to reach all others.
+    if moved.is_none_or(|moved| plan.unavailable.keys().all(|id| *id == moved)) {
+        conditions.extend(added.map(|id| (id, Condition::Follower)));
+    }
     let after = survived(&conditions, &plan.voters_after);
     let names = |ids: Vec<NodeId>| ids.into_iter().map(node_name).collect();
     let ends = node.group.log.ends();

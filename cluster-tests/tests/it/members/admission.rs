@@ -138,6 +138,8 @@ async fn a_move_fails_while_a_missing_member_keeps_the_node_fenced() {
     let cluster = &group.cluster;
     cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
     let [moved, down] = group.followers(cluster.wait_until_idle().await);
+    let plan = format!("replaceMember n{moved} --with n{moved}=127.0.0.1:1 --plan");
+    admin(cluster, &plan, 0, &["Meanwhile, the group survives 1", "Afterward, it survives 2"]).await;
     cluster.kill_together(&[moved, down]).await.unwrap();
     cluster.move_node(moved, MovedDisk::Empty).await.unwrap();
     cluster.start_node(moved).await.unwrap();
