@@ -26,6 +26,7 @@ use crate::frontend::remoting::RemotingService;
 use crate::node::Node;
 use crate::request::execute::Waiting;
 use crate::request::{HandlerSpec, Request, ResponseSink, error_response, success};
+use crate::topics::topic::to_create_request;
 
 /// How long a pull is held here. It matches a regular long poll that finds no messages.
 const LONG_POLL_DELAY: Duration = Duration::from_secs(15);
@@ -85,6 +86,26 @@ enum Intercepted {
     Delayed(Command),
 }
 
+/// Tools send each change to both names, and may write this name's own route entry back, which would make the topic
+/// unreadable. That succeeds without an effect if it asks for nothing else.
+fn intercept_write_back(node: &Node, request: &Command, topics: &[CreateTopic]) -> Option<Intercepted> {
+    let (tables, mut has_changes) = (node.group.tables(), false);
+    for topic in topics {
+        let stored = tables
+            .topic(&topic.topic)
+            .filter(|stored| perm::is_readable(stored.perm) && !perm::is_readable(topic.perm))?;
+        has_changes |= (topic.read_queue_nums, topic.write_queue_nums, topic.order, topic.perm & perm::WRITE)
+            != (stored.read_queue_nums, stored.write_queue_nums, stored.order, stored.perm & perm::WRITE)
+            || topic.attributes.as_ref().is_some_and(|attributes| !attributes.is_empty());
+    }
+    let remark = "the second name cannot make a topic unreadable; send this change to the primary name first";
+    Some(Intercepted::Immediate(if has_changes {
+        error_response(request, code::INVALID_PARAMETER, remark)
+    } else {
+        success(request)
+    }))
+}
+
 /// Returns the response to a request that the second name treats specially, or `None` to handle it as usual.
 fn intercept(node: &Arc<Node>, request: &Command) -> Option<Intercepted> {
     let with_body = |body: Bytes| Some(Intercepted::Immediate(success(request).with_body(body)));
@@ -114,18 +135,12 @@ fn intercept(node: &Arc<Node>, request: &Command) -> Option<Intercepted> {
         // Consumers make no progress here, so their offsets would overwrite those stored under the primary
         // name.
         RequestCode::UPDATE_CONSUMER_OFFSET => Some(Intercepted::Immediate(success(request))),
-        // Tools send each change to both names. A change without read permission may be this name's own route
-        // entry being written back.
         RequestCode::UPDATE_AND_CREATE_TOPIC => {
-            let topic = CreateTopic::read(request).ok()?;
-            (!perm::is_readable(topic.perm)).then(|| Intercepted::Immediate(success(request)))
+            intercept_write_back(node, request, &[CreateTopic::read(request).ok()?])
         }
         RequestCode::UPDATE_AND_CREATE_TOPIC_LIST => {
             let topics = CreateTopics::read(&request.body).ok()?.topic_config_list;
-            topics
-                .iter()
-                .all(|topic| !perm::is_readable(topic.perm))
-                .then(|| Intercepted::Immediate(success(request)))
+            intercept_write_back(node, request, &Vec::from_iter(topics.into_iter().map(to_create_request)))
         }
         RequestCode::QUERY_MESSAGE => Some(Intercepted::Immediate(error_response(
             request,

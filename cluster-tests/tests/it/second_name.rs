@@ -169,6 +169,10 @@ async fn the_second_name_follows_permissions_and_overwrites_nothing() {
 
     // Writing the second name's route entry back leaves the topic readable.
     client.call_ok(&addr, update_topic(perm::WRITE), REQUEST_TIMEOUT).await.unwrap();
+    client
+        .call_ok(&addr, update_topic(perm::WRITE).with("writeQueueNums", 2), REQUEST_TIMEOUT)
+        .await
+        .unwrap_err();
     client.call_ok(&first, pull(SUBSCRIPTION), REQUEST_TIMEOUT).await.unwrap();
 
     for (permission, of_second) in [(perm::READ, 0), (perm::READ_WRITE, perm::WRITE)] {
