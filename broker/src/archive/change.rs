@@ -90,7 +90,14 @@ impl Writer {
     pub async fn add(&mut self, change: &mut ChangeArchive, part: BuiltPart) -> Result<(), ArchiveError> {
         let id = part.id;
         if change.bucket.is_some() {
-            objects::upload(&self.node, part).await.map_err(ArchiveError::Bucket)?;
+            let result = objects::upload(&self.node, part).await;
+            self.node
+                .services
+                .object_storage
+                .status
+                .lock()
+                .record_upload(result.is_err(), self.node.monotonic());
+            result.map_err(ArchiveError::Bucket)?;
             self.written_for = Some(change.version);
             // It is durable already. A member that misses its footer now downloads it later.
             let _ = timeout(FOOTER_TIMEOUT, replicate(&self.node, id)).await;

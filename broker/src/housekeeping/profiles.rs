@@ -82,7 +82,7 @@ pub fn own(node: &Node) -> Profile {
             .map(|id| id.bytes)
             .sum(),
         headroom_end: node.group.reserve.headroom_end(),
-        reads_bucket: node.services.object_storage.settled_access(node.monotonic()) == Some(true),
+        can_use_bucket: node.services.object_storage.settled_access(node.monotonic()) == Some(true),
         store_identity: node
             .platform
             .disk

@@ -99,8 +99,8 @@ fn unregistered_reason(node: &Node) -> Option<String> {
 /// Only the leader uploads, and most consumers read from it.
 fn bucket_reason(node: &Node) -> Option<String> {
     let is_alone = node.services.object_storage.settled_access(node.monotonic()) == Some(false)
-        && node.services.profiles.lock().latest.values().any(|profile| profile.reads_bucket);
-    is_alone.then(|| format!("{} cannot read the bucket", node_name(node.group.node_id())))
+        && node.services.profiles.lock().latest.values().any(|profile| profile.can_use_bucket);
+    is_alone.then(|| format!("{} cannot use the bucket", node_name(node.group.node_id())))
 }
 
 /// Returns why the group cannot rely on this node at the moment.

@@ -14,6 +14,8 @@ use crate::state::archive::BucketLink;
 
 /// Within this time, every node notices that the bucket has failed or recovered.
 const SETTLING_TIME: Duration = Duration::from_secs(60);
+/// How long failed uploads count against a node. Only a leader uploads, so a follower cannot show that it has recovered.
+const UPLOAD_FAILURE_LIFETIME: Duration = Duration::from_secs(900);
 
 pub struct ObjectStorage {
     /// A simulation replaces it before the node's tasks start.
@@ -37,6 +39,19 @@ pub struct BucketStatus {
     pub backlog_bytes: u64,
     pub probe_failure: Option<String>,
     pub sweep_failure: Option<String>,
+    /// The times of the first and the last of the uploads that have failed in a row.
+    failed_uploads: Option<(Duration, Duration)>,
+}
+
+impl BucketStatus {
+    pub fn record_upload(&mut self, has_failed: bool, now: Duration) {
+        let first = self.recent_failed_uploads(now).map_or(now, |(first, _)| first);
+        self.failed_uploads = has_failed.then_some((first, now));
+    }
+
+    fn recent_failed_uploads(&self, now: Duration) -> Option<(Duration, Duration)> {
+        self.failed_uploads.filter(|(_, last)| now < *last + UPLOAD_FAILURE_LIFETIME)
+    }
 }
 
 /// A listing counts once, whatever its length, and so does a request with its quick retries.
@@ -62,10 +77,12 @@ impl Default for ObjectStorage {
 }
 
 impl ObjectStorage {
-    /// Whether this node can read the bucket, unless that has changed lately or is unknown.
+    /// Whether this node can use the bucket, unless that has changed lately or is unknown.
     pub fn settled_access(&self, now: Duration) -> Option<bool> {
         let status = self.status.lock();
-        (now >= status.since? + SETTLING_TIME).then_some(status.is_up)
+        let can_write =
+            status.recent_failed_uploads(now).is_none_or(|(first, last)| last < first + SETTLING_TIME);
+        (now >= status.since? + SETTLING_TIME).then_some(status.is_up && can_write)
     }
 
     /// Does no I/O.

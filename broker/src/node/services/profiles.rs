@@ -35,9 +35,9 @@ pub struct Profile {
     /// The log end at which its disk is nearly full, unless that is far away.
     #[serde(default)]
     pub headroom_end: Option<u64>,
-    /// Whether it has been able to read the bucket for a while.
+    /// Whether it has been able to read the bucket for a while, and its uploads are not failing.
     #[serde(default)]
-    pub reads_bucket: bool,
+    pub can_use_bucket: bool,
     /// A hash of its log directory's inode and creation time, which a copy of the files does not keep.
     #[serde(default)]
     pub store_identity: u32,

@@ -41,6 +41,8 @@ pub struct State {
     pub fault: Fault,
     /// The machines whose credentials have expired.
     pub expired: BTreeSet<u64>,
+    /// The machines that may not write.
+    pub read_only: BTreeSet<u64>,
     pub requests: u64,
     pub started_puts: u64,
 }
@@ -79,6 +81,9 @@ impl SimBucket {
         state.requests += 1;
         let result = match state.fault {
             _ if state.expired.contains(&self.machine) => Err(io::Error::other("ExpiredToken")),
+            _ if is_write && state.read_only.contains(&self.machine) => {
+                Err(io::ErrorKind::PermissionDenied.into())
+            }
             Fault::Glacier if !is_write && name.starts_with("parts/") => {
                 Err(io::ErrorKind::PermissionDenied.into())
             }

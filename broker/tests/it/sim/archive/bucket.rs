@@ -442,6 +442,23 @@ async fn a_leader_hands_over_only_if_another_node_can_read_the_bucket() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn leadership_moves_to_the_only_node_that_may_upload() {
+    let mut fixture = Fixture::with_objects().await;
+    let first = fixture.leader().await.group.node_id();
+    let (second, writer) = (first % 3 + 1, (first + 1) % 3 + 1);
+    fixture.storage().read_only = [first, second].into();
+    fixture.set("localRetentionTime=1s").await.unwrap();
+    fixture.send_all(QUIET, 80).await;
+    for _ in 0..2 {
+        let leader = &fixture.leader().await.group;
+        wait("a transfer", || leader.node_id() == writer || !leader.is_ready()).await;
+    }
+    assert_eq!(fixture.leader().await.group.node_id(), writer);
+    fixture.assert_quiet_is_whole().await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_group_is_a_copy_only_if_all_of_its_stores_have_changed() {
     let fixture = Fixture::with_objects().await;
     for count in [2, 2, 3] {
