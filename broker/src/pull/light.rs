@@ -11,7 +11,7 @@ use crate::light::search::{SEARCH_TIMEOUT, Search, TIMEOUT_REMARK, with_queue_of
 use crate::node::Node;
 use crate::node::forks;
 use crate::node::services::light::Target;
-use crate::node::services::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
+use crate::node::services::pull::read_result::{ReadResult, ReadStatus};
 use crate::node::services::pull::types::HeldPull;
 use crate::pull::check::{check_not_banned, readable_queues};
 use crate::pull::error::{InvalidPull, PullError};
@@ -35,14 +35,7 @@ pub struct LightRead {
 /// Returns the final result if there is nothing to read.
 pub fn plan(node: &Node, group: &str, name: &str, from: i64) -> Result<LightRead, ReadResult> {
     let next_offset = node.group.tables().next_light_offset(name) as i64;
-    let empty = |status, next, min, max| ReadResult {
-        status,
-        requested: from,
-        next,
-        min,
-        max,
-        messages: MessageBatch::default(),
-    };
+    let empty = |status, next, min, max| ReadResult::empty(status, from, next, min..max);
     let (min, max) = match Search::new(node, name, Target::QueueOffset(from.max(0) as u64)) {
         Some(search) if from < search.span.end as i64 => {
             let result = empty(ReadStatus::Found, from, search.span.start as i64, search.span.end as i64);

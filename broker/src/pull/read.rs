@@ -102,16 +102,7 @@ pub struct QueueRead {
 
 /// Plans a read of a queue from offset `from`. Does no I/O.
 pub fn plan(group: &Group, topic: &str, queue_id: i32, from: i64) -> ReadPlan {
-    let empty = |status, next, min, max| {
-        ReadPlan::Empty(ReadResult {
-            status,
-            requested: from,
-            next,
-            min,
-            max,
-            messages: MessageBatch::default(),
-        })
-    };
+    let empty = |status, next, min, max| ReadPlan::Empty(ReadResult::empty(status, from, next, min..max));
     let Some(queue) = group.queues.get(topic, queue_id as u32) else {
         return empty(ReadStatus::NoMessageInQueue, 0, 0, 0);
     };

@@ -20,7 +20,7 @@ use crate::node::clients::QueueKey;
 use crate::node::confirm::confirm_local;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::reader_pool::ReadSlot;
-use crate::node::services::pull::read_result::{MessageBatch, ReadResult, ReadStatus};
+use crate::node::services::pull::read_result::{ReadResult, ReadStatus};
 use crate::node::services::pull::types::{HeldPull, PullContext};
 use crate::node::submit::{self, Ticket};
 use crate::pull::check::check;
@@ -117,7 +117,7 @@ fn first_read(node: &Arc<Node>, pull: HeldPull) -> Step {
 }
 
 /// Sends the consumer back if its offset may come from another history of the log.
-async fn check_position(node: Arc<Node>, pull: HeldPull) -> Step {
+async fn check_position(node: Arc<Node>, mut pull: HeldPull) -> Step {
     let (header, origin) = (&pull.context.header, &pull.context.request.origin);
     // A forwarded long poll loses its flag, but keeps its timeout.
     let may_wait = header.sys_flag & sys_flag::SUSPEND != 0 || origin.connection().is_none();
@@ -134,7 +134,13 @@ async fn check_position(node: Arc<Node>, pull: HeldPull) -> Step {
     // The requests of Go's pull consumer look like those of its push consumer.
     let may_seek =
         header.sys_flag & sys_flag::LITE_PULL != 0 || pull.context.request.language == Language::Go;
-    match takeover::check(&node, key, client, claim, may_seek, header.queue_offset).await {
+    let started = node.monotonic();
+    let verdict = takeover::check(&node, key, client, claim, may_seek, header.queue_offset).await;
+    if node.monotonic() >= started + takeover::SEEK_GRACE {
+        // It could undo a reset that another pull has delivered since. The consumer will report its offset again.
+        pull.context.header.sys_flag &= !sys_flag::COMMIT_OFFSET;
+    }
+    match verdict {
         Ok(()) => accept(&node, HeldPull { may_be_on_probation: may_seek, ..pull }),
         Err(Doubt::ResumeAt(next)) if node.group.is_ready() => move_to(&node, pull, next),
         Err(_) => fail(&node, pull.context, PullError::NeedsLeader),
@@ -222,6 +228,7 @@ fn read_light(
         match outcome {
             Ok(_) => decide(&node, pull, planned.result, term, attempt),
             Err(PullError::Read(_)) if term.is_none() => fail(&node, pull.context, PullError::NeedsLeader),
+            Err(PullError::Read(error)) => fail_read(&node, pull.context, error),
             Err(error) => fail(&node, pull.context, error),
         }
     };
@@ -235,7 +242,6 @@ fn read_messages(
     term: Option<u64>,
     attempt: Attempt,
 ) -> Step {
-    let header = &pull.context.header;
     let Some(limits) = limits_of(node, &pull.context) else {
         return fail(node, pull.context, PullError::TooMuchUnread);
     };
@@ -248,12 +254,14 @@ fn read_messages(
         Err(_) if term.is_none() && planned.is_before_log() => {
             fail(node, pull.context, PullError::NeedsLeader)
         }
-        Err(error) => {
-            let (queue, offset) = (header.queue_id, header.queue_offset);
-            warn!(topic = header.topic, queue, offset, %error, "failed to read messages for a pull");
-            fail(node, pull.context, PullError::Read(error.to_string()))
-        }
+        Err(error) => fail_read(node, pull.context, error.to_string()),
     }
+}
+
+fn fail_read(node: &Arc<Node>, context: PullContext, error: String) -> Step {
+    let PullRequest { topic, queue_id: queue, queue_offset: offset, .. } = &context.header;
+    warn!(topic, queue, offset, %error, "failed to read messages for a pull");
+    fail(node, context, PullError::Read(error))
 }
 
 /// Decides whether the result of a read is the pull's response.
@@ -382,8 +390,7 @@ async fn deliver_reset(node: Arc<Node>, pull: HeldPull, term: u64) -> Step {
 fn move_to(node: &Node, pull: HeldPull, next: i64) -> Step {
     let header = &pull.context.header;
     let (min, max) = node.group.queue_ends(&header.topic, header.queue_id);
-    let (status, requested) = (ReadStatus::OffsetReset, header.queue_offset);
-    let result = ReadResult { status, requested, next, min, max, messages: MessageBatch::default() };
+    let result = ReadResult::empty(ReadStatus::OffsetReset, header.queue_offset, next, min..max);
     Step::Ready { pull, result, term: node.group.serving_term() }
 }
 

@@ -416,6 +416,20 @@ async fn an_application_that_seeks_after_its_clients_first_pulls_goes_back() {
     group.cluster.finish().await.unwrap();
 }
 
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_pull_that_was_held_for_a_seek_commits_nothing() {
+    let (group, _) = roll_back_stores("rollback-held-commit").await;
+    let (cluster, client, queue) = (&group.cluster, RawClient::new(GROUP), &TestGroup::queues()[0]);
+    start_and_send(cluster, 10).await;
+    let addr = cluster.broker_addr(cluster.wait_until_idle().await);
+    let pull =
+        client.pull_request(queue, 5, 1).with("sysFlag", LITE_PULL | WITH_PROGRESS).with("commitOffset", 3);
+    client.call_ok(&addr, pull, REQUEST_TIMEOUT).await.unwrap();
+    assert_eq!(client.query_offset(&addr, queue, REQUEST_TIMEOUT).await.unwrap(), 5);
+    group.cluster.finish().await.unwrap();
+}
+
 async fn assert_seeks_go_back(cluster: &Cluster) {
     let queue = &TestGroup::queues()[0];
     cluster.wait_until_idle().await;

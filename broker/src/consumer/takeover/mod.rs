@@ -38,7 +38,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the first pull of a probation, or after a seek has begun, is delayed. Otherwise, a client's background pulls could
 /// reach the very offset that it is about to seek to. It is less than the timeout of a forwarded pull.
-const SEEK_GRACE: Duration = Duration::from_secs(1);
+pub const SEEK_GRACE: Duration = Duration::from_secs(1);
 
 /// Why an offset was not accepted.
 pub enum Doubt {

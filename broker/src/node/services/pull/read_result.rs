@@ -77,6 +77,18 @@ pub struct ReadResult {
 }
 
 impl ReadResult {
+    /// A result without messages, for a queue with these `offsets`.
+    pub fn empty(status: ReadStatus, requested: i64, next: i64, offsets: std::ops::Range<i64>) -> Self {
+        Self {
+            status,
+            requested,
+            next,
+            min: offsets.start,
+            max: offsets.end,
+            messages: MessageBatch::default(),
+        }
+    }
+
     /// Returns the response code for this result.
     pub fn code(&self) -> i32 {
         match self.status {
