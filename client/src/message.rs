@@ -143,6 +143,7 @@ impl Message {
         } else if self.property(properties::DELAY_TIME_LEVEL).is_some()
             || self.property(properties::TIMER_DELIVER_MS).is_some()
             || self.property(properties::TIMER_DELAY_MS).is_some()
+            || self.property(properties::TIMER_DELAY_SEC).is_some()
         {
             Some("is delayed")
         } else {
@@ -217,6 +218,7 @@ mod tests {
         assert!(Message::new("T", "x").batch_violation("T").is_none());
         assert!(Message::new("U", "x").batch_violation("T").is_some());
         assert!(Message::new("T", "x").with_delay_level(1).batch_violation("T").is_some());
+        assert!(Message::new("T", "x").with_property("TIMER_DELAY_SEC", "1").batch_violation("T").is_some());
         assert!(Message::new("%RETRY%g", "x").batch_violation("%RETRY%g").is_some());
     }
 }

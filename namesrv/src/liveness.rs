@@ -22,9 +22,13 @@ pub(crate) async fn watch(shared: Arc<Shared>, period: Duration, mut stopped: wa
         }
     }
     let save = tokio::task::spawn_blocking(move || shared.save_known_groups());
-    if !matches!(tokio::time::timeout(SAVE_TIMEOUT, save).await, Ok(Ok(Ok(())))) {
-        tracing::warn!("failed to save the list of broker groups before stopping");
-    }
+    let error = match tokio::time::timeout(SAVE_TIMEOUT, save).await {
+        Ok(Ok(Ok(()))) => return,
+        Ok(Ok(Err(error))) => error.to_string(),
+        Ok(Err(error)) => error.to_string(),
+        Err(error) => error.to_string(),
+    };
+    tracing::warn!(error, "failed to save the list of broker groups before stopping");
 }
 
 fn scan(shared: &Arc<Shared>) {

@@ -37,8 +37,12 @@ pub(crate) fn in_home(disk: &dyn Disk, name: &str) -> Option<PathBuf> {
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> anyhow::Result<Properties> {
     let (bytes, file) = (property_file::read_bytes(disk, path)?, path.display().to_string());
     let text = std::str::from_utf8(&bytes).with_context(|| format!("{file} is not UTF-8"))?;
-    let members: Map<String, Value> = serde_json::from_str(text.trim_start_matches('\u{feff}'))
-        .with_context(|| format!("{file} is not a JSON object"))?;
+    // RocketMQ's parser skips comments. Blank lines keep the line numbers.
+    let lines = text.trim_start_matches('\u{feff}').lines();
+    let text = Vec::from_iter(lines.map(|line| if line.trim_start().starts_with("//") { "" } else { line }))
+        .join("\n");
+    let members: Map<String, Value> =
+        serde_json::from_str(&text).with_context(|| format!("{file} is not a JSON object"))?;
     let mut properties = Properties::new();
     for (name, value) in members.iter().filter(|(_, value)| !value.is_null()) {
         let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -83,13 +83,14 @@ pub fn resolve(node: Arc<Node>, request: Arc<Request>, attempt: Attempt) -> BoxF
         let (reader, range) = (Arc::clone(&node), attempt.applied_index + 1..next_term_index);
         let searched = node.lookups.run(move || {
             let found = search(&reader.group.log, range, &|unit| identity.matches(unit), identity.count)?;
-            Ok::<_, SearchError>(found.and_then(|receipt| read_ack(&reader, &send, receipt)))
+            Ok::<_, SearchError>(found.map(|receipt| read_ack(&reader, &send, receipt)))
         });
         match searched.await {
             None => Resolution::Unknown("too many reads are waiting for the disk".to_owned()),
             Some(Err(error)) => Resolution::Unknown(error.to_string()),
             Some(Ok(None)) => Resolution::NotApplied,
-            Some(Ok(Some(ack))) => {
+            Some(Ok(Some(None))) => Resolution::Unknown("the message is stored, but unreadable".to_owned()),
+            Some(Ok(Some(Some(ack)))) => {
                 Resolution::Applied(Reply::from(response::ack_response(&node, &request, &ack)))
             }
         }

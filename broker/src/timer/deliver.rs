@@ -28,6 +28,8 @@ use crate::timer::record::{TimerReadError, TimerRecord, Undeliverable};
 
 /// How often to check for new and due records.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// Stands for the unknown due time of a purged record.
+const PURGED_DUE_MS: i64 = i64::MIN;
 /// How long to wait before retrying a record that is unreadable or claimed.
 const RETRY_DELAY_MS: i64 = 500;
 /// Limit on the messages delivered in one entry.
@@ -221,7 +223,7 @@ fn scan(node: &Node, mut due_queue: DueQueue, mut next: u64) -> io::Result<(DueQ
     let min = queue.min().0;
     while next < min {
         if !timers.is_completed(next) {
-            due_queue.push(i64::MIN, next);
+            due_queue.push(PURGED_DUE_MS, next);
         }
         next += 1;
     }
@@ -307,7 +309,7 @@ impl LeaderState {
                     node.stats.counter(stat::TIMER_DEQUEUE_NUMS, &topic).add(count);
                 }
                 let now_ms = monotonic_ms(node);
-                for offset in &taken {
+                for offset in taken.iter().filter(|offset| times[*offset] != PURGED_DUE_MS) {
                     node.services.timers.lateness.record(now_ms.saturating_sub(times[offset]).max(0) as u64);
                 }
                 debug!(count, log_index = receipt.log_index, "delivered timer messages");

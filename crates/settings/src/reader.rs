@@ -191,24 +191,6 @@ impl Reader {
         self.notices.push(Notice::Adjusted { key, value, place, effective: effective_value, allowed });
     }
 
-    /// Like [`Reader::integer`], but returns `None` if the property is unset or empty.
-    pub fn optional_integer(
-        &mut self,
-        name: &'static str,
-        range: RangeInclusive<u64>,
-        unit: &str,
-    ) -> Option<u64> {
-        let unit_suffix = if unit.is_empty() { String::new() } else { format!(" ({unit})") };
-        let allowed = format!("an integer from {} to {}{unit_suffix}", range.start(), range.end());
-        let parse = |text: &str| match text {
-            "" => Some(None),
-            _ => text.parse().ok().filter(|number| range.contains(number)).map(Some),
-        };
-        self.parsed(name, None, &allowed, parse, |value| {
-            value.map_or_else(String::new, |value| value.to_string())
-        })
-    }
-
     /// Reads one of a fixed set of case-sensitive words, and returns its associated value.
     pub fn one_of<T: Clone + PartialEq>(
         &mut self,
@@ -443,13 +425,9 @@ mod tests {
 
     #[test]
     fn values_are_typed_and_defaults_hold_where_nothing_is_set() {
-        let mut reader =
-            reader("port=80\non=TRUE\noff=0\nmode=SYNC\nlist = a; ;b\nname=x\nmaybe=7\nnothing=\nnone=");
+        let mut reader = reader("port=80\non=TRUE\noff=0\nmode=SYNC\nlist = a; ;b\nname=x\nnothing=");
         assert_eq!(reader.integer("port", 1, 1..=65535, ""), 80);
         assert_eq!(reader.integer("other", 9, 0..=10, "ms"), 9);
-        assert_eq!(reader.optional_integer("maybe", 0..=10, ""), Some(7));
-        assert_eq!(reader.optional_integer("never", 0..=10, ""), None);
-        assert_eq!(reader.optional_integer("none", 0..=10, ""), None);
         assert!(reader.bool("on", false));
         assert!(!reader.bool("off", true));
         assert!(reader.bool("unset", true));

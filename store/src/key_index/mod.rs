@@ -152,13 +152,13 @@ impl KeyIndex {
         })
     }
 
-    /// Adds one key of a message in memory, where queries see it at once. Offsets must not decrease between
-    /// calls. [`KeyIndex::write_out`] does the disk I/O.
-    pub fn put(&self, topic: &str, key: &str, offset: CommitlogOffset, store_timestamp_ms: u64) {
+    #[cfg(test)]
+    pub(crate) fn put(&self, topic: &str, key: &str, offset: CommitlogOffset, store_timestamp_ms: u64) {
         self.put_all([Entry { hash: hash(topic, key), offset, value: store_timestamp_ms }].into_iter());
     }
 
-    /// Adds a message's keys and light queues. A concurrent flush sees all of them or none.
+    /// Adds a message's keys and light queues in memory, where queries see them at once. A concurrent flush sees all of
+    /// them or none. Offsets must not decrease between calls. [`KeyIndex::write_out`] does the disk I/O.
     pub(crate) fn put_message(&self, view: &MessageView<'_>, offset: CommitlogOffset) {
         self.put_all(entries_of(view, offset));
     }

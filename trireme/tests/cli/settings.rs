@@ -54,7 +54,8 @@ fn a_name_server_reads_its_secret_from_a_utf_16_file() {
 fn a_security_setting_in_the_proxy_file_is_applied_or_stops_the_start() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("conf")).unwrap();
-    let enforcing = "\u{feff}{\r\n\"authenticationEnabled\": true, \"grpcServerPort\": 28081}";
+    let enforcing =
+        "\u{feff}{\r\n // a comment\r\n\"authenticationEnabled\": true, \"grpcServerPort\": 28081}";
     for (json, args, is_accepted, expected) in [
         (enforcing, "-p -pc conf/rmq-proxy.json", true, "accessMode=enforce\n"),
         (enforcing, "-p --enable-proxy", true, "grpcServerPort=28081\n"),
