@@ -115,10 +115,11 @@ async fn check_restore(cluster: &Cluster, id: usize, dir: &Path, moment: &Moment
     cluster.start_namesrv().await.unwrap();
     cluster.start_node(id).await.unwrap();
     let mut restored = digest(cluster, id, moment.log_index).await;
-    // A single node leads at once, and records the takeover in its tables.
-    if cluster.size() == 1 {
-        restored["tables"] = moment.digest["tables"].clone();
-    }
+    // They now have the time of the restore. The broker's simulation compares them without it.
+    assert_ne!(
+        std::mem::replace(&mut restored["tables"], moment.digest["tables"].clone()),
+        moment.digest["tables"]
+    );
     assert_eq!(restored, moment.digest);
 
     for other in cluster.members().into_iter().filter(|other| *other != id) {
