@@ -1,6 +1,7 @@
 //! Copying from one node whatever a backup lacks. It runs on the main thread and blocks on the disk, while the
 //! runtime downloads the next batch.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -133,6 +134,26 @@ pub(super) struct Copier<'a> {
 impl<'a> Copier<'a> {
     pub(super) fn new(waiter: &'a mut Waiter, writer: BackupWriter, platform: Platform) -> Self {
         Self { waiter, writer, copied_bytes: 0, committed: None, platform }
+    }
+
+    /// The start of the group's log, or of the first archived messages that none of the backup's parts has. The
+    /// backup's log may be their only copy.
+    pub(super) fn first_needed(&self, status: &SourceStatus, missing: &[PartId]) -> CommitlogOffset {
+        let mut copied =
+            if missing.is_empty() { Vec::new() } else { self.writer.parts().list().unwrap_or_default() };
+        copied.sort_unstable();
+        let (mut copied, mut at) = (copied.into_iter().peekable(), CommitlogOffset(0));
+        let log_from = self.writer.manifest().segments.first().map(|segment| segment.offset);
+        for part in missing.iter().filter(|part| Some(part.to) > log_from).collect::<BTreeSet<_>>() {
+            at = at.max(part.from);
+            while let Some(copy) = copied.next_if(|copy| copy.from <= at) {
+                at = at.max(copy.to);
+            }
+            if at < part.to {
+                return at;
+            }
+        }
+        CommitlogOffset(status.log_start)
     }
 
     /// Copies everything that `status` offers and the backup lacks, in log order, and commits it. `trusted_ms` is the

@@ -363,10 +363,10 @@ impl Session<'_, '_> {
                 status.node
             ));
         }
+        let parts = missing_parts(&self.storage.disk, &self.storage.dir, &status.parts);
+        let needed_from = self.copier.first_needed(status, &parts);
         // A backup on a full disk never catches up, but must learn what it may prune.
-        if trusted_ms.is_some_and(|at_ms| {
-            self.copier.writer.record_log_start(at_ms, store::CommitlogOffset(status.log_start))
-        }) {
+        if trusted_ms.is_some_and(|at_ms| self.copier.writer.record_log_start(at_ms, needed_from)) {
             self.copier.writer.commit()?;
         }
         // Prune first, since the disk may need the room.
@@ -375,7 +375,6 @@ impl Session<'_, '_> {
         }
         self.pruned_bytes +=
             self.copier.writer.record_parts(&status.parts, trusted_ms, self.args.horizon_ms(status))?;
-        let parts = missing_parts(&self.storage.disk, &self.storage.dir, &status.parts);
         let missing = missing_bytes(self.copier.writer.manifest(), status) + part_bytes(&parts);
         check_shared_disk(&self.platform, self.storage, status, missing)?;
         let is_shown = !self.has_caught_up || missing > BACKLOG_BYTES;

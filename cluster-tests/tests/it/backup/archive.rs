@@ -137,6 +137,7 @@ async fn a_part_that_no_node_has_fails_the_backup_but_the_others_are_copied() {
     cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
     update(&group, "-t audit -a +retention.time=365d", 0, &[]).await;
     send(&group, &Queue { topic: "audit".into(), queue_id: 0 }, 140).await;
+    json(cluster, "to early").await;
     wait_for_usage(&group, "audit", |usage| usage["topics"][0]["archivedBytes"].as_u64() > Some(200_000))
         .await;
     let dirs = [0, 1, 2].map(|id| cluster.store_dir(id).join("commitlog/archive"));
@@ -152,6 +153,15 @@ async fn a_part_that_no_node_has_fails_the_backup_but_the_others_are_copied() {
     assert_fails(cluster, "verify b", "have not been copied").await;
     assert!(json(cluster, "list b").await["ageMs"].is_null());
     assert!(parts_in(&cluster.dir().join("b/archive")).is_superset(&parts));
+
+    // This backup's log now has the only copy. Each run lasts longer than it keeps.
+    for _ in 0..2 {
+        assert_fails(cluster, "to early --wait 2 --keep 1s", "run the command again").await;
+    }
+    assert_eq!(json(cluster, "list early").await["chains"][0]["firstIndex"], 0);
+    assert_fails(cluster, "restore early --into trial", "when the backup was last complete").await;
+    let report = json(cluster, "restore early --into trial --without-uncopied").await;
+    assert!(report["warnings"].to_string().contains("of the archive"), "{report}");
     group.cluster.finish().await.unwrap();
 }
 

@@ -50,6 +50,9 @@ pub(super) struct RestoreArgs {
     /// Restore the messages of a backup that has lost its checkpoints, and with them its users and access mode.
     #[arg(long)]
     without_state: bool,
+    /// Restore although some archive files were never copied, and lose their messages.
+    #[arg(long)]
+    without_uncopied: bool,
     /// Print what would be restored, and write nothing.
     #[arg(long)]
     plan: bool,
@@ -70,6 +73,9 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         "the backup has lost the state that its log starts from, so the restored group could lack users, topics, offsets \
          and its accessMode, and serve anyone; pass --without-state to restore its messages anyway"
     );
+    if !args.without_uncopied {
+        check_archive(&plan, backup.manifest())?;
+    }
     plan.restored_at_ms = Some(platform.clock.wall_ms());
     if !args.keep_group_address {
         plan.clear_group_address();
@@ -110,6 +116,21 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         Report { group, store: &config.storage.root, target, plan: &plan, status, used_percent, future_ms };
     text::print(args.json, &report.json(), &report.lines());
     Ok(ExitCode::SUCCESS)
+}
+
+/// A slightly earlier point often has the same messages, in the log or in the parts that were merged since.
+fn check_archive(plan: &Plan, manifest: &Manifest) -> anyhow::Result<()> {
+    let missing: u64 = plan.archive.uncopied().iter().map(|id| id.bytes).sum();
+    let caught_up_ms = manifest.segments.iter().filter_map(|copy| copy.caught_up_ms).max();
+    let advice = caught_up_ms
+        .map(|ms| format!("try --at \"{}\", when the backup was last complete, or ", text::exact_time(ms)));
+    ensure!(
+        missing == 0,
+        "this point needs {} of archive files that were never copied; {}pass --without-uncopied to lose their messages",
+        bytes(missing),
+        advice.unwrap_or_default()
+    );
+    Ok(())
 }
 
 fn archive_location(url: &str, backup: &Backup, config: &BrokerConfig) -> anyhow::Result<bucket::Location> {
