@@ -67,10 +67,18 @@ pub(crate) async fn discard_log(
     Ok(())
 }
 
-/// Whether every other voter can apply committed entries and could become the leader.
+/// Whether every other voter can apply committed entries, and one of them could lead. The others may be waiting for
+/// this node before they copy what they lack.
 async fn other_voters_are_healthy(network: &Network, raft: &RaftHandle) -> bool {
     let voters: Vec<NodeId> = raft.metrics().borrow_watched().membership_config.voter_ids().collect();
     let others = voters.into_iter().filter(|id| id != raft.node_id());
-    let responses = join_all(others.map(|id| network.check_may_lead(id, REQUEST_TIMEOUT))).await;
-    !responses.is_empty() && responses.iter().all(Result::is_ok)
+    let check = |id| async move {
+        if network.check_may_lead(id, REQUEST_TIMEOUT).await.is_ok() {
+            return Some(true);
+        }
+        let (health, _) = network.request_health(id, REQUEST_TIMEOUT).await.ok()?;
+        (health.is_caught_up && health.unfit.is_none()).then_some(false)
+    };
+    let may_lead = join_all(others.map(check)).await;
+    may_lead.contains(&Some(true)) && !may_lead.contains(&None)
 }

@@ -76,6 +76,26 @@ async fn a_leader_keeps_serving_while_an_entry_for_a_follower_is_damaged() {
     }
 }
 
+#[tokio::test]
+async fn an_unrepairable_log_is_discarded_although_a_peer_prefers_to_follow() {
+    let mut group = Group::start(3);
+    write_commands(&group, 30).await;
+    let (damaged, leader) = (group.settle().await.commands[12].0, group.leader().await);
+    let (victim, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let offset = entry_offset(&group, victim, damaged);
+    group.node(other).set_prefers_to_follow(Some("it is a partial copy".into()));
+    group.crash(victim).await;
+    corrupt(&group, victim, offset, 60);
+    group.start_node(victim);
+    let reason = wait_for("the log to be discarded", || {
+        let (log, view) = (group.node(victim).log(), group.view(victim));
+        log.damage().iter().for_each(|damage| log.set_lost(&damage.range, true));
+        view.fatal.clone().ok_or(view)
+    })
+    .await;
+    assert!(reason.contains("starts with an empty log"), "{reason}");
+}
+
 /// Damage above the checkpoint is found at startup. Nothing is truncated, and the node reports why applying
 /// is paused.
 #[tokio::test]
