@@ -182,6 +182,18 @@ impl RestoredLog {
         self.append_draft(EntryKind::Command, 0, BytesMut::from(Bytes::from(command)))
     }
 
+    /// Raises the feature level, unless it is that high already.
+    ///
+    /// # Errors
+    /// If the disk fails, or this build does not support the level.
+    pub fn raise_level(&mut self, level: u16) -> Result<(), RebuildError> {
+        if level <= self.feature_level {
+            return Ok(());
+        }
+        let raise = codec::encode(&GroupChange::RaiseLevel(level)).map_err(io::Error::other)?;
+        self.append_draft(EntryKind::Group, 0, BytesMut::from(&raise[..]))
+    }
+
     /// Appends and applies `count` message units, which get new offsets but keep their store times, unless those decrease.
     ///
     /// # Errors

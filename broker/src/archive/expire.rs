@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::arrivals::Arrivals;
 use super::change::{ArchiveError, Writer};
-use crate::config::live::RESTORED_AT;
+use crate::config::live::restored_at_ms;
 use crate::housekeeping::retention_pins::PinnedQueue;
 use crate::housekeeping::{profiles, relocate, retention};
 use crate::node::{Node, deleted_unread};
@@ -51,14 +51,13 @@ fn find_starts(
     is_log_due: bool,
 ) -> io::Result<ByQueue<u64>> {
     let (mut starts, log_start) = (ByQueue::new(), node.group.log_start());
-    let restored_ms =
-        node.group.tables().properties().get(RESTORED_AT).and_then(|ms| ms.parse().ok()).unwrap_or(0);
+    let restored_ms = restored_at_ms(node.group.tables().properties());
     // Otherwise the messages of an old backup would expire before anyone could read them.
     let is_past_grace =
         |age_ms: &u64| node.now_ms().saturating_sub(restored_ms) >= node.log_retention_ms().min(*age_ms);
     for (topic, retention) in limited {
         let age_ms =
-            retention.time_ms.or(is_log_due.then(|| retention.reserve_ms.max(node.log_retention_ms())));
+            (retention.is_promised() || is_log_due).then(|| retention.age_ms(node.log_retention_ms()));
         let before = age_ms.filter(is_past_grace).zip(clock).map(|(age_ms, (now_ms, arrivals))| {
             let below = arrivals.end_at(node.monotonic().saturating_sub(Duration::from_millis(age_ms)));
             (
@@ -71,7 +70,7 @@ fn find_starts(
             .filter(|size| !size.is_estimate)
             .zip(retention.bytes)
             .map_or(0, |(size, max)| size.bytes.saturating_sub(max));
-        let queues = expiry::starts(node, &topic, Limits { before, excess_bytes });
+        let (queues, _) = expiry::starts(node, &topic, Limits { before, excess_bytes });
         starts.insert(topic, queues);
     }
     // The sizes are out of date if a segment was deleted meanwhile.

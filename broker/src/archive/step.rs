@@ -11,7 +11,8 @@ use store::{CommitlogOffset, ConsumeQueue, QueueOffset, QueueUnit};
 
 use super::change::{ArchiveError, PART_BYTES, Writer, part_bytes};
 use crate::access::HOLDING_TOPICS;
-use crate::housekeeping::{log_start, retention};
+use crate::housekeeping::retention_pins::relocatable_below;
+use crate::housekeeping::{log_start, relocate, retention};
 use crate::node::Node;
 use crate::pull::verify::{self, VerifiedEntry};
 use crate::state::TopicConfig;
@@ -61,6 +62,14 @@ pub(super) async fn advance(
         (part, source) =
             node.run_blocking(move |node| Ok((source.next_part(node, version)?, source))).await?;
         writer.add(&mut change, part).await?;
+    }
+    // Archiving takes long enough for a consumer to lease what is about to be deleted.
+    for pinned in node.run_blocking(move |node| relocatable_below(node, to)).await? {
+        if decided.get(&pinned.topic) == Some(&false)
+            && !relocate::copy(&node, writer.term, pinned, || true).await?
+        {
+            return Err(ArchiveError::Outdated);
+        }
     }
     if decide().iter().any(|(topic, is_kept)| *is_kept && decided.get(topic) == Some(&false)) {
         return Err(ArchiveError::Outdated);

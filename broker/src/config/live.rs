@@ -50,13 +50,18 @@ pub const CHANGEABLE: [&str; 31] = [
     "transactionTimeOut",
 ];
 
-/// The replicated property with the time of the last restore that found anything that may expire, in milliseconds.
+/// The replicated property with the time of the last restore, in milliseconds.
 pub const RESTORED_AT: &str = "restoredAtMs";
 
 /// The replicated property that lists the log's recent fork points as JSON; see `consumer/takeover/`.
 pub const FORK_POINTS: &str = "logForkPoints";
 /// The same for the verified consumers, below the feature level of their table.
 pub const STASHED_VERIFICATIONS: &str = "logVerifications";
+
+/// The value of [`RESTORED_AT`], or 0.
+pub fn restored_at_ms(properties: &BTreeMap<String, String>) -> u64 {
+    properties.get(RESTORED_AT).and_then(|ms| ms.parse().ok()).unwrap_or(0)
+}
 
 /// Whether a replicated property is the broker's own record, rather than an operator's setting.
 pub fn is_internal(name: &str) -> bool {

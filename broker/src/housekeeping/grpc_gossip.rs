@@ -3,11 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use platform::watch;
 use raft::{NodeId, PeerView};
-use store::codec;
 
 use crate::node::Node;
 use crate::node::grpc_addresses::AddressTable;
@@ -64,9 +62,8 @@ async fn exchange(node: &Node, peer: &PeerView) -> bool {
 }
 
 async fn call(node: &Node, peer: NodeId) -> Option<AddressTable> {
-    let request = codec::encode(&PeerRequest::GrpcAddresses(node.services.grpc_addresses.table())).ok()?;
-    let response = node.group.raft.call_peer(peer, Bytes::from(request), RESPONSE_TIMEOUT).await.ok()?;
-    match codec::decode(&response).ok()? {
+    let request = PeerRequest::GrpcAddresses(node.services.grpc_addresses.table());
+    match node.call_peer(peer, &request, RESPONSE_TIMEOUT).await? {
         PeerResponse::GrpcAddresses(theirs) => Some(theirs),
         _ => None,
     }

@@ -178,12 +178,9 @@ async fn reconcile_log_start(node: &Node) {
 
 /// The first offset that any voter has, or `None` unless all of them respond.
 async fn first_held(node: &Node) -> Option<CommitlogOffset> {
-    let ask = async |peer| {
-        let request = codec::encode(&PeerRequest::Status).ok()?.into();
-        match codec::decode(&node.group.raft.call_peer(peer, request, STATUS_TIMEOUT).await.ok()?).ok()? {
-            PeerResponse::Status { log_min, .. } => Some(CommitlogOffset(log_min)),
-            _ => None,
-        }
+    let ask = async |peer| match node.call_peer(peer, &PeerRequest::Status, STATUS_TIMEOUT).await? {
+        PeerResponse::Status { log_min, .. } => Some(CommitlogOffset(log_min)),
+        _ => None,
     };
     let mut others = node.group.views.borrow().voters.clone();
     others.retain(|id| *id != node.group.node_id());

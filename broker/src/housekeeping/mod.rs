@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `access_changes.rs` | reauthorizes clients when users or permissions change |
 //! | `address_probe.rs` | checks that the group's address works |
+//! | `backup_hold.rs` | delays retention for running backups |
 //! | `clock_watch.rs` | detects wall clock jumps |
 //! | `conditions.rs` | classifies the members for the judgment of health |
 //! | `disk.rs` | keeps a disk reserve for Raft's own writes and for releasing pins |
@@ -13,12 +14,14 @@
 //! | `idle_clients.rs` | disconnects clients that stopped sending heartbeats |
 //! | `log_start.rs` | trims queues, index and segments to the replicated log start |
 //! | `member_change.rs` | drains a node that is leaving the group, and notices a change that stalls |
+//! | `own_file.rs` | checks this node's file against its group |
 //! | `pause_detector.rs` | discards stale requests after the process was paused |
 //! | `peer_clocks.rs` | corrects the monotonic clock after a suspension |
 //! | `periodic.rs` | runs the ten-second tasks, in order |
 //! | `prefer_leader.rs` | transfers leadership to the preferred node |
 //! | `profiles.rs` | compares the voters' settings, disks and clocks |
 //! | `queue_flush.rs` | writes the consume queues and the key index to disk |
+//! | `quota_events.rs` | records an event when a quota refuses sends |
 //! | `rates.rs` | samples traffic, latency and consumer lag every second, and copies the peers' samples |
 //! | `registration/` | registers with the name servers |
 //! | `relocate.rs` | copies half messages and popped messages out of expiring segments |

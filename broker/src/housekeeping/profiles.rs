@@ -9,7 +9,6 @@ use platform::watch;
 use protocol::{Command, RequestCode};
 use raft::{NodeId, PeerView, node_name};
 use store::backup::DiskUsage;
-use store::codec;
 use tracing::{info, warn};
 
 use crate::config::safety::{self, SafetySettings};
@@ -121,9 +120,8 @@ async fn query(node: &Node, peer: &PeerView) -> Option<(NodeId, Profile)> {
     {
         return None;
     }
-    let (request, before_ms) = (codec::encode(&PeerRequest::Profile).ok()?, node.now_ms());
-    let response = node.group.raft.call_peer(peer.id, request.into(), RESPONSE_TIMEOUT).await.ok()?;
-    match codec::decode(&response).ok()? {
+    let before_ms = node.now_ms();
+    match node.call_peer(peer.id, &PeerRequest::Profile, RESPONSE_TIMEOUT).await? {
         PeerResponse::Profile(json) => {
             Some((peer.id, serde_json::from_str::<Profile>(&json).ok()?.received(before_ms, node.now_ms())))
         }

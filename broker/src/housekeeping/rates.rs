@@ -9,7 +9,6 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use platform::watch;
 use raft::{NodeId, node_name};
-use store::codec;
 use web::views::Sample;
 
 use crate::catalog::total_lag;
@@ -88,9 +87,10 @@ async fn copy_peers(node: &Node, mut ticks: Ticks) {
 
 /// Returns the peer and the time of its last sample. The first call also restores what this node had before it restarted.
 async fn copy(node: &Node, peer: NodeId, since_ms: Option<u64>) -> Option<(NodeId, u64)> {
-    let request = codec::encode(&PeerRequest::Rates { since_ms }).ok()?;
-    let response = node.group.raft.call_peer(peer, request.into(), INTERVAL).await.ok()?;
-    let PeerResponse::Rates(json) = codec::decode(&response).ok()? else { return None };
+    let PeerResponse::Rates(json) = node.call_peer(peer, &PeerRequest::Rates { since_ms }, INTERVAL).await?
+    else {
+        return None;
+    };
     let (copies, name): (BTreeMap<String, Vec<Sample>>, _) =
         (serde_json::from_str(&json).ok()?, node_name(peer));
     for sample in copies.get(&name)? {

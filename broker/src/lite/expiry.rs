@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use store::{CommitlogOffset, QueueOffset};
 
-use crate::config::live::RESTORED_AT;
+use crate::config::live::restored_at_ms;
 use crate::housekeeping::profiles::is_clock_trusted;
 use crate::light::expiry::{BATCH_ROWS, horizon};
 use crate::node::Node;
@@ -32,9 +32,9 @@ pub async fn sweep(node: &Arc<Node>, term: u64) -> io::Result<()> {
 /// A lite topic has expired if its last message was stored before this time. A restore counts as a message.
 fn idle_before_ms(node: &Node, tables: &Tables, topic: &str) -> Option<i64> {
     let age_ms = u64::from(tables.topic(topic)?.lite_expiry_minutes()?) * 60_000;
-    let before_ms = node.now_ms().saturating_sub(age_ms.max(node.live().messages.lite_expiry_ms_min)) as i64;
-    let restored_ms = tables.properties().get(RESTORED_AT).and_then(|ms| ms.parse().ok()).unwrap_or(0);
-    (restored_ms < before_ms).then_some(before_ms)
+    let before_ms = node.now_ms().saturating_sub(age_ms.max(node.live().messages.lite_expiry_ms_min));
+    let restored_ms = restored_at_ms(tables.properties());
+    (restored_ms < before_ms).then_some(before_ms as i64)
 }
 
 /// Like [`horizon`], but follows the topic's own retention into the log. It holds for the messages that `tables` has.

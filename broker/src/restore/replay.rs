@@ -22,7 +22,6 @@ use super::upload::Uploader;
 use crate::config::BrokerConfig;
 use crate::config::live::RESTORED_AT;
 use crate::state::lite::change::{ChangeLiteTopics, LiteChange, Settlement};
-use crate::state::retention::Retention;
 use crate::state::{AdvanceLogStart, Change, LOG_START_SINCE};
 
 /// Bytes of entries that are written at a time.
@@ -105,7 +104,7 @@ impl NewStore<'_> {
             open_transactions: self.tables.read().half_messages().count() as u64,
         };
         self.drop_lite_clients()?;
-        self.amend(outcome)?;
+        self.amend()?;
         self.close()?;
         Ok(outcome)
     }
@@ -133,20 +132,14 @@ impl NewStore<'_> {
     }
 
     /// Appends the log start and the properties in which the new group differs from the old one.
-    fn amend(&mut self, outcome: Outcome) -> Result<(), RestoreError> {
+    fn amend(&mut self) -> Result<(), RestoreError> {
         let first = self.log.reader().ends().min;
         if first > self.tables.read().log_start() && self.log.feature_level() >= LOG_START_SINCE {
             self.append_effect(&AdvanceLogStart { offset: first.0 })?;
         }
         let mut properties = self.source.plan.properties.clone();
         properties.retain(|name, value| self.tables.read().properties().get(name) != Some(value));
-        let has_retention = self.tables.read().topics().any(|topic| {
-            Retention::of(&topic.attributes).is_promised() || topic.lite_expiry_minutes().is_some()
-        });
-        let may_expire =
-            outcome.open_transactions > 0 || has_retention || self.source.plan.archive.bytes() > 0;
-        let time = self.source.plan.restored_at_ms.filter(|_| may_expire);
-        properties.extend(time.map(|ms| (RESTORED_AT.to_owned(), ms.to_string())));
+        properties.extend(self.source.plan.restored_at_ms.map(|ms| (RESTORED_AT.to_owned(), ms.to_string())));
         if properties.is_empty() {
             return Ok(());
         }

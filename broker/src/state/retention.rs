@@ -31,6 +31,11 @@ impl Retention {
         }
     }
 
+    /// The age at which its messages expire, if the log's do at `log_ms`.
+    pub fn age_ms(self, log_ms: u64) -> u64 {
+        self.time_ms.unwrap_or(self.reserve_ms.max(log_ms))
+    }
+
     /// Whether it has a time or a size of its own.
     pub fn has_limit(self) -> bool {
         self.time_ms.or(self.bytes).is_some()

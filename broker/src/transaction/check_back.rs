@@ -27,7 +27,7 @@ use super::record::{self, RecordError};
 use super::schedule::{CheckIntervals, CheckSchedule};
 use crate::access::push::may_check_back;
 use crate::clients::push;
-use crate::config::live::RESTORED_AT;
+use crate::config::live::restored_at_ms;
 use crate::node::Node;
 use crate::node::clients::wire::Push;
 use crate::node::clients::{ClientInfo, Endpoint};
@@ -365,7 +365,7 @@ fn next_action(node: &Node, half: i64) -> Option<CheckAction> {
         return give_up(GiveUpReason::TooManyChecks(checks));
     }
     // No producer could be asked while it was in a backup.
-    let restored_ms = tables.properties().get(RESTORED_AT).and_then(|ms| ms.parse().ok()).unwrap_or(0);
+    let restored_ms = restored_at_ms(tables.properties());
     let age_ms = node.now_ms().saturating_sub((row.stored_ms.max(0) as u64).max(restored_ms));
     // Do not trust the age after a clock jump.
     if age_ms > retention_ms(node) && node.clock_jumped_ms.load(Ordering::Relaxed) == 0 {

@@ -1,5 +1,6 @@
 //! Finds the messages that a topic's retention no longer covers. Everything here may block on the disk.
 
+use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::io;
@@ -28,15 +29,17 @@ pub struct Limits {
     pub excess_bytes: u64,
 }
 
-/// Returns the new start of each of the topic's queues that has expired messages.
-pub fn starts(node: &Node, topic: &str, limits: Limits) -> BTreeMap<u32, u64> {
-    let queues = node.group.queues_of(topic);
-    let by_size = starts_by_size(&queues, limits.excess_bytes);
+/// Returns the new start of each of the topic's queues that has expired messages, and whether a failed read may have
+/// hidden more.
+pub fn starts(node: &Node, topic: &str, limits: Limits) -> (BTreeMap<u32, u64>, bool) {
+    let (queues, has_failed) = (node.group.queues_of(topic), Cell::new(false));
+    let by_size = starts_by_size(&queues, limits.excess_bytes, &has_failed);
     let starts = queues.iter().zip(by_size).filter_map(|(queue, start)| {
-        let start = limits.before.map_or(start, |before| start_by_age(node, queue, start, before));
+        let start =
+            limits.before.map_or(start, |before| start_by_age(node, queue, start, before, &has_failed));
         (start > queue.min().0).then_some((queue.queue_id(), start))
     });
-    starts.collect()
+    (starts.collect(), has_failed.get())
 }
 
 /// A message that cannot be read counts as young, so the result always follows one that is known to be old.
@@ -45,12 +48,16 @@ fn start_by_age(
     queue: &ConsumeQueue,
     from: u64,
     (before_ms, below): (u64, CommitlogOffset),
+    has_failed: &Cell<bool>,
 ) -> u64 {
     let is_old = |at| {
-        let unit = queue.unit(QueueOffset(at)).ok()??;
+        let unit = queue.unit(QueueOffset(at)).inspect_err(|_| has_failed.set(true)).ok()??;
         Some(
             unit.offset < below
-                && store::store_timestamp(queue, &node.group.log, QueueOffset(at)).ok()?? < before_ms,
+                && store::store_timestamp(queue, &node.group.log, QueueOffset(at))
+                    .inspect_err(|_| has_failed.set(true))
+                    .ok()??
+                    < before_ms,
         )
     };
     let (archive, key) = (&node.group.archive, (queue.topic(), queue.queue_id()));
@@ -81,7 +88,7 @@ fn start_by_age(
 }
 
 /// Takes the oldest messages of all queues in log order. It stops at one that cannot be read.
-fn starts_by_size(queues: &[Arc<ConsumeQueue>], mut excess_bytes: u64) -> Vec<u64> {
+fn starts_by_size(queues: &[Arc<ConsumeQueue>], mut excess_bytes: u64, has_failed: &Cell<bool>) -> Vec<u64> {
     let mut starts: Vec<_> = queues.iter().map(|queue| queue.min().0).collect();
     let mut ahead = vec![VecDeque::<QueueUnit>::new(); queues.len()];
     // A queue's first turn only reads its first unit.
@@ -94,7 +101,10 @@ fn starts_by_size(queues: &[Arc<ConsumeQueue>], mut excess_bytes: u64) -> Vec<u6
             (excess_bytes, budget, starts[index]) = (rest, budget - 1, starts[index] + 1);
         }
         if ahead[index].is_empty() {
-            let Ok(units) = queues[index].read(QueueOffset(starts[index]), READ_UNITS) else { break };
+            let Ok(units) = queues[index].read(QueueOffset(starts[index]), READ_UNITS) else {
+                has_failed.set(true);
+                break;
+            };
             ahead[index] = units.into();
         }
         heads.extend(ahead[index].front().map(|unit| Reverse((Some(unit.offset), index))));
@@ -107,21 +117,21 @@ fn starts_by_size(queues: &[Arc<ConsumeQueue>], mut excess_bytes: u64) -> Vec<u6
 /// # Errors
 /// If a topic cannot be measured.
 pub fn preview(node: &Node, topic: &str, retention: Retention) -> io::Result<ExpiryPreview> {
-    let (age_ms, below) = match retention.time_ms {
-        Some(time_ms) => (time_ms, CommitlogOffset(u64::MAX)),
-        None => (retention.reserve_ms.max(node.log_retention_ms()), node.group.log_start()),
-    };
+    let age_ms = retention.age_ms(node.log_retention_ms());
+    let below = if retention.is_promised() { CommitlogOffset(u64::MAX) } else { node.group.log_start() };
     let (tables, before) = (node.group.tables().clone(), Some((node.now_ms().saturating_sub(age_ms), below)));
     let is_affected = |name: &&String| {
         names::parts_of_pop_retry_topic(name).map_or(name.as_str(), |(_, origin)| origin) == topic
     };
-    let mut new_starts = ByQueue::new();
+    let (mut new_starts, mut preview) = (ByQueue::new(), ExpiryPreview::default());
     for name in tables.topics().map(|topic| &topic.name).filter(is_affected) {
         let bytes = topics::measure_one(node, name)?.map_or(0, |usage| usage.bytes);
         let excess_bytes = retention.bytes.map_or(0, |max| bytes.saturating_sub(max));
-        new_starts.insert(name.clone(), starts(node, name, Limits { before, excess_bytes }));
+        let (starts, has_failed) = starts(node, name, Limits { before, excess_bytes });
+        new_starts.insert(name.clone(), starts);
+        preview.is_lower_bound |= has_failed;
     }
-    let (expiring, mut preview) = (expiring(node, &new_starts), ExpiryPreview::default());
+    let expiring = expiring(node, &new_starts);
     for (name, _, offsets) in rows(&expiring) {
         *(if name == topic { &mut preview.messages } else { &mut preview.retries }) +=
             offsets.end.saturating_sub(offsets.start);
@@ -129,7 +139,7 @@ pub fn preview(node: &Node, topic: &str, retention: Retention) -> io::Result<Exp
     for (subscription, count) in deleted_unread::count_within(&tables, &expiring) {
         *preview.unread.entry(subscription.group).or_default() += count;
     }
-    preview.is_lower_bound = (retention.bytes.is_some()
+    preview.is_lower_bound |= (retention.bytes.is_some()
         && preview.messages.max(preview.retries) >= BUDGET_MESSAGES)
         || !node.group.archive.is_complete()
         || node.group.lacks_retained_messages();

@@ -8,11 +8,13 @@ use futures_util::future::join_all;
 use raft::{Candidate, NodeId, node_name};
 use serde::{Deserialize, Serialize};
 
+use crate::archive::bucket::link::access_error;
 use crate::config::safety::SafetySettings;
 use crate::housekeeping::shortage::SHORT_PERCENT;
 use crate::housekeeping::{profiles, registration};
 use crate::node::services::profiles::Profile;
 use crate::node::{Node, standing};
+use crate::state::archive::BucketLink;
 
 /// What a plan lists as checked.
 pub(super) const CHECKS: [&str; 8] =
@@ -30,6 +32,8 @@ struct Probe {
     links: BTreeMap<NodeId, String>,
     /// The leader's client address, if the node is to look for it at its name servers.
     leader_addr: Option<String>,
+    /// The bucket to read.
+    bucket: Option<BucketLink>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -39,6 +43,7 @@ struct ProbeResult {
     is_client_addr_open: bool,
     broken_links: Vec<String>,
     name_servers: NameServerErrors,
+    bucket_error: Option<String>,
 }
 
 /// Each name server of a node, and why the node could not register there beside the leader.
@@ -46,7 +51,7 @@ type NameServerErrors = BTreeMap<String, Option<String>>;
 
 /// Serves the leader's probe. Returns `None` if it is malformed.
 pub async fn answer_probe(node: &Node, request: &[u8]) -> Option<Bytes> {
-    let Probe { links, leader_addr } = serde_json::from_slice(request).ok()?;
+    let Probe { links, leader_addr, bucket } = serde_json::from_slice(request).ok()?;
     let links = join_all(links.into_iter().take(LINKS_MAX).map(|(id, addr)| async move {
         let error = node.group.raft.link_error(id, &addr).await?;
         Some(format!(
@@ -55,14 +60,19 @@ pub async fn answer_probe(node: &Node, request: &[u8]) -> Option<Bytes> {
             node_name(id)
         ))
     }));
-    let (links, name_servers, is_client_addr_open) =
-        tokio::join!(links, try_name_servers(node, leader_addr.as_deref()), reaches_own_addr(node));
+    let (links, name_servers, is_client_addr_open, bucket_error) = tokio::join!(
+        links,
+        try_name_servers(node, leader_addr.as_deref()),
+        reaches_own_addr(node),
+        access_error(node, bucket.as_ref())
+    );
     let result = ProbeResult {
         profile: profiles::own(node),
         client_addr: node.config.network.advertised_addr(),
         is_client_addr_open,
         broken_links: links.into_iter().flatten().collect(),
         name_servers,
+        bucket_error,
     };
     serde_json::to_vec(&result).ok().map(Bytes::from)
 }
@@ -110,24 +120,32 @@ pub async fn check_candidate(node: &Node, candidate: &Candidate) -> Option<Strin
         |id: NodeId| id == own_id || view.peers.iter().any(|peer| peer.id == id && peer.health.is_some());
     let mut links = standing::peer_addrs(&node.config.quorum, &view);
     links.retain(|id, _| *id != candidate.id && candidate.voters.contains(id) && is_up(*id));
-    let inward = Probe { links: [(candidate.id, candidate.addr.clone())].into(), leader_addr: None };
-    let outward = Probe { links, leader_addr: Some(own_addr.clone()) };
+    let inward =
+        Probe { links: [(candidate.id, candidate.addr.clone())].into(), leader_addr: None, bucket: None };
+    let bucket = node.group.tables().archive().bucket().cloned();
+    let outward = Probe { links, leader_addr: Some(own_addr.clone()), bucket };
     let followers = outward.links.iter().filter(|(id, _)| **id != own_id && members.contains_key(id));
     let followers = join_all(followers.map(|(id, addr)| probe(node, *id, addr, &inward)));
-    let (result, followers, own_name_servers) = tokio::join!(
+    let (result, followers, own_name_servers, own_bucket_error) = tokio::join!(
         probe(node, candidate.id, &candidate.addr, &outward),
         followers,
-        try_name_servers(node, Some(&own_addr))
+        try_name_servers(node, Some(&own_addr)),
+        access_error(node, outward.bucket.as_ref())
     );
-    let ProbeResult { profile, client_addr, is_client_addr_open, broken_links, name_servers } = match result {
-        Ok(result) => result,
-        Err(error) => return Some(error.to_string()),
-    };
+    let ProbeResult { profile, client_addr, is_client_addr_open, broken_links, name_servers, bucket_error } =
+        match result {
+            Ok(result) => result,
+            Err(error) => return Some(error.to_string()),
+        };
     let mut problems = weaker_settings(node, &profile.settings);
     problems.extend(disk_problem(node, &profile, &members));
     // A part that no member has must not prevent a replacement.
     if members.values().any(|member| member.lacking_bytes < profile.lacking_bytes) {
         problems.push("it is still copying the archive".to_owned());
+    }
+    // Nor must an outage of the bucket.
+    if let Some(error) = bucket_error.filter(|_| own_bucket_error.is_none()) {
+        problems.push(format!("it cannot read the bucket ({error})"));
     }
     problems.extend(name_server_problem(&name_servers, &own_name_servers));
     let others = candidate.voters.iter().filter(|id| **id != candidate.id);

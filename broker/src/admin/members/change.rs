@@ -79,9 +79,9 @@ pub(super) async fn change_as_leader(
 
 /// Refuses to let a voter go whose disk the group depends on. If it is down, this says what is lost with it instead.
 async fn check_departure(node: &Node, change: &MemberChange) -> Result<Option<String>, MemberError> {
-    let (old, is_replaced) = match *change {
-        MemberChange::Remove { node } => (node, false),
-        MemberChange::Replace { old, new, .. } if old != new => (old, true),
+    let (old, successor) = match *change {
+        MemberChange::Remove { node } => (node, None),
+        MemberChange::Replace { old, new, .. } => (old, Some(new)),
         _ => return Ok(None),
     };
     let view = node.group.raft.view();
@@ -90,6 +90,13 @@ async fn check_departure(node: &Node, change: &MemberChange) -> Result<Option<St
     }
     let others: Vec<_> = view.voters.iter().copied().filter(|id| *id != old).collect();
     let partial = shortage::partial_copies(node).await;
+    let is_last_copy = !others.is_empty() && others.iter().all(|id| partial.contains(id));
+    let loss =
+        is_last_copy.then(|| format!("the old messages that only {} has would be lost", node_name(old)));
+    if successor == Some(old) {
+        return Ok(loss.map(|loss| format!("unless its store moves with it, {loss}")));
+    }
+    let is_replaced = successor.is_some();
     let is_short = |id: &NodeId| {
         let health = view.peers.iter().find(|peer| peer.id == *id).and_then(|peer| peer.health.as_ref());
         partial.contains(id)
@@ -106,10 +113,7 @@ async fn check_departure(node: &Node, change: &MemberChange) -> Result<Option<St
     } else if !is_replaced && shortage::would_force_deletion(node, &others).await {
         "is needed for a majority with disk space; without it, the group would delete unexpired messages"
     } else {
-        let is_last_copy = is_down && others.iter().all(|id| partial.contains(id));
-        return Ok(
-            is_last_copy.then(|| format!("the old messages that only {} has would be lost", node_name(old)))
-        );
+        return Ok(loss.filter(|_| is_down));
     };
     let hint = "First replace the nodes that are short of space, or free their disks.".to_owned();
     Err(MemberError::Refused { reason: format!("{} {reason}", node_name(old)), hint: Some(hint) })

@@ -149,11 +149,20 @@ pub(in crate::archive) async fn prepare(node: &Node, url: &str, check: CopyCheck
 
 /// Serves [`PeerRequest::CheckBucket`].
 pub async fn handle_check(node: &Node, link: &BucketLink, number: u64) -> PeerResponse {
-    let read = async { read_marker(&*node.services.object_storage.open(link)?, &check_name(number)).await };
-    match timeout(READ_TIMEOUT, read).await.unwrap_or_else(|_| Err(no_response(READ_TIMEOUT))) {
+    match read_at_link(node, link, &check_name(number)).await {
         Ok(()) => PeerResponse::Accepted,
         Err(error) => PeerResponse::Failed(error.to_string()),
     }
+}
+
+/// Why this node cannot read the bucket of `link`, which its own tables may not have yet.
+pub async fn access_error(node: &Node, link: Option<&BucketLink>) -> Option<String> {
+    Some(read_at_link(node, link?, MARKER).await.err()?.to_string())
+}
+
+async fn read_at_link(node: &Node, link: &BucketLink, name: &str) -> io::Result<()> {
+    let read = async { read_marker(&*node.services.object_storage.open(link)?, name).await };
+    timeout(READ_TIMEOUT, read).await.unwrap_or_else(|_| Err(no_response(READ_TIMEOUT)))
 }
 
 fn link_to(node: &Node, url: &str) -> io::Result<BucketLink> {

@@ -23,7 +23,7 @@ use crate::state::Change;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RECORDED_MAX: usize = 64;
 const HOUR: Duration = Duration::from_secs(3_600);
-/// A topic may keep its messages for longer than the log does, so a short `fileReservedTime` does not shorten the guard.
+/// A short retention does not shorten the guard.
 const LIFETIME_HOURS_MIN: u64 = 72;
 
 fn recorded(node: &Node) -> Vec<ForkPoint> {
@@ -117,8 +117,16 @@ async fn update_log(node: &Node, hour_old: Option<&[ForkPoint]>) -> Result<(), S
     }
     match hour_old.filter(|points| !points.is_empty() && *points == recorded(node)) {
         Some(points) => {
-            set_property(node, term, FORK_POINTS, &aged(points, node.live().storage.file_reserved_hours))
-                .await
+            let tables = node.group.tables().clone();
+            let longest_ms =
+                tables.topics().map(|topic| tables.retention(&topic.name).age_ms(0)).max().unwrap_or(0);
+            set_property(
+                node,
+                term,
+                FORK_POINTS,
+                &aged(points, node.live().storage.file_reserved_hours, longest_ms),
+            )
+            .await
         }
         None => Ok(()),
     }
@@ -146,11 +154,18 @@ fn update_state(node: &Node, before: &[ForkPoint], points: &[ForkPoint]) {
         .store(points.is_empty() && pending.is_none() && state.is_start_recorded.load(Acquire), Release);
 }
 
-/// Adds an hour, and drops the expired points. A consumer that stays away for longer loses messages to retention too.
-fn aged(points: &[ForkPoint], retention_hours: u64) -> Vec<ForkPoint> {
+/// Whether a point still matters to a topic that keeps its messages for `topic_ms`. A consumer that stays away for longer
+/// loses them to retention too.
+pub(super) fn is_alive(point: &ForkPoint, log_hours: u64, topic_ms: u64) -> bool {
+    let topic_hours = if point.is_takeover { topic_ms.div_ceil(HOUR.as_millis() as u64) } else { 0 };
+    point.age_hours < log_hours.max(topic_hours).max(LIFETIME_HOURS_MIN)
+}
+
+/// Adds an hour, and drops the expired points.
+fn aged(points: &[ForkPoint], log_hours: u64, topic_ms: u64) -> Vec<ForkPoint> {
     let older =
         points.iter().map(|point| ForkPoint { age_hours: point.age_hours.saturating_add(1), ..*point });
-    older.filter(|point| point.age_hours < retention_hours.max(LIFETIME_HOURS_MIN)).collect()
+    older.filter(|point| is_alive(point, log_hours, topic_ms)).collect()
 }
 
 /// Accounts for this node's start if a peer can. Returns whether a majority, and everyone who responds, has just started.
@@ -221,10 +236,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_takeover_lasts_as_long_as_the_longest_topic() {
+        let point = |age_hours, is_takeover| ForkPoint { is_takeover, age_hours, ..ForkPoint::default() };
+        assert_eq!(
+            aged(&[point(99, true), point(80, true), point(80, false)], 72, 100 * 3_600_000),
+            [point(81, true)]
+        );
+    }
+
+    #[test]
     fn a_point_lasts_as_long_as_retention_and_at_least_three_days() {
         for (retention_hours, lifetime) in [(0, 72), (100, 100)] {
             let hourly = std::iter::successors(Some(vec![ForkPoint::default()]), |points| {
-                Some(aged(points, retention_hours))
+                Some(aged(points, retention_hours, 0))
             });
             assert_eq!(hourly.take_while(|points| !points.is_empty()).count(), lifetime);
         }

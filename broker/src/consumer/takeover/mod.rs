@@ -180,7 +180,11 @@ async fn try_check(
         consumers.lock().probations.allows_commit(key, client, queue_offset, evidence.has_queried_stored)
     };
     let mut points = forks::current(node);
-    points.retain(|point| !point.precedes(evidence.group_verified));
+    let (log_hours, topic_ms) =
+        (node.live().storage.file_reserved_hours, node.group.tables().retention(key.1).age_ms(0));
+    points.retain(|point| {
+        fork_points::is_alive(point, log_hours, topic_ms) && !point.precedes(evidence.group_verified)
+    });
     let may_skip = queue_offset > position.stored.unwrap_or(0) && !is_on_course;
     let ends = if may_skip { queue_ends_at(node, key, &points).await } else { Vec::new() };
     let is_excused = |evidence: &Evidence| is_pull && position.is_excused(&ends, evidence);

@@ -222,6 +222,11 @@ impl Surveyor<'_> {
         if is_pending {
             self.admit(view)?;
             self.found.pending_bytes += view.unit.len() as u64;
+            if view.property(properties::INNER_MULTI_DISPATCH).is_some() {
+                let text =
+                    "delayed and transactional messages will reach their topics, but not their light queues";
+                self.found.concerns.count("pending-light-queues", text, 1);
+            }
         }
         match view.topic {
             names::TIMER_TOPIC => self.found.timers.add_timer(at, view, is_pending),

@@ -280,6 +280,13 @@ fn each_pending_message_is_imported_once() {
     assert_eq!(imported.concerns(), []);
 }
 
+#[test]
+fn a_pending_message_for_a_light_queue_is_a_concern() {
+    let mut store = with_pending_messages(false);
+    store.put(SCHEDULE_TOPIC, "light", "REAL_TOPIC=T REAL_QID=0 DELAY=1 INNER_MULTI_DISPATCH=%LMQ%a");
+    assert_eq!(store.import().unwrap().concerns(), [("pending-light-queues", Some(1))]);
+}
+
 /// For a longer run, set `FUZZ_ITERATIONS`.
 #[test]
 fn fuzzed_stores_are_refused_or_lose_no_message_silently() {

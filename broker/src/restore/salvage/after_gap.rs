@@ -48,6 +48,10 @@ impl Losses {
 /// Appends the entries after the chain.
 pub fn append(store: &mut NewStore<'_>) -> Result<(), RestoreError> {
     let (mut losses, plan, dir) = (Losses::default(), store.source.plan, store.source.backup.dir());
+    if !plan.after_gap.is_empty() {
+        // The level may have risen in the gap, and an older build must not open what follows.
+        store.log.raise_level(store.source.backup.manifest().group.feature_level).map_err(io_at(dir))?;
+    }
     // The relocated messages whose originals are lost, by their old positions. They go last, to keep the offsets simple.
     let mut orphans = BTreeMap::new();
     units::for_each_entry(store, &plan.after_gap, |store, entry, messages| {

@@ -26,7 +26,7 @@ impl Fixture {
     }
 
     /// A group with a few objects of the quiet topic, which no node has read yet.
-    async fn with_objects() -> Self {
+    pub(super) async fn with_objects() -> Self {
         let mut fixture = Self::linked(1).await;
         fixture.set("localRetentionTime=1s").await.unwrap();
         fixture.send_all(QUIET, 80).await;
@@ -455,6 +455,23 @@ async fn leadership_moves_to_the_only_node_that_may_upload() {
     }
     assert_eq!(fixture.leader().await.group.node_id(), writer);
     fixture.assert_quiet_is_whole().await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_member_must_read_the_bucket_if_the_leader_can() {
+    let mut fixture = Fixture::linked(1).await;
+    let spare = fixture.cluster.add_machine();
+    fixture.cluster.start(spare).await;
+    fixture.storage().expired = [spare].into();
+    let (raft, add) = (
+        &fixture.leader().await.group.raft,
+        raft::MemberChange::Add { node: spare, addr: crate::sim::process::peer_addr(spare) },
+    );
+    let refusal = raft.begin_change(&add, true).await.unwrap_err().to_string();
+    assert!(refusal.contains("cannot read the bucket"), "{refusal}");
+    fixture.storage().expired.extend(1..=3);
+    raft.begin_change(&add, true).await.unwrap();
     fixture.stop().await;
 }
 

@@ -11,6 +11,7 @@ use protocol::{Command, RequestCode, ResponseCode, names};
 use tokio::time::sleep;
 
 use super::{FLOOD, Fixture, GROUP, QUIET, pull_quiet, queue_offsets, wait};
+use crate::sim::object_storage::Fault;
 
 fn by_key(key: &str) -> Command {
     let query = Command::request(RequestCode::QUERY_MESSAGE).with("topic", QUIET).with("key", key);
@@ -152,5 +153,37 @@ async fn the_retries_of_a_pop_follow_the_retention_of_their_topic_and_their_loss
     );
     fixture.configure(QUIET, &[("retention.time", "1s")]).await;
     wait("the alarm", || fixture.has_alarm(&format!("deleted 1 messages of topic {retries}"))).await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plan_that_cannot_read_the_bucket_gives_a_lower_bound() {
+    let fixture = Fixture::with_objects().await;
+    fixture.storage().expired = [1, 2, 3].into();
+    let query =
+        GetUsage { topic: Some(QUIET.into()), limit: 1, attributes: Some("+retention.time=1s".into()) };
+    let response = fixture.call(Command::request(RequestCode::GET_USAGE).with_header(&query)).await;
+    assert!(Usage::read(&response.body).unwrap().expiry.unwrap().is_lower_bound);
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_is_popped_while_its_segment_is_archived_returns() {
+    let mut fixture = Fixture::linked(1).await;
+    fixture.configure(FLOOD, &[("retention.time", "365d")]).await;
+    fixture.send_all(QUIET, 1).await;
+    fixture.send_all(FLOOD, 40).await;
+    fixture.storage().fault = Fault::Slow(Duration::from_secs(1));
+    fixture.set("fileReservedTime=0").await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    let pop = async {
+        wait("an upload", || fixture.storage().started_puts > 0).await;
+        assert_eq!(queue_offsets(&fixture.call(pop_first(30_000)).await), [0]);
+        fixture.storage().fault = Fault::None;
+    };
+    let (node, delete) = (super::addr(1), Command::request(RequestCode::DELETE_EXPIRED_COMMITLOG));
+    let _ = tokio::join!(fixture.client.call(&node, delete, super::CALL_TIMEOUT), pop);
+    fixture.wait_for_ends(QUIET, (1, 1)).await;
+    fixture.wait_for_ends(&Origin::Retry.real_topic(GROUP, QUIET), (0, 1)).await;
     fixture.stop().await;
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use broker::testing::{ChangeRequest, change_members};
 use protocol::{Command, RequestCode};
 use raft::MemberChange;
 use simulator::{SEGMENT_BYTES, Stop, ip};
@@ -105,6 +106,14 @@ async fn a_node_that_installed_a_partial_copy_refills_once() {
     sleep(5 * CALL_TIMEOUT).await;
     fixture.cluster.start(late).await;
     fixture.wait_until("both are partial copies", |node| node.group.lacks_retained_messages()).await;
+    let request = ChangeRequest {
+        add: Some((holder, peer_addr(SPARE))),
+        remove: Some(holder),
+        is_plan: false,
+        is_confirmed: false,
+    };
+    let refusal = change_members(fixture.node(partial), request).await.unwrap_err().to_string();
+    assert!(refusal.contains("unless its store moves with it"), "{refusal}");
     fixture.cluster.start(holder).await;
     for id in [partial.min(late), partial.max(late)] {
         wait("the node discards its log", || fixture.node(id).group.raft.view().fatal.is_some()).await;
