@@ -39,7 +39,9 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> anyhow::Result<Properties> {
     let text = std::str::from_utf8(&bytes).with_context(|| format!("{file} is not UTF-8"))?;
     // RocketMQ's parser skips comments. Blank lines keep the line numbers.
     let lines = text.trim_start_matches('\u{feff}').lines();
-    let text = Vec::from_iter(lines.map(|line| if line.trim_start().starts_with("//") { "" } else { line }))
+    let text = lines
+        .map(|line| if line.trim_start().starts_with("//") { "" } else { line })
+        .collect::<Vec<_>>()
         .join("\n");
     let members: Map<String, Value> =
         serde_json::from_str(&text).with_context(|| format!("{file} is not a JSON object"))?;

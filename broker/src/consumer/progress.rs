@@ -251,8 +251,8 @@ fn rows_to_clone(node: &Node, header: &CloneGroupOffset) -> Vec<OffsetRow> {
         }
         for queue_id in queues {
             let position = Position::of(node, &header.src_group, &topic, queue_id);
-            let queue_offset = position.stored.unwrap_or(position.next)
-                - Unacked::of(node, &header.src_group, &topic, queue_id).below_offset;
+            let first_leased = Unacked::of(node, &header.src_group, &topic, queue_id).first;
+            let queue_offset = position.stored.unwrap_or(position.next).min(first_leased.unwrap_or(i64::MAX));
             let (group, topic) = (header.dest_group.clone(), topic.clone());
             rows.push(OffsetRow { group, topic, queue_id, queue_offset });
         }

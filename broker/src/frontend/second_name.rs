@@ -89,15 +89,27 @@ enum Intercepted {
 /// Tools send each change to both names, and may write this name's own route entry back, which would make the topic
 /// unreadable. That succeeds without an effect if it asks for nothing else.
 fn intercept_write_back(node: &Node, request: &Command, topics: &[CreateTopic]) -> Option<Intercepted> {
-    let (tables, mut has_changes) = (node.group.tables(), false);
-    for topic in topics {
-        let stored = tables
-            .topic(&topic.topic)
-            .filter(|stored| perm::is_readable(stored.perm) && !perm::is_readable(topic.perm))?;
-        has_changes |= (topic.read_queue_nums, topic.write_queue_nums, topic.order, topic.perm & perm::WRITE)
-            != (stored.read_queue_nums, stored.write_queue_nums, stored.order, stored.perm & perm::WRITE)
-            || topic.attributes.as_ref().is_some_and(|attributes| !attributes.is_empty());
+    let tables = node.group.tables();
+    let would_hide = |topic: &CreateTopic| {
+        !perm::is_readable(topic.perm)
+            && tables.topic(&topic.topic).is_some_and(|stored| perm::is_readable(stored.perm))
+    };
+    if !topics.iter().any(would_hide) {
+        return None;
     }
+    let has_changes = topics.iter().any(|topic| {
+        let listed = tables.topic(&topic.topic).map(|stored| {
+            (stored.read_queue_nums, stored.write_queue_nums, stored.order, stored.perm & perm::WRITE)
+        });
+        listed
+            != Some((
+                topic.read_queue_nums,
+                topic.write_queue_nums,
+                topic.order,
+                topic.perm & perm::READ_WRITE,
+            ))
+            || topic.attributes.as_ref().is_some_and(|attributes| !attributes.is_empty())
+    });
     let remark = "the second name cannot make a topic unreadable; send this change to the primary name first";
     Some(Intercepted::Immediate(if has_changes {
         error_response(request, code::INVALID_PARAMETER, remark)
@@ -140,7 +152,11 @@ fn intercept(node: &Arc<Node>, request: &Command) -> Option<Intercepted> {
         }
         RequestCode::UPDATE_AND_CREATE_TOPIC_LIST => {
             let topics = CreateTopics::read(&request.body).ok()?.topic_config_list;
-            intercept_write_back(node, request, &Vec::from_iter(topics.into_iter().map(to_create_request)))
+            intercept_write_back(
+                node,
+                request,
+                &topics.into_iter().map(to_create_request).collect::<Vec<_>>(),
+            )
         }
         RequestCode::QUERY_MESSAGE => Some(Intercepted::Immediate(error_response(
             request,

@@ -185,8 +185,10 @@ async fn await_outcome<O: Record>(
             ))));
         }
         Ok(Err(ProposeError::NotLeader { leader })) => return Err(LocalSubmitError::NotLeader { leader }),
-        Ok(Err(error @ ProposeError::Unknown)) => {
-            return Err(LocalSubmitError::Other(SubmitError::Unknown(error.to_string())));
+        Ok(Err(ProposeError::Unknown)) => {
+            return Err(LocalSubmitError::Other(SubmitError::Unknown(
+                "it may still be committed".to_owned(),
+            )));
         }
         Ok(Err(error)) => return Err(LocalSubmitError::Other(SubmitError::Refused(error.to_string()))),
         Ok(Ok(receipt)) => receipt,

@@ -258,7 +258,7 @@ fn read_messages(
     }
 }
 
-fn fail_read(node: &Arc<Node>, context: PullContext, error: String) -> Step {
+fn fail_read(node: &Arc<Node>, context: Box<PullContext>, error: String) -> Step {
     let PullRequest { topic, queue_id: queue, queue_offset: offset, .. } = &context.header;
     warn!(topic, queue, offset, %error, "failed to read messages for a pull");
     fail(node, context, PullError::Read(error))

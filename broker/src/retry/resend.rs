@@ -248,7 +248,9 @@ impl Resend<'_> {
         properties::set(&mut stored, properties::UNIQ_KEY, &unique_key(letter));
         properties::append(&mut stored, RESENT_FROM, &letter.physical_offset.to_string());
         // Lite consumers have no other way to get it.
-        if target.is_lite() {
+        let was_lite = letter.property(properties::LITE_TOPIC).is_some()
+            && self.node.group.tables().is_lite_parent(&target.name);
+        if target.is_lite() || was_lite {
             properties::remove(&mut stored, properties::INNER_MULTI_DISPATCH);
             light.begin_send(true);
             light.admit(self.node, &target.name, &mut stored).map_err(LetterError::Denied)?;

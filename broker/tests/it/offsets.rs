@@ -324,6 +324,30 @@ async fn a_clone_rewinds_every_queue_and_refuses_broadcasting_consumers() {
     node.stop().await;
 }
 
+#[tokio::test]
+async fn a_clone_starts_at_the_oldest_unacknowledged_pop() {
+    let node = Node::start("").await;
+    let peer = node.connect().await;
+    peer.create_topic("T", 1, 6).await;
+    for tag in ["wanted", "other", "wanted"] {
+        peer.send("T", 0, &format!("TAGS\u{1}{tag}\u{2}"), "x").await;
+    }
+    let pop = protocol::command::pop::PopRequest {
+        consumer_group: "From".into(),
+        topic: "T".into(),
+        max_msg_nums: 3,
+        invisible_ms: 60_000,
+        expression: Some("wanted".into()),
+        ..Default::default()
+    };
+    peer.ok(Command::request(code::POP_MESSAGE).with_header(&pop)).await;
+    let clone = Command::request(code::CLONE_GROUP_OFFSET).with("topic", "T").with("offline", true);
+    peer.ok(clone.with("srcGroup", "From").with("destGroup", "To")).await;
+    assert_eq!(peer.consumer_offset("From", "T", 0).await.1, Some(3));
+    assert_eq!(peer.consumer_offset("To", "T", 0).await.1, Some(0));
+    node.stop().await;
+}
+
 /// After a wipe, a lite pull consumer's heartbeat and commit can arrive long before its next pull.
 #[tokio::test]
 async fn a_new_broker_refuses_the_progress_of_a_member_that_it_has_never_served() {

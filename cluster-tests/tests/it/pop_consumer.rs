@@ -6,7 +6,6 @@ use client::{ConsumeFrom, PopConsumer};
 use harness::outcome::Outcome;
 use harness::{ClusterOptions, ClusterView, WAIT_TIMEOUT, body, eventually};
 use platform::{Clock, OsClock};
-use protocol::{Command, RequestCode};
 
 use crate::fixture::{REQUEST_TIMEOUT, TOPIC, TestGroup};
 
@@ -15,21 +14,22 @@ async fn a_new_group_starts_at_its_timestamp_in_a_trimmed_queue() {
     let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("pop-time") }).await;
     group.cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
     let (client, addr, queue) = (&group.client, group.leader_addr().await, &TestGroup::queues()[0]);
-    let send = async |value| {
+    let send = async |value, bytes| {
         assert_eq!(
-            client.send(&addr, queue, body::encode(value, "0", 0), REQUEST_TIMEOUT).await.0,
+            client.send(&addr, queue, body::encode(value, "0", bytes), REQUEST_TIMEOUT).await.0,
             Outcome::Acked
-        )
+        );
     };
-    send("deleted").await;
-    let delete = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).with("topic", TOPIC);
-    client.call_ok(&addr, delete, REQUEST_TIMEOUT).await.unwrap();
-    client.create_topic(&addr, TOPIC, 1, REQUEST_TIMEOUT).await.unwrap();
-    send("early").await;
+    client.create_topic_with(&addr, TOPIC, 3, "+retention.bytes=2K", REQUEST_TIMEOUT).await.unwrap();
+    send("deleted", 3_000).await;
+    send("early", 3_000).await;
+    let is_trimmed =
+        async || client.pull(&addr, queue, 0, 1, REQUEST_TIMEOUT).await.ok().filter(|page| page.min == 1);
+    eventually("retention", WAIT_TIMEOUT, is_trimmed).await;
     let start_ms = OsClock::new().wall_ms() + 2;
     eventually("the start time", WAIT_TIMEOUT, async || (OsClock::new().wall_ms() > start_ms).then_some(()))
         .await;
-    send("wanted").await;
+    send("wanted", 0).await;
 
     let consumer = PopConsumer::builder("late", group.cluster.namesrv_addr().as_str());
     let consumer = consumer.consume_from(ConsumeFrom::Timestamp(start_ms as i64)).start().await.unwrap();

@@ -139,6 +139,11 @@ async fn a_failing_message_blocks_only_its_lite_topic(stage: &Stage, name: &str)
     let resend = format!("deadLetters resend -g {name} --all");
     let refusal = stage.run(&resend).await.unwrap_err().to_string();
     assert!(refusal.contains("--to-topic"), "{refusal}");
+    // A former parent still serves the lite topics that it has.
+    stage
+        .run(&format!("updateTopic -c {} -t {name} -a +message.type=NORMAL", harness::CLUSTER_NAME))
+        .await
+        .unwrap();
     stage.run(&format!("{resend} --to-topic")).await.unwrap();
     assert_eq!(consume(&client, name, &["a1", "a2"]).await, [4, 5]);
 }
