@@ -36,13 +36,14 @@ pub fn restore(
     let (min, end) = (log.ends().min, checkpoint.next_offset);
     match queues.recover(&checkpoint.seal, end)? {
         Recovered::Complete => {}
-        Recovered::From(covered) => {
+        Recovered::From(covered) if covered >= min => {
             tracing::info!(%covered, %end, "catching up consume queues from the log");
             if !is_active("queue-not-rebuilt") {
                 catch_up_queues(log, covered, checkpoint, queues)?;
             }
         }
-        Recovered::Nothing => {
+        // A purge does not wait for the queues, so the log may no longer continue them.
+        Recovered::From(_) | Recovered::Nothing => {
             tracing::info!(%min, %end, "rebuilding consume queues from the log");
             queues.clear()?;
             catch_up_queues(log, min, checkpoint, queues)?;

@@ -530,6 +530,22 @@ fn restore_reaches_the_checkpoint_after_any_crash() {
     }
 }
 
+#[test]
+fn queues_that_end_before_the_log_begins_are_rebuilt() {
+    let disk = SimDisk::new();
+    let reopened = |disk: &SimDisk| (open(disk), KeyIndex::open(Arc::new(disk.clone()), "/i").unwrap());
+    let ((queues, index), early) = (reopened(&disk), log_of(&SimDisk::new(), 5));
+    restore(&early.reader(), &checkpoint_at_end(&early), &queues, &index).unwrap();
+    queues.flush().and_then(|()| index.flush()).unwrap();
+    let mut log = log_of(&SimDisk::new(), 60);
+    log.purge_to(log.reader().point(40).unwrap()).unwrap();
+    assert!(log.reader().ends().min > early.reader().ends().appended);
+
+    let ((queues, index), checkpoint) = (reopened(&disk.crash(1)), checkpoint_at_end(&log));
+    restore(&log.reader(), &checkpoint, &queues, &index).unwrap();
+    check_restored(&log.reader(), 41, &checkpoint, &queues, &index);
+}
+
 /// The process died between a purge and the trim that follows it.
 #[test]
 fn restart_trims_queues_to_the_log_start() {
