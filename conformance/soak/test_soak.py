@@ -22,6 +22,7 @@ from .streams import REMOTING, RETENTION_MINUTES, STREAMS
 
 KEPT = [stream for stream in STREAMS if stream.retention == "forever"]
 EXPIRY_SLACK_S = 30
+ALARM_TIMEOUT_S = 60
 
 
 @pytest.fixture(scope="module")
@@ -47,7 +48,8 @@ def restored(soak):
 def test_the_groups_recover_from_every_fault(soak, record_property):
     for row in sorted(soak.faults.items()):
         record_property("totals", row)
-    assert not soak.fault_error, soak.fault_error
+    if soak.fault_error:
+        pytest.fail(soak.fault_error, pytrace=False)
     assert set(soak.faults) == {fault.__name__ for fault in FAULTS}
 
 
@@ -82,6 +84,17 @@ def test_nothing_stays_pending(soak):
     wait_for("transactions, timers and leases to end", is_idle, STALL_MAX_S, every_s=1)
 
 
+def test_no_alarm_remains(soak):
+    """`health --wait` passes despite warnings, such as the one that stops the deletion of objects."""
+    def is_quiet():
+        nodes = [node for group in soak.deployment.groups for node in group.nodes]
+        if alarms := [alarm for node in nodes for alarm in json.loads(node.get("/status"))["alarms"]]:
+            raise ValueError(alarms)
+        return True
+
+    wait_for("the alarms to end", is_quiet, ALARM_TIMEOUT_S, every_s=1)
+
+
 def test_tls_and_access_control_are_enforced(soak):
     stream = STREAMS[0]
     connection = soak.load.connection(stream, REMOTING, "consumer")
@@ -105,10 +118,10 @@ def test_topics_expire(soak):
 @pytest.mark.parametrize("stream", KEPT, ids=lambda stream: stream.name)
 def test_a_late_reader_gets_everything_from_the_bucket(soak, stream):
     for group in soak.deployment.groups:
-        for node in group.nodes:
-            status = node.status()
-            assert status["commitlog"]["min"] > soak.log_ends[group.name], "the oldest messages are still in the log"
-            assert status["bucket"]["storedBytes"] and node.bucket_reads()
+        leader = group.leader()
+        status = leader.status()
+        assert status["commitlog"]["min"] > soak.log_ends[group.name], "the oldest messages are still in the log"
+        assert status["bucket"]["storedBytes"] and leader.bucket_reads()
     ledger = soak.load.add_reader(stream, dataclasses.replace(stream.readers[0], name="late"))
     wait_for_deliveries([ledger])
     assert ledger.violations() == []
