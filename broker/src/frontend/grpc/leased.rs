@@ -2,6 +2,7 @@
 //!
 //! They are converted one at a time as the connection has room, so at most one decompressed body is in memory.
 
+use std::sync::Arc;
 use std::time::Duration;
 use std::vec;
 
@@ -34,6 +35,7 @@ pub struct Leased {
     yielded: Vec<Receipt>,
     /// Takes over the leases of a push consumer.
     renewals: Option<Renewals>,
+    attempt_id: Arc<str>,
     /// Monotonic.
     granted_at: Duration,
 }
@@ -47,10 +49,23 @@ enum Undeliverable {
 }
 
 impl Leased {
-    pub fn new(consumer: Consumer, messages: Vec<LeasedMessage>, renewals: Option<Renewals>) -> Self {
+    pub fn new(
+        consumer: Consumer,
+        messages: Vec<LeasedMessage>,
+        renewals: Option<Renewals>,
+        attempt_id: &str,
+    ) -> Self {
         let granted_at = consumer.caller.node.monotonic();
         let (sdk, yielded) = (consumer.caller.sdk(), Vec::with_capacity(messages.len()));
-        Self { consumer, sdk, pending: messages.into_iter(), yielded, renewals, granted_at }
+        Self {
+            consumer,
+            sdk,
+            pending: messages.into_iter(),
+            yielded,
+            renewals,
+            attempt_id: attempt_id.into(),
+            granted_at,
+        }
     }
 
     fn convert(&self, leased: &LeasedMessage) -> Result<Message, Undeliverable> {
@@ -93,7 +108,7 @@ impl Iterator for Leased {
         }
         let delivered = std::mem::take(&mut self.yielded);
         if let Some(renewals) = self.renewals.take() {
-            renewals.add(&self.consumer, delivered, self.granted_at);
+            renewals.add(&self.consumer, delivered, &self.attempt_id, self.granted_at);
         }
         None
     }

@@ -208,8 +208,11 @@ impl Poll {
         let is_unwanted = || {
             is_canceled() || has_left() || caller.is_leaving() || !caller.connection.connection().is_open()
         };
-        let lite =
-            LiteReceive::new(&self.consumer, client_type, self.pop.attempt_id.as_deref().unwrap_or_default());
+        let attempt_id = self.pop.attempt_id.as_deref().unwrap_or_default();
+        if let Some(renewals) = &self.renewals {
+            renewals.abandon(&self.consumer, attempt_id);
+        }
+        let lite = LiteReceive::new(&self.consumer, client_type, attempt_id);
         let mut backoff = LITE_BACKOFF_MIN;
         loop {
             let started_at = node.monotonic();
@@ -226,7 +229,8 @@ impl Poll {
                 Round::Found(messages) if messages.is_empty() => (Duration::ZERO, no_message()),
                 Round::Found(messages) => {
                     // Dropping them gives them back.
-                    let leased = Leased::new(self.consumer.clone(), messages, self.renewals.clone());
+                    let leased =
+                        Leased::new(self.consumer.clone(), messages, self.renewals.clone(), attempt_id);
                     return if has_left() { Err(no_message()) } else { Ok(leased) };
                 }
                 Round::Unavailable(status) if now >= available_at + ELECTION_MAX => (RETRY_INTERVAL, status),

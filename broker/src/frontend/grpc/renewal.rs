@@ -79,6 +79,8 @@ struct Holder {
 /// The times are monotonic.
 struct HeldLease {
     receipt: Receipt,
+    /// That of the receive that delivered it.
+    attempt_id: Arc<str>,
     delivered_at: Duration,
     renew_at: Duration,
 }
@@ -96,6 +98,10 @@ fn can_renew(node: &Node) -> bool {
     node.group.views.borrow().group_feature_level >= RENEWAL_SINCE
 }
 
+fn key_of(consumer: &Consumer) -> (String, String, String) {
+    (consumer.caller.metadata.client_id.clone(), consumer.group.clone(), consumer.topic.clone())
+}
+
 impl Renewals {
     pub fn new(departures: Arc<Departures>) -> Self {
         Self { state: Arc::default(), departures }
@@ -107,25 +113,42 @@ impl Renewals {
     }
 
     /// Starts to renew leases that were granted at the monotonic time `granted_at`.
-    pub fn add(&self, consumer: &Consumer, receipts: Vec<Receipt>, granted_at: Duration) {
+    pub fn add(
+        &self,
+        consumer: &Consumer,
+        receipts: Vec<Receipt>,
+        attempt_id: &Arc<str>,
+        granted_at: Duration,
+    ) {
         let renew_at = granted_at + lease(&consumer.caller.node).min(FIRST_LEASE) / 2;
-        let leases =
-            receipts.into_iter().map(|receipt| HeldLease { receipt, delivered_at: granted_at, renew_at });
+        let leases = receipts.into_iter().map(|receipt| HeldLease {
+            receipt,
+            attempt_id: Arc::clone(attempt_id),
+            delivered_at: granted_at,
+            renew_at,
+        });
         let mut state = self.state.lock();
         match state.closed {
             Some(CloseCause::Displaced) => return,
             Some(CloseCause::Broken) => return Holder::new(consumer, leases.collect()).give_back(false),
             Some(CloseCause::CallEnded) | None => {}
         }
-        let key =
-            (consumer.caller.metadata.client_id.clone(), consumer.group.clone(), consumer.topic.clone());
-        let holder = state.holders.entry(key).or_insert_with(|| Holder::new(consumer, Vec::new()));
+        let holder =
+            state.holders.entry(key_of(consumer)).or_insert_with(|| Holder::new(consumer, Vec::new()));
         // The client's credentials may have been rotated.
         holder.consumer.caller = consumer.caller.clone();
         holder.leases.extend(leases);
         holder.gone_at = granted_at + SILENCE_MAX;
         if !std::mem::replace(&mut state.has_task, true) {
             platform::spawn(self.clone().run(Arc::clone(&consumer.caller.node)));
+        }
+    }
+
+    /// Lets the leases of an earlier receive with this id expire. An SDK repeats the id if it has timed out, and has then
+    /// discarded the response.
+    pub fn abandon(&self, consumer: &Consumer, attempt_id: &str) {
+        if let Some(holder) = self.state.lock().holders.get_mut(&key_of(consumer)) {
+            holder.leases.retain(|held| *held.attempt_id != *attempt_id);
         }
     }
 

@@ -28,6 +28,7 @@ async fn leases_end_as_their_consumers_decide() {
         tools_know_simple_consumers(&stage, "tools_fifo", true),
         renewal_keeps_the_first_handle(&stage, "renewed", false),
         renewal_keeps_the_first_handle(&stage, "renewed_fifo", true),
+        a_missed_response_is_not_renewed(&stage, "missed"),
         a_canceled_receive_uses_no_attempt(&stage),
         a_client_that_shuts_down_uses_no_attempt(&stage),
     );
@@ -205,6 +206,16 @@ async fn renewal_keeps_the_first_handle(stage: &Stage, name: &str, is_fifo: bool
     }
     drop((client, stream));
     assert_eq!(deliveries(&collect(&other, &simple(name), 1).await), [("abandoned", 2)]);
+}
+
+async fn a_missed_response_is_not_renewed(stage: &Stage, name: &str) {
+    let client = stage.prepare(name, &["a"]).await;
+    stage.create_group(name, false, 16).await;
+    let _stream = open_stream(&client, name).await;
+    let repeated = ReceiveMessageRequest { attempt_id: Some("timed out".to_owned()), ..push(name) };
+    for attempt in 1..=2 {
+        assert_eq!(deliveries(&collect(&client, &repeated, 1).await), [("a", attempt)]);
+    }
 }
 
 async fn a_canceled_receive_uses_no_attempt(stage: &Stage) {
