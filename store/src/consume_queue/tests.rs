@@ -538,10 +538,11 @@ fn queues_that_end_before_the_log_begins_are_rebuilt() {
     restore(&early.reader(), &checkpoint_at_end(&early), &queues, &index).unwrap();
     queues.flush().and_then(|()| index.flush()).unwrap();
     let mut log = log_of(&SimDisk::new(), 60);
+    let checkpoint = checkpoint_at_end(&log);
     log.purge_to(log.reader().point(40).unwrap()).unwrap();
     assert!(log.reader().ends().min > early.reader().ends().appended);
 
-    let ((queues, index), checkpoint) = (reopened(&disk.crash(1)), checkpoint_at_end(&log));
+    let (queues, index) = reopened(&disk.crash(1));
     restore(&log.reader(), &checkpoint, &queues, &index).unwrap();
     check_restored(&log.reader(), 41, &checkpoint, &queues, &index);
 }

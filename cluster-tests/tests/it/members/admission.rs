@@ -138,12 +138,15 @@ async fn a_move_fails_while_a_missing_member_keeps_the_node_fenced() {
     let cluster = &group.cluster;
     cluster.wait_for("the newest feature level", ClusterView::at_newest_level).await;
     let [moved, down] = group.followers(cluster.wait_until_idle().await);
-    let plan = format!("replaceMember n{moved} --with n{moved}=127.0.0.1:1 --plan");
-    admin(cluster, &plan, 0, &["Meanwhile, the group survives 1", "Afterward, it survives 2"]).await;
     cluster.kill_together(&[moved, down]).await.unwrap();
     cluster.move_node(moved, MovedDisk::Empty).await.unwrap();
     cluster.start_node(moved).await.unwrap();
     let line = format!("replaceMember n{moved} --with {}", cluster.member_spec(moved));
+    harness::eventually("a plan that counts on neither node", harness::WAIT_TIMEOUT, async || {
+        let plan = cluster.admin(&line.split(' ').collect::<Vec<_>>()).arg("--plan").output().await.ok()?;
+        String::from_utf8_lossy(&plan.stdout).contains("Afterward, it survives no").then_some(())
+    })
+    .await;
     admin(cluster, &line, 1, &["has not rejoined", &format!("reach n{down}")]).await;
     cluster.start_node(down).await.unwrap();
     admin(cluster, &line, 0, &[]).await;

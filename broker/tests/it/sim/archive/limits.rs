@@ -172,17 +172,14 @@ async fn a_message_that_is_popped_while_its_segment_is_archived_returns() {
     let mut fixture = Fixture::linked(1).await;
     fixture.configure(FLOOD, &[("retention.time", "365d")]).await;
     fixture.send_all(QUIET, 1).await;
-    fixture.send_all(FLOOD, 40).await;
+    fixture.send_all(FLOOD, 80).await;
     fixture.storage().fault = Fault::Slow(Duration::from_secs(1));
-    fixture.set("fileReservedTime=0").await.unwrap();
-    sleep(Duration::from_secs(2)).await;
-    let pop = async {
-        wait("an upload", || fixture.storage().started_puts > 0).await;
-        assert_eq!(queue_offsets(&fixture.call(pop_first(30_000)).await), [0]);
-        fixture.storage().fault = Fault::None;
-    };
-    let (node, delete) = (super::addr(1), Command::request(RequestCode::DELETE_EXPIRED_COMMITLOG));
-    let _ = tokio::join!(fixture.client.call(&node, delete, super::CALL_TIMEOUT), pop);
+    // Simulated files have no times, so no segment would expire by itself.
+    let expired = (store::CommitlogOffset(simulator::SEGMENT_BYTES), "it has expired".to_owned(), u64::MAX);
+    fixture.leader().await.services.archiver.leader.lock().expired_below = Some(expired);
+    wait("an upload", || fixture.storage().started_puts > 0).await;
+    assert_eq!(queue_offsets(&fixture.call(pop_first(30_000)).await), [0]);
+    fixture.storage().fault = Fault::None;
     fixture.wait_for_ends(QUIET, (1, 1)).await;
     fixture.wait_for_ends(&Origin::Retry.real_topic(GROUP, QUIET), (0, 1)).await;
     fixture.stop().await;

@@ -343,6 +343,7 @@ async fn a_read_that_was_kept_for_another_filter_skips_nothing() {
 #[tokio::test(start_paused = true)]
 async fn a_longer_expiry_stops_a_sweep_in_progress() {
     let lite = Lite::new(Fixture::start(1).await, EXPIRING, EXCLUSIVE).await;
+    lite.fixture.cluster.machines.values().for_each(|machine| machine.disk.set_capacity(None));
     for first in (0..3_000).step_by(100) {
         let mut body = bytes::BytesMut::new();
         for number in first..first + 100 {
