@@ -221,7 +221,10 @@ async fn a_recreated_parent_inherits_nothing(stage: &Stage, name: &str) {
     stage.run(&format!("updateTopic -b LEADER -t {name} -a +message.type=NORMAL")).await.unwrap();
     stage.run(&format!("deleteSubGroup -b LEADER -g {name}")).await.unwrap();
     for client in [client, stage.connect(stage.leader, "without-a-stream").await] {
-        assert_code(client.receive(&simple(name)).await.status.as_ref(), Code::ConsumerGroupNotFound);
+        // The heartbeat of an open stream may have created the group again, unbound.
+        let status = client.receive(&simple(name)).await.status.unwrap();
+        assert!(matches!(status.code(), Code::ConsumerGroupNotFound | Code::BadRequest), "{status:?}");
+        assert!(status.message.contains("lite.bind.topic"), "{status:?}");
     }
 }
 
