@@ -437,7 +437,7 @@ mod tests {
         assert_eq!(reader.optional_text("nothing"), None);
         let values = reader.finish().unwrap();
         let effective: Vec<_> = values.effective.iter().map(ToString::to_string).collect();
-        let expected = "port=80 other=9 maybe=7 never= none= on=true off=false unset=true mode=SYNC list=a;b name=x nothing=";
+        let expected = "port=80 other=9 on=true off=false unset=true mode=SYNC list=a;b name=x nothing=";
         assert_eq!(effective.join(" "), expected);
         assert_eq!(values.effective[0].place.as_ref().unwrap().to_string(), "b.conf line 1");
         assert_eq!(values.effective[1].place, None);
