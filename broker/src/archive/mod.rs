@@ -34,6 +34,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use platform::watch;
 use web::health::{AlarmKind, Finding};
 
@@ -48,21 +50,20 @@ const REFUSAL_ALARMS_MAX: usize = 10;
 
 /// Runs the tasks until shutdown.
 pub async fn run(node: Arc<Node>, mut shutdown: watch::Receiver<bool>) {
-    let tasks = async {
-        tokio::join!(
-            leader::run(&node),
-            headroom::watch(&node),
-            upkeep::run(&node),
-            upkeep::scrub(&node),
-            monitor::run(&node),
-            monitor::measure(&node),
-            sweep::run(&node)
-        )
-    };
+    // Unlike `join!`, this polls only the loop that was woken.
+    let tasks = FuturesUnordered::from_iter([
+        leader::run(&node).boxed(),
+        headroom::watch(&node).boxed(),
+        upkeep::run(&node).boxed(),
+        upkeep::scrub(&node).boxed(),
+        monitor::run(&node).boxed(),
+        monitor::measure(&node).boxed(),
+        sweep::run(&node).boxed(),
+    ]);
     tokio::select! {
         biased;
         _ = shutdown.wait_for(|stop| *stop) => {}
-        _ = Box::pin(tasks) => {}
+        () = tasks.collect::<()>() => {}
     }
 }
 

@@ -36,9 +36,11 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
 }
 
 async fn watch_leases(node: &Node, mut ticks: Ticks) {
-    let mut followed_ms = None;
+    let (mut followed_ms, mut views) = (None, node.group.raft.views());
     while ticks.next().await {
         if node.group.tables().lite().parents().next().is_none() {
+            // Only an applied entry can add a parent.
+            ticks.pause_until(views.changed()).await;
             continue;
         }
         let Some(term) = node.group.serving_term() else {

@@ -6,7 +6,7 @@ use crate::node::services::takeover::{ForkPoint, Start};
 
 /// The fork points in the log, oldest first, unless the list is unreadable.
 pub fn read(node: &Node) -> Option<Vec<ForkPoint>> {
-    serde_json::from_str(node.group.tables().properties().get(FORK_POINTS).map_or("[]", |json| json)).ok()
+    node.services.takeover.parse(node.group.tables().properties().get(FORK_POINTS).map_or("[]", |json| json))
 }
 
 /// The recorded fork points, and those of this node that the log may still lack.

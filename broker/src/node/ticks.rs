@@ -18,6 +18,15 @@ impl Ticks {
         Self { timer, period, is_first: true, shutdown }
     }
 
+    /// Skips the ticks until `event` or shutdown.
+    pub async fn pause_until(&mut self, event: impl Future) {
+        tokio::select! {
+            biased;
+            _ = event => {}
+            _ = self.shutdown.wait_for(|stop| *stop) => {}
+        }
+    }
+
     /// Waits for the next tick. Returns `false` at shutdown.
     pub async fn next(&mut self) -> bool {
         if std::mem::take(&mut self.is_first) {

@@ -129,6 +129,10 @@ impl Section for ArchiveTable {
 }
 
 impl ArchiveTable {
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
     /// A change that does nothing but raise the version.
     pub fn next_change(&self) -> ChangeArchive {
         ChangeArchive { version: self.version + 1, bucket: self.bucket.clone(), ..ChangeArchive::default() }

@@ -27,6 +27,7 @@ const NAMED_RUNS_MAX: usize = 8;
 
 pub async fn run(node: &Arc<Node>) {
     let (storage, mut probed, mut rounds) = (&node.services.object_storage, None, 0);
+    let mut views = node.group.raft.views();
     loop {
         if node.group.has_bucket() {
             // A change of the link must reach the readers before the next probe does.
@@ -41,6 +42,9 @@ pub async fn run(node: &Arc<Node>) {
                 (probed, rounds) = (Some((node.monotonic(), errors())), rounds + 1);
                 check(node, rounds).await;
             }
+        } else {
+            // Only an applied entry can add a bucket.
+            let _ = views.changed().await;
         }
         node.timer.tick(POLL_INTERVAL).await;
     }
@@ -68,18 +72,37 @@ async fn check(node: &Node, round: usize) {
     futures_util::future::join_all(batch.iter().map(|id| node.group.archive.recheck(&*bucket, *id))).await;
 }
 
+/// The totals of one version of the archive's table.
+#[derive(Clone, Copy, Default)]
+struct PartSizes {
+    version: u64,
+    object_bytes: u64,
+    local_bytes: u64,
+}
+
+impl PartSizes {
+    fn refreshed(self, node: &Node) -> Self {
+        let table = node.group.tables().archive().clone();
+        if table.version() == self.version {
+            return self;
+        }
+        let object_bytes = table.objects().map(|id| id.bytes).sum();
+        Self { version: table.version(), object_bytes, local_bytes: table.local_bytes() }
+    }
+}
+
 /// Keeps the sizes in [`state`] current. A probe may hang, so this has a loop of its own.
 pub async fn measure(node: &Arc<Node>) {
-    let sizes = |node: &Node| {
-        let table = node.group.tables().archive().clone();
-        Ok((table.objects().map(|id| id.bytes).sum(), backlog_bytes(node)))
-    };
+    let mut known = PartSizes::default();
     loop {
         if node.wants_bucket()
-            && let Ok(sizes) = node.run_blocking(sizes).await
+            && let Ok((parts, segment_bytes)) =
+                node.run_blocking(move |node| Ok((known.refreshed(node), due_segment_bytes(node)))).await
         {
+            known = parts;
             let mut status = node.services.object_storage.status.lock();
-            (status.stored_bytes, status.backlog_bytes) = sizes;
+            (status.stored_bytes, status.backlog_bytes) =
+                (parts.object_bytes, parts.local_bytes + segment_bytes);
         }
         node.timer.tick(MEASURE_INTERVAL).await;
     }
@@ -98,9 +121,8 @@ pub fn state(node: &Node) -> Option<BucketState> {
     })
 }
 
-/// The size of the segments and local parts that are due to move to the bucket. Blocks on the disk.
-fn backlog_bytes(node: &Node) -> u64 {
-    let table = node.group.tables().archive().clone();
+/// The size of the segments that are due to move to the bucket. Blocks on the disk.
+fn due_segment_bytes(node: &Node) -> u64 {
     let due_end = offload::due_end(node);
     // While there is room, pending messages keep their segments on purpose.
     let end = if offload::is_urgent(node) {
@@ -108,7 +130,7 @@ fn backlog_bytes(node: &Node) -> u64 {
     } else {
         unpinned_bound(node, due_end).map_or(due_end, |(end, _)| end)
     };
-    end.0.saturating_sub(node.group.log_start().0) + table.local_bytes()
+    end.0.saturating_sub(node.group.log_start().0)
 }
 
 /// Says how long the group can go without uploading. An alarm's text should rarely change, so this is coarse.

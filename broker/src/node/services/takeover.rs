@@ -66,6 +66,8 @@ pub struct Takeover {
     pub pending: Mutex<Option<CommitlogOffset>>,
     /// The commitlog offset of the latest recorded takeover, and the monotonic time at which this process first saw it.
     first_seen: Mutex<Option<(u64, Duration)>>,
+    /// The last argument and result of [`Self::parse`].
+    parsed: Mutex<(String, Option<Vec<ForkPoint>>)>,
     /// Whether there is no fork point, recorded or assumed. It changes under the lock of `pending`.
     pub is_idle: AtomicBool,
     /// The monotonic time at which a consumer first waited for a name server to say whether there was a takeover.
@@ -89,6 +91,15 @@ impl Takeover {
             self.is_idle.store(false, Ordering::Release);
             self.consumers.lock().clear();
         }
+    }
+
+    /// Parses the recorded points, which are read often and rarely change.
+    pub fn parse(&self, json: &str) -> Option<Vec<ForkPoint>> {
+        let mut parsed = self.parsed.lock();
+        if parsed.0 != json {
+            *parsed = (json.to_owned(), serde_json::from_str(json).ok());
+        }
+        parsed.1.clone()
     }
 
     /// The recorded points, and those of this process that the log may still lack. `read` fails if the list is unreadable,
