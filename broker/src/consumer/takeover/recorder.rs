@@ -10,14 +10,14 @@ use std::time::Duration;
 use platform::watch;
 use raft::Proposal;
 use store::codec;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::stash;
 use crate::node::Node;
 use crate::node::forks;
 use crate::node::group::SUBMIT_TIMEOUT;
 use crate::node::notice::{self, Notice};
-use crate::node::submit::{self, Ticket};
+use crate::node::submit::{self, SubmitError, Ticket};
 use crate::node::ticks::Ticks;
 use crate::state::verifications::{
     ChangeVerifications, Fact, Occurrence, ROW_BYTES_MAX, VERIFICATIONS_SINCE,
@@ -69,6 +69,7 @@ pub fn announce_again(node: &Node) {
 pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let (mut ticks, state) = (Ticks::new(node.timer, RETRY_INTERVAL, shutdown), &node.services.takeover);
     let mut prune_at = node.monotonic() + PRUNE_INTERVAL;
+    let (mut resend_at, mut is_stash_refused) = (Duration::ZERO, false);
     loop {
         let is_retry = tokio::select! {
             biased;
@@ -76,7 +77,10 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
             () = state.has_new_rows.notified() => false,
         };
         let mut rows = std::mem::take(&mut *state.unannounced.lock());
-        if state.has_new_peer.swap(false, Relaxed) {
+        // Until a full restart is recorded, the same peers keep asking.
+        let may_resend = state.is_start_recorded.load(Relaxed) || node.monotonic() >= resend_at;
+        if may_resend && state.has_new_peer.swap(false, Relaxed) {
+            resend_at = node.monotonic() + RETRY_INTERVAL;
             rows = state.unrecorded.lock().rows().collect();
         }
         for batch in rows.chunks(NOTICE_ROWS_MAX) {
@@ -96,7 +100,14 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
         }
         // Once the table has every row, this empties the stash.
         if is_retry && (!has_table || state.unrecorded.lock().rows().next().is_none()) {
-            stash::save(&node).await;
+            match stash::save(&node).await {
+                Ok(()) => is_stash_refused = false,
+                Err(error @ SubmitError::Refused(_)) if !is_stash_refused => {
+                    is_stash_refused = true;
+                    warn!(%error, "failed to stash verifications; retrying");
+                }
+                Err(error) => debug!(%error, "failed to stash verifications; retrying"),
+            }
         }
     }
 }

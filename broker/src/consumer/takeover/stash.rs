@@ -2,11 +2,10 @@
 //!
 //! It takes only the rows whose loss would be costly: rewinds, and consumers without a stored offset to go back to.
 
-use tracing::debug;
-
 use super::fork_points::set_property;
 use crate::config::live::STASHED_VERIFICATIONS;
 use crate::node::Node;
+use crate::node::submit::SubmitError;
 use crate::state::verifications::{Fact, Occurrence, ROW_BYTES_MAX};
 
 /// Each change rewrites all of them.
@@ -30,8 +29,8 @@ pub(super) fn load(node: &Node) {
 }
 
 /// Stores the rows that the table lacks, if this node leads.
-pub(super) async fn save(node: &Node) {
-    let Some(term) = node.group.serving_term().filter(|_| !node.group.is_disk_full()) else { return };
+pub(super) async fn save(node: &Node) -> Result<(), SubmitError> {
+    let Some(term) = node.group.serving_term().filter(|_| !node.group.is_disk_full()) else { return Ok(()) };
     let is_costly = |(fact, _): &(Fact, Occurrence)| match fact {
         Fact::Verified((group, topic, queue_id), _) => {
             node.group.tables().consumer_offset(group, topic, *queue_id).is_none()
@@ -41,9 +40,8 @@ pub(super) async fn save(node: &Node) {
     let unrecorded = node.services.takeover.unrecorded.lock().clone();
     let rows_max = ROWS_MAX.min(node.group.raft.entry_bytes_max() / ROW_BYTES_MAX);
     let rows: Vec<_> = unrecorded.rows().filter(is_costly).take(rows_max).collect();
-    if rows != stashed(node)
-        && let Err(error) = set_property(node, term, STASHED_VERIFICATIONS, &rows).await
-    {
-        debug!(%error, "failed to stash verifications; retrying");
+    if rows == stashed(node) {
+        return Ok(());
     }
+    set_property(node, term, STASHED_VERIFICATIONS, &rows).await
 }
