@@ -74,10 +74,17 @@ impl Meter {
 }
 
 /// Whether the send may pass although the disk is full.
-pub fn overdraw(node: &Node, send: &SendPayload) -> bool {
+pub fn may_overdraw(node: &Node, send: &SendPayload) -> bool {
     let (topic, bytes) = (&send.header.topic, send.estimated_bytes() as u64);
     let exists = node.group.tables().topic(topic).is_some();
-    exists && !node.group.is_out_of_space() && node.services.headroom.overdraw(topic, bytes, node.monotonic())
+    exists
+        && !node.group.is_out_of_space()
+        && node.services.headroom.may_overdraw(topic, bytes, node.monotonic())
+}
+
+/// Charges the send to the overdraft, if it still fits. There is no refund, so this comes after all other checks.
+pub fn overdraw(node: &Node, send: &SendPayload) -> bool {
+    node.services.headroom.overdraw(&send.header.topic, send.estimated_bytes() as u64, node.monotonic())
 }
 
 fn check_headroom(node: &Node, send: &SendPayload, is_overdrawn: bool) -> Result<(), Rejection> {

@@ -106,7 +106,7 @@ pub async fn wait_for_capacity(node: &Node, estimated_bytes: usize, deadline: Du
 impl ProposalBuilder {
     fn add(&mut self, node: &Node, term: u64, send: &SendPayload) -> Result<SendPlan, Rejection> {
         let is_full = node.group.is_disk_full();
-        if is_full && !meter::overdraw(node, send) {
+        if is_full && !meter::may_overdraw(node, send) {
             return Err(disk_full(node));
         }
         if let Some(remark) = node.unconfirmed_access_control().or_else(|| node.lost_access_control()) {
@@ -132,6 +132,9 @@ impl ProposalBuilder {
             self.add_create_effects(node, new_topics, new_groups.clone())?;
             let prepared = unit::prepare(node, send, &destination, &mut self.light, &mut self.units)?;
             self.check_size(node, prepared.bytes)?;
+            if is_full && !meter::overdraw(node, send) {
+                return Err(disk_full(node));
+            }
             meter.charge(prepared.count, prepared.bytes);
             Ok((prepared, meter))
         });

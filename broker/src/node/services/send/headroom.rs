@@ -56,6 +56,10 @@ struct State {
 }
 
 impl State {
+    fn is_quiet(&self, topic: &str) -> bool {
+        *self.taken.get(topic).unwrap_or(&0) <= self.quiet_bytes()
+    }
+
     /// The most that a quiet topic has taken. All are quiet until they have taken a third of the headroom between them.
     fn quiet_bytes(&self) -> u64 {
         let most = *self.taken.values().max().unwrap_or(&0);
@@ -126,6 +130,11 @@ impl Headroom {
     }
 
     /// Whether a quiet topic may add `bytes` although the disk is full.
+    pub fn may_overdraw(&self, topic: &str, bytes: u64, now: Duration) -> bool {
+        self.state.lock().is_quiet(topic) && self.overdraft.lock().allows(topic, bytes, now)
+    }
+
+    /// Like [`Self::may_overdraw`], but also charges the bytes.
     pub fn overdraw(&self, topic: &str, bytes: u64, now: Duration) -> bool {
         let mut state = self.state.lock();
         let is_admitted = self.draw(&state, topic, bytes, now);
@@ -137,8 +146,7 @@ impl Headroom {
     }
 
     fn draw(&self, state: &State, topic: &str, bytes: u64, now: Duration) -> bool {
-        *state.taken.get(topic).unwrap_or(&0) <= state.quiet_bytes()
-            && self.overdraft.lock().draw(topic, bytes, now)
+        state.is_quiet(topic) && self.overdraft.lock().draw(topic, bytes, now)
     }
 
     /// The topics that are using up the headroom, sorted.

@@ -37,13 +37,18 @@ impl Overdraft {
     }
 
     /// Whether `topic` may add `bytes`. Like the headroom, it may take only as much as it leaves.
-    pub fn draw(&mut self, topic: &str, bytes: u64, now: Duration) -> bool {
+    pub fn allows(&self, topic: &str, bytes: u64, now: Duration) -> bool {
         let drawn = self.drawn.get(topic).unwrap_or(&0) + bytes;
         let left = (self.segment_bytes / TOTAL_SHARE).saturating_sub(self.total + bytes);
-        if !self.is_open(now) || drawn > left.min(self.segment_bytes / TOPIC_SHARE) {
+        self.is_open(now) && drawn <= left.min(self.segment_bytes / TOPIC_SHARE)
+    }
+
+    /// Charges `bytes` to `topic`, if that is allowed.
+    pub fn draw(&mut self, topic: &str, bytes: u64, now: Duration) -> bool {
+        if !self.allows(topic, bytes, now) {
             return false;
         }
-        self.drawn.insert(topic.to_owned(), drawn);
+        *self.drawn.entry(topic.to_owned()).or_default() += bytes;
         self.total += bytes;
         true
     }
@@ -63,6 +68,7 @@ mod tests {
         overdraft.renew(0, 3_200, true, start);
         assert!(!overdraft.draw("quiet", 1, start), "the disk was full from the start");
         overdraft.renew(0, 3_200, false, start);
+        assert_eq!([100, 100, 101].map(|bytes| overdraft.allows("a", bytes, start)), [true, true, false]);
         let admitted =
             ["a", "b", "c", "d"].map(|topic| (0..99).filter(|_| overdraft.draw(topic, 10, start)).count());
         assert_eq!(admitted, [10, 10, 10, 5]);
