@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use platform::{Clock, Histogram, HistogramSnapshot};
-use protocol::code;
+use protocol::{RequestCode, code};
 
 /// Bucket bounds, from RocketMQ's `RemotingMetricsManager`. They are exported in milliseconds.
 const BUCKETS_US: [u64; 9] = [1_000, 3_000, 5_000, 7_000, 10_000, 100_000, 1_000_000, 2_000_000, 3_000_000];
@@ -90,6 +90,10 @@ impl RpcTimer {
     /// Records the request's latency under the code `response`.
     pub fn finish(self, response: i32) {
         let Self { request, is_oneway, is_long_polling, .. } = self;
+        // The nodes send these themselves, and even a successful one gets an error code.
+        if request == RequestCode::PROBE_ADDRESS {
+            return;
+        }
         let duration = self.times.clock.monotonic().saturating_sub(self.started);
         self.times.record(RpcKind { request, response, is_long_polling, is_oneway }, duration);
     }
@@ -102,13 +106,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unknown_request_codes_share_one_series() {
+    fn unknown_request_codes_share_one_series_and_probes_have_none() {
         let times = Arc::new(RpcTimes::new(Arc::new(ManualClock::default())));
         times.start(10, false).finish(0);
         times.start(10, false).finish(14);
         let mut pull = times.start(11, false);
         pull.mark_long_polling();
         pull.finish(19);
+        times.start(RequestCode::PROBE_ADDRESS, false).finish(3);
         (20_000..20_100).for_each(|unknown| times.start(unknown, true).finish(3));
         let rows: Vec<_> = times
             .rows()
