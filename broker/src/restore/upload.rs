@@ -3,16 +3,13 @@
 use std::io;
 use std::path::Path;
 
-use bucket::{Client, Location};
+use bucket::{Client, Location, retry_patiently};
 use bytes::Bytes;
 use platform::Bucket;
 use store::archive::PartId;
 
 use super::error::{RestoreError, io_at};
 use crate::state::archive::{BucketLink, MARKER, MARKER_TEXT};
-
-/// A failed upload wastes the whole restore.
-const ATTEMPTS: usize = 4;
 
 /// The new group's directory in a bucket. No other group knows it.
 pub(super) struct Uploader<'a> {
@@ -41,9 +38,8 @@ impl<'a> Uploader<'a> {
     }
 
     pub fn put(&self, name: &str, contents: &Bytes) -> Result<(), RestoreError> {
-        let put = || self.client.block_on(self.client.put(name, contents.clone()));
-        (1..ATTEMPTS)
-            .fold(put(), |result, _| result.or_else(|_| put()))
+        self.client
+            .block_on(retry_patiently(|| self.client.put(name, contents.clone())))
             .map_err(io_at(Path::new(&self.link.url)))
     }
 

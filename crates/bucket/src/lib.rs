@@ -7,7 +7,9 @@ mod client;
 mod error;
 mod location;
 mod profile;
+mod retry;
 mod s3;
 
 pub use client::{Client, open};
 pub use location::Location;
+pub use retry::{retry, retry_patiently};

@@ -4,19 +4,17 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bucket::{Client, Location};
+use bucket::{Client, Location, retry, retry_patiently};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use platform::{Bucket, BucketRequest, DiskLock, OsRng, RngSource};
 use rand::Rng;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::lease::Lease;
 use super::objects::{Objects, RECORD_BYTES_MAX, RangeRequest};
 
 const REQUESTS_IN_FLIGHT: usize = 8;
-/// The pauses before a request is repeated, in addition to the client's quick retries.
-const RETRY_PAUSES_S: [u64; 3] = [1, 2, 4];
 /// A lease that is left behind only delays the next writer.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -67,37 +65,22 @@ impl Remote {
     }
 }
 
-/// A timeout has taken long enough, and the other kinds of error are final.
-async fn retry<T, F: Future<Output = io::Result<T>>>(request: impl Fn() -> F) -> io::Result<T> {
-    for pause_s in RETRY_PAUSES_S {
-        match request().await {
-            Err(error) if error.kind() == io::ErrorKind::Other => sleep(Duration::from_secs(pause_s)).await,
-            result => return result,
-        }
-    }
-    request().await
-}
-
-/// A long restore must not fail because one connection has stalled.
-async fn read<T>(request: impl Fn() -> BucketRequest<T>) -> io::Result<T> {
-    match retry(&request).await {
-        Err(error) if error.kind() == io::ErrorKind::TimedOut => request().await,
-        result => result,
-    }
-}
-
 impl Objects for Remote {
     fn list(&self, dir: &str) -> io::Result<Vec<(String, u64)>> {
         // A missing bucket must not pass for a missing file.
-        self.client.block_on(read(|| self.client.list(dir))).map_err(io::Error::other)
+        self.client.block_on(retry_patiently(|| self.client.list(dir))).map_err(io::Error::other)
     }
 
     fn get(&self, requests: &[RangeRequest<'_>]) -> io::Result<Vec<Bytes>> {
-        self.all(requests.iter().map(|request| read(|| self.client.get(request.name, request.range.clone()))))
+        self.all(
+            requests
+                .iter()
+                .map(|request| retry_patiently(|| self.client.get(request.name, request.range.clone()))),
+        )
     }
 
     fn get_record(&self, name: &str) -> io::Result<Bytes> {
-        self.client.block_on(read(|| self.client.get_whole(name, RECORD_BYTES_MAX)))
+        self.client.block_on(retry_patiently(|| self.client.get_whole(name, RECORD_BYTES_MAX)))
     }
 
     fn put(&self, objects: Vec<(String, Vec<u8>)>) -> io::Result<()> {
