@@ -10,6 +10,7 @@ use anyhow::bail;
 use platform::Platform;
 use rand::Rng as _;
 use serde_json::json;
+use store::CommitlogOffset;
 use store::LockError;
 use store::backup::{
     Backup, BackupError, BackupWriter, Manifest, SourceStatus, missing_parts, prunable_part_bytes,
@@ -177,6 +178,7 @@ fn run_session<'a>(
         platform,
         progress: Progress::new("copying"),
         last_notice: String::new(),
+        held_from: None,
         source: None,
         pruned_bytes: 0,
         has_caught_up: false,
@@ -243,6 +245,8 @@ struct Session<'a, 'f> {
     check_at: Duration,
     progress: Progress,
     last_notice: String,
+    /// Where a missing archive file was last reported to stop the pruning.
+    held_from: Option<CommitlogOffset>,
     /// The name of the latest source, and whether it was the leader.
     source: Option<(String, bool)>,
     pruned_bytes: u64,
@@ -378,7 +382,9 @@ impl Session<'_, '_> {
         let missing = missing_bytes(self.copier.writer.manifest(), status) + part_bytes(&parts);
         check_shared_disk(&self.platform, self.storage, status, missing)?;
         let is_shown = !self.has_caught_up || missing > BACKLOG_BYTES;
-        self.copier.catch_up(source, status, &parts, trusted_ms, is_shown.then_some(&mut self.progress))?;
+        self.copier
+            .catch_up(source, status, &parts, trusted_ms, is_shown.then_some(&mut self.progress))
+            .inspect_err(|_| self.report_held_pruning(status))?;
         self.served_at = self.platform.clock.monotonic();
         self.finder.failures.clear();
         if self.args.follow && self.served_at >= self.check_at {
@@ -394,6 +400,21 @@ impl Session<'_, '_> {
             self.notify("caught up; following the log".to_owned());
         }
         Ok(())
+    }
+
+    /// Says once that a part which could not be copied keeps the log from being pruned.
+    fn report_held_pruning(&mut self, status: &SourceStatus) {
+        if self.args.keep.is_none() {
+            return;
+        }
+        let parts = missing_parts(&self.storage.disk, &self.storage.dir, &status.parts);
+        let from = self.copier.first_needed(status, &parts);
+        if from.0 < status.log_start && self.held_from.replace(from) != Some(from) {
+            self.notify(format!(
+                "--keep cannot prune past commitlog offset {} until the archive file with those messages is copied",
+                from.0
+            ));
+        }
     }
 
     fn announce(&mut self, offer: &Offer) {

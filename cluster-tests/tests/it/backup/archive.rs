@@ -155,8 +155,8 @@ async fn a_part_that_no_node_has_fails_the_backup_but_the_others_are_copied() {
     assert!(parts_in(&cluster.dir().join("b/archive")).is_superset(&parts));
 
     // This backup's log now has the only copy. Each run lasts longer than it keeps.
-    for _ in 0..2 {
-        assert_fails(cluster, "to early --wait 2 --keep 1s", "run the command again").await;
+    for expected in ["run the command again", "--keep cannot prune past"] {
+        assert_fails(cluster, "to early --wait 2 --keep 1s", expected).await;
     }
     assert_eq!(json(cluster, "list early").await["chains"][0]["firstIndex"], 0);
     assert_fails(cluster, "restore early --into trial", "when the backup was last complete").await;
