@@ -14,6 +14,7 @@ mod report;
 mod request;
 mod send;
 mod send_time;
+mod signals;
 mod stats;
 mod target;
 
@@ -24,13 +25,14 @@ use std::time::Duration;
 use admin::Tools;
 use anyhow::ensure;
 use clap::Parser as _;
-use platform::{OsDisk, Sink};
+use platform::{OsDisk, Platform, Sink};
 use protocol::FRAME_BYTES_MAX;
 use tokio::task::JoinSet;
 
 use cli::{Cli, Command, Options};
 use cpu::CpuUsage;
 use report::{BaselineComparison, Report};
+use signals::{Interrupted, Signals};
 use stats::{Phases, Progress};
 use target::Target;
 
@@ -62,7 +64,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     };
     result.unwrap_or_else(|error| {
         Sink::stderr().line(&format!("trireme bench: {error:#}"));
-        ExitCode::FAILURE
+        error.downcast_ref::<Interrupted>().map_or(ExitCode::FAILURE, |signal| signal.exit_code.into())
     })
 }
 
@@ -92,28 +94,49 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
     let platform = tools.platform()?;
     let options = &Options { default_user: tools.user, ..options.clone() };
     let target = Target::find(options, &platform).await?;
-    // Do this before the clock starts: it is slow with thousands of queues.
-    let queues = read::queues(options, &target).await?;
     let groups = ack::group_names(options, platform.clock.wall_ms());
-    if options.ack.is_some() {
-        ack::create_groups(options, &target, &groups).await?;
+    let mut signals = if options.ack.is_some() { Signals::catch()? } else { Signals::default() };
+    let result = signals.race(generate_load(options, &target, &platform, &groups)).await;
+    if options.ack.is_some()
+        && let Err(error) = signals.race(ack::delete_groups(&target, &groups)).await
+    {
+        Sink::stderr().line(&format!("trireme bench: failed to delete the group {}: {error:#}", groups[0]));
     }
-    let mut phases = Phases::from_now(&platform, &options.load);
+    let mut report = result?;
+    if options.floor {
+        let load = cli::Load { rate: None, ..options.load.clone() };
+        let floor = signals.race(floor::measure(&load, &options.dir)).await?;
+        report.comparison = Some(BaselineComparison::new(&report, &floor));
+    }
+    Ok(report)
+}
+
+async fn generate_load(
+    options: &Options,
+    target: &Target,
+    platform: &Platform,
+    groups: &[String],
+) -> anyhow::Result<Report> {
+    // Do this before the clock starts: it is slow with thousands of queues.
+    let queues = read::queues(options, target).await?;
+    if options.ack.is_some() {
+        ack::create_groups(options, target, groups).await?;
+    }
+    let mut phases = Phases::from_now(platform, &options.load);
     if options.load.connections == 0 && options.cold {
         phases.measure_from = phases.start; // no warm-up, since each message is read only once
     }
     let progress = Progress::default();
     let mut senders = JoinSet::new();
     for number in 0..options.load.connections {
-        let sender = send::Sender::new(number, options, &target, &platform, &phases, &progress);
+        let sender = send::Sender::new(number, options, target, platform, &phases, &progress);
         senders.spawn(sender.run());
     }
     let mut readers = JoinSet::new();
-    for group in &groups {
+    for group in groups {
         for share in read::shares(&queues, options.readers as usize) {
-            readers.spawn(
-                read::Reader::new(group, share, options, &target, &platform, &phases, &progress).run(),
-            );
+            readers
+                .spawn(read::Reader::new(group, share, options, target, platform, &phases, &progress).run());
         }
     }
     let cpu_at_start = tokio::spawn(cpu::sample_at_start(platform.clone(), phases.clone()));
@@ -123,15 +146,5 @@ async fn measure(options: &Options) -> anyhow::Result<Report> {
     progress_task.abort();
     // A cold read can finish before the measurement would have started.
     let cpu = if cpu_at_start.is_finished() { cpu_at_start.await?.and_then(CpuUsage::since) } else { None };
-    if options.ack.is_some()
-        && let Err(error) = ack::delete_groups(&target, &groups).await
-    {
-        Sink::stderr().line(&format!("trireme bench: failed to delete the group {}: {error:#}", groups[0]));
-    }
-    let mut report = Report::new(&options.load, sends, reads, cpu);
-    if options.floor {
-        let floor = floor::measure(&cli::Load { rate: None, ..options.load.clone() }, &options.dir).await?;
-        report.comparison = Some(BaselineComparison::new(&report, &floor));
-    }
-    Ok(report)
+    Ok(Report::new(&options.load, sends, reads, cpu))
 }

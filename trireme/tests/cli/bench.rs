@@ -1,7 +1,10 @@
 //! `trireme bench` against `trireme up`.
 
 use std::path::Path;
+use std::process::Command;
 
+use harness::{WAIT_TIMEOUT, eventually};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::examples::Group;
@@ -94,4 +97,19 @@ fn a_pipeline_keeps_its_backlog_and_leaves_no_group_behind() {
     let output = run(Path::new(TRIREME), &["admin", "topicList", "-c", "-n", &group.namesrv]);
     let listed = String::from_utf8_lossy(&output.stdout);
     assert!(listed.contains("TriremeBench") && !listed.contains("trireme-bench-"), "{listed}");
+}
+
+#[tokio::test]
+async fn an_interrupted_pipeline_deletes_its_group() {
+    let group = Group::start();
+    let has_group = || {
+        let output = run(Path::new(TRIREME), &["admin", "topicList", "-c", "-n", &group.namesrv]);
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).contains("trireme-bench-"))
+    };
+    let args = "bench -d 60 -c 1 -q 1 --rate 1 --readers 1 --ack pull -n".split(' ');
+    let mut child = Command::new(TRIREME).args(args).arg(&group.namesrv).spawn().unwrap();
+    eventually("the group", WAIT_TIMEOUT, async || has_group()?.then_some(())).await;
+    kill_process(Pid::from_child(&child), Signal::INT).unwrap();
+    assert_eq!(child.wait().unwrap().code(), Some(130));
+    eventually("its deletion", WAIT_TIMEOUT, async || (!has_group()?).then_some(())).await;
 }
