@@ -145,6 +145,17 @@ fn a_node_requires_a_user_like_for_any_other_change() {
 }
 
 #[test]
+fn a_plaintext_request_to_a_tls_server_gets_a_hint() {
+    let dir = tempfile::tempdir().unwrap();
+    let identity = harness::certificate::self_signed(dir.path(), "localhost").unwrap();
+    let (certificate, key) = (identity.certificate.display(), identity.key.display());
+    let properties =
+        format!("tls.server.mode=enforcing\ntls.server.certPath={certificate}\ntls.server.keyPath={key}");
+    let namesrv = Server::start("namesrv", &properties, &[]);
+    check(&["admin", "logLevel", "-a", &namesrv.http_addr(), "--json"], 1, "`tls: true`", "");
+}
+
+#[test]
 fn changes_are_accepted_only_under_the_names_in_http_names() {
     for role in ROLES {
         let server = Server::start(role, "httpNames=mq, mq.prod.svc;other", &[]);

@@ -42,6 +42,8 @@ async fn a_dead_group_is_reported_across_a_name_server_restart_until_it_is_retir
     }
     assert_eq!(expect(cluster, &format!("tail -e -t {TOPIC}"), 0, "").await, "", "it never had this topic");
     wait_for_metric(&cluster.namesrv_http_addr(), "rocketmq_namesrv_group_missing", 1).await;
+    expect(cluster, "addWritePerm -b other", 0, "other").await;
+    expect(cluster, "addWritePerm -b nope", 1, "not registered").await;
 
     // This name server has never seen the dead group, like one that was replaced.
     other.start_namesrv().await.unwrap();

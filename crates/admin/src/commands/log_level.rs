@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use platform::Net;
 use serde_json::json;
-use web::client::{self, HttpResponse};
+use web::client::{self, HttpError, HttpResponse, TransportError};
 use web::log_filter::{Filter, LogFilter, PATH, SECONDS_MAX};
-use web::views::ErrorBody;
+use web::views::{ErrorBody, ViewError};
 
 use super::leader::{NodeSelector, post, query_all};
 use crate::command::AdminCommand;
@@ -55,7 +55,9 @@ impl AdminCommand for LogLevel {
         let mut servers: Vec<_> = query_all(context, servers, query)
             .await
             .into_iter()
-            .map(|(addr, group, response)| (addr, group, response.and_then(|response| parse(&response))))
+            .map(|(addr, group, response)| {
+                (addr, group, response.map_err(suggest_tls).and_then(|response| parse(&response)))
+            })
             .collect();
         if let Some(node) = &self.node {
             servers.retain(|(.., view)| view.as_ref().map_or(true, |view| view.node.as_ref() == Some(node)));
@@ -114,6 +116,16 @@ impl LogLevel {
 
 async fn change(context: &Context, addr: &str, path: &str) -> anyhow::Result<LogFilter> {
     parse(&post(context, addr, path, REQUEST_TIMEOUT).await?)
+}
+
+/// A server that requires TLS accepts a plaintext connection, but does not speak HTTP on it.
+fn suggest_tls(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast_ref() {
+        Some(ViewError::NoResponse(HttpError { reason: TransportError::Http(_), .. })) => {
+            anyhow!("{error:#}; if the server requires TLS, set `tls: true` in tools.yml")
+        }
+        _ => error,
+    }
 }
 
 fn parse(response: &HttpResponse) -> anyhow::Result<LogFilter> {

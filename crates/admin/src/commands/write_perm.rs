@@ -31,7 +31,7 @@ impl AdminCommand for WipeWritePerm {
                 format!("stop routing producers to {}, one of {} broker groups", self.broker, groups.len());
             return Ok(Report::planned(&action));
         }
-        report(context, &self.broker, context.admin().await?.wipe_write_perm(&self.broker).await?)
+        report(context, &self.broker, context.admin().await?.wipe_write_perm(&self.broker).await?, &[])
     }
 }
 
@@ -49,14 +49,29 @@ impl AdminCommand for AddWritePerm {
     const EXAMPLES: &'static [&'static str] = &["-b RaftNode00"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        report(context, &self.broker, context.admin().await?.add_write_perm(&self.broker).await?)
+        let admin = context.admin().await?;
+        let counts = admin.add_write_perm(&self.broker).await?;
+        // A group that is down has no routes to change, but its wipe is cleared all the same.
+        let known = admin.namesrv_addrs().iter().zip(admin.known_groups(None).await);
+        let missing_at: Vec<_> = known
+            .filter_map(|(addr, known)| known?.missing.contains_key(&self.broker).then_some(addr))
+            .collect();
+        report(context, &self.broker, counts, &missing_at)
     }
 }
 
-/// Fails if a name server changed no topic. `mqadmin` only prints the count of 0.
-fn report(context: &Context, broker: &str, counts: Vec<(String, i32)>) -> anyhow::Result<Report> {
-    let unaware: Vec<_> =
-        counts.iter().filter(|(_, count)| *count == 0).map(|(addr, _)| addr.as_str()).collect();
+/// Fails if a name server changed no topic, unless it is `exempt`. `mqadmin` only prints the count of 0.
+fn report(
+    context: &Context,
+    broker: &str,
+    counts: Vec<(String, i32)>,
+    exempt: &[&String],
+) -> anyhow::Result<Report> {
+    let unaware: Vec<_> = counts
+        .iter()
+        .filter(|(addr, count)| *count == 0 && !exempt.contains(&addr))
+        .map(|(addr, _)| addr.as_str())
+        .collect();
     ensure!(
         unaware.is_empty() || context.is_classic(),
         "broker group {broker} is not registered at {}; changed the routes of {} of {} name servers",
