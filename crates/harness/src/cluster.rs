@@ -22,7 +22,7 @@ mod members;
 mod network;
 
 pub use client_proxy::{ClientProxy, ClientProxyOptions};
-pub use config::{CLUSTER_NAME, ClusterOptions, GROUP_NAME, PeerNetwork};
+pub use config::{CLUSTER_NAME, ClusterOptions, GROUP_NAME, NODES_MAX, PeerNetwork};
 pub use http::{events, transfer_leadership};
 pub use members::MovedDisk;
 
@@ -36,7 +36,7 @@ use crate::slow_reads::SlowReads;
 use crate::view::{ClusterView, NodeView, ProcessState, StatusError, node_name};
 use crate::wait::{self, WaitError};
 use config::{
-    NAMESRV_HTTP_PORT, NAMESRV_PORT, NODE_IDS, NODES_MAX, NodeConfig, Port, SparePorts, host, link_port,
+    NAMESRV_HTTP_PORT, NAMESRV_PORT, NODE_IDS, NodeConfig, Port, SparePorts, host, link_port,
     namesrv_properties, node_port, node_properties, own_host, store_dir,
 };
 

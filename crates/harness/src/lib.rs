@@ -26,7 +26,7 @@ mod view;
 mod wait;
 
 pub use cluster::{
-    CLUSTER_NAME, ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, GROUP_NAME, MovedDisk,
+    CLUSTER_NAME, ClientProxy, ClientProxyOptions, Cluster, ClusterOptions, GROUP_NAME, MovedDisk, NODES_MAX,
     PeerNetwork, WAIT_TIMEOUT, events, transfer_leadership,
 };
 pub use doctor::Capability;

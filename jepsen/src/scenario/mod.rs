@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use harness::Capability;
+use harness::NODES_MAX;
 use serde::Deserialize;
 use thiserror::Error;
 
@@ -471,8 +472,8 @@ impl Scenario {
     fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         let nodes = self.cluster.nodes;
-        if !(1..=9).contains(&nodes) {
-            problems.push(format!("cluster.nodes is {nodes}; it must be between 1 and 9"));
+        if !(1..=NODES_MAX).contains(&nodes) {
+            problems.push(format!("cluster.nodes is {nodes}; it must be between 1 and {NODES_MAX}"));
         }
         if self.cluster.namesrv != 1 {
             problems.push(format!("cluster.namesrv is {}; only 1 is supported", self.cluster.namesrv));

@@ -131,14 +131,14 @@ fn a_member_change_needs_one_target_and_direct_links() {
 #[test]
 fn all_problems_are_reported_at_once() {
     let message = parse_error(
-        "name = \"x\"\ncluster = { nodes = 0 }\nworkload = [{ use = \"log\", rate = 0 }]\n\
+        "name = \"x\"\ncluster = { nodes = 7 }\nworkload = [{ use = \"log\", rate = 0 }]\n\
          phase = [{ name = \"drain\", secs = 1 }, { name = \"b\" }]\nrequire = { faults = { pause = 1 } }\n",
     );
     assert_eq!(
         message.lines().collect::<Vec<_>>(),
         [
             "mine.toml cannot be run:",
-            "  cluster.nodes is 0; it must be between 1 and 9",
+            "  cluster.nodes is 7; it must be between 1 and 6",
             "  workload.rate is 0; it must be between 1 and 100000",
             "  phase `drain` must be the last one",
             "  phase `b` has neither `secs` nor `recover_within`",

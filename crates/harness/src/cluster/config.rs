@@ -98,7 +98,7 @@ const FIRST_LINK_PORT: u16 = 80;
 /// The number of node ids, including those of nodes that are added later.
 pub(super) const NODE_IDS: usize = 64;
 /// The number of nodes that a cluster can start with.
-pub(super) const NODES_MAX: usize = 6;
+pub const NODES_MAX: usize = 6;
 const _: () = assert!(FIRST_NODE_PORT + NODES_MAX as u16 * PORTS_PER_NODE <= FIRST_LINK_PORT);
 const _: () = assert!(FIRST_LINK_PORT as usize + NODES_MAX * NODES_MAX < BLOCK_PORTS as usize);
 
