@@ -97,7 +97,7 @@ pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
     if args.print_all {
         print_notices(&notices);
         config.effective.iter().for_each(|property| println!("{property}"));
-        tls::Server::new(config.tls, &platform).context("cannot set up TLS")?;
+        print_alarm(tls::Server::new(config.tls, &platform).context("cannot set up TLS")?.alarm());
         return Ok(ExitCode::SUCCESS);
     }
     log::init()?;
@@ -150,9 +150,9 @@ pub(crate) fn proxy(args: &ProxyArgs) -> anyhow::Result<ExitCode> {
     if args.print_all {
         print_notices(&notices);
         config.effective.iter().for_each(|property| println!("{property}"));
-        tls::Server::new(config.tls, &platform).context("cannot set up TLS")?;
+        print_alarm(tls::Server::new(config.tls, &platform).context("cannot set up TLS")?.alarm());
         let upstream = config.upstream_tls.map(|settings| tls::Client::new(settings, &platform));
-        upstream.transpose().context("cannot set up TLS")?;
+        print_alarm(upstream.transpose().context("cannot set up TLS")?.and_then(|client| client.alarm()));
         return Ok(ExitCode::SUCCESS);
     }
     log::init()?;
@@ -162,14 +162,18 @@ pub(crate) fn proxy(args: &ProxyArgs) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Loads every certificate that the node would load at startup.
+fn print_alarm(alarm: Option<String>) {
+    print_notices(alarm.map(Notice::Warning).as_slice());
+}
+
+/// Loads every certificate that the node would load at startup, and warns of its expiry.
 fn check_certificates(config: &broker::BrokerConfig, platform: &Platform) -> Result<(), tls::TlsError> {
-    tls::Server::new(config.tls.clone(), platform)?;
+    print_alarm(tls::Server::new(config.tls.clone(), platform)?.alarm());
     if let Some(settings) = &config.tls_client {
-        tls::Client::new(settings.clone(), platform)?;
+        print_alarm(tls::Client::new(settings.clone(), platform)?.alarm());
     }
     if config.quorum.peer_secret.is_some() {
-        tls::Peers::new(config.peer_certificates(), platform.disk.clone())?;
+        print_alarm(tls::Peers::new(config.peer_certificates(), platform.disk.clone())?.alarm());
     }
     Ok(())
 }

@@ -53,6 +53,19 @@ fn check_pair(role: &str, certificate: &str, key: &str) -> String {
 }
 
 #[test]
+fn checking_the_configuration_warns_of_a_certificates_expiry() {
+    let dir = tempfile::tempdir().unwrap();
+    succeed(
+        dir.path(),
+        "openssl req -x509 -newkey rsa:2048 -nodes -days 1 -subj /CN=a -keyout a.key -out a.pem",
+    );
+    for role in ["broker", "namesrv", "proxy -n 127.0.0.1:1"] {
+        let warnings = succeed(dir.path(), &(check_pair(role, "a.pem", "a.key") + " 2>&1 >/dev/null"));
+        assert!(warnings.contains("the TLS certificate expires in"), "{role}: {warnings}");
+    }
+}
+
+#[test]
 fn the_advice_for_an_encrypted_key_works_and_overwrites_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
