@@ -112,14 +112,17 @@ impl Sender {
             attempts += 1;
             let elapsed = self.core.now().saturating_sub(start);
             let result = match policy.attempt_time(elapsed) {
-                None => Err(ClientError::Deadline { deadline_ms: policy.deadline.as_millis() as u64 }),
+                None => Err((
+                    ClientError::Deadline { deadline_ms: policy.deadline.as_millis() as u64 },
+                    Outcome::Failed,
+                )),
                 Some(timeout) => self.try_once(prepared, options, mode, &mut failed, attempts, timeout).await,
             };
-            let error = match result {
+            let (error, last_outcome) = match result {
                 Ok(sent) => return Ok(sent),
-                Err(error) => error,
+                Err(failure) => failure,
             };
-            outcome = retry::combine_outcomes(outcome, error.outcome());
+            outcome = retry::combine_outcomes(outcome, last_outcome);
             let elapsed = self.core.now().saturating_sub(start);
             // Retrying a reply cannot bring back a requester that has disconnected.
             let is_requester_gone = prepared.is_reply && error.code() == Some(ResponseCode::SYSTEM_ERROR);
@@ -160,8 +163,10 @@ impl Sender {
         failed: &mut Option<FailedAttempt>,
         attempt: u32,
         timeout: Duration,
-    ) -> Result<Delivery, ClientError> {
-        let target = self.choose_target(&prepared.topic, options, failed.as_ref(), attempt, timeout).await?;
+    ) -> Result<Delivery, (ClientError, Outcome)> {
+        let target = self.choose_target(&prepared.topic, options, failed.as_ref(), attempt, timeout).await;
+        // However the route lookup failed, the message was not sent.
+        let target = target.map_err(|error| (error, Outcome::Failed))?;
         let sent = match mode {
             SendMode::AwaitResponse => {
                 let policy = options.retry.unwrap_or(self.retry);
@@ -172,7 +177,11 @@ impl Sender {
                 self.core.transport.oneway(&target.node, request).await.map(|()| Delivery::Queued)
             }
         };
-        sent.inspect_err(|error| *failed = Some(target.into_failure(error)))
+        sent.map_err(|error| {
+            *failed = Some(target.into_failure(&error));
+            let outcome = error.outcome();
+            (error, outcome)
+        })
     }
 
     /// Chooses the queue and node, fetching the route within `timeout` if it is not cached.

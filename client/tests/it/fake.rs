@@ -33,6 +33,8 @@ pub struct World {
     pub queues: i32,
     /// The existing topics. A send creates any other.
     pub topics: Vec<String>,
+    /// The code with which the name server refuses every request.
+    pub namesrv_refusal: Option<i32>,
     /// By node address.
     pub on_send: BTreeMap<String, OnSend>,
     /// Units by topic and queue.
@@ -62,6 +64,10 @@ struct Namesrv(Shared);
 impl Handler for Namesrv {
     fn on_request(&self, _connection: &Arc<Connection>, request: Command, responder: Responder) {
         let world = lock(&self.0);
+        if let Some(code) = world.namesrv_refusal {
+            responder.send(Command::response_to(&request, code));
+            return;
+        }
         let topic = request.ext.get("topic").unwrap_or_default().to_owned();
         let exists = world.topics.contains(&topic) || topic == "TBW102" || topic.starts_with("%RETRY%");
         if request.code != RequestCode::GET_ROUTEINFO_BY_TOPIC || !exists {

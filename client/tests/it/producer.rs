@@ -200,3 +200,14 @@ async fn a_oneway_send_is_stored() {
     producer.shutdown().await;
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_send_whose_route_lookup_is_refused_has_certainly_failed() {
+    let cluster = Cluster::start(1, 1).await;
+    let producer = Producer::builder("pg", cluster.config()).retries(0).start().await.unwrap();
+    lock(&cluster.world).namesrv_refusal = Some(ResponseCode::SYSTEM_ERROR);
+    let error = producer.send(message()).await.unwrap_err();
+    assert_eq!((error.source.code(), error.outcome), (Some(ResponseCode::SYSTEM_ERROR), Outcome::Failed));
+    producer.shutdown().await;
+    cluster.stop().await;
+}
