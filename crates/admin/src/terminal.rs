@@ -8,6 +8,8 @@ use std::os::fd::AsFd as _;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 
+pub(crate) use platform::shell_quote;
+
 /// Writes a line to standard output.
 pub(crate) fn print_line(text: &str) -> io::Result<()> {
     write_line(io::stdout().lock(), text)
@@ -62,15 +64,6 @@ fn escape(text: &str) -> String {
         }
     }
     escaped
-}
-
-/// Quotes `text` as one shell word. Clients choose these names, so they are untrusted.
-pub(crate) fn shell_quote(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.:/".contains(&byte);
-    if !text.is_empty() && text.bytes().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

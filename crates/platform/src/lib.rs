@@ -16,6 +16,7 @@ mod net;
 mod ports;
 mod process;
 mod rng;
+mod shell;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod sink;
@@ -37,6 +38,7 @@ pub use net::{Connection, Listener, Net, ResettingNet, TokioNet};
 pub use ports::{BLOCK_PORTS, PortBlock};
 pub use process::ProcessUsage;
 pub use rng::{OsRng, RngSource, SeededRng};
+pub use shell::shell_quote;
 pub use sink::Sink;
 pub use task_group::{Spawner, TaskGroup, in_current_group, random_seed, spawn};
 pub use tasks::{JobSender, Tasks, Worker};

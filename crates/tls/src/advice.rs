@@ -106,10 +106,5 @@ fn unused_sibling(file: &Path, extension: &str) -> PathBuf {
 
 /// Quotes the path as a single POSIX shell word.
 fn quote(path: &Path) -> String {
-    let text = path.display().to_string();
-    if text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
-        text
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
+    platform::shell_quote(&path.to_string_lossy())
 }

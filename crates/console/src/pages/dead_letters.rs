@@ -269,7 +269,7 @@ pub async fn export(cx: &Context) -> Result<Download, PageError> {
         let (letters, bytes, group) = (
             format::count(EXPORT_LETTERS_MAX),
             format::bytes(EXPORT_BYTES_MAX as u64),
-            format::shell_word(group),
+            platform::shell_quote(group),
         );
         PageError::Invalid(tr!(
             cx.lang,

@@ -113,16 +113,6 @@ pub fn url(path: &str, query: &[(&str, &str)]) -> String {
     if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
 }
 
-/// Quotes one word for a POSIX shell.
-pub fn shell_word(word: &str) -> String {
-    let is_plain = |character: char| character.is_ascii_alphanumeric() || "%+,-./:=@_".contains(character);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -154,8 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn names_stay_text_in_urls_and_commands() {
+    fn names_stay_text_in_urls() {
         assert_eq!(url("topics", &[("name", "%DLQ%a&b"), ("page", "")]), "topics?name=%25DLQ%25a%26b");
-        assert_eq!(["%DLQ%g", "a|b", "it's", ""].map(shell_word), ["%DLQ%g", "'a|b'", r"'it'\''s'", "''"]);
     }
 }

@@ -143,7 +143,7 @@ pub fn command(arguments: &[&str]) -> Markup {
     for argument in arguments {
         // A value that starts with a dash would be taken for an option, unless it is attached.
         line.push(if is_value && argument.starts_with('-') { '=' } else { ' ' });
-        line.push_str(&format::shell_word(&visible(argument)));
+        line.push_str(&platform::shell_quote(&visible(argument)));
         is_value = !is_value && argument.len() == 2 && argument.starts_with('-');
     }
     html! { pre.command { code { (line) } } }

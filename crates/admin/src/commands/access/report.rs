@@ -328,18 +328,4 @@ mod tests {
             [Some(1_800_000), Some(604_800_000), None]
         );
     }
-
-    #[test]
-    fn client_names_are_shell_quoted() {
-        for (text, word) in [
-            ("User:etl", "User:etl"),
-            ("Topic:*", "'Topic:*'"),
-            ("a b", "'a b'"),
-            ("x'; rm -rf /", r"'x'\''; rm -rf /'"),
-            ("$(id)", "'$(id)'"),
-            ("", "''"),
-        ] {
-            assert_eq!(shell_quote(text), word);
-        }
-    }
 }
