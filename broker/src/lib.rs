@@ -51,6 +51,7 @@ mod why;
 
 pub use config::BrokerConfig;
 pub use housekeeping::drain::DRAINED_WITHIN;
+pub use housekeeping::shortage::SHORT_PERCENT;
 pub use node::local_time::time_zone;
 pub use open::RunError;
 pub use open::foreign::{ForeignStore, check_not_rocketmq, check_store, resolve as resolve_dir};

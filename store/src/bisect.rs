@@ -1,7 +1,10 @@
 //! Binary search over a range of numbers, with a predicate that can fail.
 
 /// Returns the first value in `lo..hi` for which `is_before` is false, or `hi` if there is none.
-pub(crate) fn partition_point<E>(
+///
+/// # Errors
+/// If `is_before` fails.
+pub fn partition_point<E>(
     mut lo: u64,
     mut hi: u64,
     mut is_before: impl FnMut(u64) -> Result<bool, E>,

@@ -31,6 +31,7 @@ pub mod slot;
 mod testing;
 
 pub use backlog::Backlog;
+pub use bisect::partition_point;
 pub use checkpoint::{
     Checkpoint, CheckpointDir, CheckpointError, CheckpointInfo, CheckpointKind, Checkpoints,
     IncomingCheckpoint, SealState, SectionWriter, Sections, StagedCheckpoint,
@@ -40,7 +41,7 @@ pub use commitlog::{
     Effect, EffectList, EncodedEntries, EntryError, EntryHeader, EntryKind, EntryPosition, FlushCallback,
     FlushMode, LAYOUT_VERSION, LogEnds, LogOptions, LogRange, LogRangeError, LogReader, OpenError,
     PendingEntry, PrefixLayout, ReadError, Recovery, RepairError, SealError, SegmentInfo, StoredEntry,
-    WorkerMode,
+    WorkerMode, is_queued,
 };
 pub use consume_queue::{ConsumeQueue, QueueEnds, QueueInfo, QueueOptions, Queues, UNIT_BYTES};
 pub use dispatch::{DispatchError, dispatch_units, has_valid_positions, payload_offset};

@@ -16,7 +16,7 @@ use crate::up::signals::StopSignals;
 use crate::{machine, property_file, volume};
 
 /// Above this disk usage, a node deletes its oldest messages even if they have not expired.
-pub(crate) const FORCED_DELETION_PERCENT: u64 = 85;
+pub(crate) const FORCED_DELETION_PERCENT: u64 = broker::SHORT_PERCENT;
 
 /// The configuration of the node that will start on the store.
 pub(crate) fn read_config(

@@ -74,7 +74,7 @@ impl Gate {
             Ok(user) if is_long_poll(request.code) => {
                 sink = sink.with_guard(guard(node, permissions, &request, user));
             }
-            Ok(Some(user)) if is_send(request.code) && request.call.is_none() => {
+            Ok(Some(user)) if protocol::code::is_send(request.code) && request.call.is_none() => {
                 let topic = SendRequest::topic_of(&request).map(str::to_owned);
                 self.last_send = topic.map(|topic| (Key::new(&user.password.0), user, request.code, topic));
             }
@@ -98,13 +98,6 @@ impl Gate {
                 && light_queues_of(request).is_empty()
         })
     }
-}
-
-fn is_send(request_code: i32) -> bool {
-    matches!(
-        request_code,
-        RequestCode::SEND_MESSAGE | RequestCode::SEND_MESSAGE_V2 | RequestCode::SEND_BATCH_MESSAGE
-    )
 }
 
 /// Applies the access mode. Returns the authorized user, or `None` if the request may proceed without one.

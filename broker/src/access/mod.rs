@@ -31,7 +31,7 @@ pub mod resources;
 pub mod users;
 
 use protocol::message::{self, MessageView, properties};
-use protocol::names;
+pub use protocol::names::HOLDING_TOPICS;
 
 use crate::config::AccessMode;
 use crate::node::Node;
@@ -42,10 +42,6 @@ use authorize::{authenticate, authorize, enabled_user};
 use report::Caller;
 
 pub use audit::log_change;
-
-/// System topics that hold messages on behalf of other topics.
-pub const HOLDING_TOPICS: [&str; 4] =
-    [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC, names::TRANS_CHECK_MAX_TIME_TOPIC];
 
 /// Authorizes access to a stored message that the client named by its offset, since the topic in the request
 /// says nothing about that message. The gate has already checked the signature, here or on the client's

@@ -4,10 +4,12 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use protocol::names::PENDING_TOPICS;
+
 use crate::housekeeping::retention_pins::backlogs;
 use crate::node::Node;
 use crate::node::services::send::headroom::Block;
-use crate::usage::{held, topics};
+use crate::usage::topics;
 
 /// From this share of the log on, delayed messages count as the cause of a shortage.
 pub(super) const PENDING_PERCENT: u64 = 50;
@@ -72,7 +74,7 @@ impl Occupancy {
     ) -> BTreeMap<String, Block> {
         let bytes_of = |name: &str| self.bytes.get(name).copied().unwrap_or(0);
         let largest = self.bytes.values().copied().max().unwrap_or(0);
-        let unattributed: u64 = held::TOPICS.into_iter().map(bytes_of).sum();
+        let unattributed: u64 = PENDING_TOPICS.into_iter().map(bytes_of).sum();
         // Once a flood has stopped, any topic may be the busiest, so its size decides.
         let block_of = |name: &str| {
             if bytes_of(name) >= (largest / 4 * 3).max(self.segment_bytes) && is_promised(name) {

@@ -7,8 +7,6 @@ const DELAY_LEVELS: &str = "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m
 /// The most that properties, fields and entry framing add to a message body. From RocketMQ's
 /// `MessageExtEncoder`.
 const MESSAGE_OVERHEAD_BYTES: u64 = 64 * 1024;
-/// Every RocketMQ endpoint rejects larger frames. From RocketMQ's `NettyDecoder`.
-const FRAME_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Settings for sends, pulls, delayed messages and transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,7 +100,7 @@ impl Messages {
         let body_bytes_max = reader.bounded_integer(
             "maxMessageSize",
             4_194_304,
-            1..=FRAME_BYTES_MAX - 2 * MESSAGE_OVERHEAD_BYTES,
+            1..=protocol::FRAME_BYTES_MAX as u64 - 2 * MESSAGE_OVERHEAD_BYTES,
             "bytes",
         );
         let needed = body_bytes_max + MESSAGE_OVERHEAD_BYTES;
@@ -114,7 +112,7 @@ impl Messages {
                 ),
             );
         }
-        let bytes = 1..=FRAME_BYTES_MAX;
+        let bytes = 1..=protocol::FRAME_BYTES_MAX as u64;
         let count = 1..=100_000;
         let ms = 0..=u64::from(u32::MAX);
         let messages = Self {

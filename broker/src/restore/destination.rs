@@ -12,6 +12,7 @@ use store::{LogPoint, SlotFile};
 
 use super::error::{RestoreError, io_at};
 use crate::config::Storage;
+use crate::housekeeping::disk;
 
 /// The file that a running node has locked.
 const LOCK_FILE: &str = "lock";
@@ -95,8 +96,8 @@ impl<'a> Destination<'a> {
             let space = self.space(dir)?;
             let (dir, available) = (dir.clone(), space.available_bytes);
             let left = available.checked_sub(needed).ok_or(RestoreError::Space { dir, available, needed })?;
-            let used = u128::from(space.total_bytes.saturating_sub(left));
-            used_percent = used_percent.max((used * 100).div_ceil(space.total_bytes.max(1).into()) as u64);
+            used_percent =
+                used_percent.max(disk::used_percent(platform::Space { available_bytes: left, ..space }));
         }
         Ok(used_percent)
     }

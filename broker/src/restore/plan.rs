@@ -24,8 +24,6 @@ use crate::config::storage::ARCHIVE_URL;
 use crate::state::archive::BucketLink;
 use crate::state::{AdvanceLogStart, Change, Effect};
 
-/// The topics in which messages wait until they are delivered or committed.
-pub(super) const PENDING_TOPICS: [&str; 3] = [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC];
 /// A node preallocates the next segment, and accepts sends only while another one fits.
 pub(super) const SPARE_SEGMENTS: u64 = 2;
 /// What a message typically needs outside the log: a queue unit, and index entries for its id and one key.
@@ -186,7 +184,7 @@ impl Plan {
         let at_end = if last_in_backup == last { Some(&survey) } else { at_end.as_ref() };
         let (pending, queues): (Vec<_>, _) = queue_ends(&survey, at_end)
             .into_iter()
-            .partition(|queue| PENDING_TOPICS.contains(&&*queue.topic));
+            .partition(|queue| names::PENDING_TOPICS.contains(&&*queue.topic));
         skipped.sort();
         skipped.dedup();
         Ok(Self {

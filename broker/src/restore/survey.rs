@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use protocol::message::{self, sys_flag};
+use protocol::message;
 use store::backup::{Backup, BackupError, Chain, CheckpointCopy};
 use store::{Checkpoint, CommitlogOffset, LogPoint, StoredEntry};
 
@@ -98,8 +98,7 @@ impl Survey {
         let units = entry.units().unwrap_or_default();
         for unit in message::walk(&units).map_while(|unit| unit.and_then(message::parse).ok()) {
             self.last_message_entry = entry.header.log_index;
-            let transaction = sys_flag::transaction(unit.sys_flag);
-            if matches!(transaction, sys_flag::TRANSACTION_NONE | sys_flag::TRANSACTION_COMMIT) {
+            if store::is_queued(unit.sys_flag) {
                 self.set_end(unit.topic, unit.queue_id as u32, (unit.queue_offset as u64).saturating_add(1));
             }
         }

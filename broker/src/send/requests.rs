@@ -6,8 +6,6 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use protocol::RequestCode;
-
 use crate::node::Node;
 use crate::request::Batch;
 use crate::send::PendingSend;
@@ -18,14 +16,6 @@ use crate::send::leader::session::{SessionBundle, SessionSends, sequence_of};
 const BUNDLE_BYTES_MAX: usize = 128 << 10;
 /// Maximum number of sends in a bundle.
 const BUNDLE_SENDS_MAX: usize = 1_024;
-
-/// Whether the code is one of the producer's send requests.
-pub fn is_send(request_code: i32) -> bool {
-    matches!(
-        request_code,
-        RequestCode::SEND_MESSAGE | RequestCode::SEND_MESSAGE_V2 | RequestCode::SEND_BATCH_MESSAGE
-    )
-}
 
 /// Submits consecutive sends from one connection. Each gets its response once its outcome is known.
 pub fn send(node: &Arc<Node>, batch: Batch<'_>) {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use platform::mutants::is_active;
+use protocol::code::is_send;
 use protocol::command::send::SendRequest;
 use protocol::command::session::ResolveRequest;
 use protocol::{Command, ResponseCode as code, frame};
@@ -26,7 +27,6 @@ use crate::request::{
 };
 use crate::send::leader::dedup::stored_original;
 use crate::send::leader::session::sequence_of;
-use crate::send::requests::is_send;
 use crate::send::stored::read_ack;
 use crate::send::{SendPayload, out_of_order, response};
 use crate::state::{SendRange, SessionWrites};

@@ -15,9 +15,8 @@ use crate::topics::attributes::{self, AttributeError, GROUP_ATTRIBUTES};
 use crate::topics::create;
 use crate::topics::defaults;
 use crate::topics::retry_policy::{self, RetryPolicyError};
+use crate::topics::topic::QUEUES_MAX;
 
-/// The most queues that a topic can have.
-const QUEUES_MAX: i32 = 65_536;
 /// A realistic retry policy takes a few hundred bytes.
 const RETRY_POLICY_BYTES_MAX: usize = 4_096;
 

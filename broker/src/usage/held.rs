@@ -15,18 +15,16 @@ use store::{ConsumeQueue, QueueOffset};
 
 use crate::node::Node;
 
-/// The system topics in which messages wait for delivery.
-pub const TOPICS: [&str; 3] = [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC];
 /// Roughly the most messages that are read from each.
 const SAMPLES_MAX: u64 = 256;
 /// A system topic that cannot be sampled in this time keeps its bytes.
 const SAMPLE_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Moves the bytes of [`TOPICS`] to the real topics. Returns the largest first. May block on the disk.
+/// Moves the bytes of [`names::PENDING_TOPICS`] to the real topics. Returns the largest first. May block on the disk.
 pub fn charge(node: &Node, topics: Vec<TopicUsage>) -> Vec<TopicUsage> {
     let deadline = node.monotonic() + SAMPLE_TIMEOUT;
     let mut topics: BTreeMap<_, _> = topics.into_iter().map(|topic| (topic.name.clone(), topic)).collect();
-    for name in TOPICS {
+    for name in names::PENDING_TOPICS {
         let Some(held) = topics.get(name).cloned() else { continue };
         let stride = held.messages.div_ceil(SAMPLES_MAX).next_power_of_two();
         let Some(shares) = sample(node, name, stride, deadline) else { continue };

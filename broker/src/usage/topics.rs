@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::command::usage::TopicUsage;
+use protocol::names::PENDING_TOPICS;
 use store::{QueueInfo, QueueOffset};
 
 use super::held;
@@ -34,9 +35,10 @@ pub async fn measure_for_scrape(node: &Arc<Node>) -> Option<Vec<TopicUsage>> {
 pub fn report(node: &Node, only: Option<&str>) -> io::Result<Vec<TopicUsage>> {
     match only {
         None => Ok(held::charge(node, measure(node)?)),
-        Some(name) if held::TOPICS.contains(&name) => Ok(Vec::from_iter(measure_one(node, name)?)),
+        Some(name) if PENDING_TOPICS.contains(&name) => Ok(Vec::from_iter(measure_one(node, name)?)),
         Some(name) => {
-            let queues = held::TOPICS.into_iter().chain([name]).flat_map(|topic| node.group.queues_of(topic));
+            let queues =
+                PENDING_TOPICS.into_iter().chain([name]).flat_map(|topic| node.group.queues_of(topic));
             let sizes = measure_queues(node, queues.map(|queue| queue.info()).collect())?;
             Ok(held::charge(node, sizes).into_iter().filter(|topic| topic.name == name).collect())
         }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use protocol::command::why::{Gap, MESSAGES_MAX, Subject};
 use protocol::message::{self, id};
 use protocol::names;
+use protocol::names::HOLDING_TOPICS;
 use store::{CommitlogOffset, QueueOffset};
 
 use super::inquiry::Inquiry;
 use super::record::{Record, owner_of};
-use crate::access::HOLDING_TOPICS;
 use crate::lookup;
 use crate::node::Node;
 use crate::state::COPY_QUEUE;

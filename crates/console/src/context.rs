@@ -7,7 +7,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Admin, ClientConfig, ClientError, Outcome};
+use client::{Admin, ClientConfig, ClientError};
 use futures_util::future::{BoxFuture, join_all};
 use maud::{Markup, Render, html};
 use platform::{Connection, Listener, Net, Platform};
@@ -239,15 +239,8 @@ impl Context {
     }
 
     /// Sends the hosting node a request that [`Admin`] has no method for. Any code but 0 is an error.
-    pub async fn call(&self, name: &'static str, request: Command) -> Result<Command, ClientError> {
-        let response = self.admin().ask_at(NODE, request).await?;
-        let outcome = match (response.code, response.ext.get("outcome")) {
-            (ResponseCode::SUCCESS, _) => return Ok(response),
-            (_, Some("none")) => Outcome::Failed,
-            _ => Outcome::Unknown,
-        };
-        let (addr, remark) = (NODE.to_owned(), response.remark.unwrap_or_default());
-        Err(ClientError::Refused { addr, request: name, code: response.code, remark, outcome })
+    pub async fn call(&self, request: Command) -> Result<Command, ClientError> {
+        self.admin().call(NODE, request).await
     }
 
     /// The means to look at the other broker groups.

@@ -56,5 +56,4 @@ pub use prefix::PrefixLayout;
 pub use read::LogReader;
 pub use repair::RepairError;
 pub use scan::BadEntry;
-pub use seal::SealError;
-pub(crate) use seal::is_queued;
+pub use seal::{SealError, is_queued};

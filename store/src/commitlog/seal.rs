@@ -74,7 +74,7 @@ pub enum SealError {
 }
 
 /// Whether a unit gets a queue offset. Half messages and rollbacks do not.
-pub(crate) fn is_queued(sys_flag: i32) -> bool {
+pub fn is_queued(sys_flag: i32) -> bool {
     matches!(sys_flag::transaction(sys_flag), sys_flag::TRANSACTION_NONE | sys_flag::TRANSACTION_COMMIT)
 }
 

@@ -63,18 +63,10 @@ impl OldQueue {
     fn partition_point(
         &self,
         disk: &dyn Disk,
-        mut range: Range<u64>,
+        range: Range<u64>,
         is_before: impl Fn(&Unit) -> bool,
     ) -> Result<u64, ImportError> {
-        while !range.is_empty() {
-            let middle = range.start.midpoint(range.end);
-            range = if is_before(&self.read(disk, middle)?) {
-                middle + 1..range.end
-            } else {
-                range.start..middle
-            };
-        }
-        Ok(range.start)
+        store::partition_point(range.start, range.end, |offset| Ok(is_before(&self.read(disk, offset)?)))
     }
 
     /// A store may have more queues than a process may have open files, so none stays open.

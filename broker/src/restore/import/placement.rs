@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use protocol::message::{MessageView, sys_flag};
+use protocol::message::MessageView;
+use protocol::names::PENDING_TOPICS;
 
 use super::commitlog::OFFSET_MAX;
 use super::consume_queue::OldQueue;
 use super::error::{ImportError, damaged};
 use super::metadata::is_internal;
 use super::source::Source;
-use crate::restore::plan::PENDING_TOPICS;
 
 pub(super) enum Place {
     At(u64),
@@ -67,8 +67,7 @@ impl<'a> Placement<'a> {
             // Deleting a topic deletes its queues. The broker would have queued the last messages at its next start.
             None => is_internal(view.topic) || Some(at) > self.source.last_queued,
         };
-        let is_queued =
-            is_listed && sys_flag::transaction(view.sys_flag) & sys_flag::TRANSACTION_PREPARED == 0;
+        let is_queued = is_listed && store::is_queued(view.sys_flag);
         let stated = view.queue_offset as u64;
         if !is_queued || view.queue_id < 0 {
             return Ok(Place::Unqueued);

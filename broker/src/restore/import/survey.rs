@@ -29,7 +29,6 @@ pub(super) const PROGRESS_BYTES: u64 = 2 << 20;
 const CLOCK_SKEW_MS_MAX: u64 = 300_000;
 /// What a log entry or a pull's response needs beside a message, and what a delivery adds to it.
 const OVERHEAD_BYTES: u64 = 8 << 10;
-const FRAME_BYTES_MAX: u64 = 16 << 20;
 
 /// What an import brings along.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -244,7 +243,12 @@ impl Surveyor<'_> {
 
     /// Checks a message that may be imported, and returns whether its store time would be raised.
     fn admit(&mut self, view: &MessageView<'_>) -> Result<bool, ImportError> {
-        let limit = self.config.storage.segment_bytes.min(FRAME_BYTES_MAX).saturating_sub(OVERHEAD_BYTES);
+        let limit = self
+            .config
+            .storage
+            .segment_bytes
+            .min(protocol::FRAME_BYTES_MAX as u64)
+            .saturating_sub(OVERHEAD_BYTES);
         let bytes = view.unit.len() as u64;
         if bytes > limit {
             return Err(ImportError::TooLarge { what: format!("a message of {}", view.topic), bytes, limit });

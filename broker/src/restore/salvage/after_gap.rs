@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 use protocol::message::{self, MessageView, properties};
+use protocol::names::PENDING_TOPICS;
 use protocol::{names, perm};
 use store::Queues;
 
 use super::units;
 use crate::restore::error::{RestoreError, io_at};
 use crate::restore::new_store::NewStore;
-use crate::restore::plan::PENDING_TOPICS;
 use crate::state::{
     COPY_QUEUE, Change, Effect, HalfEnded, HalfState, OffsetRow, PoppedQueue, QueuePop, TimersCompleted,
     TopicConfig, TransactionEnd,

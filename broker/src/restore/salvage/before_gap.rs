@@ -8,12 +8,12 @@ use std::io;
 
 use protocol::message::{self, MessageView, properties};
 use protocol::names;
+use protocol::names::PENDING_TOPICS;
 use store::{Checkpoint, PrefixLayout};
 
 use super::units;
 use crate::restore::error::{RestoreError, io_at};
 use crate::restore::new_store::NewStore;
-use crate::restore::plan::PENDING_TOPICS;
 use crate::state::{COPY_QUEUE, HalfEnded, HalfState, Tables, TimersCompleted, TransactionEnd};
 
 /// Starts the log with the ordinary messages before `base`. Returns `false`, and does nothing, if the group retained none.

@@ -1,7 +1,7 @@
 //! Reading messages from a backup, and writing them as new entries.
 
 use bytes::BytesMut;
-use protocol::message::{self, MessageView, UnitFields, properties, sys_flag};
+use protocol::message::{self, MessageView, UnitFields, properties};
 use store::StoredEntry;
 use store::backup::SegmentCopy;
 use store::light::NameHash;
@@ -23,12 +23,7 @@ pub(super) fn for_each_entry(
             let units = entry.units().map_err(io_at(&path))?;
             let views = message::walk(&units).map(|unit| unit.and_then(message::parse));
             let mut views: Vec<_> = views.collect::<Result<_, _>>().map_err(io_at(&path))?;
-            views.retain(|view| {
-                matches!(
-                    sys_flag::transaction(view.sys_flag),
-                    sys_flag::TRANSACTION_NONE | sys_flag::TRANSACTION_COMMIT
-                )
-            });
+            views.retain(|view| store::is_queued(view.sys_flag));
             visit(store, &entry, views)?;
         }
         store.advance(0)?;

@@ -35,7 +35,7 @@ impl Owners {
                 jstack_enable: false,
             };
             let request = Command::request(RequestCode::GET_CONSUMER_RUNNING_INFO).with_header(&header);
-            let response = timeout(MEMBER_TIMEOUT, cx.call("GET_CONSUMER_RUNNING_INFO", request)).await;
+            let response = timeout(MEMBER_TIMEOUT, cx.call(request)).await;
             (&member.client_id, response.ok().and_then(Result::ok).map(|response| response.body))
         });
         let mut reported = QueueOwners::default();

@@ -14,3 +14,8 @@ pub fn request_name(code: i32) -> Option<&'static str> {
 pub fn response_name(code: i32) -> Option<&'static str> {
     response::name(code)
 }
+
+/// Whether the code is one of the producer's send requests.
+pub fn is_send(request_code: i32) -> bool {
+    matches!(request_code, request::SEND_MESSAGE | request::SEND_MESSAGE_V2 | request::SEND_BATCH_MESSAGE)
+}

@@ -18,9 +18,7 @@ pub async fn section(cx: &Context, group: &GroupDetails) -> Option<Markup> {
     let (lang, name, wanted) = (cx.lang, &group.summary.name, cx.param("filter").map(str::trim));
     let header =
         GetLiteGroupInfo { group: name.clone(), lite_topic: wanted.map(str::to_owned), limit: Some(ROWS) };
-    let response = cx
-        .call("getLiteGroupInfo", Command::request(RequestCode::GET_LITE_GROUP_INFO).with_header(&header))
-        .await;
+    let response = cx.call(Command::request(RequestCode::GET_LITE_GROUP_INFO).with_header(&header)).await;
     let content = match response.map(|response| LiteGroupInfo::read(&response.body)) {
         Err(error) => notice(Tone::Warning, user_text(&error.to_string())),
         Ok(Err(error)) => notice(Tone::Warning, user_text(&error.to_string())),

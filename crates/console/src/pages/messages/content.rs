@@ -17,12 +17,8 @@ const PREVIEW_BYTES_MAX: usize = 256 << 10;
 /// Deeper JSON is not indented further, which bounds the size of the result.
 const INDENT_MAX: usize = 12;
 
-/// The topics in which the broker keeps other topics' messages until they are due.
-const HOLDING_TOPICS: [&str; 4] =
-    [names::SCHEDULE_TOPIC, names::TIMER_TOPIC, names::HALF_TOPIC, names::TRANS_CHECK_MAX_TIME_TOPIC];
-
 pub fn is_holding_topic(topic: &str) -> bool {
-    HOLDING_TOPICS.contains(&topic)
+    names::HOLDING_TOPICS.contains(&topic)
 }
 
 /// The topic whose permissions protect a message.

@@ -67,7 +67,7 @@ pub async fn send(cx: &Context) -> Result<Page, PageError> {
         .with("flag", 0)
         .with("properties", encode_properties(cx, &id)?)
         .with_body(body);
-    let response = cx.call("SEND_MESSAGE", request).await.map_err(refusal)?;
+    let response = cx.call(request).await.map_err(refusal)?;
     let text =
         tr!(lang, "The message {id} is stored in queue {queue_id}.", "消息 {id} 已存入队列 {queue_id}。");
     let url = format::url("messages", &[("topic", topic), ("id", response.ext.get("msgId").unwrap_or(&id))]);

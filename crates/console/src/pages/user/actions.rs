@@ -104,9 +104,7 @@ pub async fn delete_rule(cx: &Context) -> Result<Page, PageError> {
         policy_type: cx.param("policy").map(str::to_owned),
         resource: Some(cx.required("resource")?.to_owned()),
     };
-    cx.call("AUTH_DELETE_ACL", Command::request(RequestCode::AUTH_DELETE_ACL).with_header(&header))
-        .await
-        .map_err(refusal)?;
+    cx.call(Command::request(RequestCode::AUTH_DELETE_ACL).with_header(&header)).await.map_err(refusal)?;
     done(cx, cx.lang.pick("Rule removed", "规则已移除"))
 }
 
