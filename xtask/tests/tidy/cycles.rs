@@ -279,8 +279,8 @@ fn files_have_no_import_cycles() {
 }
 
 #[test]
-fn the_brokers_tests_have_no_import_cycles() {
-    let findings = findings(["broker"], "/tests/it/", Crate::cycles);
+fn the_tests_of_broker_and_raft_have_no_import_cycles() {
+    let findings = findings(["broker", "raft"], "/tests/it/", Crate::cycles);
     assert_none("import cycle between test files; move the shared definition", &findings);
 }
 

@@ -7,8 +7,8 @@ use rand::Rng;
 use simulator::{NODE_COUNT, SEGMENT_BYTES, System};
 use store::LogReader;
 
+use super::faults;
 use super::process::{Cluster, RaftNodes};
-use super::world;
 
 /// Corrupts a byte, repairs the logs, or injects an ordinary fault.
 pub async fn random_fault(cluster: &mut Cluster) {
@@ -18,7 +18,7 @@ pub async fn random_fault(cluster: &mut Cluster) {
     if cluster.rng.random_ratio(1, 4) {
         return repair(cluster);
     }
-    world::random_fault(cluster).await;
+    faults::random_fault(cluster).await;
 }
 
 /// Corrupts the byte at a commitlog offset.

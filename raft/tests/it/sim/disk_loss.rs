@@ -12,8 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::leadership::{wait_for_successor, wait_until_all_follow};
 use super::process::{Cluster, describe, views};
-use super::world::Faults;
-use super::{decay, world};
+use super::{decay, faults};
 
 /// The minimum age of a backup that is restored. Peers save their records only periodically, so they might
 /// not detect a shorter rollback.
@@ -41,7 +40,7 @@ pub async fn random_faults(cluster: &mut Cluster) {
         if cluster.rng.random_ratio(1, 4) {
             lose_disk(cluster, &mut backup).await;
         } else {
-            world::random_fault(cluster).await;
+            faults::random_fault(cluster).await;
         }
     };
     cluster.inject_faults(inject).await;
@@ -93,7 +92,7 @@ pub fn is_fully_replicated(cluster: &Cluster) -> bool {
 
 /// The worst case for a damaged disk: one follower lags, so only two nodes have the latest entries, and then
 /// the leader's disk is rolled back or a byte of those entries decays.
-pub async fn damage_leader(cluster: &mut Cluster, faults: Faults) {
+pub async fn damage_leader(cluster: &mut Cluster, decays: bool) {
     for _ in 0..ROUNDS {
         let Some((leader, _)) = wait_until_all_follow(cluster).await else { return };
         let backup = cluster.machines[&leader].disk.crash(cluster.rng.random());
@@ -106,7 +105,7 @@ pub async fn damage_leader(cluster: &mut Cluster, faults: Faults) {
         sleep(LAG).await;
         let end = flushed(cluster);
         cluster.stop(leader, Stop::PowerLoss).await;
-        if faults == Faults::LeaderDecay && start < end {
+        if decays && start < end {
             let offset = cluster.rng.random_range(start..end);
             decay::corrupt_log(cluster, leader, offset);
             // Let the two nodes that lack the entry connect first.

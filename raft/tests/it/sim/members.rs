@@ -9,11 +9,11 @@ use rand::seq::IndexedRandom;
 use simulator::{SEGMENT_BYTES, Stop};
 use store::sim::SimDisk;
 
+use super::faults;
 use super::operator::{
     Operator, check_removed_are_refused, leader, members, retire_removed, roster, wait_until,
 };
 use super::process::{Cluster, describe, views};
-use super::world;
 
 /// The sizes between which random changes keep the group.
 const SIZES: RangeInclusive<usize> = 2..=5;
@@ -28,7 +28,7 @@ pub async fn change_randomly(cluster: &mut Cluster) -> Option<()> {
     let mut operator = Operator::default();
     let inject = async |cluster: &mut Cluster| {
         match cluster.rng.random_range(0..12) {
-            0..=4 => world::random_fault(cluster).await,
+            0..=4 => faults::random_fault(cluster).await,
             5 | 6 => cluster.end_faults().await,
             7 | 8 => wipe_randomly(cluster, &operator).await,
             9 => retire_removed(cluster).await,
@@ -172,7 +172,7 @@ pub async fn sleep_through_changes(cluster: &mut Cluster) -> Option<()> {
     let purgeable_end = log_end(cluster)? + 2 * SEGMENT_BYTES;
     wait_until(cluster, "more segments", |cluster| log_end(cluster) > Some(purgeable_end)).await?;
     for id in cluster.ids() {
-        world::purge(cluster, id).await;
+        faults::purge(cluster, id).await;
     }
     if cluster.seed.is_multiple_of(2) {
         cluster.retired.get_mut(&sleeper)?.disk = SimDisk::new();

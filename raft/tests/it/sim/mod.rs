@@ -6,6 +6,7 @@
 mod clients;
 mod decay;
 mod disk_loss;
+mod faults;
 mod leadership;
 mod ledger;
 mod members;

@@ -9,13 +9,14 @@ use bytes::Bytes;
 use platform::{RngSource, SeededRng};
 use raft::{NodeId, Proposal, View};
 use rand::Rng;
-use simulator::{Outcome, SEGMENT_BYTES, Stop, System};
-use store::{CommitlogOffset, FlushMode};
+use simulator::{Outcome, Stop, System};
+use store::FlushMode;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::clients::{Client, Nodes};
+use super::faults::{purge, random_fault};
 use super::ledger::Ledger;
 use super::process::{Cluster, RaftNodes, describe, views};
 use super::{decay, disk_loss, leadership, members};
@@ -98,7 +99,7 @@ impl simulator::Scenario for Scenario {
             Faults::LateResponses => leadership::deliver_late_responses(cluster).await,
             Faults::DeposedLeader => disk_loss::connect_new_disk_to_deposed_leader(cluster).await,
             Faults::LeaderRollback | Faults::LeaderDecay => {
-                disk_loss::damage_leader(cluster, self.faults).await;
+                disk_loss::damage_leader(cluster, self.faults == Faults::LeaderDecay).await;
             }
             Faults::VoteDecay => disk_loss::corrupt_vote(cluster).await,
             // These end early after a violation, which is in the ledger.
@@ -162,44 +163,6 @@ fn start_clients(cluster: &Cluster, faults: Faults) -> (watch::Sender<bool>, Vec
     (stop, clients.collect())
 }
 
-/// Injects one fault of a machine, disk or link, or purges a log.
-pub async fn random_fault(cluster: &mut Cluster) {
-    if cluster.rng.random()
-        && let Some(id) = cluster.pick_stopped()
-    {
-        // Sometimes the power fails again during recovery.
-        if cluster.rng.random_ratio(1, 5) {
-            let steps = cluster.rng.random_range(1..60);
-            cluster.machine(id).disk.cut_power_after(steps);
-        }
-        cluster.start(id).await;
-    }
-    match cluster.rng.random_range(0..16) {
-        2 | 3 => {
-            let steps = cluster.rng.random_range(1..60);
-            // Scheduling a later cut would restore the power of a disk that has just lost it.
-            if let Some(id) = cluster.pick_running().filter(|id| !cluster.machines[id].disk.is_powered_off())
-            {
-                cluster.schedule_power_cut(id, steps);
-            }
-        }
-        6 => cluster.cut_all_power().await,
-        7 | 8 => cluster.partition_randomly(),
-        9..=11 => cluster.heal(),
-        12 => cluster.reset_connections(),
-        fault => {
-            let Some(id) = cluster.pick_running() else { return };
-            match fault {
-                0 | 1 => cluster.stop(id, Stop::PowerLoss).await,
-                4 => cluster.stop(id, Stop::Kill).await,
-                5 => cluster.stop(id, Stop::Shutdown).await,
-                13 => cluster.disturb_disk(id),
-                _ => purge(cluster, id).await,
-            }
-        }
-    }
-}
-
 /// Injects one fault that a group with async flush must survive. A machine loses power only after the group
 /// has recovered from the previous loss.
 async fn async_mode_fault(cluster: &mut Cluster) {
@@ -214,17 +177,6 @@ async fn async_mode_fault(cluster: &mut Cluster) {
         7 | 8 => cluster.heal(),
         _ => purge(cluster, id).await,
     }
-}
-
-/// Takes a checkpoint and purges all but the last two segments. Either step may fail.
-pub async fn purge(cluster: &Cluster, id: NodeId) {
-    cluster.log(&format!("purge {id}"));
-    let node = &cluster.process(id).node;
-    let end = node.log().ends().committed.0.saturating_sub(SEGMENT_BYTES);
-    let before = CommitlogOffset(end - end % SEGMENT_BYTES);
-    let purging = async { (node.checkpoint_now().await, node.purge_before(before).await) };
-    let result = timeout(Duration::from_secs(1), purging).await;
-    cluster.log(&format!("purged {result:?}"));
 }
 
 /// Checks that the group commits a proposal again, that all nodes converge, and that nothing was lost.
