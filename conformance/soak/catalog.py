@@ -31,6 +31,13 @@ def set_retention(deployment: Deployment, stream: Stream, retention: str) -> Non
     change(deployment, stream, "updateTopic", "-t", stream.topic, "-a", f"+retention.time={retention}")
 
 
+def end_expiry(deployment: Deployment, stream: Stream) -> None:
+    """Keeps the stream's messages and lite topics from now on."""
+    set_retention(deployment, stream, "forever")
+    if stream.is_lite:
+        change(deployment, stream, "updateTopic", "-t", stream.topic, "-a", "+lite.topic.expiration=-1")
+
+
 def create_group(deployment: Deployment, stream: Stream, reader: Reader) -> None:
     group, binding = stream.group(reader), f"+lite.bind.topic={stream.topic}"
     options = {"orderly": ["-o", "true"], "broadcast": ["-d", "true"], "lite": ["--attributes", binding],

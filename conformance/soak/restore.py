@@ -12,6 +12,7 @@ from suite.waiting import wait_for
 from .deployment import Deployment, stop
 from .group import Group
 from .machines import HUB
+from .streams import STREAMS, Stream
 from .upgrade import ARCHIVE_URL
 
 BACKUP_TIMEOUT_S = 600
@@ -78,6 +79,20 @@ def read_contents(operator: Cluster, addresses: Mapping[str, str]) -> Contents:
             message = json.loads(line)
             message["body"] = hashlib.sha256((message.pop("bodyBase64", None) or message["body"]).encode()).hexdigest()
             contents["message", message["brokerName"], topic, message["queueId"], message["queueOffset"]] = message
+    for stream in STREAMS:
+        if stream.is_lite:
+            contents.update(read_lite_offsets(operator, stream))
+    return contents
+
+
+def read_lite_offsets(operator: Cluster, stream: Stream) -> Contents:
+    """Each group's offset and lag in the lite topics that have messages. Unless given a name, a broker lists only those with lag."""
+    contents: Contents = {}
+    lines = operator.admin("tail", "-t", stream.topic, "--from-beginning", "-e", "--json").splitlines()
+    for name in sorted({json.loads(line)["properties"]["__LITE_TOPIC"] for line in lines}):
+        for group in map(stream.group, stream.readers):
+            for row in operator.query("getLiteGroupInfo", "-p", stream.topic, "-g", group, "-l", name)["liteTopics"]:
+                contents["lite offset", group, name] = (row["consumerOffset"], row["lag"])
     return contents
 
 

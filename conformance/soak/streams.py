@@ -59,6 +59,10 @@ class Stream:
         return f"soak-{self.name}"
 
     @property
+    def is_lite(self) -> bool:
+        return self.kind in ("lite", "sessions")
+
+    @property
     def needs_upgrade(self) -> bool:
         """Whether the last release lacks its kind."""
         return self.kind in ("light", "lite", "sessions")
@@ -90,7 +94,7 @@ class Stream:
                        message_group=self.key(number) if self.kind == "fifo" else None,
                        deliver_at_ms=int((now + DELAY_S) * 1000) if self.kind == "timer" else None,
                        priority=number % QUEUES if self.kind == "priority" else None,
-                       lite_topic=self.key(number) if self.kind in ("lite", "sessions") else None)
+                       lite_topic=self.key(number) if self.is_lite else None)
 
 
 def selective_readers(client: str) -> tuple[Reader, ...]:

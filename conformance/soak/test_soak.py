@@ -38,9 +38,9 @@ def soak(new_cluster, pytestconfig):
 
 @pytest.fixture(scope="module")
 def restored(soak):
-    """Nothing may change during the comparison, so this ends retention and the clients first."""
+    """Nothing may change during the comparison, so this ends expiry and the clients first."""
     for stream in STREAMS:
-        catalog.set_retention(soak.deployment, stream, "forever")
+        catalog.end_expiry(soak.deployment, stream)
     soak.load.close()
     return restore.restore(soak.deployment)
 
@@ -133,7 +133,7 @@ def test_the_restore_matches(soak, restored, record_property):
     counts = collections.Counter(kind for kind, *_ in live)
     for kind, count in counts.items():
         record_property("totals", (f"{kind}s compared with the restore", count))
-    assert set(counts) == {"topic", "group", "offset", "user", "rule", "message"}
+    assert set(counts) == {"topic", "group", "offset", "lite offset", "user", "rule", "message"}
     assert counts["message"] >= sum(len(soak.load.sends[stream.name].acked) for stream in KEPT)
     found = restore.differences(live, restore.read_contents(*restored))
     if found:
