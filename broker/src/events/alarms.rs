@@ -153,6 +153,7 @@ impl Alarms {
         self.add(Kind::Configuration, node.live.safety_differences(node.group.tables().properties()));
         self.add(Kind::Configuration, own_file::members_alarm(node, view));
         self.add(Kind::Configuration, &node.services.profiles.lock().stray_reason);
+        self.add(Kind::Configuration, &node.services.lite.lock().split_alarm);
     }
 
     fn check_routes(&mut self, node: &Node) {

@@ -1,4 +1,4 @@
-//! The background work of lite topics: ending leases, backfills, silent clients and expiry.
+//! The background work of lite topics: ending leases, backfills, silent clients, expiry and placement.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use crate::node::services::lite::leader::SlowRead;
 use crate::node::submit::Ticket;
 use crate::node::ticks::Ticks;
 use crate::state::lite::change::LiteChange;
+use crate::topics::placement;
 
 const LEASE_INTERVAL: Duration = Duration::from_millis(100);
 const TIDY_INTERVAL: Duration = Duration::from_secs(5);
@@ -31,7 +32,8 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     tokio::join!(
         watch_leases(&node, ticks(LEASE_INTERVAL)),
         watch_clients(&node, ticks(TIDY_INTERVAL)),
-        watch_expiry(&node, ticks(TIDY_INTERVAL))
+        watch_expiry(&node, ticks(TIDY_INTERVAL)),
+        placement::watch(&node, ticks(TIDY_INTERVAL))
     );
 }
 

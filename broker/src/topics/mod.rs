@@ -5,7 +5,7 @@ pub mod create;
 pub mod defaults;
 pub mod group;
 pub mod layout;
-mod placement;
+pub mod placement;
 pub mod requests;
 mod retry_policy;
 pub mod topic;

@@ -61,7 +61,7 @@ impl From<TopicError> for RequestError {
             | TopicError::AttributesTooLong { .. }
             | TopicError::Layout(_)
             | TopicError::Mixed
-            | TopicError::SplitParent { .. }
+            | TopicError::SplitParent(_)
             | TopicError::Perm(_) => code::INVALID_PARAMETER,
         };
         Self::rejected(code, error)

@@ -74,8 +74,8 @@ pub enum TopicError {
     QuotasUnsupported,
     #[error("lite topics require feature level {LIGHT_QUEUES_SINCE}; {LEVEL_ADVICE}")]
     LiteUnsupported,
-    #[error("a parent of lite topics must be on one broker group, and {group} already has {topic}")]
-    SplitParent { topic: String, group: String },
+    #[error(transparent)]
+    SplitParent(#[from] placement::SplitParent),
     #[error("retention by topic requires feature level {ARCHIVE_SINCE}; {LEVEL_ADVICE}")]
     RetentionUnsupported,
     #[error(transparent)]
@@ -88,16 +88,16 @@ pub enum TopicError {
 /// # Errors
 /// See [`TopicError`].
 pub async fn update(node: &Node, request: &Request, requested: Vec<CreateTopic>) -> Result<(), TopicError> {
-    let mut topics = Vec::new();
+    let (mut topics, is_forced) = (Vec::new(), request.ext.bool("force") == Some(true));
     for requested in requested {
         let existing = node.group.tables().topic(&requested.topic).cloned();
         let topic = build_config(node, requested, existing.as_ref())?;
-        if request.ext.bool("force") != Some(true) {
+        if !is_forced {
             layout::check(node, existing.as_ref(), &topic)?;
         }
-        check_placement(node, existing.as_ref(), &topic).await?;
         topics.push(topic);
     }
+    placement::check(node, &topics, is_forced).await?;
     Ok(put(node, request, topics, false).await?)
 }
 
@@ -111,24 +111,11 @@ pub async fn create_new(node: &Node, request: &Request, requested: CreateTopic) 
     if node.group.tables().topic(&topic.name).is_some() {
         return Err(TopicError::Exists(topic.name));
     }
-    check_placement(node, None, &topic).await?;
+    placement::check(node, std::slice::from_ref(&topic), false).await?;
     put(node, request, vec![topic.clone()], true).await?;
     // Another request may have created it in the meantime.
     let is_other = node.group.tables().topic(&topic.name).is_some_and(|stored| *stored != topic);
     if is_other { Err(TopicError::Exists(topic.name)) } else { Ok(()) }
-}
-
-/// Refuses a new parent that another broker group has. If no name server can tell, gRPC route queries report it later.
-async fn check_placement(
-    node: &Node,
-    existing: Option<&TopicConfig>,
-    topic: &TopicConfig,
-) -> Result<(), TopicError> {
-    if !topic.is_lite() || existing.is_some_and(TopicConfig::is_lite) {
-        return Ok(());
-    }
-    let other = placement::other_group_with(node, &topic.name).await;
-    other.map_or(Ok(()), |group| Err(TopicError::SplitParent { topic: topic.name.clone(), group }))
 }
 
 /// Converts a topic from the list request to the single-topic form.

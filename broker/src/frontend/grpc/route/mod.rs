@@ -17,6 +17,7 @@ use self::endpoints::Client;
 use self::groups::TopicGroup;
 use super::caller::Caller;
 use super::{names, topic_type};
+use crate::topics::placement::SPLIT_ADVICE;
 
 /// The most queues that a response lists for one broker group. The limit is fixed, because FIFO producers map
 /// message groups to positions in the list.
@@ -100,7 +101,7 @@ async fn find_groups(
             groups.iter().filter(|group| is_usable(group)).map(|group| group.name.as_str()).collect();
         if names.len() > 1 {
             let text = format!(
-                "topic {topic} has lite topics and must be on one broker group, but is on {}; delete it from all but one",
+                "topic {topic} has lite topics and must be on one broker group, but is on {}; {SPLIT_ADVICE}",
                 names.join(", ")
             );
             return Err(Status::new(Code::BadRequest, text));

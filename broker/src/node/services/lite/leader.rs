@@ -21,6 +21,8 @@ pub struct LiteLeader {
     pub failures: HashMap<(NameHash, NameHash), (Duration, String)>,
     /// Messages that were gone before their group got to them, and have yet to be reported.
     pub deleted_unread: BTreeMap<Subscription, u64>,
+    /// Names a parent that another broker group has too.
+    pub split_alarm: Option<String>,
 }
 
 #[derive(Default)]

@@ -64,10 +64,29 @@ async fn every_group_gives_the_same_route_even_without_a_name_server() {
     let parent = topic("lite", 1, 1, Some("LITE"));
     admin.create_topic_at(&cluster.broker_addr(leader), &parent).await.unwrap();
     wait_for_route(&outside, "lite", "the parent", |queues| names(queues) == [GROUP_NAME]).await;
-    let refusal = admin.create_topic_at(&other.broker_addr(0), &parent).await.unwrap_err().to_string();
-    assert!(refusal.contains("must be on one broker group"), "{refusal}");
-    admin.create_topic_at(&other.broker_addr(0), &topic("lite", 1, 1, None)).await.unwrap();
+    for twin in [parent, topic("lite", 1, 1, None)] {
+        let refusal = admin.create_topic_at(&other.broker_addr(0), &twin).await.unwrap_err().to_string();
+        assert!(refusal.contains("must be on one broker group"), "{refusal}");
+    }
+    admin.force_topic_at(&other.broker_addr(0), &topic("lite", 1, 1, None)).await.unwrap();
     wait_for_code(&inside, "lite", Code::BadRequest).await;
+    let bind = [
+        "updateSubGroup",
+        "-b",
+        &cluster.broker_addr(leader),
+        "-g",
+        "lite",
+        "--attributes",
+        "+lite.bind.topic=lite",
+    ];
+    assert!(cluster.admin(&bind).output().await.unwrap().status.success());
+    harness::eventually("the alarm", harness::WAIT_TIMEOUT, async || {
+        let output = cluster.admin(&["health"]).output().await.unwrap();
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+            .contains("lite has lite topics, but")
+            .then_some(())
+    })
+    .await;
 
     admin.wipe_write_perm(OTHER).await.unwrap();
     wait_for_route(&outside, TOPIC, "a read-only group", |queues| queues[0].permission() == Permission::Read)
