@@ -40,7 +40,7 @@ pub struct Channel {
     long_calls: Arc<()>,
     /// Whether a call has ever overlapped one of those, as on any SDK's own connection. A gateway such as nginx uses
     /// a connection for one call at a time, so its end says nothing about the client.
-    is_multiplexed: AtomicBool,
+    is_multiplexed: Arc<AtomicBool>,
 }
 
 impl Channel {
@@ -51,16 +51,17 @@ impl Channel {
         departures: &Arc<Departures>,
         link: Link,
     ) -> Self {
+        let is_multiplexed = Arc::default();
         Self {
             node: Arc::clone(node),
             connection: pipeline.open(&link),
             members: Arc::new(Members::new(Arc::clone(pipeline), Arc::clone(streamless), link.clone())),
             link,
-            renewals: Renewals::new(Arc::clone(departures)),
+            renewals: Renewals::new(Arc::clone(departures), Arc::clone(&is_multiplexed)),
             leaving: watch::channel(false).0,
             can_move: AtomicBool::new(false),
             long_calls: Arc::default(),
-            is_multiplexed: AtomicBool::new(false),
+            is_multiplexed,
         }
     }
 

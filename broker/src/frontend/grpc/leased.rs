@@ -10,6 +10,7 @@ use bytes::Bytes;
 use grpc::messages::Message;
 use tracing::warn;
 
+use super::arrival::PushReceive;
 use super::delivered::{self, ConvertError};
 use super::receipt::{Consumer, Receipt};
 use super::renewal::Renewals;
@@ -32,10 +33,10 @@ pub struct Leased {
     consumer: Consumer,
     sdk: Sdk,
     pending: vec::IntoIter<LeasedMessage>,
-    yielded: Vec<Receipt>,
+    /// With their attempts.
+    yielded: Vec<(Receipt, i32)>,
     /// Takes over the leases of a push consumer.
-    renewals: Option<Renewals>,
-    attempt_id: Arc<str>,
+    renewals: Option<(Renewals, Arc<PushReceive>)>,
     /// Monotonic.
     granted_at: Duration,
 }
@@ -52,20 +53,11 @@ impl Leased {
     pub fn new(
         consumer: Consumer,
         messages: Vec<LeasedMessage>,
-        renewals: Option<Renewals>,
-        attempt_id: &str,
+        renewals: Option<(Renewals, Arc<PushReceive>)>,
     ) -> Self {
         let granted_at = consumer.caller.node.monotonic();
         let (sdk, yielded) = (consumer.caller.sdk(), Vec::with_capacity(messages.len()));
-        Self {
-            consumer,
-            sdk,
-            pending: messages.into_iter(),
-            yielded,
-            renewals,
-            attempt_id: attempt_id.into(),
-            granted_at,
-        }
+        Self { consumer, sdk, pending: messages.into_iter(), yielded, renewals, granted_at }
     }
 
     fn convert(&self, leased: &LeasedMessage) -> Result<Message, Undeliverable> {
@@ -100,15 +92,15 @@ impl Iterator for Leased {
         while let Some(leased) = self.pending.next() {
             match self.convert(&leased) {
                 Ok(message) => {
-                    self.yielded.push(leased.receipt);
+                    self.yielded.push((leased.receipt, leased.attempt));
                     return Some(message);
                 }
                 Err(reason) => self.set_aside(&leased, &reason),
             }
         }
         let delivered = std::mem::take(&mut self.yielded);
-        if let Some(renewals) = self.renewals.take() {
-            renewals.add(&self.consumer, delivered, &self.attempt_id, self.granted_at);
+        if let Some((renewals, receive)) = self.renewals.take() {
+            renewals.add(&self.consumer, delivered, &receive, self.granted_at);
         }
         None
     }
@@ -117,7 +109,7 @@ impl Iterator for Leased {
 impl Drop for Leased {
     fn drop(&mut self) {
         let pending = self.pending.by_ref().map(|leased| leased.receipt);
-        for receipt in self.yielded.drain(..).chain(pending) {
+        for receipt in self.yielded.drain(..).map(|(receipt, _)| receipt).chain(pending) {
             // If this fails, the lease expires instead.
             drop(self.consumer.change_invisible(receipt, 0, true));
         }

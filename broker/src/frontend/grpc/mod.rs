@@ -17,6 +17,7 @@
 
 mod acceptor;
 mod ack;
+mod arrival;
 mod backoff;
 pub mod bind;
 mod caller;

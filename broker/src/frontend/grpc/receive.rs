@@ -4,6 +4,7 @@
 //! task of their own, so that whatever they lease after the call has ended is given back.
 
 use std::iter;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use store::codec::MESSAGING_SINCE;
 use tokio::sync::oneshot;
 use tracing::debug;
 
+use super::arrival::PushReceive;
 use super::caller::Caller;
 use super::leased::{Leased, LeasedMessage};
 use super::lite_receive::LiteReceive;
@@ -70,7 +72,7 @@ pub async fn receive(
 ) -> Result<Delivery, Status> {
     check_lengths(&request)?;
     let (poll_time, time_limit) = poll_times(&request, caller.metadata.timeout);
-    let poll = Poll::new(&caller, renewals, request, subscribed_at, poll_time)?;
+    let poll = Poll::new(&caller, renewals, request, subscribed_at, (poll_time, time_limit))?;
     let (sender, receiver) = oneshot::channel();
     platform::spawn(async move {
         let result = poll.run(client_type, || sender.is_closed()).await;
@@ -132,7 +134,7 @@ struct Poll {
     /// Present while the group is new to the topic.
     subscribed_at: Option<CommitlogOffset>,
     /// Present for a push consumer.
-    renewals: Option<Renewals>,
+    renewals: Option<(Renewals, Arc<PushReceive>)>,
     /// Monotonic time at which the poll ends.
     deadline: Duration,
 }
@@ -164,7 +166,7 @@ impl Poll {
         renewals: Renewals,
         request: ReceiveMessageRequest,
         subscribed_at: Option<CommitlogOffset>,
-        poll_time: Duration,
+        (poll_time, time_limit): (Duration, Duration),
     ) -> Result<Self, Status> {
         let topic = names::topic(request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref()))?;
         let consumer = Consumer::new(caller, names::group(request.group.as_ref())?, topic);
@@ -187,11 +189,14 @@ impl Poll {
             init_mode: INIT_MODE_MAX,
             expression_type: Some(subscription.expression_type.clone()),
             expression: subscription.sub_string.clone(),
-            attempt_id: Some(attempt_id),
+            attempt_id: Some(attempt_id.clone()),
             ..PopRequest::default()
         };
-        let renewals = request.auto_renew.then_some(renewals);
-        let deadline = caller.node.monotonic() + poll_time;
+        let now = caller.node.monotonic();
+        let renewals = request
+            .auto_renew
+            .then(|| (renewals, Arc::new(PushReceive::new(pop.queue_id, attempt_id, now, time_limit))));
+        let deadline = now + poll_time;
         Ok(Self { consumer, pop, subscription, subscribed_at, renewals, deadline })
     }
 
@@ -203,14 +208,15 @@ impl Poll {
         let caller = &self.consumer.caller;
         let node = &caller.node;
         let (mut available_at, opened_at) = (node.monotonic(), node.monotonic());
-        let has_left =
-            || self.renewals.as_ref().is_some_and(|renewals| renewals.has_left(&self.consumer, opened_at));
+        let has_left = || {
+            self.renewals.as_ref().is_some_and(|(renewals, _)| renewals.has_left(&self.consumer, opened_at))
+        };
         let is_unwanted = || {
             is_canceled() || has_left() || caller.is_leaving() || !caller.connection.connection().is_open()
         };
         let attempt_id = self.pop.attempt_id.as_deref().unwrap_or_default();
-        if let Some(renewals) = &self.renewals {
-            renewals.abandon(&self.consumer, attempt_id);
+        if let Some((renewals, receive)) = &self.renewals {
+            renewals.record_receive(&self.consumer, receive);
         }
         let lite = LiteReceive::new(&self.consumer, client_type, attempt_id);
         let mut backoff = LITE_BACKOFF_MIN;
@@ -229,8 +235,7 @@ impl Poll {
                 Round::Found(messages) if messages.is_empty() => (Duration::ZERO, no_message()),
                 Round::Found(messages) => {
                     // Dropping them gives them back.
-                    let leased =
-                        Leased::new(self.consumer.clone(), messages, self.renewals.clone(), attempt_id);
+                    let leased = Leased::new(self.consumer.clone(), messages, self.renewals.clone());
                     return if has_left() { Err(no_message()) } else { Ok(leased) };
                 }
                 Round::Unavailable(status) if now >= available_at + ELECTION_MAX => (RETRY_INTERVAL, status),

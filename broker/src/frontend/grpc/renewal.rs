@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -14,6 +15,7 @@ use protocol::command::pop::{BatchAck, BatchAckRequest};
 use protocol::{Command, RequestCode};
 use tracing::debug;
 
+use super::arrival::PushReceive;
 use super::caller::Caller;
 use super::departures::Departures;
 use super::members::SILENCE_MAX;
@@ -48,6 +50,7 @@ const BATCH_MAX: usize = 512;
 pub struct Renewals {
     state: Arc<Mutex<State>>,
     departures: Arc<Departures>,
+    is_multiplexed: Arc<AtomicBool>,
 }
 
 /// Why a connection has closed.
@@ -71,7 +74,10 @@ struct State {
 
 struct Holder {
     consumer: Consumer,
+    /// Oldest first.
     leases: Vec<HeldLease>,
+    /// By queue id: the receive that no other has followed yet, and the monotonic time of its response.
+    latest: BTreeMap<i32, (Arc<PushReceive>, Duration)>,
     /// The monotonic time at which the consumer counts as gone, unless there is a sign of it before.
     gone_at: Duration,
 }
@@ -79,9 +85,11 @@ struct Holder {
 /// The times are monotonic.
 struct HeldLease {
     receipt: Receipt,
-    /// That of the receive that delivered it.
-    attempt_id: Arc<str>,
+    attempt: i32,
+    receive: Arc<PushReceive>,
     delivered_at: Duration,
+    /// Since when it cannot have been waiting for its turn.
+    oldest_since: Option<Duration>,
     renew_at: Duration,
 }
 
@@ -103,8 +111,8 @@ fn key_of(consumer: &Consumer) -> (String, String, String) {
 }
 
 impl Renewals {
-    pub fn new(departures: Arc<Departures>) -> Self {
-        Self { state: Arc::default(), departures }
+    pub fn new(departures: Arc<Departures>, is_multiplexed: Arc<AtomicBool>) -> Self {
+        Self { state: Arc::default(), departures, is_multiplexed }
     }
 
     /// Whether `consumer` has shut down at or after the monotonic time `since`.
@@ -112,19 +120,21 @@ impl Renewals {
         self.departures.time_of(consumer) >= Some(since)
     }
 
-    /// Starts to renew leases that were granted at the monotonic time `granted_at`.
+    /// Starts to renew leases that were granted at the monotonic time `granted_at`. Each receipt comes with its attempt.
     pub fn add(
         &self,
         consumer: &Consumer,
-        receipts: Vec<Receipt>,
-        attempt_id: &Arc<str>,
+        receipts: Vec<(Receipt, i32)>,
+        receive: &Arc<PushReceive>,
         granted_at: Duration,
     ) {
         let renew_at = granted_at + lease(&consumer.caller.node).min(FIRST_LEASE) / 2;
-        let leases = receipts.into_iter().map(|receipt| HeldLease {
+        let leases = receipts.into_iter().map(|(receipt, attempt)| HeldLease {
             receipt,
-            attempt_id: Arc::clone(attempt_id),
+            attempt,
+            receive: Arc::clone(receive),
             delivered_at: granted_at,
+            oldest_since: None,
             renew_at,
         });
         let mut state = self.state.lock();
@@ -138,17 +148,19 @@ impl Renewals {
         // The client's credentials may have been rotated.
         holder.consumer.caller = consumer.caller.clone();
         holder.leases.extend(leases);
+        holder.latest.insert(receive.queue_id, (Arc::clone(receive), granted_at));
         holder.gone_at = granted_at + SILENCE_MAX;
         if !std::mem::replace(&mut state.has_task, true) {
             platform::spawn(self.clone().run(Arc::clone(&consumer.caller.node)));
         }
     }
 
-    /// Lets the leases of an earlier receive with this id expire. An SDK repeats the id if it has timed out, and has then
-    /// discarded the response.
-    pub fn abandon(&self, consumer: &Consumer, attempt_id: &str) {
-        if let Some(holder) = self.state.lock().holders.get_mut(&key_of(consumer)) {
-            holder.leases.retain(|held| *held.attempt_id != *attempt_id);
+    /// Records a new receive, which shows whether the previous response has arrived.
+    pub fn record_receive(&self, consumer: &Consumer, receive: &PushReceive) {
+        if let Some(holder) = self.state.lock().holders.get_mut(&key_of(consumer))
+            && let Some((previous, sent_at)) = holder.latest.remove(&receive.queue_id)
+        {
+            previous.record_next(receive, sent_at, self.is_multiplexed.load(Ordering::Relaxed));
         }
     }
 
@@ -201,7 +213,11 @@ impl Renewals {
                 self.release_departed(&mut state);
                 let is_closed = state.closed.is_some();
                 state.holders.values_mut().for_each(|holder| holder.release_if_gone(now, is_closed));
-                state.holders.retain(|_, holder| holder.prune());
+                state.holders.retain(|_, holder| {
+                    holder.prune();
+                    holder.drop_missed(now, lease);
+                    !holder.leases.is_empty()
+                });
                 if state.holders.is_empty() {
                     state.has_task = false;
                     return;
@@ -230,7 +246,7 @@ impl Renewals {
 
 impl Holder {
     fn new(consumer: &Consumer, leases: Vec<HeldLease>) -> Self {
-        Self { consumer: consumer.clone(), leases, gone_at: Duration::ZERO }
+        Self { consumer: consumer.clone(), leases, latest: BTreeMap::new(), gone_at: Duration::ZERO }
     }
 
     /// Gives back the messages of a consumer that no node has had registered for a while.
@@ -271,14 +287,31 @@ impl Holder {
         });
     }
 
-    /// Drops the leases that have ended or reached [`RENEWAL_MAX`]. Returns whether any are left.
-    fn prune(&mut self) -> bool {
+    /// Lets the leases of the responses that the consumer has missed expire.
+    fn drop_missed(&mut self, now: Duration, lease: Duration) {
+        // A stall can lose the responses for many queues, whose waits must not add up.
+        let (mut is_in_front, mut first_of_queue) = (true, BTreeMap::new());
+        self.leases.retain_mut(|held| {
+            is_in_front = is_in_front
+                && !held.receive.is_confirmed()
+                && *first_of_queue.entry(held.receive.queue_id).or_insert(held.delivered_at)
+                    == held.delivered_at;
+            if is_in_front {
+                held.oldest_since.get_or_insert(now);
+            }
+            !held.receive.is_missed(now.saturating_sub(held.oldest_since.unwrap_or(now)), lease, held.attempt)
+        });
+        self.latest.retain(|_, (receive, _)| Arc::strong_count(receive) > 1);
+    }
+
+    /// Drops the leases that have ended or reached [`RENEWAL_MAX`].
+    fn prune(&mut self) {
         let Self { consumer, leases, .. } = self;
         let node = &consumer.caller.node;
         let (now, lease) = (node.monotonic(), lease(node));
         let apply_lag_max = if node.group.is_caught_up() { APPLY_LAG_MAX } else { lease };
         let tables = node.group.tables();
-        leases.retain(|held| {
+        let is_current = |held: &HeldLease| {
             let age = now.saturating_sub(held.delivered_at);
             if let Some(handle) = consumer.lite_handle(&held.receipt) {
                 let group = tables.lite().group(&consumer.topic, &consumer.group);
@@ -290,8 +323,8 @@ impl Holder {
                 // The topic or the group was deleted, or this node has yet to apply the first pop.
                 None => age < lease,
             }
-        });
-        !leases.is_empty()
+        };
+        leases.extract_if(.., |held| !is_current(held)).for_each(|held| held.receive.confirm());
     }
 }
 
