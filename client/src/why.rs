@@ -213,6 +213,7 @@ pub fn next_for_answer(message: &MessageAnswer, answer: &GroupAnswer) -> Option<
         Verdict::NotReached { is_pulled: true, .. } | Verdict::SubscriptionsDiffer { .. } => {
             words(&["consumerStatus", "-g", group])
         }
+        Verdict::NotReached { .. } if answer.retry.is_some() => words(&["consumerProgress", "-g", group]),
         Verdict::NotReached { .. } => words(&["consumerProgress", "-g", group, "-t", topic]),
         Verdict::Locked { client_id, .. } => words(&["consumerStatus", "-g", group, "-i", client_id]),
         Verdict::FilteredByTag { .. } | Verdict::FilteredBySql { .. } | Verdict::NotSubscribed

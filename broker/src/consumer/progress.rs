@@ -41,16 +41,22 @@ fn requested_topics(node: &Node, header: &GetConsumeStats) -> BTreeSet<String> {
 /// to count. Unread retries always count.
 pub fn consumed_topics(node: &Node, group: &str) -> BTreeSet<String> {
     let mut topics: BTreeSet<_> = node.group.tables().topics_consumed_by(group).map(str::to_owned).collect();
-    topics.extend(unread_retry_topic(node, group));
+    // A group has no offset for its pop retries until it first reads them.
+    let retries = topics.iter().map(|topic| names::pop_retry_topic(group, topic));
+    let retries: Vec<_> = retries.filter(|topic| has_unread(node, group, topic)).collect();
+    topics.extend(retries.into_iter().chain(unread_retry_topic(node, group)));
     subscribed(node, group, topics)
 }
 
 /// The group's remoting retry topic, if it holds unread messages. gRPC consumers do not subscribe to it, so after a
 /// move to them nothing else would show those.
 fn unread_retry_topic(node: &Node, group: &str) -> Option<String> {
-    let topic = names::retry_topic(group);
-    let queues = node.group.tables().topic(&topic)?.read_queue_nums;
-    (0..queues).any(|queue_id| Position::of(node, group, &topic, queue_id).remaining() > 0).then_some(topic)
+    Some(names::retry_topic(group)).filter(|topic| has_unread(node, group, topic))
+}
+
+fn has_unread(node: &Node, group: &str, topic: &str) -> bool {
+    let queues = node.group.tables().topic(topic).map_or(0, |topic| topic.read_queue_nums);
+    (0..queues).any(|queue_id| Position::of(node, group, topic, queue_id).remaining() > 0)
 }
 
 /// Keeps the `topics` that a group subscribes to, or all of them if the group is offline.
@@ -65,6 +71,15 @@ fn subscribed(node: &Node, group: &str, mut topics: BTreeSet<String>) -> BTreeSe
         });
     }
     topics
+}
+
+/// Moves each consumer offset back to the oldest message that is popped but unacknowledged.
+pub fn rewind_to_leases(node: &Node, group: &str, stats: &mut ConsumeStats) {
+    for (queue, offsets) in &mut stats.offset_table {
+        if let Some(first) = Unacked::of(node, group, &queue.topic, queue.queue_id).first {
+            offsets.consumer_offset = offsets.consumer_offset.min(first);
+        }
+    }
 }
 
 /// The read queues, and any beyond them in which the group has unread messages. A forced update of the topic can

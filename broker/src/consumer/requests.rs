@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protocol::ResponseCode as code;
 use protocol::command::admin::{
-    ConsumeTimeSpan, GetBrokerConsumeStats, GetConsumeStats, GroupRequest, TopicGroupRequest,
+    ConsumeTimeSpan, GetBrokerConsumeStats, GetConsumeStats, GroupRequest, RESUMABLE_FIELD, TopicGroupRequest,
 };
 use protocol::command::offset::{
     BoundaryType, CloneGroupOffset, ConsumerOffsetTable, CorrectionOffsets, DelayOffsetTable,
@@ -229,6 +229,9 @@ impl From<ResetError> for RequestError {
 pub async fn group_stats(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
     let header = GetConsumeStats::read(&request)?;
     let mut stats = progress::group_stats(&node, &header);
+    if request.ext.get(RESUMABLE_FIELD).is_some() {
+        progress::rewind_to_leases(&node, &header.consumer_group, &mut stats);
+    }
     // `cloneGroupOffset` commits these for another group.
     for (queue, offsets) in &stats.offset_table {
         takeover::record_lookup(

@@ -6,6 +6,8 @@
 
 use std::collections::HashMap;
 
+use protocol::names;
+
 use crate::consumer::lag::{Position, age_ms, of_lite_group, oldest};
 use crate::lookup::store_time_at;
 use crate::node::Node;
@@ -58,10 +60,14 @@ impl TimeLookup<'_> {
 /// Returns the lag of every group on every topic where it has offsets, sorted by topic and group.
 pub(super) fn compute_all(node: &Node) -> Vec<Lag> {
     let mut offsets = node.group.tables().offset_table();
-    // A group that has moved to gRPC may have left retries behind without ever storing an offset for them.
-    let groups: Vec<_> = node.group.tables().groups().map(|group| group.name.clone()).collect();
-    for group in groups {
-        let topic = protocol::names::retry_topic(&group);
+    // A group has no offset for its retries until it first reads them.
+    let consumed = offsets.keys().filter_map(|key| key.split_once('@'));
+    let mut retries: Vec<_> =
+        consumed.map(|(topic, group)| (names::pop_retry_topic(group, topic), group.to_owned())).collect();
+    retries.extend(
+        node.group.tables().groups().map(|group| (names::retry_topic(&group.name), group.name.clone())),
+    );
+    for (topic, group) in retries {
         for (queue_id, _) in node.group.queues.ends_of(&topic).into_iter().filter(|(_, end)| *end > 0) {
             offsets.entry(format!("{topic}@{group}")).or_default().entry(queue_id as i32).or_default();
         }

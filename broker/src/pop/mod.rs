@@ -290,10 +290,14 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
     // Never mix retries and new messages in one response. Old clients confuse queue 0 of the retry topic with
     // queue 0 of the topic itself.
     let scan_order = if is_retry_first { [retry, queues] } else { [queues, retry] };
-    let mut candidates = Candidates::default();
+    let (mut candidates, mut unreadable) = (Candidates::default(), None);
     for queues in scan_order {
         for queue in queues {
-            collect_candidates(node, term, params, queue, &mut candidates).await?;
+            match collect_candidates(node, term, params, queue, &mut candidates).await {
+                // It must not hold up the other queues.
+                Err(error @ PopError::Read(_)) => unreadable = Some(error),
+                result => result?,
+            }
             // Scanning an empty queue never waits, and a topic may have 65,536 of them.
             tokio::task::coop::consume_budget().await;
         }
@@ -306,6 +310,7 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
     }
     let scans: Vec<_> = std::mem::take(&mut candidates.scans);
     if scans.is_empty() {
+        unreadable.map_or(Ok(()), Err)?;
         return match candidates.held {
             _ if candidates.is_contended => Ok(RoundResult::Contended),
             Some(held) if held > 0 => Err(PopError::TooManyLeases {

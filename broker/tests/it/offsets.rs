@@ -345,6 +345,13 @@ async fn a_clone_starts_at_the_oldest_unacknowledged_pop() {
     peer.ok(clone.with("srcGroup", "From").with("destGroup", "To")).await;
     assert_eq!(peer.consumer_offset("From", "T", 0).await.1, Some(3));
     assert_eq!(peer.consumer_offset("To", "T", 0).await.1, Some(0));
+    let stats = Command::request(code::GET_CONSUME_STATS).with("consumerGroup", "From").with("topic", "T");
+    for (request, expected) in
+        [(stats.clone(), 1), (stats.with(protocol::command::admin::RESUMABLE_FIELD, true), 0)]
+    {
+        let stats = protocol::command::admin::ConsumeStats::read(&peer.ok(request).await.body).unwrap();
+        assert_eq!(stats.offset_table.values().next().unwrap().consumer_offset, expected);
+    }
     node.stop().await;
 }
 

@@ -18,6 +18,10 @@ pub use stats::{
     HaStatus, OffsetWrapper, QueueTimeSpan, TopicOffset, TopicStatsTable,
 };
 
+/// An extension of [`GetConsumeStats`]. With it, Trireme reports consumer offsets that precede every unacknowledged pop,
+/// rather than ones that give the exact lag.
+pub const RESUMABLE_FIELD: &str = "triremeResumable";
+
 header! {
     /// Request 17: creates or updates a topic.
     pub struct CreateTopic {

@@ -11,7 +11,10 @@ use simulator::{SEGMENT_BYTES, Stop};
 use store::archive::PartId;
 use tokio::time::sleep;
 
-use super::{DISK_SEGMENTS, FLOOD, Fixture, LARGE_BYTES, QUIET, pull_quiet, queue_offsets, wait};
+use super::{
+    Change, DISK_SEGMENTS, FLOOD, Fixture, LARGE_BYTES, QUIET, WALL_MS, message, pull_quiet, queue_offsets,
+    wait,
+};
 use crate::sim::object_storage::{Fault, State};
 
 const LINKED: &str =
@@ -389,6 +392,31 @@ async fn a_popped_message_in_a_lost_object_holds_back_only_its_own_queue() {
     assert_eq!([QUIET, FLOOD].map(|topic| fixture.node(1).group.queue_ends(topic, 0).0), [0, 1]);
     abandon_object(fixture.leader().await, fixture.first_part(), true).await.unwrap();
     wait("the expiry", || fixture.node(1).group.queue_ends(QUIET, 0).0 == 80).await;
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_object_does_not_stop_the_pops_of_other_queues() {
+    let mut fixture = Fixture::with_objects().await;
+    let url = fixture.url_of(fixture.first_part());
+    fixture.storage().objects.remove(&url);
+    fixture.cluster.cut_all_power().await;
+    fixture.cluster.end_faults().await;
+    let mut topic = fixture.leader().await.group.tables().topic(QUIET).unwrap().clone();
+    (topic.read_queue_nums, topic.write_queue_nums) = (2, 2);
+    fixture.submit(Change::PutTopics { topics: vec![topic], only_new: false, now_ms: 1 }).await;
+    let send = message("key", "", 0, 0, WALL_MS).with("b", QUIET).with("e", 1).with_body("new");
+    assert_eq!(fixture.call(send).await.code, ResponseCode::SUCCESS);
+    let pop = Command { code: RequestCode::POP_MESSAGE, ..pull_quiet(0) }
+        .with("queueId", -1)
+        .with("invisibleTime", 40_000);
+    let pop = pop
+        .with("maxMsgNums", 8)
+        .with("pollTime", 0)
+        .with("bornTime", fixture.node(1).now_ms())
+        .with("initMode", 0);
+    assert_eq!(queue_offsets(&fixture.call(pop.clone()).await), [0]);
+    assert_eq!(fixture.call(pop).await.code, ResponseCode::SYSTEM_ERROR);
     fixture.stop().await;
 }
 

@@ -29,6 +29,8 @@ async fn leases_end_as_their_consumers_decide() {
         renewal_keeps_the_first_handle(&stage, "renewed", false),
         renewal_keeps_the_first_handle(&stage, "renewed_fifo", true),
         a_missed_response_is_not_renewed(&stage, "missed"),
+        a_response_is_in_doubt_after_a_late_receive(&stage, "late", false),
+        a_response_is_in_doubt_after_a_late_receive(&stage, "late_fifo", true),
         a_canceled_receive_uses_no_attempt(&stage),
         a_client_that_shuts_down_uses_no_attempt(&stage),
     );
@@ -84,6 +86,7 @@ async fn retries_end_in_the_dead_letter_topic(stage: &Stage) {
         assert_eq!(deliveries(&messages), [("poison", attempt)]);
         id.clone_from(&system(&messages[0]).message_id);
         change(&client, "retries", &messages[0], 0).await;
+        assert_retry_is_lag(stage, "retries").await;
     }
     let from_letters = receive_request(&names::dlq_topic("retries"), "retries");
     let (letters, ()) =
@@ -93,6 +96,20 @@ async fn retries_end_in_the_dead_letter_topic(stage: &Stage) {
     assert_ack(&client, "retries", &letters, Code::Ok).await;
     assert_eq!(stage.dead_letter_count("retries").await, 1);
     assert!(matches!(why(stage, "retries", &id).await.verdict, Verdict::DeadLetter { retries: 1, .. }));
+}
+
+async fn assert_retry_is_lag(stage: &Stage, name: &str) {
+    let (topic, leader) = (names::pop_retry_topic(name, name), stage.group.leader_addr().await);
+    let is_lag = |line: &str| {
+        line.starts_with("rocketmq_consumer_lag_messages") && line.contains(&topic) && line.ends_with(" 1")
+    };
+    eventually("the retry to count as lag", WAIT_TIMEOUT, async || {
+        let metrics = crate::backup::get(&stage.group.cluster, stage.leader, "/metrics").await.body;
+        String::from_utf8_lossy(&metrics).lines().any(is_lag).then_some(())
+    })
+    .await;
+    let stats = stage.admin.consume_stats_at(&leader, name, None).await.unwrap();
+    assert!(stats.offset_table.keys().any(|queue| queue.topic == topic), "{stats:?}");
 }
 
 /// Receives the `expected` delivery and nothing else, and fails it.
@@ -216,6 +233,16 @@ async fn a_missed_response_is_not_renewed(stage: &Stage, name: &str) {
     for attempt in 1..=2 {
         assert_eq!(deliveries(&collect(&client, &repeated, 1).await), [("a", attempt)]);
     }
+}
+
+/// After a failure, Go pauses for a second and takes a new attempt id.
+async fn a_response_is_in_doubt_after_a_late_receive(stage: &Stage, name: &str, is_fifo: bool) {
+    let client = stage.prepare(name, &["a"]).await;
+    stage.create_group(name, is_fifo, 16).await;
+    let _stream = open_stream(&client, name).await;
+    collect(&client, &push(name), 1).await;
+    assert_empty(&stage.connect(stage.leader, "other").await, simple(name), 1_100).await;
+    assert_eq!(deliveries(&collect(&client, &push(name), 1).await), [("a", 2)]);
 }
 
 async fn a_canceled_receive_uses_no_attempt(stage: &Stage) {
