@@ -170,7 +170,9 @@ pub(crate) async fn execute(matches: &ArgMatches, is_classic: bool) -> anyhow::R
     let is_partial = partial::warn(&context, flags.try_get_one("cluster").ok().flatten()).await;
     context.close().await;
     context.print(&report?)?;
-    if is_partial { partial::check(name) } else { Ok(()) }
+    let is_for_one_broker =
+        matches!(name, "deleteSubGroup" | "resetOffsetByTime") && flags.contains_id("broker");
+    if is_partial && !is_for_one_broker { partial::check(name) } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -24,6 +24,9 @@ async fn a_dead_group_is_reported_across_a_name_server_restart_until_it_is_retir
     other.start_node(0).await.unwrap();
     wait_for(cluster, "health", 0, "n0 leads other").await;
     expect(cluster, "updateTopic -c RaftCluster -t shared", 0, "").await;
+    expect(cluster, &format!("updateTopic -b {} -t theirs", other.broker_addr(0)), 0, "").await;
+    expect(cluster, &format!("health --wait {}", u64::MAX), 0, "").await;
+    expect(cluster, &format!("access off -a {}", other.http_addr(0)), 1, "only some of their nodes").await;
     expect(cluster, "retireGroup -b other", 1, "still registered").await;
     expect(cluster, "transferLeader", 1, "choose one with --group: RaftNode00, other").await;
     expect(cluster, "transferLeader -g other", 1, "only one node").await;
@@ -37,6 +40,12 @@ async fn a_dead_group_is_reported_across_a_name_server_restart_until_it_is_retir
     for args in ["health --wait 0", "status", "tail -e -t shared", "updateTopic -c RaftCluster -t new"] {
         expect(cluster, args, 1, MISSING).await;
     }
+    expect(cluster, &format!("resetOffsetByTime -g {GROUP} -t shared -s now -c nope"), 1, MISSING).await;
+    expect(cluster, "why -t shared -k x", 1, "the search was incomplete").await;
+    let here = cluster.broker_addr(0);
+    expect(cluster, &format!("deleteSubGroup -b {here} -g unused"), 0, "").await;
+    expect(cluster, &format!("updateTopic -b {here} -t theirs -a +message.type=LITE"), 1, "but is down")
+        .await;
     for args in ["clusterList", "topicList", "topicStatus -t shared", "events", "bundle"] {
         expect(cluster, args, 0, "is partial").await;
     }

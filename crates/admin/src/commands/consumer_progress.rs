@@ -35,7 +35,7 @@ pub(crate) struct ConsumerProgress {
     show_client: Option<JavaBool>,
     /// Accepted for compatibility, and ignored
     #[arg(short = 'c', long = "cluster", value_name = "CLUSTER", hide = true)]
-    cluster: Option<String>,
+    ignored_cluster: Option<String>,
 }
 
 impl AdminCommand for ConsumerProgress {

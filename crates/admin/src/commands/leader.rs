@@ -192,6 +192,11 @@ impl NodeSelector {
         self.http.iter().any(|given| given == addr)
     }
 
+    /// How many addresses were given on the command line.
+    pub(super) fn address_count(&self) -> usize {
+        self.http.len()
+    }
+
     /// The selected cluster, if one was given.
     pub(super) fn cluster(&self) -> Option<&str> {
         self.cluster.as_deref()

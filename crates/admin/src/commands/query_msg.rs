@@ -36,7 +36,7 @@ pub(crate) struct QueryMsgById {
     charset: Charset,
     /// Accepted for compatibility, and ignored
     #[arg(short = 'c', long = "cluster", hide = true)]
-    cluster: Option<String>,
+    ignored_cluster: Option<String>,
 }
 
 impl AdminCommand for QueryMsgById {
@@ -107,7 +107,7 @@ pub(crate) struct QueryMsgByKey {
     count: i32,
     /// Accepted for compatibility, and ignored
     #[arg(short = 'c', long = "cluster", hide = true)]
-    cluster: Option<String>,
+    ignored_cluster: Option<String>,
 }
 
 impl AdminCommand for QueryMsgByKey {
@@ -158,7 +158,7 @@ pub(crate) struct QueryMsgByUniqueKey {
     push: PushTarget,
     /// Accepted for compatibility, and ignored
     #[arg(short = 'c', long = "cluster", hide = true)]
-    cluster: Option<String>,
+    ignored_cluster: Option<String>,
 }
 
 impl AdminCommand for QueryMsgByUniqueKey {

@@ -1,6 +1,7 @@
 //! `resetOffsetByTime`, `skipAccumulatedMessage` and `cloneGroupOffset`, which move consumer offsets.
 
 use anyhow::{bail, ensure};
+use client::protocol::command::admin::{ConsumeStats, RESUMABLE_FIELD};
 use client::protocol::command::offset::ResetOffset;
 use client::protocol::{Command, RequestCode, ResponseCode};
 use client::{Admin, MessageQueue, ResetTo};
@@ -44,7 +45,7 @@ pub(crate) struct ResetOffsetByTime {
     offset: Option<i64>,
     /// Accepted for compatibility, and ignored. It takes a value in 5.x but not in 4.9
     #[arg(short = 'c', long = "cluster", alias = "cplus", num_args = 0..=1, hide = true)]
-    cluster: Option<String>,
+    ignored_cluster: Option<String>,
     /// Print what would happen, and change nothing
     #[arg(long)]
     plan: bool,
@@ -227,7 +228,7 @@ pub(crate) struct SkipAccumulatedMessage {
     force: JavaBool,
     /// Accepted for compatibility, and ignored
     #[arg(short = 'c', long = "cluster", hide = true)]
-    cluster: Option<String>,
+    ignored_cluster: Option<String>,
     /// Print what would happen, and change nothing
     #[arg(long)]
     plan: bool,
@@ -279,7 +280,10 @@ impl AdminCommand for CloneGroupOffset {
         for addr in &addrs {
             // Brokers report 0 for a group that has no offset or does not exist, and that must not be copied.
             if admin.topics_of_group_at(addr, source).await?.contains(topic) {
-                let queues = admin.consume_stats_at(addr, source, Some(topic)).await?.offset_table;
+                let request = Command::request(RequestCode::GET_CONSUME_STATS).with(RESUMABLE_FIELD, true);
+                let response =
+                    admin.call(addr, request.with("consumerGroup", source).with("topic", topic)).await?;
+                let queues = ConsumeStats::read(&response.body)?.offset_table;
                 offsets.extend(
                     queues.into_iter().map(|(queue, progress)| (queue.into(), progress.consumer_offset)),
                 );

@@ -101,7 +101,7 @@ impl AdminCommand for Health {
     const EXAMPLES: &'static [&'static str] = &["", "--watch", "--wait 60", "-a 127.0.0.1:30913"];
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
-        let deadline = context.monotonic() + Duration::from_secs(self.wait.unwrap_or(0));
+        let deadline = context.monotonic().saturating_add(Duration::from_secs(self.wait.unwrap_or(0)));
         let mut last_problems: Option<Vec<String>> = None;
         loop {
             let verdict = Verdict::collect(context, &self.nodes).await;

@@ -33,7 +33,7 @@ pub(crate) struct UpdateSubGroup {
     /// Allow broadcasting mode
     #[arg(short = 'd', long = "consumeBroadcastEnable", value_name = "true|false", default_value = "false")]
     broadcast: JavaBool,
-    /// Consume in order; if omitted, an existing group keeps its setting
+    /// Consume in order; if omitted, an existing group keeps its setting, provided that you may list groups
     #[arg(short = 'o', long = "consumeMessageOrderly", value_name = "true|false")]
     orderly: Option<JavaBool>,
     /// Number of queues in the retry topic

@@ -62,14 +62,8 @@ impl AdminCommand for AccessMode {
         }
         let name = format!("{mode:?}").to_lowercase();
         let admin = context.admin().await?;
-        let clusters = match self.nodes.cluster() {
-            Some(cluster) => vec![cluster.to_owned()],
-            None => admin.cluster_info().await?.cluster_addr_table.into_keys().collect(),
-        };
-        for cluster in clusters {
-            for (_, addr) in admin.leaders_of_cluster(&cluster).await? {
-                admin.update_broker_config_at(&addr, &format!("accessMode={name}\n")).await?;
-            }
+        for addr in self.leaders(context).await? {
+            admin.update_broker_config_at(&addr, &format!("accessMode={name}\n")).await?;
         }
         let deadline = context.monotonic() + APPLY_TIMEOUT;
         loop {
@@ -86,6 +80,27 @@ impl AdminCommand for AccessMode {
 }
 
 impl AccessMode {
+    /// The leaders of the groups whose mode changes. `-a` selects only the nodes to check, so it must not seem to select a group.
+    async fn leaders(&self, context: &Context) -> anyhow::Result<Vec<String>> {
+        let admin = context.admin().await?;
+        let clusters = match self.nodes.cluster() {
+            Some(cluster) => vec![cluster.to_owned()],
+            None => admin.cluster_info().await?.cluster_addr_table.into_keys().collect(),
+        };
+        let (mut leaders, mut node_count) = (Vec::new(), 0);
+        for cluster in clusters {
+            leaders.extend(admin.leaders_of_cluster(&cluster).await?.into_iter().map(|(_, addr)| addr));
+            node_count += admin.nodes_of_cluster(&cluster).await?.len();
+        }
+        ensure!(
+            leaders.len() == 1 || !(1..node_count).contains(&self.nodes.address_count()),
+            "this would set the mode of {} broker groups, but -a names only some of their nodes; omit -a, or change one group \
+             with updateBrokerConfig -b ADDR -k accessMode",
+            leaders.len()
+        );
+        Ok(leaders)
+    }
+
     /// Waits until the report covers [`COVERAGE_MIN`], and fails as soon as it shows a denial.
     async fn check_no_client_is_denied(
         &self,

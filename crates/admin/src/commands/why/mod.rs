@@ -2,6 +2,7 @@
 
 mod report;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
@@ -64,6 +65,7 @@ impl AdminCommand for Why {
         let request = WhyRequest { id: self.id, key: self.key, topic: self.topic, group: self.group };
         request.subject()?;
         let admin = context.admin().await?;
+        let asks_all = self.broker.is_none();
         let groups = match self.broker {
             Some(addr) => {
                 print_error(
@@ -88,6 +90,14 @@ impl AdminCommand for Why {
         }
         let is_denied = results.iter().all(|result| result.as_ref().is_err_and(is_denial));
         let mut answers = Answers { topic: request.topic.clone(), ..Answers::default() };
+        if asks_all {
+            let known = admin.known_groups(request.topic.as_deref()).await.into_iter().flatten();
+            let mut missing: BTreeSet<_> = known.flat_map(|known| known.missing.into_keys()).collect();
+            missing.retain(|name| groups.iter().all(|(asked, _)| asked != name));
+            answers
+                .unanswered
+                .extend(missing.into_iter().map(|name| (name, "none of its nodes is registered".to_owned())));
+        }
         for ((name, _), result) in groups.into_iter().zip(results) {
             match result {
                 Ok(response) => answers.responses.push(response),

@@ -5,7 +5,7 @@ use client::why;
 use serde_json::{Value, json};
 
 use crate::report::Report;
-use crate::terminal::shell_quote;
+use crate::terminal::{one_line, shell_quote};
 use crate::time;
 
 /// The maximum width of the label column. A longer group name overflows it.
@@ -146,11 +146,6 @@ fn command_line(words: &[String]) -> String {
         is_value = !is_value && ["-g", "-t", "-i", "--id"].contains(&word.as_str());
     }
     line
-}
-
-/// Keeps a tag or a client id from passing for a line of the answer.
-fn one_line(text: &str) -> String {
-    text.replace('\n', r"\n").replace('\r', r"\r")
 }
 
 #[cfg(test)]
