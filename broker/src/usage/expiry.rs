@@ -10,7 +10,7 @@ use protocol::command::usage::ExpiryPreview;
 use protocol::names;
 use store::{CommitlogOffset, ConsumeQueue, QueueOffset, QueueUnit};
 
-use super::topics;
+use super::{lite, topics};
 use crate::node::{Node, deleted_unread};
 use crate::pull::verify::{VerifiedEntry, read_message};
 use crate::state::archive::{ByQueue, rows};
@@ -138,6 +138,9 @@ pub fn preview(node: &Node, topic: &str, retention: Retention) -> io::Result<Exp
     }
     for (subscription, count) in deleted_unread::count_within(&tables, &expiring) {
         *preview.unread.entry(subscription.group).or_default() += count;
+    }
+    if let Some(starts) = new_starts.get(topic) {
+        lite::add_unread(node, &tables, topic, starts, &mut preview);
     }
     preview.is_lower_bound |= (retention.bytes.is_some()
         && preview.messages.max(preview.retries) >= BUDGET_MESSAGES)

@@ -4,6 +4,7 @@
 
 pub mod expiry;
 pub mod held;
+mod lite;
 pub mod quotas;
 pub mod requests;
 pub mod topics;

@@ -272,6 +272,11 @@ async fn tools_show_the_lag_and_the_owner(stage: &Stage, name: &str) {
         line.starts_with("rocketmq_consumer_lag_messages") && line.contains("tools") && line.ends_with(" 3")
     };
     assert!(get("/metrics").await.lines().any(is_lag));
+    harness::eventually("the plan to name the group", harness::WAIT_TIMEOUT, async || {
+        let plan = stage.run("updateTopic -b LEADER -t tools -a +retention.time=1s --plan").await.unwrap();
+        plan.contains("group tools has not read 3 of them").then_some(())
+    })
+    .await;
 }
 
 async fn limits_refuse_only_what_is_new(stage: &Stage, name: &str) {
