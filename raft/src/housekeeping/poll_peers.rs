@@ -50,9 +50,17 @@ pub(crate) async fn run(network: Arc<Network>, mut views: watch::Receiver<View>)
 
 async fn keep_polling(network: Arc<Network>, peer: Arc<Peer>, mut views: watch::Receiver<View>) {
     let state = |view: &View| (view.leader, view.is_caught_up());
+    let mut probe = JoinSet::new();
     while !peer.is_retired() {
         let before @ (leader, is_caught_up) = state(&views.borrow());
-        let interval = match poll(&network, &peer, &views).await {
+        let health = poll(&network, &peer, &views).await;
+        // The lane that failed to connect may never be needed again, while the others stay open.
+        probe.try_join_next();
+        if health.is_some() && probe.is_empty() && peer.unreachable(Duration::ZERO, Duration::ZERO).is_some()
+        {
+            probe.spawn(platform::in_current_group(Arc::clone(&network).probe_link(Arc::clone(&peer))));
+        }
+        let interval = match health {
             Some(health) if !health.is_caught_up || !is_caught_up => INTERVAL_BEHIND,
             Some(_) if leader != Some(peer.id) => INTERVAL,
             _ => INTERVAL_LEADER,

@@ -1,5 +1,6 @@
 //! The handshake between two nodes, which exchanges identities and detects rolled-back disks.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -180,6 +181,11 @@ impl Network {
         link
     }
 
+    /// Tries a new connection, only to update [`Peer::unreachable`].
+    pub(crate) async fn probe_link(self: Arc<Self>, peer: Arc<Peer>) {
+        let _ = self.connect(&peer, Lane::App).await;
+    }
+
     async fn connect_at(&self, peer: &Peer, lane: Lane, addr: String) -> Result<Link, PeerError> {
         let attempt = async {
             let connection = self.platform.net.connect(&addr).await?;
@@ -200,7 +206,10 @@ impl Network {
         connection: Connection,
     ) -> Result<Link, PeerError> {
         let result = self.try_handshake(peer, lane, addr, connection).await;
-        self.record_handshake_result(peer.id, result.is_ok());
+        // A rejection shows that the peer understands the transport.
+        let is_expected =
+            matches!(&result, Err(PeerError::Rejected(reason)) if self.is_expected_rejection(reason));
+        self.record_handshake_result(peer.id, result.is_ok() || is_expected);
         result
     }
 

@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft::NodeId;
@@ -35,11 +36,14 @@ impl Firewall {
         self.breaks.send_modify(|breaks| *breaks += 1);
     }
 
-    /// Refuses connections from now on.
-    async fn close(&mut self) {
+    async fn refuse_new_connections(&mut self) {
         self.accepting.abort();
         let ended = (&mut self.accepting).await;
         assert!(ended.unwrap_err().is_cancelled());
+    }
+
+    async fn close(&mut self) {
+        self.refuse_new_connections().await;
         self.break_connections();
     }
 
@@ -228,4 +232,23 @@ async fn a_live_leader_behind_a_firewall_is_deposed_once_and_nothing_is_lost() {
     }
     assert!(terms[1] > terms[0] && terms[3] == terms[2], "{terms:?}");
     assert_eq!(group.settle().await.commands.len(), 5);
+}
+
+#[tokio::test]
+async fn a_peer_is_reachable_again_although_the_lane_that_failed_stays_unused() {
+    let group = Group::start(3);
+    let from = group.leader().await % 3 + 1;
+    let (node, to) = (group.node(from), from % 3 + 1);
+    let mut firewall = Firewall::in_front_of(&group, to).await;
+    node.set_peer_addr(to, firewall.addr.to_string());
+    wait_for("a connection through the firewall", || {
+        (firewall.breaks.receiver_count() > 0).then_some(()).ok_or(())
+    })
+    .await;
+    firewall.refuse_new_connections().await;
+    node.call_peer(to, bytes::Bytes::new(), Duration::from_secs(5)).await.unwrap_err();
+    let is_unreachable = || node.view().peers.iter().any(|peer| peer.id == to && peer.unreachable.is_some());
+    wait_for("the alarm", || is_unreachable().then_some(()).ok_or(())).await;
+    firewall.open().await;
+    wait_for("the alarm to end", || (!is_unreachable()).then_some(()).ok_or(())).await;
 }
