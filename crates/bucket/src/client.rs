@@ -153,7 +153,8 @@ impl Bucket for Client {
             if bytes.len() as u64 != expected {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the object is truncated"));
             }
-            Ok(bytes)
+            // A slice would keep the connection's whole read buffer in the cache.
+            Ok(Bytes::copy_from_slice(&bytes))
         })
     }
 

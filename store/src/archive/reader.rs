@@ -94,6 +94,7 @@ impl Archive {
     /// # Errors
     /// If the disk fails.
     pub fn remove(&self, is_obsolete: impl Fn(&PartId) -> bool) -> io::Result<()> {
+        self.remote.evict(&is_obsolete);
         self.remove_footers(&is_obsolete)?;
         for id in self.dir.list()?.into_iter().filter(is_obsolete) {
             let mut catalog = self.catalog.write();

@@ -109,6 +109,11 @@ impl Remote {
         state.damaged.insert(id, Damage { pages: range, is_confirmed: true });
     }
 
+    /// Drops the windows of deleted parts, which would otherwise fill the whole budget over time.
+    pub fn evict(&self, is_obsolete: &dyn Fn(&PartId) -> bool) {
+        self.0.lock().remove(|(part, ..)| is_obsolete(part));
+    }
+
     pub fn end_outage(&self) {
         self.0.lock().outage = None;
     }
@@ -204,5 +209,21 @@ impl State {
             self.bytes -= window.2 - window.1;
         }
         self.order.retain(|window| !is_removed(window));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleted_parts_leave_the_cache() {
+        let remote = Remote(Mutex::new(State { budget_bytes: 1_000, ..State::default() }));
+        for version in [1, 2] {
+            remote.0.lock().insert((PartId { version, ..PartId::default() }, 0, 100 * version));
+        }
+        remote.evict(&|id| id.version == 1);
+        let state = remote.0.lock();
+        assert_eq!((state.bytes, state.windows.len(), state.order.len()), (200, 1, 1));
     }
 }
