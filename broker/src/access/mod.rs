@@ -31,7 +31,7 @@ pub mod resources;
 pub mod users;
 
 use protocol::message::{self, MessageView, properties};
-pub use protocol::names::HOLDING_TOPICS;
+use protocol::names::HOLDING_TOPICS;
 
 use crate::config::AccessMode;
 use crate::node::Node;

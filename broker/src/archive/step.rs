@@ -6,11 +6,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use protocol::names::HOLDING_TOPICS;
 use store::archive::{BuiltPart, PartBuilder};
 use store::{CommitlogOffset, ConsumeQueue, QueueOffset, QueueUnit};
 
 use super::change::{ArchiveError, PART_BYTES, Writer, part_bytes};
-use crate::access::HOLDING_TOPICS;
 use crate::housekeeping::retention_pins::relocatable_below;
 use crate::housekeeping::{log_start, relocate, retention};
 use crate::node::Node;

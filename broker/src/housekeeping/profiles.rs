@@ -24,7 +24,7 @@ use crate::state::Change;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// No build below this feature level has a profile.
+/// No build below this feature level has a profile, and every build above it has one.
 const LEVEL_MIN: u16 = 9;
 /// How long to leave alone a build that has none, since it logs each request.
 const UNSUPPORTED_BACKOFF: Duration = Duration::from_secs(60);
@@ -114,6 +114,9 @@ pub async fn survey(node: &Node) -> BTreeMap<NodeId, Profile> {
 }
 
 async fn query(node: &Node, peer: &PeerView) -> Option<(NodeId, Profile)> {
+    if peer.feature_level > LEVEL_MIN {
+        node.services.profiles.lock().unsupported_at.remove(&peer.id);
+    }
     let rejected_at = node.services.profiles.lock().unsupported_at.get(&peer.id).copied();
     if peer.feature_level < LEVEL_MIN
         || rejected_at.is_some_and(|at| node.monotonic() < at + UNSUPPORTED_BACKOFF)

@@ -146,7 +146,7 @@ async fn transfer_leadership(node: &Node, reason: &str, is_first: bool) {
         }
     }
     node.services.keeps_leadership.store(true, Ordering::Relaxed);
-    if is_first {
+    if is_first && node.config.quorum.is_group {
         let failures = failures.join("; ");
         warn!(
             group = node.group.name(),

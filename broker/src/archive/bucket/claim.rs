@@ -96,8 +96,12 @@ impl Claim {
         let current: Vec<_> = view.voters.iter().filter_map(fingerprint).collect();
         let has_all = current.len() == view.voters.len();
         if !recorded.is_empty() && !current.iter().any(|name| recorded.contains(name)) {
-            // A voter that is down may be the one.
-            return if has_all { self.report_conflict(node, bucket).await } else { Err(conflict()) };
+            if has_all {
+                return self.report_conflict(node, bucket).await;
+            }
+            return Err(io::Error::other(
+                "cannot rule out copied disks until every member responds; start or replace those that are down",
+            ));
         }
         for name in current.iter().filter(|name| !recorded.contains(name)) {
             bucket.put(name, MARKER_TEXT.into()).await?;
