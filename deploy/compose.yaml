@@ -7,7 +7,7 @@
 name: trireme
 
 x-service: &service
-  image: ${TRIREME_IMAGE:-trireme:0.2.0}
+  image: ${TRIREME_IMAGE:-trireme:0.3.0}
   pull_policy: never
   environment:
     NAMESRV_ADDR: namesrv:9876

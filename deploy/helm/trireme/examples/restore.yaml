@@ -28,7 +28,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: restore
-      image: trireme:0.2.0
+      image: trireme:0.3.0
       # To go back in time, add an argument such as "--at=2026-09-03 14:02:10", in the time zone below.
       # If the group uses archiveUrl, add "--archive-url=URL", which needs the credentials too.
       args: [backup, restore, /mnt/backup, --into=/var/lib/trireme/store]
