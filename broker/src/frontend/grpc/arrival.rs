@@ -1,7 +1,7 @@
 //! Whether a push consumer has received a response. If it has not, renewal keeps those messages from everyone.
 //!
 //! The protocol has no confirmation, but the next receive for the same queue is evidence. An SDK sends it at once after a
-//! success, unless its cache is full, and a second later after a failure.
+//! success, unless its cache is full, and a second later after a failure. On its own connection, only a timeout loses a response.
 
 use std::time::Duration;
 
@@ -9,81 +9,98 @@ use parking_lot::Mutex;
 
 /// How long the SDKs pause after a receive has failed.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
-/// For how many lease lengths a message may be its consumer's oldest, after a late receive.
-const DOUBTFUL_LEASES: u32 = 2;
-/// The same without any evidence. By default that is 15 minutes, like a remoting consumer's `consumeTimeout`.
-const UNKNOWN_LEASES: u32 = 15;
+/// For how many lease lengths a doubtful response may make no progress. By default that is 15 minutes, like a remoting
+/// consumer's `consumeTimeout`.
+const PATIENCE_LEASES: u32 = 15;
 
 /// One receive of a push consumer. The times are monotonic.
+#[derive(Clone)]
 pub struct PushReceive {
     pub queue_id: i32,
-    attempt_id: String,
-    opened_at: Duration,
+    pub attempt_id: String,
+    pub opened_at: Duration,
     /// The client may have given up after this.
-    deadline: Duration,
+    pub deadline: Duration,
+    /// Whether this connection gets all of the client's receives.
+    pub is_direct: bool,
+    pub repeats_attempt_id: bool,
+}
+
+/// A response with messages.
+pub struct PushResponse {
+    receive: PushReceive,
+    sent_at: Duration,
     arrival: Mutex<Arrival>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Arrival {
-    Unknown,
-    Doubtful,
-    Missed,
+    /// A failure would be followed by a receive on this connection.
+    Presumed,
     Confirmed,
+    /// `ahead` is the number of older messages at `checked_at`, once they have been counted.
+    Doubtful {
+        checked_at: Duration,
+        ahead: Option<usize>,
+    },
+    Missed,
 }
 
-impl PushReceive {
-    pub fn new(queue_id: i32, attempt_id: String, opened_at: Duration, time_limit: Duration) -> Self {
+impl PushResponse {
+    pub fn new(receive: PushReceive, sent_at: Duration) -> Self {
+        let doubtful = Arrival::Doubtful { checked_at: sent_at, ahead: None };
         Self {
-            queue_id,
-            attempt_id,
-            opened_at,
-            deadline: opened_at + time_limit,
-            arrival: Mutex::new(Arrival::Unknown),
+            arrival: Mutex::new(if receive.is_direct { Arrival::Presumed } else { doubtful }),
+            receive,
+            sent_at,
         }
     }
 
-    /// Records the receive that followed this one, whose response was sent at `sent_at`. Unless the connection `is_direct`,
-    /// a gateway may have sent an earlier one elsewhere.
-    pub fn record_next(&self, next: &Self, sent_at: Duration, is_direct: bool) {
-        // Java, Node and Python repeat the id of a receive that has timed out. Go does not.
-        self.record(if next.attempt_id == self.attempt_id {
-            Arrival::Missed
-        } else if next.opened_at < self.deadline.min(sent_at + FAILURE_BACKOFF) {
-            Arrival::Confirmed
-        } else if is_direct {
-            Arrival::Doubtful
-        } else {
-            Arrival::Unknown
-        });
+    /// Records the next receive for the same queue.
+    pub fn record_next(&self, next: &PushReceive) {
+        let (own, mut arrival) = (&self.receive, self.arrival.lock());
+        let is_in_time = next.opened_at < own.deadline;
+        *arrival = match *arrival {
+            _ if next.attempt_id == own.attempt_id => Arrival::Missed,
+            Arrival::Presumed if is_in_time || own.repeats_attempt_id => Arrival::Confirmed,
+            Arrival::Presumed => Arrival::Doubtful { checked_at: next.opened_at, ahead: None },
+            Arrival::Doubtful { .. } if is_in_time && next.opened_at < self.sent_at + FAILURE_BACKOFF => {
+                Arrival::Confirmed
+            }
+            unchanged => unchanged,
+        };
     }
 
     /// Records that the consumer has settled one of the messages.
     pub fn confirm(&self) {
-        self.record(Arrival::Confirmed);
-    }
-
-    pub fn is_confirmed(&self) -> bool {
-        *self.arrival.lock() == Arrival::Confirmed
-    }
-
-    fn record(&self, evidence: Arrival) {
         let mut arrival = self.arrival.lock();
-        if evidence == Arrival::Missed || matches!(*arrival, Arrival::Unknown | Arrival::Doubtful) {
-            *arrival = evidence;
+        if !matches!(*arrival, Arrival::Missed) {
+            *arrival = Arrival::Confirmed;
         }
     }
 
-    /// Whether a message counts as missed, once it has been its consumer's oldest for `waited`. The limit doubles with each
-    /// `attempt`, so that a listener that is merely slow succeeds in the end.
-    pub fn is_missed(&self, waited: Duration, lease: Duration, attempt: i32) -> bool {
-        let leases = match *self.arrival.lock() {
-            Arrival::Confirmed => return false,
-            Arrival::Missed => return true,
-            Arrival::Doubtful => DOUBTFUL_LEASES,
-            Arrival::Unknown => UNKNOWN_LEASES,
-        };
-        waited >= lease * (leases << (attempt.clamp(1, 16) - 1))
+    /// A doubtful response may be waiting in the consumer's cache for as long as the older messages get fewer. The time allowed
+    /// doubles with each `attempt`, so that a listener that is merely slow succeeds in the end.
+    pub fn is_missed(
+        &self,
+        now: Duration,
+        lease: Duration,
+        attempt: i32,
+        count_ahead: impl FnOnce() -> usize,
+    ) -> bool {
+        let mut arrival = self.arrival.lock();
+        if let Arrival::Doubtful { checked_at, ahead } = *arrival
+            && now >= checked_at + lease * (PATIENCE_LEASES << (attempt.clamp(1, 16) - 1))
+        {
+            let count = count_ahead();
+            let may_be_waiting = ahead.map_or(count > 0, |before| count < before);
+            *arrival = if may_be_waiting {
+                Arrival::Doubtful { checked_at: now, ahead: Some(count) }
+            } else {
+                Arrival::Missed
+            };
+        }
+        matches!(*arrival, Arrival::Missed)
     }
 }
 
@@ -91,40 +108,62 @@ impl PushReceive {
 mod tests {
     use super::*;
 
-    const LEASE: Duration = Duration::from_secs(60);
+    const MINUTE: Duration = Duration::from_secs(60);
+    const JAVA: (bool, bool) = (true, true);
+    const GO: (bool, bool) = (true, false);
+    const GATEWAY: (bool, bool) = (false, true);
 
-    fn receive(id: &str, at_ms: u64) -> PushReceive {
-        PushReceive::new(0, id.to_owned(), Duration::from_millis(at_ms), Duration::from_secs(20))
+    fn receive((is_direct, repeats_attempt_id): (bool, bool), id: &str, at_s: u64) -> PushReceive {
+        let (opened_at, deadline) = (Duration::from_secs(at_s), Duration::from_secs(at_s + 20));
+        PushReceive {
+            queue_id: 0,
+            attempt_id: id.to_owned(),
+            opened_at,
+            deadline,
+            is_direct,
+            repeats_attempt_id,
+        }
     }
 
-    fn leases_until_missed(receive: &PushReceive, attempt: i32) -> Option<u32> {
-        (0..1_000).find(|leases| receive.is_missed(LEASE * *leases, LEASE, attempt))
+    fn response(client: (bool, bool)) -> PushResponse {
+        PushResponse::new(receive(client, "a", 0), Duration::ZERO)
+    }
+
+    fn minutes_until_missed(response: &PushResponse, attempt: i32, ahead: fn(u32) -> u32) -> Option<u32> {
+        (0..180)
+            .find(|minute| response.is_missed(MINUTE * *minute, MINUTE, attempt, || ahead(*minute) as usize))
     }
 
     #[test]
     fn the_next_receive_decides_how_long_a_response_is_renewed() {
-        for (sent_ms, next, expected) in [
-            (5_000, receive("b", 5_010), None),
-            (5_000, receive("a", 5_010), Some(0)),
-            (5_000, receive("b", 6_000), Some(DOUBTFUL_LEASES)),
-            (30_000, receive("b", 30_010), Some(DOUBTFUL_LEASES)),
+        for (client, next, expected) in [
+            (JAVA, Some(("a", 21)), Some(0)),
+            (JAVA, Some(("b", 21)), None),
+            (GO, None, None),
+            (GO, Some(("b", 5)), None),
+            (GO, Some(("b", 21)), Some(16)),
+            (GATEWAY, None, Some(15)),
+            (GATEWAY, Some(("b", 0)), None),
+            (GATEWAY, Some(("b", 1)), Some(15)),
         ] {
-            let first = receive("a", 0);
-            first.record_next(&next, Duration::from_millis(sent_ms), true);
-            assert_eq!(leases_until_missed(&first, 1), expected);
+            let response = response(client);
+            if let Some((id, at_s)) = next {
+                response.record_next(&receive(client, id, at_s));
+            }
+            assert_eq!(minutes_until_missed(&response, 1, |_| 0), expected, "{client:?} {next:?}");
         }
     }
 
     #[test]
-    fn without_evidence_each_attempt_gets_twice_the_time() {
-        let only = receive("a", 0);
-        only.record_next(&receive("b", 60_000), Duration::ZERO, false);
+    fn progress_and_further_attempts_earn_more_time() {
+        assert_eq!(minutes_until_missed(&response(GATEWAY), 3, |_| 0), Some(60));
+        assert_eq!(minutes_until_missed(&response(GATEWAY), 1, |_| 5), Some(30));
         assert_eq!(
-            [1, 3, i32::MAX].map(|attempt| leases_until_missed(&only, attempt)),
-            [Some(15), Some(60), None]
+            minutes_until_missed(&response(GATEWAY), 1, |minute| 60_u32.saturating_sub(minute)),
+            Some(75)
         );
-        only.confirm();
-        only.record_next(&receive("b", 60_000), Duration::ZERO, true);
-        assert_eq!(leases_until_missed(&only, 1), None);
+        let settled = response(GATEWAY);
+        settled.confirm();
+        assert_eq!(minutes_until_missed(&settled, 1, |_| 0), None);
     }
 }

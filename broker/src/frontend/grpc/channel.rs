@@ -40,7 +40,7 @@ pub struct Channel {
     long_calls: Arc<()>,
     /// Whether a call has ever overlapped one of those, as on any SDK's own connection. A gateway such as nginx uses
     /// a connection for one call at a time, so its end says nothing about the client.
-    is_multiplexed: Arc<AtomicBool>,
+    is_multiplexed: AtomicBool,
 }
 
 impl Channel {
@@ -51,17 +51,16 @@ impl Channel {
         departures: &Arc<Departures>,
         link: Link,
     ) -> Self {
-        let is_multiplexed = Arc::default();
         Self {
             node: Arc::clone(node),
             connection: pipeline.open(&link),
             members: Arc::new(Members::new(Arc::clone(pipeline), Arc::clone(streamless), link.clone())),
             link,
-            renewals: Renewals::new(Arc::clone(departures), Arc::clone(&is_multiplexed)),
+            renewals: Renewals::new(Arc::clone(departures)),
             leaving: watch::channel(false).0,
             can_move: AtomicBool::new(false),
             long_calls: Arc::default(),
-            is_multiplexed,
+            is_multiplexed: AtomicBool::new(false),
         }
     }
 
@@ -165,7 +164,9 @@ impl Messaging for Channel {
             self.members.record_receive(&caller, &request)?;
             let subscribed_at = self.members.subscribed_at(&caller, &request);
             let client_type = self.members.client_type(&caller);
-            receive::receive(caller, self.renewals.clone(), request, subscribed_at, client_type).await
+            let is_direct = self.is_multiplexed.load(Ordering::Relaxed);
+            receive::receive(caller, self.renewals.clone(), request, subscribed_at, client_type, is_direct)
+                .await
         })
     }
 

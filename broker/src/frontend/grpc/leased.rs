@@ -2,7 +2,6 @@
 //!
 //! They are converted one at a time as the connection has room, so at most one decompressed body is in memory.
 
-use std::sync::Arc;
 use std::time::Duration;
 use std::vec;
 
@@ -36,7 +35,7 @@ pub struct Leased {
     /// With their attempts.
     yielded: Vec<(Receipt, i32)>,
     /// Takes over the leases of a push consumer.
-    renewals: Option<(Renewals, Arc<PushReceive>)>,
+    renewals: Option<(Renewals, PushReceive)>,
     /// Monotonic.
     granted_at: Duration,
 }
@@ -53,7 +52,7 @@ impl Leased {
     pub fn new(
         consumer: Consumer,
         messages: Vec<LeasedMessage>,
-        renewals: Option<(Renewals, Arc<PushReceive>)>,
+        renewals: Option<(Renewals, PushReceive)>,
     ) -> Self {
         let granted_at = consumer.caller.node.monotonic();
         let (sdk, yielded) = (consumer.caller.sdk(), Vec::with_capacity(messages.len()));
@@ -100,7 +99,7 @@ impl Iterator for Leased {
         }
         let delivered = std::mem::take(&mut self.yielded);
         if let Some((renewals, receive)) = self.renewals.take() {
-            renewals.add(&self.consumer, delivered, &receive, self.granted_at);
+            renewals.add(&self.consumer, delivered, receive, self.granted_at);
         }
         None
     }

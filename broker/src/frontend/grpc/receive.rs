@@ -4,7 +4,6 @@
 //! task of their own, so that whatever they lease after the call has ended is given back.
 
 use std::iter;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -69,10 +68,11 @@ pub async fn receive(
     request: ReceiveMessageRequest,
     subscribed_at: Option<CommitlogOffset>,
     client_type: Option<ClientType>,
+    is_direct: bool,
 ) -> Result<Delivery, Status> {
     check_lengths(&request)?;
     let (poll_time, time_limit) = poll_times(&request, caller.metadata.timeout);
-    let poll = Poll::new(&caller, renewals, request, subscribed_at, (poll_time, time_limit))?;
+    let poll = Poll::new(&caller, renewals, request, subscribed_at, (poll_time, time_limit), is_direct)?;
     let (sender, receiver) = oneshot::channel();
     platform::spawn(async move {
         let result = poll.run(client_type, || sender.is_closed()).await;
@@ -134,7 +134,7 @@ struct Poll {
     /// Present while the group is new to the topic.
     subscribed_at: Option<CommitlogOffset>,
     /// Present for a push consumer.
-    renewals: Option<(Renewals, Arc<PushReceive>)>,
+    renewals: Option<(Renewals, PushReceive)>,
     /// Monotonic time at which the poll ends.
     deadline: Duration,
 }
@@ -167,6 +167,7 @@ impl Poll {
         request: ReceiveMessageRequest,
         subscribed_at: Option<CommitlogOffset>,
         (poll_time, time_limit): (Duration, Duration),
+        is_direct: bool,
     ) -> Result<Self, Status> {
         let topic = names::topic(request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref()))?;
         let consumer = Consumer::new(caller, names::group(request.group.as_ref())?, topic);
@@ -178,6 +179,7 @@ impl Poll {
         let subscription = settings::subscription_data(topic, request.filter_expression.as_ref())?;
         // With an attempt id, an ordered pop that is repeated after a failover gets the same messages.
         let attempt_id = request.attempt_id.filter(|id| !id.is_empty());
+        let repeats_attempt_id = attempt_id.is_some() && caller.sdk().repeats_attempt_id;
         let attempt_id =
             attempt_id.unwrap_or_else(|| format!("{:032x}", caller.node.rng.lock().random::<u128>()));
         let pop = PopRequest {
@@ -193,9 +195,15 @@ impl Poll {
             ..PopRequest::default()
         };
         let now = caller.node.monotonic();
-        let renewals = request
-            .auto_renew
-            .then(|| (renewals, Arc::new(PushReceive::new(pop.queue_id, attempt_id, now, time_limit))));
+        let receive = PushReceive {
+            queue_id: pop.queue_id,
+            attempt_id,
+            opened_at: now,
+            deadline: now + time_limit,
+            is_direct,
+            repeats_attempt_id,
+        };
+        let renewals = request.auto_renew.then_some((renewals, receive));
         let deadline = now + poll_time;
         Ok(Self { consumer, pop, subscription, subscribed_at, renewals, deadline })
     }

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -15,15 +14,15 @@ use protocol::command::pop::{BatchAck, BatchAckRequest};
 use protocol::{Command, RequestCode};
 use tracing::debug;
 
-use super::arrival::PushReceive;
+use super::arrival::{PushReceive, PushResponse};
 use super::caller::Caller;
 use super::departures::Departures;
 use super::members::SILENCE_MAX;
 use super::receipt::{Consumer, Receipt};
 use crate::lite::wire::SettleRequest;
 use crate::node::Node;
-use crate::state::RENEWAL_SINCE;
 use crate::state::lite::change::Settlement;
+use crate::state::{PopQueueState, RENEWAL_SINCE};
 
 /// How long after its delivery a message is renewed at most, as in RocketMQ's proxy.
 const RENEWAL_MAX: Duration = Duration::from_secs(3 * 3_600);
@@ -50,7 +49,6 @@ const BATCH_MAX: usize = 512;
 pub struct Renewals {
     state: Arc<Mutex<State>>,
     departures: Arc<Departures>,
-    is_multiplexed: Arc<AtomicBool>,
 }
 
 /// Why a connection has closed.
@@ -76,8 +74,8 @@ struct Holder {
     consumer: Consumer,
     /// Oldest first.
     leases: Vec<HeldLease>,
-    /// By queue id: the receive that no other has followed yet, and the monotonic time of its response.
-    latest: BTreeMap<i32, (Arc<PushReceive>, Duration)>,
+    /// By queue id: the response that no receive has followed yet.
+    latest: BTreeMap<i32, Arc<PushResponse>>,
     /// The monotonic time at which the consumer counts as gone, unless there is a sign of it before.
     gone_at: Duration,
 }
@@ -86,10 +84,8 @@ struct Holder {
 struct HeldLease {
     receipt: Receipt,
     attempt: i32,
-    receive: Arc<PushReceive>,
+    response: Arc<PushResponse>,
     delivered_at: Duration,
-    /// Since when it cannot have been waiting for its turn.
-    oldest_since: Option<Duration>,
     renew_at: Duration,
 }
 
@@ -111,8 +107,8 @@ fn key_of(consumer: &Consumer) -> (String, String, String) {
 }
 
 impl Renewals {
-    pub fn new(departures: Arc<Departures>, is_multiplexed: Arc<AtomicBool>) -> Self {
-        Self { state: Arc::default(), departures, is_multiplexed }
+    pub fn new(departures: Arc<Departures>) -> Self {
+        Self { state: Arc::default(), departures }
     }
 
     /// Whether `consumer` has shut down at or after the monotonic time `since`.
@@ -125,16 +121,16 @@ impl Renewals {
         &self,
         consumer: &Consumer,
         receipts: Vec<(Receipt, i32)>,
-        receive: &Arc<PushReceive>,
+        receive: PushReceive,
         granted_at: Duration,
     ) {
+        let (queue_id, response) = (receive.queue_id, Arc::new(PushResponse::new(receive, granted_at)));
         let renew_at = granted_at + lease(&consumer.caller.node).min(FIRST_LEASE) / 2;
         let leases = receipts.into_iter().map(|(receipt, attempt)| HeldLease {
             receipt,
             attempt,
-            receive: Arc::clone(receive),
+            response: Arc::clone(&response),
             delivered_at: granted_at,
-            oldest_since: None,
             renew_at,
         });
         let mut state = self.state.lock();
@@ -148,7 +144,7 @@ impl Renewals {
         // The client's credentials may have been rotated.
         holder.consumer.caller = consumer.caller.clone();
         holder.leases.extend(leases);
-        holder.latest.insert(receive.queue_id, (Arc::clone(receive), granted_at));
+        holder.latest.insert(queue_id, response);
         holder.gone_at = granted_at + SILENCE_MAX;
         if !std::mem::replace(&mut state.has_task, true) {
             platform::spawn(self.clone().run(Arc::clone(&consumer.caller.node)));
@@ -158,9 +154,9 @@ impl Renewals {
     /// Records a new receive, which shows whether the previous response has arrived.
     pub fn record_receive(&self, consumer: &Consumer, receive: &PushReceive) {
         if let Some(holder) = self.state.lock().holders.get_mut(&key_of(consumer))
-            && let Some((previous, sent_at)) = holder.latest.remove(&receive.queue_id)
+            && let Some(previous) = holder.latest.remove(&receive.queue_id)
         {
-            previous.record_next(receive, sent_at, self.is_multiplexed.load(Ordering::Relaxed));
+            previous.record_next(receive);
         }
     }
 
@@ -289,19 +285,22 @@ impl Holder {
 
     /// Lets the leases of the responses that the consumer has missed expire.
     fn drop_missed(&mut self, now: Duration, lease: Duration) {
-        // A stall can lose the responses for many queues, whose waits must not add up.
-        let (mut is_in_front, mut first_of_queue) = (true, BTreeMap::new());
-        self.leases.retain_mut(|held| {
-            is_in_front = is_in_front
-                && !held.receive.is_confirmed()
-                && *first_of_queue.entry(held.receive.queue_id).or_insert(held.delivered_at)
-                    == held.delivered_at;
-            if is_in_front {
-                held.oldest_since.get_or_insert(now);
-            }
-            !held.receive.is_missed(now.saturating_sub(held.oldest_since.unwrap_or(now)), lease, held.attempt)
+        let (consumer, mut kept) = (&self.consumer, 0);
+        self.leases.retain(|HeldLease { receipt, attempt, response, .. }| {
+            // The table also has the older messages that came on other connections.
+            let count_ahead = || {
+                let tables = consumer.caller.node.group.tables();
+                let leased = tables
+                    .popped(&consumer.queue_of(receipt))
+                    .into_iter()
+                    .flat_map(PopQueueState::leased_offsets);
+                kept + leased.take_while(|offset| *offset < receipt.offset).count()
+            };
+            let is_kept = !response.is_missed(now, lease, *attempt, count_ahead);
+            kept += usize::from(is_kept);
+            is_kept
         });
-        self.latest.retain(|_, (receive, _)| Arc::strong_count(receive) > 1);
+        self.latest.retain(|_, response| Arc::strong_count(response) > 1);
     }
 
     /// Drops the leases that have ended or reached [`RENEWAL_MAX`].
@@ -324,7 +323,7 @@ impl Holder {
                 None => age < lease,
             }
         };
-        leases.extract_if(.., |held| !is_current(held)).for_each(|held| held.receive.confirm());
+        leases.extract_if(.., |held| !is_current(held)).for_each(|held| held.response.confirm());
     }
 }
 

@@ -46,6 +46,8 @@ pub struct Sdk {
     pub takes_fifo_batches: bool,
     /// It subscribes to a lite topic by listing each character of the name.
     pub splits_lite_names: bool,
+    /// After a receive has timed out, the next one has the same attempt id.
+    pub repeats_attempt_id: bool,
 }
 
 /// What an SDK is assumed to do unless the table says otherwise.
@@ -64,13 +66,19 @@ const BASE: Sdk = Sdk {
     reuses_client_id: false,
     takes_fifo_batches: false,
     splits_lite_names: false,
+    repeats_attempt_id: false,
 };
 
 impl Sdk {
     pub fn of(metadata: &Metadata) -> Self {
         let version = || metadata.sdk_version();
-        let node =
-            Self { backoff: Dialect::ExponentialOnly, reopens_stream: true, has_small_limit: true, ..BASE };
+        let node = Self {
+            backoff: Dialect::ExponentialOnly,
+            reopens_stream: true,
+            has_small_limit: true,
+            repeats_attempt_id: true,
+            ..BASE
+        };
         let cpp = Self { address_lists: AddressLists::OneFamily, can_move: true, ..BASE };
         match metadata.language {
             Language::Java => Self {
@@ -79,6 +87,7 @@ impl Sdk {
                 reopens_stream: true,
                 understands_reconnect: version() >= Some([5, 2, 2]),
                 reads_zlib: true,
+                repeats_attempt_id: true,
                 takes_fifo_batches: version() >= Some([5, 0, 8]),
                 rejects_priority: version() < Some([5, 2, 0]),
                 ..BASE
@@ -92,7 +101,9 @@ impl Sdk {
                 ..BASE
             },
             Language::Cpp => cpp,
-            Language::Python => Self { backoff: Dialect::ListOnly, splits_lite_names: true, ..cpp },
+            Language::Python => {
+                Self { backoff: Dialect::ListOnly, splits_lite_names: true, repeats_attempt_id: true, ..cpp }
+            }
             Language::NodeJs if version().is_some_and(|version| version <= [1, 0, 8]) => Self {
                 address_lists: AddressLists::Ipv4WithoutScheme,
                 backoff: Dialect::ExponentialInMs,

@@ -29,8 +29,6 @@ async fn leases_end_as_their_consumers_decide() {
         renewal_keeps_the_first_handle(&stage, "renewed", false),
         renewal_keeps_the_first_handle(&stage, "renewed_fifo", true),
         a_missed_response_is_not_renewed(&stage, "missed"),
-        a_response_is_in_doubt_after_a_late_receive(&stage, "late", false),
-        a_response_is_in_doubt_after_a_late_receive(&stage, "late_fifo", true),
         a_canceled_receive_uses_no_attempt(&stage),
         a_client_that_shuts_down_uses_no_attempt(&stage),
     );
@@ -235,14 +233,25 @@ async fn a_missed_response_is_not_renewed(stage: &Stage, name: &str) {
     }
 }
 
-/// After a failure, Go pauses for a second and takes a new attempt id.
-async fn a_response_is_in_doubt_after_a_late_receive(stage: &Stage, name: &str, is_fifo: bool) {
-    let client = stage.prepare(name, &["a"]).await;
-    stage.create_group(name, is_fifo, 16).await;
-    let _stream = open_stream(&client, name).await;
-    collect(&client, &push(name), 1).await;
-    assert_empty(&stage.connect(stage.leader, "other").await, simple(name), 1_100).await;
-    assert_eq!(deliveries(&collect(&client, &push(name), 1).await), [("a", 2)]);
+/// Go takes a new attempt id after a timeout.
+#[tokio::test]
+async fn a_response_is_given_up_if_the_next_receive_follows_its_deadline() {
+    let stage = Stage::start_with_lease(ClusterOptions::new("grpc-late"), 1_000).await;
+    let run = async |name: &str, is_fifo| {
+        let client = stage.prepare(name, &["a"]).await;
+        stage.create_group(name, is_fifo, 16).await;
+        let _stream = open_stream(&client, name).await;
+        collect(&client, &polling(push(name), 100), 1).await;
+        // This outlasts the deadline of that receive.
+        assert_empty(&stage.prepare("idle", &[]).await, simple("idle"), 3_200).await;
+        let again = eventually("the redelivery", 2 * WAIT_TIMEOUT, async || {
+            client.receive(&push(name)).await.messages.pop()
+        })
+        .await;
+        assert_eq!(deliveries(&[again]), [("a", 2)]);
+    };
+    tokio::join!(run("late", false), run("late_fifo", true));
+    stage.group.cluster.finish().await.unwrap();
 }
 
 async fn a_canceled_receive_uses_no_attempt(stage: &Stage) {
