@@ -35,7 +35,8 @@ def end_expiry(deployment: Deployment, stream: Stream) -> None:
     """Keeps the stream's messages and lite topics from now on."""
     set_retention(deployment, stream, "forever")
     if stream.is_lite:
-        change(deployment, stream, "updateTopic", "-t", stream.topic, "-a", "+lite.topic.expiration=-1")
+        change(deployment, stream, "updateTopic", "-t", stream.topic, "-r", str(QUEUES), "-w", str(QUEUES),
+               "-a", "+lite.topic.expiration=-1")
 
 
 def create_group(deployment: Deployment, stream: Stream, reader: Reader) -> None:

@@ -310,7 +310,7 @@ async fn try_pop(node: &Arc<Node>, term: u64, params: &PopParams) -> Result<Roun
     }
     let scans: Vec<_> = std::mem::take(&mut candidates.scans);
     if scans.is_empty() {
-        unreadable.map_or(Ok(()), Err)?;
+        unreadable.filter(|_| !candidates.is_contended).map_or(Ok(()), Err)?;
         return match candidates.held {
             _ if candidates.is_contended => Ok(RoundResult::Contended),
             Some(held) if held > 0 => Err(PopError::TooManyLeases {

@@ -14,7 +14,7 @@ use crate::node::ticks::Ticks;
 use crate::state::TopicConfig;
 use crate::state::lite::attributes::LITE_TYPE;
 
-pub const SPLIT_ADVICE: &str = "close it on all but one broker group, with updateTopic -b ADDR -p 0";
+pub const SPLIT_ADVICE: &str = "close it on all but one broker group, with updateTopic -b ADDR -t TOPIC -p 0";
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest delay for a request that creates only ordinary topics. They refuse lite messages, so nothing is lost on them.
 const ORDINARY_TIMEOUT: Duration = Duration::from_millis(300);
@@ -34,14 +34,22 @@ pub enum SplitParent {
     Unknown(String),
 }
 
-/// Checks that no other group has a topic that becomes a parent here. Unless `is_forced`, none may have a new topic as a parent.
+/// Checks that no other group has a topic that becomes a writable parent here. Unless `is_forced`, none may have a parent whose
+/// name an ordinary topic takes. A copy can always be made readable, to rescue its messages.
 ///
 /// # Errors
 /// See [`SplitParent`].
 pub async fn check(node: &Node, topics: &[TopicConfig], is_forced: bool) -> Result<(), SplitParent> {
     let (mut parents, mut ordinary) = (Vec::new(), Vec::new());
-    for topic in topics {
-        match (node.group.tables().topic(&topic.name).map(TopicConfig::is_lite), topic.is_lite()) {
+    for topic in topics.iter().filter(|topic| topic.is_writable()) {
+        match (
+            node.group
+                .tables()
+                .topic(&topic.name)
+                .filter(|existing| existing.is_writable())
+                .map(TopicConfig::is_lite),
+            topic.is_lite(),
+        ) {
             (None | Some(false), true) => parents.push(check_one(node, topic)),
             (None, false) if !is_forced => ordinary.push(check_one(node, topic)),
             _ => {}
@@ -56,10 +64,8 @@ pub async fn watch(node: &Node, mut ticks: Ticks) {
     while ticks.next().await {
         let tables = node.group.tables().clone();
         let parents = tables.lite().parents().filter_map(|(name, _)| tables.topic(name));
-        let parents: Vec<_> = parents
-            .filter(|topic| node.group.is_ready() && topic.perm & perm::READ_WRITE != 0)
-            .cloned()
-            .collect();
+        let parents: Vec<_> =
+            parents.filter(|topic| node.group.is_ready() && is_open(topic)).cloned().collect();
         drop(tables);
         let mut checks = Vec::new();
         for parent in &parents {
@@ -79,6 +85,10 @@ pub async fn watch(node: &Node, mut ticks: Ticks) {
         };
         node.services.lite.lock().split_alarm = alarm;
     }
+}
+
+fn is_open(topic: &TopicConfig) -> bool {
+    topic.perm & perm::READ_WRITE != 0
 }
 
 async fn run_all(checks: Vec<impl Future<Output = Result<(), SplitParent>>>) -> Result<(), SplitParent> {
