@@ -1,4 +1,4 @@
-//! What the groups that are bound to a parent would lose to its retention. Blocks on the disk.
+//! The unread messages that lite groups would lose to the retention of their parent. Blocks on the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
