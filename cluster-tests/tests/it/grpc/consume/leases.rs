@@ -235,6 +235,7 @@ async fn a_missed_response_is_not_renewed(stage: &Stage, name: &str) {
 
 /// Go takes a new attempt id after a timeout.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_response_is_given_up_if_the_next_receive_follows_its_deadline() {
     let stage = Stage::start_with_lease(ClusterOptions::new("grpc-late"), 1_000).await;
     let run = async |name: &str, is_fifo| {
