@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use protocol::command::route::{GRPC_FIELD, GrpcRoute, MISSING_GROUPS_FIELD};
 use protocol::route::TopicRouteData;
-use protocol::{Command, RequestCode, names, perm};
+use protocol::{Command, RequestCode, ResponseCode, names, perm};
 
 use crate::node::Node;
 use crate::node::ticks::Ticks;
@@ -110,7 +110,7 @@ async fn check_one(node: &Node, config: &TopicConfig) -> Result<(), SplitParent>
     }
     let is_other = |name: &String| name != own && names::first_name(name) != Some(own);
     let responses = join_all(queries).await;
-    if config.is_lite() && !responses.is_empty() && responses.iter().all(Result::is_err) {
+    if config.is_lite() && !responses.is_empty() && !responses.iter().flatten().any(is_answer) {
         return Err(SplitParent::Unknown(topic));
     }
     for response in responses.into_iter().flatten() {
@@ -132,4 +132,23 @@ async fn check_one(node: &Node, config: &TopicConfig) -> Result<(), SplitParent>
         }
     }
     Ok(())
+}
+
+/// A name server that is busy or refuses the query has not said that no group has the topic.
+fn is_answer(response: &Command) -> bool {
+    response.code == ResponseCode::TOPIC_NOT_EXIST
+        || (response.code == ResponseCode::SUCCESS && TopicRouteData::read(&response.body).is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_or_an_unreadable_route_is_no_answer() {
+        let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC);
+        let codes = [ResponseCode::TOPIC_NOT_EXIST, ResponseCode::SYSTEM_BUSY, ResponseCode::SUCCESS];
+        let answers = codes.map(|code| is_answer(&Command::response_to(&request, code).with_body("junk")));
+        assert_eq!(answers, [true, false, false]);
+    }
 }
