@@ -192,9 +192,10 @@ impl NodeSelector {
         self.http.iter().any(|given| given == addr)
     }
 
-    /// How many addresses were given on the command line.
-    pub(super) fn address_count(&self) -> usize {
-        self.http.len()
+    /// Whether `-a` leaves out a node that would be selected without it.
+    pub(super) async fn omits_a_node(&self, context: &Context) -> anyhow::Result<bool> {
+        let all = Self { http: Vec::new(), cluster: self.cluster.clone() };
+        Ok(!self.http.is_empty() && all.find(context).await?.iter().any(|(addr, _)| !self.lists(addr)))
     }
 
     /// The selected cluster, if one was given.

@@ -87,13 +87,12 @@ impl AccessMode {
             Some(cluster) => vec![cluster.to_owned()],
             None => admin.cluster_info().await?.cluster_addr_table.into_keys().collect(),
         };
-        let (mut leaders, mut node_count) = (Vec::new(), 0);
+        let mut leaders = Vec::new();
         for cluster in clusters {
             leaders.extend(admin.leaders_of_cluster(&cluster).await?.into_iter().map(|(_, addr)| addr));
-            node_count += admin.nodes_of_cluster(&cluster).await?.len();
         }
         ensure!(
-            leaders.len() == 1 || !(1..node_count).contains(&self.nodes.address_count()),
+            leaders.len() == 1 || !self.nodes.omits_a_node(context).await?,
             "this would set the mode of {} broker groups, but -a names only some of their nodes; omit -a, or change one group \
              with updateBrokerConfig -b ADDR -k accessMode",
             leaders.len()
