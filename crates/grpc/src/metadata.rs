@@ -9,6 +9,9 @@ use http::HeaderMap;
 use protocol::Language;
 use sha1::Sha1;
 
+/// Gateways add one of these, and no SDK does.
+const FORWARDING_HEADERS: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-forwarded-proto"];
+
 /// What a call's headers say about its caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
@@ -22,6 +25,8 @@ pub struct Metadata {
     pub timeout: Option<Duration>,
     /// `authorization`, if it names a user.
     pub signature: Option<Signature>,
+    /// Whether a header shows that the call came through a gateway.
+    pub is_forwarded: bool,
 }
 
 impl Metadata {
@@ -47,6 +52,7 @@ impl Metadata {
             timeout: text("grpc-timeout").and_then(|timeout| parse_timeout(&timeout)),
             signature: text("authorization")
                 .and_then(|header| Signature::parse(&header, text("x-mq-date-time").as_deref())),
+            is_forwarded: FORWARDING_HEADERS.into_iter().any(|name| headers.contains_key(name)),
         }
     }
 }

@@ -13,6 +13,11 @@ const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 /// consumer's `consumeTimeout`.
 const PATIENCE_LEASES: u32 = 15;
 
+/// Doubles a time limit with each attempt, so that a listener that is merely slow succeeds in the end.
+pub fn for_attempt(limit: Duration, attempt: i32) -> Duration {
+    limit * (1 << (attempt.clamp(1, 16) - 1))
+}
+
 /// One receive of a push consumer. The times are monotonic.
 #[derive(Clone)]
 pub struct PushReceive {
@@ -71,16 +76,14 @@ impl PushResponse {
         };
     }
 
-    /// Records that the consumer has settled one of the messages.
-    pub fn confirm(&self) {
-        let mut arrival = self.arrival.lock();
-        if !matches!(*arrival, Arrival::Missed) {
-            *arrival = Arrival::Confirmed;
+    /// Records that one of the leases has ended. That is no proof of arrival, since a reset or an expiry also ends leases.
+    pub fn record_progress(&self, now: Duration) {
+        if let Arrival::Doubtful { checked_at, .. } = &mut *self.arrival.lock() {
+            *checked_at = now;
         }
     }
 
-    /// A doubtful response may be waiting in the consumer's cache for as long as the older messages get fewer. The time allowed
-    /// doubles with each `attempt`, so that a listener that is merely slow succeeds in the end.
+    /// A doubtful response may be waiting in the consumer's cache for as long as the older messages get fewer.
     pub fn is_missed(
         &self,
         now: Duration,
@@ -90,7 +93,7 @@ impl PushResponse {
     ) -> bool {
         let mut arrival = self.arrival.lock();
         if let Arrival::Doubtful { checked_at, ahead } = *arrival
-            && now >= checked_at + lease * (PATIENCE_LEASES << (attempt.clamp(1, 16) - 1))
+            && now >= checked_at + for_attempt(lease * PATIENCE_LEASES, attempt)
         {
             let count = count_ahead();
             let may_be_waiting = ahead.map_or(count > 0, |before| count < before);
@@ -163,7 +166,7 @@ mod tests {
             Some(75)
         );
         let settled = response(GATEWAY);
-        settled.confirm();
-        assert_eq!(minutes_until_missed(&settled, 1, |_| 0), None);
+        settled.record_progress(10 * MINUTE);
+        assert_eq!(minutes_until_missed(&settled, 1, |_| 0), Some(25));
     }
 }

@@ -38,9 +38,9 @@ pub struct Channel {
     can_move: AtomicBool,
     /// Each open receive and stream holds a clone, which counts them.
     long_calls: Arc<()>,
-    /// Whether a call has ever overlapped one of those, as on any SDK's own connection. A gateway such as nginx uses
-    /// a connection for one call at a time, so its end says nothing about the client.
-    is_multiplexed: AtomicBool,
+    /// Whether this is an SDK's own connection: a call without a forwarding header has overlapped one of those. nginx makes
+    /// one call at a time, and Envoy adds such a header. The end of a gateway's connection says nothing about the client.
+    is_direct: AtomicBool,
 }
 
 impl Channel {
@@ -60,7 +60,7 @@ impl Channel {
             leaving: watch::channel(false).0,
             can_move: AtomicBool::new(false),
             long_calls: Arc::default(),
-            is_multiplexed: AtomicBool::new(false),
+            is_direct: AtomicBool::new(false),
         }
     }
 
@@ -82,8 +82,8 @@ impl Channel {
     }
 
     fn caller(&self, metadata: Metadata) -> Result<Caller, Status> {
-        if Arc::strong_count(&self.long_calls) > 1 {
-            self.is_multiplexed.store(true, Ordering::Relaxed);
+        if Arc::strong_count(&self.long_calls) > 1 && !metadata.is_forwarded {
+            self.is_direct.store(true, Ordering::Relaxed);
         }
         // Any call counts, because a client that has been moved once may no longer have a stream.
         if !self.can_move() && Sdk::of(&metadata).can_move {
@@ -164,7 +164,7 @@ impl Messaging for Channel {
             self.members.record_receive(&caller, &request)?;
             let subscribed_at = self.members.subscribed_at(&caller, &request);
             let client_type = self.members.client_type(&caller);
-            let is_direct = self.is_multiplexed.load(Ordering::Relaxed);
+            let is_direct = self.is_direct.load(Ordering::Relaxed);
             receive::receive(caller, self.renewals.clone(), request, subscribed_at, client_type, is_direct)
                 .await
         })
@@ -213,7 +213,7 @@ impl Messaging for Channel {
 
     fn on_close(&self) {
         let is_displaced = *self.leaving.borrow() || self.is_rejected();
-        let ends_clients = is_displaced || self.is_multiplexed.load(Ordering::Relaxed);
+        let ends_clients = is_displaced || self.is_direct.load(Ordering::Relaxed);
         self.members.close(is_displaced, ends_clients);
         self.renewals.close(match (is_displaced, ends_clients) {
             (true, _) => CloseCause::Displaced,

@@ -14,7 +14,7 @@ use protocol::command::pop::{BatchAck, BatchAckRequest};
 use protocol::{Command, RequestCode};
 use tracing::debug;
 
-use super::arrival::{PushReceive, PushResponse};
+use super::arrival::{PushReceive, PushResponse, for_attempt};
 use super::caller::Caller;
 use super::departures::Departures;
 use super::members::SILENCE_MAX;
@@ -26,8 +26,8 @@ use crate::state::{PopQueueState, RENEWAL_SINCE};
 
 /// How long after its delivery a message is renewed at most, as in RocketMQ's proxy.
 const RENEWAL_MAX: Duration = Duration::from_secs(3 * 3_600);
-/// The same after the connection has closed, if a registered client with that id could be a successor.
-const REUSED_ID_RENEWAL_MAX: Duration = Duration::from_secs(300);
+/// The same in lease lengths, behind a gateway, if a registered client with that id could be a successor.
+const REUSED_ID_LEASES_MAX: u32 = 5;
 /// How long a consumer may be unregistered, as it is between the end of its stream and its next heartbeat.
 const ABSENCE_MAX: Duration = Duration::from_secs(12);
 /// The length of a lease until its first renewal. It is short, because the response to a pop may be lost in a
@@ -208,7 +208,7 @@ impl Renewals {
                 let mut state = self.state.lock();
                 self.release_departed(&mut state);
                 let is_closed = state.closed.is_some();
-                state.holders.values_mut().for_each(|holder| holder.release_if_gone(now, is_closed));
+                state.holders.values_mut().for_each(|holder| holder.release_if_gone(now, lease, is_closed));
                 state.holders.retain(|_, holder| {
                     holder.prune();
                     holder.drop_missed(now, lease);
@@ -246,15 +246,19 @@ impl Holder {
     }
 
     /// Gives back the messages of a consumer that no node has had registered for a while.
-    fn release_if_gone(&mut self, now: Duration, is_closed: bool) {
+    fn release_if_gone(&mut self, now: Duration, lease: Duration, is_closed: bool) {
         if now + ABSENCE_MAX > self.gone_at && self.may_be_registered() {
             self.gone_at = now + ABSENCE_MAX;
         }
-        let may_be_successor = is_closed
-            && self.consumer.caller.sdk().reuses_client_id
-            && self.leases.iter().all(|held| now >= held.delivered_at + REUSED_ID_RENEWAL_MAX);
-        if now >= self.gone_at || may_be_successor {
-            Self::new(&self.consumer, std::mem::take(&mut self.leases)).give_back(false);
+        let caller = &self.consumer.caller;
+        let may_be_successor = (is_closed || caller.metadata.is_forwarded) && caller.sdk().reuses_client_id;
+        let is_over = |held: &mut HeldLease| {
+            let limit = for_attempt(lease * REUSED_ID_LEASES_MAX, held.attempt);
+            now >= self.gone_at || (may_be_successor && now >= held.delivered_at + limit)
+        };
+        let released: Vec<_> = self.leases.extract_if(.., is_over).collect();
+        if !released.is_empty() {
+            Self::new(&self.consumer, released).give_back(false);
         }
     }
 
@@ -323,7 +327,7 @@ impl Holder {
                 None => age < lease,
             }
         };
-        leases.extract_if(.., |held| !is_current(held)).for_each(|held| held.response.confirm());
+        leases.extract_if(.., |held| !is_current(held)).for_each(|held| held.response.record_progress(now));
     }
 }
 

@@ -53,3 +53,35 @@ async fn leases_end_when_no_node_hears_from_their_consumer() {
     assert_ack(&other, "alive", &slow, Code::Ok).await;
     stage.group.cluster.finish().await.unwrap();
 }
+
+/// Such a gateway may send the next receive to another node, so its absence does not mean that the cache is full.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_response_on_a_shared_connection_is_given_up() {
+    let stage = Stage::start_with_lease(ClusterOptions::new("grpc-shared"), 1_000).await;
+    let direct = stage.prepare("direct", &["slow"]).await;
+    let shared = stage.prepare("shared", &["missed"]).await.with_header("x-forwarded-proto", "http");
+    let _streams = (open_stream(&direct, "direct").await, open_stream(&shared, "shared").await);
+    collect(&direct, &push("direct"), 1).await;
+    collect(&shared, &push("shared"), 1).await;
+
+    let other = stage.connect(stage.leader, "other").await;
+    let received = async || other.receive(&simple("shared")).await.messages.pop();
+    let again = harness::eventually("a redelivery", std::time::Duration::from_secs(40), received).await;
+    assert_eq!(deliveries(&[again]), [("missed", 2)]);
+    assert_empty(&other, simple("direct"), 1_000).await;
+    stage.group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_restarted_rust_consumer_gets_its_predecessors_messages() {
+    let (stage, name) = (Stage::start_with_lease(ClusterOptions::new("grpc-reused"), 1_000).await, "reused");
+    let client = stage.prepare(name, &["held"]).await.with_language("RUST").with_header("via", "2 gateway");
+    let _stream = open_stream(&client, name).await;
+    collect(&client, &push(name), 1).await;
+    let received = async || client.receive(&push(name)).await.messages.pop();
+    let again = harness::eventually("a redelivery", std::time::Duration::from_secs(40), received).await;
+    assert_eq!(deliveries(&[again]), [("held", 2)]);
+    stage.group.cluster.finish().await.unwrap();
+}
