@@ -268,6 +268,17 @@ async fn enforce_waits_for_evidence_after_the_report_was_cleared() {
     );
     let output = shell(cluster, &script).await;
     assert!(output.contains("watching for denied clients") && output.contains("use --force"), "{output}");
+    for node in 0..3 {
+        let script = format!("! $TRIREME admin access enforce -a {} 2>&1", cluster.http_addr(node));
+        let output = shell(cluster, &script).await;
+        assert!(output.contains("run accessReport for details"), "{output}");
+    }
+    let other =
+        TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("access-other") }).await;
+    let script = format!("! $TRIREME admin access off -a {} 2>&1", other.cluster.http_addr(0));
+    let output = shell(cluster, &script).await;
+    assert!(output.contains("-a does not name"), "{output}");
     assert!(verb(cluster, "access").await.starts_with("mode observe"));
+    other.cluster.finish().await.unwrap();
     group.cluster.finish().await.unwrap();
 }

@@ -26,9 +26,8 @@ async fn a_dead_group_is_reported_across_a_name_server_restart_until_it_is_retir
     expect(cluster, "updateTopic -c RaftCluster -t shared", 0, "").await;
     expect(cluster, &format!("updateTopic -b {} -t theirs", other.broker_addr(0)), 0, "").await;
     expect(cluster, &format!("health --wait {}", u64::MAX), 0, "").await;
-    expect(cluster, &format!("access off -a {}", other.http_addr(0)), 1, "only some of their nodes").await;
-    expect(cluster, &format!("access off -a {0},{0}", other.http_addr(0)), 1, "only some of their nodes")
-        .await;
+    expect(cluster, &format!("access off -a {}", other.http_addr(0)), 1, "-a does not name").await;
+    expect(cluster, &format!("access off -a {0},{0}", other.http_addr(0)), 1, "-a does not name").await;
     expect(cluster, &format!("access off -a {},{}", cluster.http_addr(0), other.http_addr(0)), 0, "").await;
     expect(cluster, "retireGroup -b other", 1, "still registered").await;
     expect(cluster, "transferLeader", 1, "choose one with --group: RaftNode00, other").await;

@@ -192,10 +192,22 @@ impl NodeSelector {
         self.http.iter().any(|given| given == addr)
     }
 
-    /// Whether `-a` leaves out a node that would be selected without it.
-    pub(super) async fn omits_a_node(&self, context: &Context) -> anyhow::Result<bool> {
-        let all = Self { http: Vec::new(), cluster: self.cluster.clone() };
-        Ok(!self.http.is_empty() && all.find(context).await?.iter().any(|(addr, _)| !self.lists(addr)))
+    /// The nodes that `-a` leaves out, in the form that [`Self::find`] returns.
+    pub(super) async fn omitted(&self, context: &Context) -> anyhow::Result<Vec<(String, String)>> {
+        if self.http.is_empty() {
+            return Ok(Vec::new());
+        }
+        let all = Self { http: Vec::new(), cluster: self.cluster.clone() }.find(context).await?;
+        Ok(all.into_iter().filter(|(addr, _)| !self.lists(addr)).collect())
+    }
+
+    /// Whether every selected node names the client address `leader` as its leader's.
+    pub(super) async fn all_follow(&self, context: &Context, leader: &str) -> anyhow::Result<bool> {
+        let query = |net: Arc<dyn Net>, addr: String| async move {
+            views::Leader::fetch(&*net, &addr, Consistency::Local, REQUEST_TIMEOUT).await
+        };
+        let views = query_all(context, self.find(context).await?, query).await;
+        Ok(views.into_iter().all(|(_, _, view)| view.is_ok_and(|view| view.addr.as_deref() == Some(leader))))
     }
 
     /// The selected cluster, if one was given.

@@ -51,13 +51,14 @@ impl AdminCommand for AccessMode {
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let status = AccessStatus::query(context, self.nodes.find(context).await?, 0).await?;
         let Some(mode) = self.mode else { return Ok(Report::Done(status.describe(context.now_ms() as u64))) };
+        self.check_selection(context).await?;
         if mode == Mode::Enforce {
             ensure!(
                 status.super_users > 0,
                 "there is no super user, so everyone would be locked out; create one with createUser -t Super"
             );
             if !self.force {
-                self.check_no_client_is_denied(context, status).await?;
+                self.check_no_client_is_denied(context).await?;
             }
         }
         let name = format!("{mode:?}").to_lowercase();
@@ -80,7 +81,7 @@ impl AdminCommand for AccessMode {
 }
 
 impl AccessMode {
-    /// The leaders of the groups whose mode changes. `-a` selects only the nodes to check, so it must not seem to select a group.
+    /// The leaders of the groups whose mode changes.
     async fn leaders(&self, context: &Context) -> anyhow::Result<Vec<String>> {
         let admin = context.admin().await?;
         let clusters = match self.nodes.cluster() {
@@ -91,23 +92,31 @@ impl AccessMode {
         for cluster in clusters {
             leaders.extend(admin.leaders_of_cluster(&cluster).await?.into_iter().map(|(_, addr)| addr));
         }
-        ensure!(
-            leaders.len() == 1 || !self.nodes.omits_a_node(context).await?,
-            "this would set the mode of {} broker groups, but -a names only some of their nodes; omit -a, or change one group \
-             with updateBrokerConfig -b ADDR -k accessMode",
-            leaders.len()
-        );
         Ok(leaders)
     }
 
+    /// The name server decides which groups change, so `-a` must not seem to select others.
+    async fn check_selection(&self, context: &Context) -> anyhow::Result<()> {
+        let Some((omitted, _)) = self.nodes.omitted(context).await?.pop() else { return Ok(()) };
+        let is_same_group = match self.leaders(context).await?.as_slice() {
+            [leader] => self.nodes.all_follow(context, leader).await?,
+            _ => false,
+        };
+        ensure!(
+            is_same_group,
+            "this would also set the mode of {omitted}, which -a does not name; omit -a, or change one group with \
+             updateBrokerConfig -b ADDR -k accessMode"
+        );
+        Ok(())
+    }
+
     /// Waits until the report covers [`COVERAGE_MIN`], and fails as soon as it shows a denial.
-    async fn check_no_client_is_denied(
-        &self,
-        context: &Context,
-        mut status: AccessStatus,
-    ) -> anyhow::Result<()> {
+    async fn check_no_client_is_denied(&self, context: &Context) -> anyhow::Result<()> {
         let (started, mut waited) = (context.monotonic(), Duration::ZERO);
         loop {
+            // Each node records only its own clients.
+            let nodes = [self.nodes.find(context).await?, self.nodes.omitted(context).await?].concat();
+            let status = AccessStatus::query(context, nodes, 0).await?;
             ensure!(
                 status.denials.is_empty(),
                 "{}; run accessReport for details, or use --force to enforce anyway",
@@ -131,7 +140,6 @@ impl AccessMode {
             }
             sleep(COVERAGE_POLL_INTERVAL).await;
             waited = context.monotonic().saturating_sub(started);
-            status = AccessStatus::query(context, self.nodes.find(context).await?, 0).await?;
         }
     }
 }
