@@ -208,7 +208,7 @@ CLIENTS = [
     Client("python-cvs", "rocketmq-python-cvs", "2.1.0.3", "python", route_poll_s=30, closes=False,
            own_fault=fault_of_cpp),
     Client("rust", "rocketmq-client-rust", "1.0.0", "rust", route_poll_s=10),
-    Client("trireme", "client", "0.2.0", "trireme", route_poll_s=30, pull_roles=("pull", "lite"),
+    Client("trireme", "client", "0.3.0", "trireme", route_poll_s=30, pull_roles=("pull", "lite"),
            check_roles=("odd", "reply", "timers", "transactions", "pop", "filters"), sends_same_again=True, is_ours=True),
 ]
 

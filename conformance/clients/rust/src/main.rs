@@ -125,7 +125,7 @@ async fn stopped() {
 }
 
 /// Prints the result of a send. Returns `true` if it was acknowledged.
-fn told(number: u64, result: Option<&SendResult>, error: Option<&ClientError>) -> bool {
+fn print_result(number: u64, result: Option<&SendResult>, error: Option<&ClientError>) -> bool {
     match (result, error) {
         (Some(result), _) if result.send_status == SendStatus::SendOk => {
             let queue = result
@@ -182,8 +182,8 @@ async fn send_until_acked(producer: &DefaultMQProducer, topic: &str, number: u64
     loop {
         let answer = producer.send(message_of(topic, number)).await;
         let acked = match &answer {
-            Ok(result) => told(number, result.as_ref(), None),
-            Err(error) => told(number, None, Some(error)),
+            Ok(result) => print_result(number, result.as_ref(), None),
+            Err(error) => print_result(number, None, Some(error)),
         };
         if acked || Instant::now() > give_up_at {
             return;
@@ -198,13 +198,13 @@ async fn send_async(producer: &DefaultMQProducer, topic: &str, first: u64, count
         let tell = answered.clone();
         let begun = producer
             .send_with_callback(message_of(topic, number), move |result, error| {
-                told(number, result, error);
+                print_result(number, result, error);
                 // The receiver is dropped once the deadline has passed.
                 let _ = tell.send(());
             })
             .await;
         if let Err(error) = begun {
-            told(number, None, Some(&error));
+            print_result(number, None, Some(&error));
             let _ = answered.send(());
         }
     }
