@@ -32,6 +32,11 @@ pub fn check(node: &Node, header: &PullRequest) -> Result<Filter, InvalidPull> {
     let group_name = &header.consumer_group;
     let tables = node.group.tables();
     let (group, is_light) = (tables.group(group_name), tables.is_light_queue(&header.topic));
+    if is_light && protocol::command::lite::parent_of(&header.topic).is_some() {
+        let remark = "a lite topic cannot be pulled, because it reuses its offsets after an expiry or a restore; use a gRPC \
+                      lite consumer, pull the parent, or also send to a light queue";
+        return rejected(code::TOPIC_NOT_EXIST, remark.to_owned());
+    }
     if group.is_none() && !(is_light && is_implicit_group(group_name)) {
         return Err(InvalidPull::UnknownGroup);
     }

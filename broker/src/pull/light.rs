@@ -46,12 +46,9 @@ pub fn plan(node: &Node, group: &str, name: &str, from: i64) -> Result<LightRead
         None if (0..=next_offset).contains(&from) => (from, from),
         None => (0, 0),
     };
-    // A new group may have replaced the one that the offset is from, without knowing it. So may a new lite topic.
-    let may_be_foreign = || {
-        from < i64::MAX
-            && (protocol::command::lite::parent_of(name).is_some()
-                || forks::current(node).iter().any(|point| point.commitlog_offset == 0))
-    };
+    // A new group may have replaced the one that the offset is from, without knowing it.
+    let may_be_foreign =
+        || from < i64::MAX && forks::current(node).iter().any(|point| point.commitlog_offset == 0);
     let (status, next) = match max {
         0 => (ReadStatus::NoMessageInQueue, 0),
         _ if from == max => (ReadStatus::OffsetOverflowOne, max),

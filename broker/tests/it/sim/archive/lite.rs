@@ -258,8 +258,9 @@ async fn archived_lite_topics_keep_their_offsets_on_a_new_disk() {
     assert!(lite.send("a").await);
     lite.drain(0, PROMPTLY).await;
     assert_eq!(lite.offsets("a"), [0, 1, 2, 3, 4, 5]);
-    let pulled = lite.call(pull_quiet(1).with("topic", queue_name(LITE, "b"))).await.unwrap();
-    assert_eq!(walk(&pulled.body).count(), 4);
+    assert_eq!(lite.offsets("b"), [0, 1, 2, 3, 4]);
+    let refusal = lite.fixture.call(pull_quiet(1).with("topic", queue_name(LITE, "b"))).await;
+    assert!(refusal.remark.unwrap().contains("cannot be pulled"));
     lite.finish().await;
 }
 
