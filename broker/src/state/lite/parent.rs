@@ -235,8 +235,11 @@ impl Consumption<'_> {
             if *is_explicit || !is_exclusive || (losers.is_empty() && !subscriptions.is_evicted(client, name))
             {
                 subscriptions.add(client_id, name, text);
-            } else {
+            } else if subscriptions.contains(client, name) || subscriptions.is_evicted(client, name) {
                 losers = vec![client_id.clone()];
+            } else {
+                // Nothing shows that it was evicted, so a later set of its own gets the name once that is free.
+                continue;
             }
             for loser in &losers {
                 subscriptions.evict(loser, name, text, effect.now_ms);

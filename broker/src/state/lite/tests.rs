@@ -181,6 +181,20 @@ fn only_an_explicit_change_takes_over_or_rewinds() {
 }
 
 #[test]
+fn a_full_set_gets_a_name_once_it_is_free_unless_its_client_was_evicted() {
+    for is_evicted in [true, false] {
+        let mut fixture = Fixture::new(&[(MODEL, EXCLUSIVE)]);
+        fixture.subscribe("c", if is_evicted { "a" } else { "b" }, Some(Start::Unchanged), true);
+        fixture.subscribe("d", "a", Some(Start::Unchanged), is_evicted);
+        for owner in [Some("d"), (!is_evicted).then_some("c")] {
+            fixture.subscribe("c", "a", Some(Start::Unchanged), false);
+            assert_eq!(fixture.group().owner(hash("T", "a")), owner);
+            fixture.apply(LiteChange::DropClient("d".into()));
+        }
+    }
+}
+
+#[test]
 fn a_send_that_races_with_the_expiry_is_delivered_in_either_order() {
     for is_expired_first in [true, false] {
         let mut fixture = Fixture::new(&[]);
