@@ -56,6 +56,13 @@ fn groups_behind(
     for subscription in deleted_unread::count_within(&tables, &expiring).into_keys() {
         behind.entry(subscription.topic).or_default().push(subscription.group);
     }
+    for (topic, parent) in tables.lite().parents().filter(|(topic, _)| victims.contains(*topic)) {
+        // This may name a group too early. A search for each offset would delay freeing the space.
+        let is_old = |(name, _)| parent.heads.get(&name).is_some_and(|head| head.span.first < bound);
+        for (name, _) in parent.groups.iter().filter(|(_, group)| group.backlog().any(is_old)) {
+            behind.entry(topic.clone()).or_default().push(name.clone());
+        }
+    }
     Ok(behind)
 }
 

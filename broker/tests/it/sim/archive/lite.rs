@@ -387,3 +387,15 @@ async fn a_repeated_dead_letter_is_stored_once() {
     assert_eq!(lite.fixture.leader().await.group.queue_ends("%DLQ%lite", 0), (0, 1));
     lite.finish().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_alarm_names_a_lite_group_before_anything_is_deleted() {
+    let mut lite = Lite::new(Fixture::start(1).await, &[], WILDCARD).await;
+    let padding = format!("padding\u{1}{}\u{2}", "x".repeat(8_000));
+    while !lite.fixture.has_alarm("these consumer groups have yet to read: lite") {
+        lite.send_with("a", &padding).await;
+        sleep(Duration::from_millis(if lite.last_number < 120 { 10 } else { 1_000 })).await;
+        assert!(lite.last_number < 400 && lite.fixture.leader().await.group.log_start().0 == 0);
+    }
+    lite.finish().await;
+}
