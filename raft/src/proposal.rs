@@ -26,6 +26,8 @@ pub enum Priority {
     Normal,
     /// Releases a pin on an old segment, and may use the reserved bytes.
     Release,
+    /// An operator's change that may free space. It leaves enough for the commands that then do so.
+    Operator,
     /// A small command that lets old segments be deleted. Rejected last.
     Control,
 }

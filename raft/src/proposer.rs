@@ -185,6 +185,7 @@ impl Proposer {
         let for_others = match priority {
             Priority::Normal => CONTROL_RESERVED_BYTES + self.reserved_bytes.load(Ordering::Relaxed),
             Priority::Release => CONTROL_RESERVED_BYTES,
+            Priority::Operator => CONTROL_RESERVED_BYTES / 2,
             Priority::Control => 0,
         };
         RAFT_RESERVED_BYTES + for_others

@@ -8,6 +8,7 @@ use raft::{CallError, Priority, Proposal, ProposeError, Receipt};
 use store::codec::{self, CodecError, MESSAGING_SINCE, Record};
 
 use crate::node::peer_call::{PeerRequest, PeerResponse};
+use crate::state::retention::Retention;
 use crate::state::{CancelDelayed, Change, ChangeId, NumberedChange, Outcome};
 
 /// The reason a change was not acknowledged.
@@ -161,8 +162,13 @@ pub(super) async fn submit_for<O: Record>(
 fn with_change(proposal: Proposal, change: &Change, level: u16) -> Result<Proposal, CodecError> {
     let proposal = proposal.with_effect(codec::encode(change)?);
     match change {
-        Change::DeleteTopic { topic, .. } if level >= MESSAGING_SINCE => {
-            Ok(proposal.with_effect(codec::encode(&CancelDelayed { topic: topic.clone() })?))
+        Change::DeleteTopic { topic, .. } if level >= MESSAGING_SINCE => Ok(proposal
+            .with_effect(codec::encode(&CancelDelayed { topic: topic.clone() })?)
+            .with_priority(Priority::Operator)),
+        Change::PutTopics { topics, only_new: false, .. }
+            if topics.iter().any(|topic| Retention::of(&topic.attributes).has_limit()) =>
+        {
+            Ok(proposal.with_priority(Priority::Operator))
         }
         // An operator must be able to shorten retention on a full disk.
         Change::SetProperties { .. } => Ok(proposal.with_priority(Priority::Control)),

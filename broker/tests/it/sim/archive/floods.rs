@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use broker::testing::{Change, topic_sizes};
+use broker::testing::{Change, OffsetRow, topic_sizes};
 use platform::{Disk, OpenMode};
 use simulator::{SEGMENT_BYTES, WALL_MS};
 use tokio::time::sleep;
 
-use super::{FLOOD, Fixture, LARGE_BYTES, QUIET, wait};
+use super::{FLOOD, Fixture, GROUP, LARGE_BYTES, QUIET, wait};
 use crate::sim::clients::message;
 
 #[tokio::test(start_paused = true)]
@@ -262,5 +262,22 @@ async fn a_few_timer_messages_are_not_blamed_for_a_disk_that_something_else_has_
         sleep(Duration::from_secs(3)).await;
         assert_eq!(fixture.call(timer.clone()).await.code, protocol::ResponseCode::SUCCESS);
     }
+    fixture.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retention_can_be_shortened_after_consumers_have_used_the_last_space() {
+    let mut fixture = Fixture::start_with(1, "cleanFileForciblyEnable=false\n").await;
+    fixture.configure(FLOOD, &[("retention.time", "forever")]).await;
+    while fixture.send(FLOOD, LARGE_BYTES).await.is_ok() {}
+    for count in [200, 10, 1] {
+        let row = OffsetRow { group: GROUP.into(), topic: FLOOD.into(), queue_id: 0, queue_offset: 1 };
+        let commit = || Change::StoreOffsets { rows: vec![row.clone(); count], now_ms: 1 };
+        while fixture.leader().await.group.submit(commit()).await.is_ok() {}
+    }
+    fixture.configure(FLOOD, &[("retention.time", "1s")]).await;
+    wait("space is freed", || fixture.nodes().all(|node| !node.group.is_disk_full())).await;
+    sleep(Duration::from_secs(15)).await;
+    fixture.send_all(FLOOD, 1).await;
     fixture.stop().await;
 }
