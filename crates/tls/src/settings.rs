@@ -133,6 +133,9 @@ impl ClientSettings {
         if is_verified && trust.is_none() {
             reader.reject(&["tls.client.authServer"], "requires tls.client.trustCertPath");
         }
+        if is_enabled && !is_verified && trust.is_some() {
+            reader.warn("server certificates are not verified, because tls.client.trustCertPath needs tls.client.authServer=true");
+        }
         is_enabled.then_some(Self { trust: trust.filter(|_| is_verified), identity })
     }
 }

@@ -70,7 +70,7 @@ pub enum TransportError {
     #[error("timed out after {} ms", .0.as_millis())]
     Timeout(Duration),
     /// The response is not HTTP, or the connection closed early.
-    #[error("{0}")]
+    #[error("{}", with_cause(.0))]
     Http(#[from] hyper::Error),
     /// The address or path is not valid in a request.
     #[error("{0}")]
@@ -84,6 +84,11 @@ pub enum TransportError {
     /// The body was truncated.
     #[error("the body is truncated: {0}")]
     Body(Box<dyn std::error::Error + Send + Sync>),
+}
+
+/// A refused TLS certificate shows only in the cause.
+fn with_cause(error: &hyper::Error) -> String {
+    std::error::Error::source(error).map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
 /// Sends `GET path` to `addr` (`host:port`).

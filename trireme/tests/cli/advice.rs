@@ -124,6 +124,8 @@ fn the_advice_for_an_unsupported_authority_replaces_it() {
     let check = "trireme broker -p --set tls.enable=true --set tls.client.authServer=true --set tls.client.trustCertPath";
     succeed(dir, recommended(&fail(dir, &format!("{check}=ca.pem"))));
     succeed(dir, &format!("{check}=ca.new.pem"));
+    let unverified = format!("{}=ca.new.pem 2>&1", check.replace("authServer=true", "authServer=false"));
+    assert!(succeed(dir, &unverified).contains("server certificates are not verified"));
 }
 
 /// These would listen on fixed ports or need an old store, so each is run up to that point.
