@@ -98,6 +98,7 @@ fn check_queue(queue: &str, ops: &[&Op], is_settling: impl Fn(u64) -> bool, verd
                 let returned = op.number.unwrap_or(0);
                 if let Some(last) =
                     last.filter(|last| last.completed < Some(op.invoked) && last.number > Some(returned))
+                    && !ops.iter().any(|commit| may_have_stored(commit, returned, at))
                 {
                     let offset = last.number.unwrap_or(0);
                     let message = format!(
@@ -110,6 +111,15 @@ fn check_queue(queue: &str, ops: &[&Op], is_settling: impl Fn(u64) -> bool, verd
             _ => {}
         }
     }
+}
+
+/// Whether `op` is a commit of `offset` that was still in flight at `at`. Anyone may commit while a queue has no owner.
+fn may_have_stored(op: &Op, offset: u64, at: EventTime) -> bool {
+    op.function == Function::OwnerCommit
+        && op.outcome != Outcome::Failed
+        && op.number == Some(offset)
+        && op.invoked < at
+        && op.completed.is_none_or(|completed| completed > at)
 }
 
 fn events_of(op: &Op) -> Vec<u64> {
@@ -168,6 +178,26 @@ mod tests {
         // `m2` stalls, and its lease expires.
         script.later(5_100).member(2, "m1", Function::Lock, 5_000, true);
         assert_valid(&script.history());
+    }
+
+    #[test]
+    fn a_query_may_see_a_commit_that_is_still_in_flight() {
+        let history = |returned, succeeds| {
+            let mut script = script();
+            script.member(2, "m1", Function::OwnerCommit, 7, true).member(2, "m1", Function::Unlock, 0, true);
+            script.invoke_member(4, "stalled", Function::OwnerCommit, 4);
+            script.member(3, "m2", Function::Lock, 5_000, true).member(
+                3,
+                "m2",
+                Function::OwnerQuery,
+                returned,
+                true,
+            );
+            script.end_member(4, Function::OwnerCommit, succeeds).history()
+        };
+        assert_valid(&history(4, true));
+        assert_only(&history(4, false), &["C10"]);
+        assert_only(&history(5, true), &["C10"]);
     }
 
     #[test]

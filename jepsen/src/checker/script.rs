@@ -268,8 +268,21 @@ impl Script {
         number: u64,
         succeeds: bool,
     ) -> &mut Self {
+        self.invoke_member(process, client, function, number).end_member(process, function, succeeds)
+    }
+
+    pub(crate) fn invoke_member(
+        &mut self,
+        process: u64,
+        client: &str,
+        function: Function,
+        number: u64,
+    ) -> &mut Self {
         let request = Fields { value: Some(client.into()), number: Some(number), ..of_group(None) };
-        self.worker(process, Kind::Invoke, function, request);
+        self.worker(process, Kind::Invoke, function, request)
+    }
+
+    pub(crate) fn end_member(&mut self, process: u64, function: Function, succeeds: bool) -> &mut Self {
         self.worker(process, if succeeds { Kind::Ok } else { Kind::Fail }, function, Fields::default())
     }
 
