@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use platform::watch;
+use store::light::NameHash;
 use tracing::{debug, warn};
 
 use super::expiry;
@@ -15,7 +16,8 @@ use crate::node::lite_writer::{LiteWriter, lease_clock_ms};
 use crate::node::services::lite::leader::SlowRead;
 use crate::node::submit::Ticket;
 use crate::node::ticks::Ticks;
-use crate::state::lite::change::LiteChange;
+use crate::state::lite::change::{LiteChange, Subscribe};
+use crate::state::lite::subscriptions::Subscriptions;
 use crate::topics::placement;
 
 const LEASE_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,6 +26,8 @@ const TIDY_INTERVAL: Duration = Duration::from_secs(5);
 const NAMES_PER_SECOND: usize = 100_000;
 /// How long an unregistered client keeps its subscriptions, as in RocketMQ. Each leader counts afresh.
 const SILENCE_MAX: Duration = Duration::from_secs(180);
+/// How long it keeps its evictions. Node and Python still list those names when they return from an outage.
+const EVICTION_LIFETIME_MS: u64 = 24 * 3_600_000;
 /// How long the result of a background read waits for a receive.
 const READ_LIFETIME: Duration = Duration::from_secs(2);
 
@@ -121,6 +125,10 @@ fn tidy(node: &Node) {
 
 fn silent_clients(node: &Node) -> Vec<(String, String, LiteChange)> {
     let (table, mut changes) = (node.group.tables().lite().clone(), Vec::new());
+    // The evictions of crashed clients must not crowd out new subscriptions.
+    let has_room = (table.totals.subscriptions as u64) < node.live().messages.lite_subscriptions_max / 2;
+    let kept_from_ms =
+        if has_room { lease_clock_ms(node).saturating_sub(EVICTION_LIFETIME_MS) } else { u64::MAX };
     for (parent, name, group) in table.groups() {
         let is_silent = |client| !node.services.lite.lock().clients.contains_key(&(group.id, client));
         let mut silent: Vec<_> = group
@@ -137,10 +145,22 @@ fn silent_clients(node: &Node) -> Vec<(String, String, LiteChange)> {
         changes.extend(
             silent
                 .into_iter()
-                .map(|id| (parent.clone(), name.clone(), LiteChange::DropClient(id.to_owned()))),
+                .filter_map(|id| removal_of(&group.subscriptions, id, kept_from_ms))
+                .map(|change| (parent.clone(), name.clone(), change)),
         );
     }
     changes
+}
+
+/// Ends a client's subscriptions, and also its evictions if all of them predate `kept_from_ms`.
+fn removal_of(subscriptions: &Subscriptions, client_id: &str, kept_from_ms: u64) -> Option<LiteChange> {
+    let (client, client_id) = (NameHash::of(client_id), client_id.to_owned());
+    if subscriptions.evictions_of(client).all(|(_, (_, noticed_ms))| *noticed_ms < kept_from_ms) {
+        return Some(LiteChange::DropClient(client_id));
+    }
+    let removed: Vec<_> = subscriptions.names_of(client).map(|(name, _)| name).collect();
+    let change = Subscribe { client_id, added: Vec::new(), removed, is_explicit: false, limit: 0 };
+    (!change.removed.is_empty()).then_some(LiteChange::Subscribe(change))
 }
 
 async fn watch_expiry(node: &Arc<Node>, mut ticks: Ticks) {

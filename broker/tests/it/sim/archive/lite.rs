@@ -399,3 +399,21 @@ async fn an_alarm_names_a_lite_group_before_anything_is_deleted() {
     }
     lite.finish().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_eviction_outlasts_an_outage_unless_its_room_is_needed() {
+    let mut lite = Lite::new(Fixture::start(1).await, &[], EXCLUSIVE).await;
+    let count = |lite: &Lite| lite.fixture.node(1).group.tables().lite().totals.subscriptions;
+    assert!(lite.subscribe("x", &["a", "b"]).await && lite.subscribe("y", &["a"]).await);
+    sleep(Duration::from_secs(200)).await;
+    assert_eq!(count(&lite), 1);
+    for client in CLIENTS {
+        assert!(lite.sync(client, json!("Replace"), &["a"]).await);
+    }
+    assert!(lite.send("a").await);
+    assert_eq!((lite.lease("x", 1).await.len(), lite.lease("y", 2).await.len()), (0, 1));
+    lite.fixture.set("maxLiteSubscriptionCount=2").await.unwrap();
+    sleep(Duration::from_secs(200)).await;
+    assert_eq!(count(&lite), 0);
+    lite.finish().await;
+}
