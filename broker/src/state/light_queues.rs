@@ -130,6 +130,20 @@ impl LightQueues {
         }
     }
 
+    /// Counts the consumer offsets that are short of their queue's end, in the queues that `topic` may have sent to.
+    pub fn count_lagging(&self, topic: &str) -> usize {
+        let parent @ (hash, _) = parent_row(topic);
+        if !self.parents.contains(&parent) {
+            return 0;
+        }
+        let rows =
+            self.cursors.iter().filter_map(|((_, name), offset)| Some((self.heads.get(name)?, *offset)));
+        rows.filter(|(head, offset)| {
+            *offset < head.span.end && (head.parents[0] == 0 || head.parents.contains(&hash))
+        })
+        .count()
+    }
+
     /// Adds a message of `topic` to a queue.
     pub(super) fn append(&mut self, topic: &str, name: NameHash, span: Span) {
         let parent @ (hash, _) = parent_row(topic);

@@ -142,6 +142,7 @@ pub fn preview(node: &Node, topic: &str, retention: Retention) -> io::Result<Exp
     if let Some(starts) = new_starts.get(topic) {
         lite::add_unread(node, &tables, topic, starts, &mut preview);
     }
+    preview.lagging_light_offsets = tables.light_queues().count_lagging(topic) as u64;
     preview.is_lower_bound |= (retention.bytes.is_some()
         && preview.messages.max(preview.retries) >= BUDGET_MESSAGES)
         || !node.group.archive.is_complete()

@@ -2,6 +2,7 @@
 
 use bytes::BytesMut;
 use platform::{Disk, OsDisk};
+use protocol::command::usage::Usage;
 use protocol::message::batch::{self, BatchItem};
 use protocol::{Command, RequestCode as code, ResponseCode};
 
@@ -121,6 +122,12 @@ async fn bad_names_and_those_beyond_the_limit_are_refused() {
     }
     peer.send("T", 0, &to(B), "2").await;
     assert_eq!(read(&peer, B, 0).await, ["1", "2"]);
+    peer.store_offset("%LMQ%0", B, 0, 2).await;
+    let plan = Command::request(code::GET_USAGE)
+        .with("topic", "T")
+        .with("attributes", "+retention.time=1s")
+        .with("limit", 1);
+    assert_eq!(Usage::read(&peer.ok(plan).await.body).unwrap().expiry.unwrap().lagging_light_offsets, 3);
     node.stop().await;
 }
 

@@ -165,6 +165,12 @@ impl UpdateTopic {
                     .iter()
                     .map(|(group, count)| format!("\ngroup {group} has not read {bound}{count} of them")),
             );
+            if expiry.messages > 0 && expiry.lagging_light_offsets > 0 {
+                lines.push(format!(
+                    "\n{} consumers of its light queues are behind, and may not have read them",
+                    expiry.lagging_light_offsets
+                ));
+            }
         }
         Ok(lines.concat())
     }

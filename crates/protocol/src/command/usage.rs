@@ -72,6 +72,8 @@ json_body! {
 
     /// The messages that a topic's retention would delete now.
     pub struct ExpiryPreview {
+        /// The consumer offsets in the topic's light queues that are short of the end. `unread` omits them.
+        pub lagging_light_offsets: u64 => "laggingLightOffsets",
         /// Whether there may be more than were counted.
         pub is_lower_bound: bool => "lowerBound",
         /// Their number.
