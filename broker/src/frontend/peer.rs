@@ -137,7 +137,7 @@ async fn handle_call(node: Arc<Node>, table: HandlerTable, from: NodeId, request
             return execute_forwarded(&node, table, client, Ticket::in_term(term), &frame).await;
         }
         Ok(PeerRequest::ForwardSequenced { term, sequence, client, frame }) => {
-            let ticket = Ticket { term: Some(term), sequence: Some(sequence) };
+            let ticket = Ticket { sequence: Some(sequence), ..Ticket::in_term(term) };
             return execute_forwarded(&node, table, client, ticket, &frame).await;
         }
         Ok(PeerRequest::Propose(change)) => propose(&node, change).await,

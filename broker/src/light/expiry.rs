@@ -102,7 +102,7 @@ pub async fn forget_group(node: &Node, term: Option<u64>, group: &str) -> Result
             .spawn_blocking(find)
             .await
             .map_err(|error| SubmitError::Refused(error.to_string()))?;
-        let writer = LiteWriter::new(node, Ticket { term, sequence: None }, topic, group);
+        let writer = LiteWriter::new(node, Ticket { term, ..Ticket::default() }, topic, group);
         for batch in names.chunks(BATCH_ROWS) {
             writer.submit(LiteChange::RemoveCursors(batch.to_vec())).await?;
         }
@@ -122,7 +122,7 @@ async fn remove<Row: Clone>(
         let record = codec::encode(&change(batch.to_vec())).expect("a batch is far below the record's limit");
         submit_effect(
             &node.group.raft,
-            Ticket { term, sequence: None },
+            Ticket { term, ..Ticket::default() },
             Proposal::command(record),
             SUBMIT_TIMEOUT,
         )

@@ -8,7 +8,6 @@ use raft::{CallError, Priority, Proposal, ProposeError, Receipt};
 use store::codec::{self, CodecError, MESSAGING_SINCE, Record};
 
 use crate::node::peer_call::{PeerRequest, PeerResponse};
-use crate::state::retention::Retention;
 use crate::state::{CancelDelayed, Change, ChangeId, NumberedChange, Outcome};
 
 /// The reason a change was not acknowledged.
@@ -49,12 +48,14 @@ pub struct Ticket {
     pub term: Option<u64>,
     /// The sequence number by which the accepting node can find it in the log.
     pub sequence: Option<ChangeId>,
+    /// How much of a full disk a [`Change`] may use, unless its kind decides that.
+    pub priority: Priority,
 }
 
 impl Ticket {
     /// A ticket for a change that the leader of `term` decided on by itself.
     pub fn in_term(term: u64) -> Self {
-        Self { term: Some(term), sequence: None }
+        Self { term: Some(term), ..Self::default() }
     }
 
     /// Adds the sequence number to `proposal` as its last effect, whose result is empty.
@@ -126,7 +127,9 @@ pub async fn submit_with(
 ) -> Result<Outcome, SubmitError> {
     let level = raft.view().group_feature_level;
     let proposal =
-        changes.iter().try_fold(Proposal::default(), |proposal, change| with_change(proposal, change, level));
+        changes.iter().try_fold(Proposal::default().with_priority(ticket.priority), |proposal, change| {
+            with_change(proposal, change, level)
+        });
     let proposal = proposal.map_err(|error| SubmitError::Refused(error.to_string()))?;
     submit_effect(raft, ticket, proposal, timeout).await
 }
@@ -165,11 +168,6 @@ fn with_change(proposal: Proposal, change: &Change, level: u16) -> Result<Propos
         Change::DeleteTopic { topic, .. } if level >= MESSAGING_SINCE => Ok(proposal
             .with_effect(codec::encode(&CancelDelayed { topic: topic.clone() })?)
             .with_priority(Priority::Operator)),
-        Change::PutTopics { topics, only_new: false, .. }
-            if topics.iter().any(|topic| Retention::of(&topic.attributes).has_limit()) =>
-        {
-            Ok(proposal.with_priority(Priority::Operator))
-        }
         // An operator must be able to shorten retention on a full disk.
         Change::SetProperties { .. } => Ok(proposal.with_priority(Priority::Control)),
         // Finalizing an upgrade may be what enables a group to free its disks.

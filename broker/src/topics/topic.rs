@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use protocol::command::admin::{CreateTopic, TopicOffset, TopicStatsTable};
 use protocol::names::{self, NameError};
 use protocol::route::TopicConfig as TopicJson;
+use raft::Priority;
 use serde_json::json;
 use store::codec::LEVEL_ADVICE;
 
@@ -153,8 +154,18 @@ async fn put(
         changed.filter_map(|topic| Some(describe_change(tables.topic(&topic.name)?, topic))).collect()
     };
     let is_system = topics.first().is_some_and(|topic| names::is_system_topic(&topic.name));
+    let changes_retention = |new: &TopicConfig| {
+        node.group
+            .tables()
+            .topic(&new.name)
+            .is_some_and(|old| Retention::of(&old.attributes) != Retention::of(&new.attributes))
+    };
+    let mut ticket = request.ticket();
+    if topics.iter().any(changes_retention) {
+        ticket.priority = Priority::Operator;
+    }
     let change = Change::PutTopics { topics, only_new, now_ms: node.now_ms() };
-    let submitted = node.group.submit_with(request.ticket(), vec![change]).await;
+    let submitted = node.group.submit_with(ticket, vec![change]).await;
     let elapsed = node.monotonic().saturating_sub(started);
     node.stats.topic_creates.record(submitted.is_ok(), is_system, elapsed);
     submitted?;

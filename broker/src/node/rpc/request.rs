@@ -43,7 +43,11 @@ impl RawRequest {
 
     /// The term and sequence number under which the request's changes must be proposed.
     pub fn ticket(&self) -> Ticket {
-        Ticket { term: self.term, sequence: self.change.as_ref().map(|change| change.id) }
+        Ticket {
+            term: self.term,
+            sequence: self.change.as_ref().map(|change| change.id),
+            ..Ticket::default()
+        }
     }
 }
 

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use broker::testing::{Change, OffsetRow, topic_sizes};
 use platform::{Disk, OpenMode};
+use protocol::ResponseCode;
 use simulator::{SEGMENT_BYTES, WALL_MS};
 use tokio::time::sleep;
 
 use super::{FLOOD, Fixture, GROUP, LARGE_BYTES, QUIET, wait};
 use crate::sim::clients::message;
+use crate::support::create_topic;
 
 #[tokio::test(start_paused = true)]
 async fn a_quiet_topic_loses_nothing_and_keeps_sending_even_if_it_fills_the_oldest_segments() {
@@ -275,7 +277,10 @@ async fn a_retention_can_be_shortened_after_consumers_have_used_the_last_space()
         let commit = || Change::StoreOffsets { rows: vec![row.clone(); count], now_ms: 1 };
         while fixture.leader().await.group.submit(commit()).await.is_ok() {}
     }
-    fixture.configure(FLOOD, &[("retention.time", "1s")]).await;
+    for (topic, code) in [("new", ResponseCode::SERVICE_NOT_AVAILABLE), (FLOOD, ResponseCode::SUCCESS)] {
+        let response = fixture.call(create_topic(topic, 1, 6).with("attributes", "+retention.time=1s")).await;
+        assert_eq!(response.code, code, "{response:?}");
+    }
     wait("space is freed", || fixture.nodes().all(|node| !node.group.is_disk_full())).await;
     sleep(Duration::from_secs(15)).await;
     fixture.send_all(FLOOD, 1).await;
