@@ -139,6 +139,14 @@ impl AdminCommand for TransferLeader {
     }
 }
 
+/// The client address of the leader that each node follows, if it responds and has one.
+pub(super) async fn followed_leaders(context: &Context, nodes: Vec<(String, String)>) -> Vec<Option<String>> {
+    let query = |net: Arc<dyn Net>, addr: String| async move {
+        views::Leader::fetch(&*net, &addr, Consistency::Local, REQUEST_TIMEOUT).await
+    };
+    query_all(context, nodes, query).await.into_iter().map(|(_, _, view)| view.ok()?.addr).collect()
+}
+
 /// Posts to each of `members` until one serves the request as the leader.
 pub(super) async fn post_to_leader(
     context: &Context,
@@ -199,15 +207,6 @@ impl NodeSelector {
         }
         let all = Self { http: Vec::new(), cluster: self.cluster.clone() }.find(context).await?;
         Ok(all.into_iter().filter(|(addr, _)| !self.lists(addr)).collect())
-    }
-
-    /// Whether every selected node names the client address `leader` as its leader's.
-    pub(super) async fn all_follow(&self, context: &Context, leader: &str) -> anyhow::Result<bool> {
-        let query = |net: Arc<dyn Net>, addr: String| async move {
-            views::Leader::fetch(&*net, &addr, Consistency::Local, REQUEST_TIMEOUT).await
-        };
-        let views = query_all(context, self.find(context).await?, query).await;
-        Ok(views.into_iter().all(|(_, _, view)| view.is_ok_and(|view| view.addr.as_deref() == Some(leader))))
     }
 
     /// The selected cluster, if one was given.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use tokio::time::sleep;
 
 use super::report::AccessStatus;
 use crate::command::AdminCommand;
-use crate::commands::leader::NodeSelector;
+use crate::commands::leader::{NodeSelector, followed_leaders};
 use crate::context::Context;
 use crate::report::Report;
 use crate::terminal::print_error;
@@ -97,10 +97,14 @@ impl AccessMode {
 
     /// The name server decides which groups change, so `-a` must not seem to select others.
     async fn check_selection(&self, context: &Context) -> anyhow::Result<()> {
-        let Some((omitted, _)) = self.nodes.omitted(context).await?.pop() else { return Ok(()) };
-        let is_same_group = match self.leaders(context).await?.as_slice() {
-            [leader] => self.nodes.all_follow(context, leader).await?,
-            _ => false,
+        let others = self.nodes.omitted(context).await?;
+        let Some((omitted, _)) = others.last().cloned() else { return Ok(()) };
+        let mut leaders = self.leaders(context).await?;
+        let is_same_group = leaders.len() == 1 && {
+            // So far, this may be the group address instead of the leader's own.
+            leaders.extend(followed_leaders(context, others).await.into_iter().flatten());
+            let followed = followed_leaders(context, self.nodes.find(context).await?).await;
+            followed.into_iter().all(|addr| addr.is_some_and(|addr| leaders.contains(&addr)))
         };
         ensure!(
             is_same_group,
@@ -116,7 +120,9 @@ impl AccessMode {
         loop {
             // Each node records only its own clients.
             let nodes = [self.nodes.find(context).await?, self.nodes.omitted(context).await?].concat();
-            let status = AccessStatus::query(context, nodes, 0).await?;
+            let status = AccessStatus::query(context, nodes, 0)
+                .await
+                .context("cannot check every node for denied clients; use --force to enforce anyway")?;
             ensure!(
                 status.denials.is_empty(),
                 "{}; run accessReport for details, or use --force to enforce anyway",
