@@ -98,7 +98,9 @@ fn check_queue(queue: &str, ops: &[&Op], is_settling: impl Fn(u64) -> bool, verd
                 let returned = op.number.unwrap_or(0);
                 if let Some(last) =
                     last.filter(|last| last.completed < Some(op.invoked) && last.number > Some(returned))
-                    && !ops.iter().any(|commit| may_have_stored(commit, returned, at))
+                    && !ops.iter().any(|commit| {
+                        may_have_stored(commit, returned, at) && other_lease(commit, at).is_none()
+                    })
                 {
                     let offset = last.number.unwrap_or(0);
                     let message = format!(
