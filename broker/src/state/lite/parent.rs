@@ -215,8 +215,11 @@ impl Consumption<'_> {
         let added: Vec<_> =
             added.iter().map(|(text, start)| (hash(&effect.parent, text), text, *start)).collect();
         let known = &self.group.subscriptions;
-        let is_new =
-            |name| !known.contains(client, name) && (*is_explicit || !known.is_evicted(client, name));
+        let is_exclusive = config.is_lite_exclusive();
+        let is_taken = |name| {
+            known.is_evicted(client, name) || (is_exclusive && known.subscribers(name).next().is_some())
+        };
+        let is_new = |name| !known.contains(client, name) && (*is_explicit || !is_taken(name));
         let new = added.iter().filter(|(name, ..)| is_new(*name)).count();
         if new > 0 && known.count_of(client).unwrap_or(0) as usize + new > config.lite_quota() as usize {
             return LiteOutcome::OverClientQuota(config.lite_quota());
@@ -224,7 +227,6 @@ impl Consumption<'_> {
         if new > 0 && (elsewhere + known.count() + new) as u64 > *limit {
             return LiteOutcome::OverLimit(*limit);
         }
-        let is_exclusive = config.is_lite_exclusive();
         for (name, text, start) in added {
             let subscriptions = &mut self.group.subscriptions;
             let rivals = subscriptions
