@@ -245,7 +245,7 @@ impl Holder {
         Self { consumer: consumer.clone(), leases, latest: BTreeMap::new(), gone_at: Duration::ZERO }
     }
 
-    /// Gives back the messages of a consumer that no node has had registered for a while.
+    /// Gives back the messages of a consumer that no node has had registered for a while, or that may have been replaced.
     fn release_if_gone(&mut self, now: Duration, lease: Duration, is_closed: bool) {
         if now + ABSENCE_MAX > self.gone_at && self.may_be_registered() {
             self.gone_at = now + ABSENCE_MAX;

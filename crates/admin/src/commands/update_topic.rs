@@ -167,7 +167,7 @@ impl UpdateTopic {
             );
             if expiry.messages > 0 && expiry.lagging_light_offsets > 0 {
                 lines.push(format!(
-                    "\n{} consumers of its light queues are behind, and may not have read them",
+                    "\n{} consumer offsets in its light queues are behind, so some may be unread",
                     expiry.lagging_light_offsets
                 ));
             }
