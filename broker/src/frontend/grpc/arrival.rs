@@ -76,7 +76,7 @@ impl PushResponse {
         };
     }
 
-    /// Records that one of the leases has ended. That is no proof of arrival, since a reset or an expiry also ends leases.
+    /// Records that one of the leases has ended. That does not prove its arrival, since a reset or an expiry also ends leases.
     pub fn record_progress(&self, now: Duration) {
         if let Arrival::Doubtful { checked_at, .. } = &mut *self.arrival.lock() {
             *checked_at = now;
