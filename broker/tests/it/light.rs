@@ -122,7 +122,7 @@ async fn bad_names_and_those_beyond_the_limit_are_refused() {
     }
     peer.send("T", 0, &to(B), "2").await;
     assert_eq!(read(&peer, B, 0).await, ["1", "2"]);
-    peer.store_offset("%LMQ%0", B, 0, 2).await;
+    peer.store_offset("%LMQ%0", B, 0, peer.max_offset(B, 0).await).await;
     let plan = Command::request(code::GET_USAGE)
         .with("topic", "T")
         .with("attributes", "+retention.time=1s")
