@@ -73,7 +73,9 @@ pub(crate) fn run(
             let _ = started.send(Err(error)); // the caller is waiting for this
         }
         Ok((shared, running)) => {
-            runtime.spawn(Arc::clone(&shared.pauses).measure(shared.network.timer));
+            let views = shared.views.clone();
+            let is_leader = move || views.borrow().is_leader();
+            runtime.spawn(Arc::clone(&shared.pauses).measure(shared.network.timer, is_leader));
             let _ = started.send(Ok(shared)); // if the caller is gone, this closes the stop channel
             let RunningNode { raft, files, stop, writer, checkpointer } = running;
             let shutdown = runtime.block_on(run_until_stopped(&raft, &files, stop));

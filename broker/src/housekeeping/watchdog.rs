@@ -19,9 +19,9 @@ use crate::node::{Node, notice};
 use raft::node_name;
 
 /// How often the counter is incremented and checked.
-const TICK_INTERVAL: Duration = Duration::from_millis(100);
+const TICK_INTERVAL: Duration = Duration::from_millis(200);
 /// Consecutive checks without progress that count as a hang: one second.
-const MISSED_MAX: u32 = 10;
+const MISSED_MAX: u32 = 5;
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// A peer that has been silent for this long is not a candidate for leadership.
 const PEER_SILENT_MS: u64 = 500;
@@ -148,10 +148,10 @@ mod tests {
     fn counts_consecutive_checks_without_a_beat() {
         let mut detector = StallDetector::default();
         let checks: Vec<_> =
-            (0..25).map(|_| detector.check(0)).filter_map(|stalled| stalled.map(|d| d.as_millis())).collect();
+            (0..12).map(|_| detector.check(0)).filter_map(|stalled| stalled.map(|d| d.as_millis())).collect();
         assert_eq!(checks, [1_000, 2_000]);
         assert_eq!(detector.check(7), None);
-        assert!((0..9).all(|_| detector.check(7).is_none()), "the count restarts at the last beat");
+        assert!((0..4).all(|_| detector.check(7).is_none()), "the count restarts at the last beat");
         assert!(detector.check(7).is_some());
     }
 
