@@ -19,6 +19,7 @@ from .load import WORKLOADS, Load, topic_of, violations
 from .procedure import QUEUES, TIMEOUT_S, Procedure, run_import
 from .raw import ACK, MIN_OFFSET, RECALL, call, pop, read_queue, send
 
+pytestmark = pytest.mark.xdist_group("migration")
 ALL_OFFSETS = 43
 FILE_BYTES = 256 << 10
 HOUR_MS = 3_600_000
@@ -117,10 +118,10 @@ def resume(cluster, client, earlier, served):
 
 
 @pytest.mark.parametrize("is_dledger", [True, False], ids=["dledger", "master"])
-def test_import(new_cluster, first_port, monkeypatch, is_dledger):
+def test_import(new_cluster, pytestconfig, monkeypatch, is_dledger):
     # A producer that has not sent anything gets check-backs only if it shares a consumer's connection.
     monkeypatch.setenv("JDK_JAVA_OPTIONS", "-Drocketmq.client.name=drill")
-    client = install_client(*choose(["java-4.9.8" if is_dledger else "java-5.3.3"]))
+    client, first_port = install_client(*choose(["java-4.9.8" if is_dledger else "java-5.3.3"])), pytestconfig.option.first_port
     workloads = WORKLOADS if is_dledger else (*WORKLOADS, "pop")
     with locked(MAVEN):
         fetch_rocketmq()

@@ -11,13 +11,15 @@ from .brokers import NEW, OLD, fetch_rocketmq, start_dledger, start_master_and_s
 from .load import WORKLOADS, Load, violations
 from .procedure import TIMEOUT_S, Procedure
 
+pytestmark = pytest.mark.xdist_group("migration")
+
 
 @pytest.mark.parametrize(("name", "start_old", "client_name", "workloads", "has_kills"), [
     pytest.param("dledger", start_dledger, "java-4.9.8", WORKLOADS, True, id="dledger"),
     pytest.param("master", start_master_and_slave, "java-5.3.3", (*WORKLOADS, "pop"), False, id="master"),
 ])
-def test_move(new_cluster, first_port, record_property, *, name, start_old, client_name, workloads, has_kills):
-    client = install_client(*choose([client_name]))
+def test_move(new_cluster, pytestconfig, record_property, *, name, start_old, client_name, workloads, has_kills):
+    client, first_port = install_client(*choose([client_name])), pytestconfig.option.first_port
     with locked(MAVEN):
         fetch_rocketmq()
     with new_cluster(f"migration-{name}") as cluster:

@@ -12,7 +12,7 @@ from suite.waiting import wait_for
 from .brokers import NEW, OLD, fetch_rocketmq, start_master_and_slave, start_new
 from .raw import COMMIT, RECALL, TIMEOUT_S, call, join_without_subscription, pop, send
 
-pytestmark = pytest.mark.xdist_group("refusals")
+pytestmark = pytest.mark.xdist_group("migration")
 RUNTIME_INFO, ALL_OFFSETS, TOPIC_CONFIG, GROUP_CONFIG = 28, 43, 351, 352
 SKIPS = "skip:batch,skip:mixed"
 
@@ -30,11 +30,11 @@ def refusal(cluster, verb, *words, source=OLD):
 
 
 @pytest.fixture(scope="module")
-def cluster(new_cluster, first_port):
+def cluster(new_cluster, pytestconfig):
     with locked(MAVEN):
         fetch_rocketmq()
     with new_cluster("refusals") as cluster:
-        start_master_and_slave(cluster, first_port)
+        start_master_and_slave(cluster, pytestconfig.option.first_port)
         old = cluster.master(OLD)
         for topic, attribute in {"orders": "message.type=NORMAL", "fifo": "message.type=FIFO", "mixed": "message.type=MIXED",
                                  "batch": "queue.type=BatchCQ"}.items():
@@ -43,7 +43,7 @@ def cluster(new_cluster, first_port):
         cluster.admin("createUser", "-b", old, "-u", "shop", "-p", "oars")
         cluster.admin("createAcl", "-b", old, "-s", "User:shop", "-r", "Topic:orders", "-a", "Pub", "-d", "Allow")
         call(old, COMMIT, consumerGroup="billing", topic="orders", queueId=0, commitOffset=0)
-        start_new(cluster, first_port)
+        start_new(cluster, pytestconfig.option.first_port)
         yield cluster
 
 

@@ -23,6 +23,7 @@ from .load import FAILOVER_S, topic_of
 from .procedure import SIDES, TIMEOUT_S, Procedure, run_import
 from .raw import send
 
+pytestmark = pytest.mark.xdist_group("migration")
 TOPIC, GROUPS = topic_of("plain"), ("shop-push", "shop-simple", "shop-broadcast")
 ADMIN = SUPER_USER.partition("=")[2]
 CREDENTIALS = json.dumps({"accessKey": "admin", "secretKey": "admin-password"})
@@ -117,7 +118,8 @@ def secured_rocketmq(new_cluster, name, first_port):
             yield procedure, nodes, proxy
 
 
-def test_secured_move(new_cluster, first_port):
+def test_secured_move(new_cluster, pytestconfig):
+    first_port = pytestconfig.option.first_port
     with secured_rocketmq(new_cluster, "secured-move", first_port) as (procedure, old_nodes, proxy):
         cluster = procedure.cluster
         clients = Clients(cluster, proxy)
@@ -182,7 +184,8 @@ def copy_users(procedure, old_node, first_port):
     stop_old([old_node])
 
 
-def test_secured_import(new_cluster, first_port):
+def test_secured_import(new_cluster, pytestconfig):
+    first_port = pytestconfig.option.first_port
     with secured_rocketmq(new_cluster, "secured-import", first_port) as (procedure, old_nodes, proxy):
         cluster = procedure.cluster
         served, unacked = leave_backlog(cluster, proxy)

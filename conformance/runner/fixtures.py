@@ -36,24 +36,19 @@ def trireme(pytestconfig: pytest.Config) -> pathlib.Path:
 
 
 @pytest.fixture(scope="session")
-def worker_index(worker_id: str) -> int:
-    """The number of this xdist worker, or 0 in a run without workers."""
-    return 0 if worker_id == "master" else int(worker_id.removeprefix("gw"))
-
-
-@pytest.fixture(scope="session")
 def new_cluster(request: pytest.FixtureRequest, trireme: pathlib.Path, tmp_path_factory: pytest.TempPathFactory,
-                worker_index: int) -> Callable[[str], contextlib.AbstractContextManager[Cluster]]:
+                worker_id: str) -> Callable[[str], contextlib.AbstractContextManager[Cluster]]:
     """`with new_cluster(name) as cluster` gives a test, or a fixture of any scope, an empty `Cluster` on this worker's ports.
 
     Leaving the block kills its processes. Stores are large, so its directory is deleted at once unless a test failed meanwhile.
     """
     options, session = request.config.option, request.session
+    worker = 0 if worker_id == "master" else int(worker_id.removeprefix("gw"))
 
     @contextlib.contextmanager
     def open_cluster(name: str) -> Iterator[Cluster]:
         directory, failed_before = tmp_path_factory.mktemp(f"{name}-"), session.testsfailed
-        with Cluster(trireme, directory, options.port_offset + worker_index * PORTS_PER_WORKER, is_aged=not options.fresh) as cluster:
+        with Cluster(trireme, directory, options.port_offset + worker * PORTS_PER_WORKER, is_aged=not options.fresh) as cluster:
             yield cluster
         if not options.keep and session.testsfailed == failed_before:
             shutil.rmtree(directory, ignore_errors=True)
