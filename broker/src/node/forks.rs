@@ -16,5 +16,10 @@ pub fn current(node: &Node) -> Vec<ForkPoint> {
         time_ms: node.started_ms,
         remembered_ends: node.registrar.remembered_ends(),
     };
-    node.services.takeover.points(|| read(node), &start, node.group.applied_end())
+    node.services.takeover.points(
+        || read(node),
+        |end| end.is_in(&node.group.log),
+        &start,
+        node.group.applied_end(),
+    )
 }

@@ -1,6 +1,7 @@
 //! A consumer that keeps running while the log behind a broker name changes skips no message.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use harness::outcome::Outcome;
@@ -116,6 +117,16 @@ async fn restart_one_by_one(cluster: &Cluster) {
     }
 }
 
+/// Makes the leader register now, rather than within 30 seconds, by creating a topic.
+async fn report_end(cluster: &Cluster, leader: usize, topic: &str) {
+    let client = RawClient::new(GROUP);
+    eventually("a route", WAIT_TIMEOUT, async || {
+        client.create_topic(&cluster.broker_addr(leader), topic, 1, REQUEST_TIMEOUT).await.ok()?;
+        client.route(&cluster.namesrv_addr(), topic, REQUEST_TIMEOUT).await.ok()
+    })
+    .await;
+}
+
 /// Returns a stopped group whose first queue had 10 messages and a stored offset of 5, then 15 messages, and was rolled back to 10.
 /// Also returns the commitlog offset that its log had reached.
 async fn roll_back_stores(name: &str) -> (TestGroup, u64) {
@@ -131,10 +142,7 @@ async fn roll_back_stores(name: &str) -> (TestGroup, u64) {
     start_and_send(cluster, 5).await;
     let leader = cluster.wait_until_idle().await;
     let lost_end = cluster.view().await.status(leader).unwrap().commitlog.committed;
-    // This makes the leader register now, rather than within 30 seconds.
-    group.client.create_topic(&group.leader_addr().await, "Later", 1, REQUEST_TIMEOUT).await.unwrap();
-    let has_route = async || group.client.route(&cluster.namesrv_addr(), "Later", REQUEST_TIMEOUT).await.ok();
-    eventually("a route", WAIT_TIMEOUT, has_route).await;
+    report_end(cluster, leader, "Later").await;
     kill_all(cluster).await;
     for (id, copy) in copies.into_iter().enumerate() {
         cluster.roll_back_store(id, &copy.unwrap()).await.unwrap();
@@ -381,7 +389,33 @@ async fn a_restarted_name_server_confirms_a_rollback_after_the_start_was_recorde
     group.cluster.finish().await.unwrap();
 }
 
-/// Checks that no node lets an application seek to the offset that it had before the rollback.
+#[tokio::test]
+async fn a_leader_that_started_behind_does_not_take_that_for_a_rollback() {
+    let timeouts = [("raftElectionTimeoutMsMin", "2000"), ("raftElectionTimeoutMsMax", "3000")];
+    let properties = timeouts.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let group =
+        TestGroup::start_with(ClusterOptions { properties, ..ClusterOptions::new("started-behind") }).await;
+    let cluster = &group.cluster;
+    cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
+    send(cluster, 10).await;
+    let leader = cluster.wait_until_idle().await;
+    let followers = group.followers(leader);
+    // The log reaches them, but no response to a notice does in time, so neither learns that a peer has kept running.
+    cluster.links().cut(followers[0], followers[1]);
+    for follower in followers {
+        cluster.links().delay_one_way(leader, follower, Duration::from_millis(210));
+        cluster.restart_with(follower, "").await.unwrap();
+    }
+    report_end(cluster, leader, "Before").await;
+    cluster.kill(leader).await.unwrap();
+    cluster.links().heal();
+
+    report_end(cluster, followers[0], "After").await;
+    let addr = cluster.broker_addr(followers[0]);
+    assert_eq!(resume_at(&addr, 8).await, None);
+    group.cluster.finish().await.unwrap();
+}
+
 #[tokio::test]
 async fn an_application_that_seeks_after_its_clients_first_pulls_goes_back() {
     let (group, _) = roll_back_stores("rollback-late-seek").await;
@@ -430,6 +464,7 @@ async fn a_pull_that_was_held_for_a_seek_commits_nothing() {
     group.cluster.finish().await.unwrap();
 }
 
+/// Checks that no node lets an application seek to the offset that it had before the rollback.
 async fn assert_seeks_go_back(cluster: &Cluster) {
     let queue = &TestGroup::queues()[0];
     cluster.wait_until_idle().await;

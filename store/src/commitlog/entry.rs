@@ -86,6 +86,11 @@ impl StoredEntry {
         verify_crc(&self.bytes)
     }
 
+    /// Returns the stored checksum, without verifying it.
+    pub fn checksum(&self) -> u32 {
+        u32_at(&self.bytes, CRC_AT)
+    }
+
     /// Returns the payload without copying.
     pub fn payload(&self) -> Bytes {
         self.bytes.slice(PAYLOAD_AT..PAYLOAD_AT + self.header.payload_bytes as usize)

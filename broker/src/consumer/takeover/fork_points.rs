@@ -48,9 +48,14 @@ fn is_takeover_recorded(node: &Node) -> bool {
 
 /// Begins a takeover if a recorded restart turns out to have been a rollback. Only a leader has all points.
 pub fn detect_rollback(node: &Node, end: CommittedEnd) {
-    if node.group.is_ready() && hides_rollback(&recorded(node), end) {
+    if node.group.is_ready() && is_lost(node, &recorded(node), end) {
         node.services.takeover.begin(node.group.applied_end());
     }
+}
+
+/// Whether `end` was rolled back without a takeover. A restart may also lie before it because its leader had started behind.
+fn is_lost(node: &Node, points: &[ForkPoint], end: CommittedEnd) -> bool {
+    hides_rollback(points, end) && !end.is_in(&node.group.log)
 }
 
 /// The end for a name server to remember, once the log accounts for the one that it has.
@@ -59,9 +64,9 @@ pub fn end_to_remember(node: &Node, namesrv: &str) -> Option<CommittedEnd> {
         return None;
     }
     let reply = node.registrar.replies().remove(namesrv).filter(|reply| reply.knows_predecessor)?;
-    let (commitlog_offset, points) = (node.group.applied_end().0, read(node)?);
-    let end = CommittedEnd { commitlog_offset, fork_id: points.last().map_or(0, |point| point.id) };
-    reply.committed_end.is_none_or(|earlier| !hides_rollback(&points, earlier)).then_some(end)
+    let (applied_end, points) = (node.group.applied_end(), read(node)?);
+    let end = CommittedEnd::new(&node.group.log, applied_end, points.last().map_or(0, |point| point.id));
+    reply.committed_end.is_none_or(|earlier| !is_lost(node, &points, earlier)).then_some(end)
 }
 
 /// The response to [`Notice::ForkPoints`]: the recorded ones, if they account for this node's start.

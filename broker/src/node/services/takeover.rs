@@ -107,6 +107,7 @@ impl Takeover {
     pub fn points(
         &self,
         read: impl FnOnce() -> Option<Vec<ForkPoint>>,
+        is_in_log: impl Fn(CommittedEnd) -> bool,
         start: &Start,
         applied_end: CommitlogOffset,
     ) -> Vec<ForkPoint> {
@@ -125,11 +126,15 @@ impl Takeover {
             }
         };
         if is_starting {
-            // If another leader has recorded this restart, this node may only have been behind.
+            // This node may only have been behind: it has since received a remembered end, or the record of this restart.
+            let mut ends = start.remembered_ends.iter().copied();
+            let is_received = |end: &CommittedEnd| end.commitlog_offset > start.opened_at && is_in_log(*end);
+            let received_end =
+                ends.clone().filter(is_received).map(|end| end.commitlog_offset).max().unwrap_or(0);
             let recorded = points.last().filter(|point| point.id >= start.time_ms);
-            let at = recorded.map_or(0, |point| point.commitlog_offset).max(start.opened_at);
+            let at = recorded.map_or(received_end, |point| point.commitlog_offset).max(start.opened_at);
             assume(&mut points, at, false);
-            if start.remembered_ends.iter().any(|end| hides_rollback(&points, *end)) {
+            if ends.any(|end| hides_rollback(&points, end) && !is_in_log(end)) {
                 assume(&mut points, at, true);
             }
         }
@@ -178,7 +183,7 @@ mod tests {
         let state = running();
         for applied_end in [500, 600] {
             assert_eq!(
-                state.points(|| None, &Start::default(), CommitlogOffset(applied_end)),
+                state.points(|| None, |_| false, &Start::default(), CommitlogOffset(applied_end)),
                 [takeover(500)]
             );
         }
@@ -213,11 +218,24 @@ mod tests {
             remembered_ends: vec![CommittedEnd::parse("900@1").unwrap()],
         };
         let points = |recorded: &[ForkPoint]| {
-            Takeover::default().points(|| Some(recorded.to_vec()), &start, CommitlogOffset(950))
+            Takeover::default().points(|| Some(recorded.to_vec()), |_| false, &start, CommitlogOffset(950))
         };
         let recorded = [restart(1, 0), restart(60, 900)];
         assert_eq!(points(&recorded), recorded);
         assert_eq!(points(&recorded[..1]).last(), Some(&takeover(100)));
+    }
+
+    #[test]
+    fn a_node_that_was_behind_assumes_a_takeover_only_for_an_end_that_it_has_not_received() {
+        let remembered_ends = ["700@1", "900@1"].map(|end| CommittedEnd::parse(end).unwrap()).into();
+        let start = Start { opened_at: 100, time_ms: 50, remembered_ends };
+        let latest = |received_end| {
+            let is_in_log = |end: CommittedEnd| end.commitlog_offset <= received_end;
+            Takeover::default()
+                .points(|| Some(vec![restart(1, 0)]), is_in_log, &start, CommitlogOffset(950))
+                .pop()
+        };
+        assert_eq!([900, 700, 100].map(latest), [restart(0, 900), takeover(700), takeover(100)].map(Some));
     }
 
     #[test]
