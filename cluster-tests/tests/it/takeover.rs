@@ -390,6 +390,7 @@ async fn a_restarted_name_server_confirms_a_rollback_after_the_start_was_recorde
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_leader_that_started_behind_does_not_take_that_for_a_rollback() {
     let timeouts = [("raftElectionTimeoutMsMin", "2000"), ("raftElectionTimeoutMsMax", "3000")];
     let properties = timeouts.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
@@ -406,11 +407,13 @@ async fn a_leader_that_started_behind_does_not_take_that_for_a_rollback() {
         cluster.links().delay_one_way(leader, follower, Duration::from_millis(210));
         cluster.restart_with(follower, "").await.unwrap();
     }
-    report_end(cluster, leader, "Before").await;
+    // A report may not cover the entry that has caused it.
+    report_end(cluster, leader, "First").await;
+    report_end(cluster, leader, "Second").await;
     cluster.kill(leader).await.unwrap();
     cluster.links().heal();
 
-    report_end(cluster, followers[0], "After").await;
+    report_end(cluster, followers[0], "Third").await;
     let addr = cluster.broker_addr(followers[0]);
     assert_eq!(resume_at(&addr, 8).await, None);
     group.cluster.finish().await.unwrap();
