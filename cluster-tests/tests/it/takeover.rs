@@ -392,7 +392,11 @@ async fn a_restarted_name_server_confirms_a_rollback_after_the_start_was_recorde
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_leader_that_started_behind_does_not_take_that_for_a_rollback() {
-    let timeouts = [("raftElectionTimeoutMsMin", "2000"), ("raftElectionTimeoutMsMax", "3000")];
+    let timeouts = [
+        ("raftHeartbeatMs", "800"),
+        ("raftElectionTimeoutMsMin", "1600"),
+        ("raftElectionTimeoutMsMax", "2400"),
+    ];
     let properties = timeouts.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     let group =
         TestGroup::start_with(ClusterOptions { properties, ..ClusterOptions::new("started-behind") }).await;
