@@ -1,5 +1,7 @@
 //! Network partitions between the nodes. Clients can still reach every node.
 
+use std::time::Duration;
+
 use harness::{ClusterOptions, ClusterView, ProcessState, WAIT_TIMEOUT, eventually};
 use jepsen::history::Outcome;
 use platform::TokioNet;
@@ -99,6 +101,20 @@ async fn a_leader_that_cannot_send_is_replaced() {
 async fn a_leader_that_cannot_receive_is_replaced() {
     one_way("leader-does-not-hear", |group, leader, other| group.cluster.links().cut_one_way(other, leader))
         .await;
+}
+
+#[tokio::test]
+async fn an_idle_leader_whose_heartbeats_are_answered_late_is_replaced() {
+    let group = TestGroup::start("leader-far-away").await;
+    group.cluster.wait_for("the feature level", ClusterView::at_newest_level).await;
+    let old = group.cluster.wait_until_idle().await;
+    for follower in group.followers(old) {
+        group.cluster.links().delay_one_way(follower, old, Duration::from_millis(150));
+    }
+    group.cluster.wait_for("another leader", |view| view.leader().filter(|leader| *leader != old)).await;
+    group.send_some().await;
+    group.cluster.links().heal();
+    group.verify().await;
 }
 
 async fn one_way(name: &str, cut: impl Fn(&TestGroup, usize, usize)) {

@@ -19,8 +19,10 @@ use parking_lot::Mutex;
 use platform::mutants::is_active;
 use store::codec;
 
+use super::confirm::quorum_acked_at;
 use super::error::PeerError;
 use super::frame::FrameKind;
+use super::heartbeat_throttle::{HeartbeatThrottle, UNANSWERED_MAX};
 use super::messages::{Request, Response, vote_parts};
 use super::peer::Peer;
 use super::replication::{self, ReplicationLink};
@@ -39,14 +41,9 @@ use crate::types::{AppendRequest, AppendResult, Snapshot, TypeConfig, Vote};
 #[error("the last election timed out; the next one will wait for votes to be flushed")]
 struct SlowElectionPending;
 
-/// Heartbeats are throttled after this many in a row get no response.
-const UNANSWERED_MAX: u32 = 8;
-/// While throttled, one heartbeat is sent per this many intervals, which leaves enough time for an election.
-const BACKOFF_INTERVALS: u32 = 20;
-
 /// Returned to openraft instead of sending a throttled heartbeat.
 #[derive(Debug, thiserror::Error)]
-#[error("the last {UNANSWERED_MAX} heartbeats got no response")]
+#[error("the last {UNANSWERED_MAX} heartbeats got no response in time")]
 struct HeartbeatSuppressed;
 
 /// Creates clients for openraft.
@@ -61,37 +58,6 @@ pub(crate) struct Client {
     /// The mutex is never contended. It is here only because openraft requires `Sync`.
     replication_link: Mutex<Option<ReplicationLink>>,
     heartbeats: HeartbeatThrottle,
-}
-
-/// Throttles heartbeats to a peer that does not respond.
-///
-/// In a one-way partition, the followers still receive the leader's heartbeats, and will not elect a new
-/// leader for as long as they do. So a leader that gets no responses goes quiet for a while.
-#[derive(Default)]
-struct HeartbeatThrottle {
-    /// The peer's `last_contact` value when the count started.
-    contact: u64,
-    unanswered: u32,
-    last_sent: Option<RaftInstant>,
-}
-
-impl HeartbeatThrottle {
-    /// Returns whether a heartbeat may be sent at `now`, and counts it if so. `contact` is the peer's current
-    /// `last_contact` value.
-    fn try_send(&mut self, contact: u64, now: RaftInstant, interval: Duration) -> bool {
-        if contact != self.contact {
-            *self = Self { contact, ..Self::default() };
-        }
-        let is_suppressed = self.unanswered >= UNANSWERED_MAX
-            && self
-                .last_sent
-                .is_some_and(|last| now.saturating_duration_since(last) < interval * BACKOFF_INTERVALS);
-        if !is_suppressed {
-            self.unanswered = self.unanswered.saturating_add(1);
-            self.last_sent = Some(now);
-        }
-        !is_suppressed
-    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Factory {
@@ -118,7 +84,7 @@ impl Client {
             peer: network.peer(target),
             carries_entries,
             replication_link: Mutex::new(None),
-            heartbeats: HeartbeatThrottle::default(),
+            heartbeats: HeartbeatThrottle::new(network.timing, RaftInstant::now()),
         }
     }
 
@@ -174,10 +140,12 @@ impl RaftNetworkV2<TypeConfig> for Client {
         assert!(request.entries.is_empty(), "entries are sent on the replication lane");
         let ack = (request.vote.leader_id.term, self.network.clocks().now());
         let contact = self.peer().map_err(unreachable_because)?.last_contact.load(Ordering::Relaxed);
-        if !self.heartbeats.try_send(contact, ack.1.instant, option.hard_ttl()) {
+        let acked_at = || quorum_acked_at(self.network.raft.get()?, &self.network, ack.0);
+        if !self.heartbeats.try_send(contact, ack.1.instant, acked_at) {
             return Err(unreachable_because(HeartbeatSuppressed));
         }
         let response = self.send_request(&Request::heartbeat(&request), option.hard_ttl()).await?;
+        self.heartbeats.record_response();
         let result = response.into_append_result().map_err(unreachable_because)?;
         if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
             self.peer().map_err(unreachable_because)?.record_ack(ack);
@@ -280,26 +248,5 @@ impl RaftNetworkV2<TypeConfig> for Client {
             })),
             other => Err(unreachable_because(other.into_unexpected())),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unanswered_heartbeats_are_throttled() {
-        let (start, interval) = (RaftInstant::now(), Duration::from_millis(50));
-        let mut heartbeats = HeartbeatThrottle::default();
-        let mut sent = |contact: u64, ticks: std::ops::Range<u32>| {
-            let sent = ticks.filter(|tick| heartbeats.try_send(contact, start + interval * *tick, interval));
-            sent.collect::<Vec<_>>()
-        };
-        let until = UNANSWERED_MAX;
-        assert_eq!(sent(7, 0..until), (0..until).collect::<Vec<_>>());
-        let next = until - 1 + BACKOFF_INTERVALS;
-        assert_eq!(sent(7, until..next + 5), [next], "an occasional heartbeat, in case the peer returns");
-        // Only heartbeats that were sent are counted, so a pause of the leader does not trigger the throttle.
-        assert_eq!(sent(8, 60..62), [60, 61], "the peer responded");
     }
 }

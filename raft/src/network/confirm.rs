@@ -32,7 +32,7 @@ pub(crate) async fn confirm_leadership(
             let confirmed = raft.ensure_linearizable(option).await?;
             let term = confirmed.committed_leader_id().term;
             // openraft may count a request that got no response; see `quorum_acked_at`.
-            if has_quorum_ack_since(raft, network, requested_at, term) {
+            if quorum_acked_at(raft, network, term) >= Some(requested_at) {
                 return Ok(LogPoint { term, log_index: confirmed.index() });
             }
         }
@@ -49,9 +49,10 @@ pub(crate) async fn confirm_leadership(
     }
 }
 
-fn has_quorum_ack_since(raft: &RaftHandle, network: &Network, instant: RaftInstant, term: u64) -> bool {
+/// [`Network::quorum_acked_at`] for the current members.
+pub(super) fn quorum_acked_at(raft: &RaftHandle, network: &Network, term: u64) -> Option<RaftInstant> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
     let configs = metrics.membership_config.membership().get_joint_config();
-    network.quorum_acked_at(term, configs).is_some_and(|since| since.instant >= instant)
+    network.quorum_acked_at(term, configs).map(|at| at.instant)
 }

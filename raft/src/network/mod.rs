@@ -18,6 +18,7 @@ mod copy_pacer;
 mod error;
 pub(crate) mod frame;
 mod handshake;
+mod heartbeat_throttle;
 mod lane;
 mod members;
 pub(crate) mod messages;

@@ -19,7 +19,7 @@ use super::messages::Lane;
 use super::peer::Peer;
 use super::vote_tracker::VoteTracker;
 use crate::caught_up::CatchUpTracker;
-use crate::config::{NodeConfig, PeerSecret};
+use crate::config::{NodeConfig, PeerSecret, Timing};
 use crate::log::files::Files;
 use crate::membership::fence::Fence;
 use crate::membership::identity::{DirectoryState, GroupId, PeerRecord};
@@ -44,6 +44,7 @@ pub(crate) struct Network {
     pub(crate) timer: AlignedTimer,
     pub(super) group: String,
     pub(crate) node: NodeId,
+    pub(super) timing: Timing,
     pub(super) segment_bytes: u64,
     pub(super) metadata: Bytes,
     pub(super) shared_settings: String,
@@ -180,6 +181,7 @@ impl Network {
             timer: AlignedTimer::start(),
             group: config.group.clone(),
             node: config.node_id,
+            timing: config.timing,
             segment_bytes: config.segment_bytes,
             metadata: config.metadata.clone(),
             shared_settings: config.shared_settings.clone(),
