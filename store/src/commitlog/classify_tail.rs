@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use platform::mutants::is_active;
 
+use super::corrupt_tail::is_corrupt;
 use super::error::{OpenError, io_at};
 use super::recover::{LogMetadata, ScannedLog};
 use super::scan::{BadEntry, Leftover, SCAN_PAST_END_BYTES, first_intact_entry, scan_past_end};
@@ -36,7 +37,9 @@ impl LogMetadata {
     ///    hole. After a power loss this proves nothing, because any subset of unsynced sectors can survive.
     /// 4. The log ends below a local checkpoint, which is published only after the log below it is synced: a
     ///    hole.
-    /// 5. Anything else is an interrupted `write_batch`: a torn tail.
+    /// 5. No sector of the bad entry is blank, so its write was complete: a hole. This is not quite proof, so
+    ///    it does not keep a log without peers from opening.
+    /// 6. Anything else is an interrupted `write_batch`: a torn tail.
     pub(super) fn classify_tail(&self, scanned: &ScannedLog) -> Result<Tail, OpenError> {
         let ScannedLog { end, reason, .. } = scanned;
         let flushed = self.flushed(scanned.mark);
@@ -59,6 +62,13 @@ impl LogMetadata {
         if *end < self.checkpointed {
             return self.accept_hole(scanned, self.damaged_below(scanned, self.checkpointed));
         }
+        if self.has_peers
+            && !is_active("hole-is-torn")
+            && let Some(part) = scanned.segments.last()
+            && is_corrupt(&part.segment, *end, scanned.last).map_err(io_at(part.segment.path()))?
+        {
+            return Ok(report_hole(scanned, reason));
+        }
         Ok(Tail::Torn { until: leftover.end })
     }
 
@@ -72,11 +82,7 @@ impl LogMetadata {
         if !self.has_peers {
             return Err(error);
         }
-        tracing::error!(
-            last = ?scanned.last, end = scanned.end, %error,
-            "the log is damaged; truncating it here and fetching the rest from the other nodes"
-        );
-        Ok(Tail::Hole)
+        Ok(report_hole(scanned, &error))
     }
 
     fn damaged_below(&self, scanned: &ScannedLog, flushed: u64) -> OpenError {
@@ -116,4 +122,12 @@ impl LogMetadata {
         }
         Ok((leftover, None))
     }
+}
+
+fn report_hole(scanned: &ScannedLog, error: &dyn std::error::Error) -> Tail {
+    tracing::error!(
+        last = ?scanned.last, end = scanned.end, %error,
+        "the log is damaged; truncating it here and fetching the rest from the other nodes"
+    );
+    Tail::Hole
 }

@@ -5,8 +5,8 @@
 //! syncs a segment, it writes the end of the *previous* sync there. One sync thus makes both the new entries
 //! and the mark durable, and each acknowledged batch is covered by the next sync. If no further batch
 //! arrives, the flusher syncs once more for the mark alone. A bad entry below the mark cannot be a torn
-//! write, so recovery treats it as a hole. Above the mark there is at most the last batch, and a bad entry
-//! there is treated as a torn tail.
+//! write, so recovery treats it as a hole. Above the mark there is at most the last batch, where a bad entry
+//! is judged by its bytes ([`super::corrupt_tail`]).
 //!
 //! Marks are local to a node, so they cannot be stored among the entries, which are identical on every node.
 //! The mark with the highest sequence number wins, in whichever segment it is, because a truncation moves the
@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::layout::SECTOR_BYTES;
 use crate::segment::Segment;
 
 const MAGIC_AT: usize = 0;
@@ -28,8 +29,6 @@ const _: () = assert!(MARK_BYTES == 24);
 
 /// `TRIv`.
 const MAGIC: u32 = 0x5452_4976;
-/// Distance between the two marks, which puts each in its own sector.
-const SECTOR_BYTES: u64 = 512;
 
 /// One mark in a segment trailer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

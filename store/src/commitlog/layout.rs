@@ -37,6 +37,8 @@ const _: () = assert!(FILLER_HEADER_BYTES as u64 == ALIGN_BYTES);
 
 /// Entry offsets and sizes are multiples of this.
 pub(crate) const ALIGN_BYTES: u64 = 8;
+/// The unit in which a disk writes, tears a write, or fails to read.
+pub(crate) const SECTOR_BYTES: u64 = 512;
 /// Entry flag: an effect list follows the units; see `effects.rs`. Used from feature level 3.
 pub(crate) const FLAG_EFFECTS: u8 = 1;
 /// The version of this layout. It is stored in every entry and exchanged in the peer handshake.

@@ -9,6 +9,7 @@ mod bounds;
 mod classify_tail;
 #[cfg(test)]
 mod copy_tests;
+mod corrupt_tail;
 #[cfg(test)]
 mod crash_tests;
 mod damage;
