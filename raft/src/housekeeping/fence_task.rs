@@ -109,7 +109,7 @@ impl FenceTask {
                 }
                 last_standing = Some(standing);
             } else if rounds.is_multiple_of(ROUNDS_PER_REMINDER) {
-                self.check_for_empty_group(&self.required(&reports)).await;
+                self.check_for_lost_log(&self.required(&reports)).await;
             }
             rounds = rounds.wrapping_add(1);
             sleep(POLL_INTERVAL).await;
@@ -139,13 +139,25 @@ impl FenceTask {
         responses.into_iter().find_map(Result::ok).map(|fence| FenceDecision::Join(group_id, fence))
     }
 
-    /// Raises an alarm if no member has any entries, because Raft cannot elect a leader then.
-    async fn check_for_empty_group(&self, voters: &BTreeSet<NodeId>) {
+    /// Raises an alarm if no member has any entries, or only a learner has the latest ones, because Raft cannot
+    /// elect a leader then.
+    async fn check_for_lost_log(&self, voters: &BTreeSet<NodeId>) {
         let mut reports = BTreeMap::new();
         self.collect_reports(voters, &mut reports, REQUEST_TIMEOUT).await;
         let is_missing = voters.iter().any(|id| *id != self.own_id() && !reports.contains_key(id));
         let has_entries = reports.values().any(|report| report.last.is_some());
-        if self.files.reader().last().is_some() || has_entries || is_missing {
+        let own_last = self.files.reader().last();
+        if let Some(learner) = self.network.roster().change.and_then(|change| change.add)
+            && !is_missing
+            && self.network.fence().admits_only(learner, own_last, &reports)
+        {
+            let text = format!(
+                "only the learner {} has the latest committed entries, so no leader can be elected. To continue \
+                 without them, move its store aside and restart every node",
+                node_name(learner)
+            );
+            self.network.raise_alarm(Alarm::Group, text);
+        } else if own_last.is_some() || has_entries || is_missing {
             self.network.clear_alarm(Alarm::Group);
         } else {
             self.network.raise_alarm(Alarm::Group, EMPTY_GROUP_ALARM.into());

@@ -21,7 +21,8 @@
 //! for each one that is removed.
 //!
 //! The nodes that must report are all members, including learners, since a learner may hold an uncommitted
-//! promotion and campaign with it. Members whose removal is committed are left out.
+//! promotion and campaign with it. A learner without one reports only its committed entries. Members whose
+//! removal is committed are left out.
 //!
 //! A node that is being added cannot wait for everyone, because it may be the replacement for a dead member.
 //! It asks the leader for *admission* instead. If a leader that a quorum has just confirmed knows it only as a
@@ -95,6 +96,17 @@ impl Fence {
             Self::Closed => false,
             Self::Above { last, term } => candidate_last >= last && candidate_term > term,
         }
+    }
+
+    /// Whether `peer` is the only node whose log is long enough for this node's vote.
+    pub(crate) fn admits_only(
+        self,
+        peer: NodeId,
+        own_last: Option<LogPoint>,
+        reports: &BTreeMap<NodeId, PeerReport>,
+    ) -> bool {
+        let admitted = reports.iter().filter(|(_, report)| self.admits(u64::MAX, report.last));
+        !self.admits(u64::MAX, own_last) && admitted.map(|(id, _)| *id).eq([peer])
     }
 }
 
@@ -246,6 +258,16 @@ mod tests {
         assert!(fence.admits(5, point(2, 7)) && fence.admits(9, point(3, 1)));
         assert!(!fence.admits(5, point(2, 6)) && !fence.admits(5, point(1, 9)) && !fence.admits(5, None));
         assert!(!fence.admits(4, point(2, 7)), "in that term it may have voted for another");
+    }
+
+    #[test]
+    fn a_bound_that_only_a_learner_reaches_is_detected() {
+        let fence = Fence::Above { last: point(2, 9), term: 2 };
+        let reports = |voter| BTreeMap::from([(2, member(voter, 2)), (4, member(point(2, 9), 2))]);
+        assert!(fence.admits_only(4, None, &reports(point(2, 8))));
+        assert!(!fence.admits_only(4, None, &reports(point(2, 9))));
+        assert!(!fence.admits_only(4, point(3, 1), &reports(None)));
+        assert!(!fence.admits_only(1, None, &reports(None)), "this node is the learner");
     }
 
     #[test]

@@ -9,6 +9,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::entry::RaftEntry;
 use openraft::errors::RaftError;
 use openraft::raft::{AppendEntriesResponse, StreamAppendError};
+use platform::mutants::is_active;
 use platform::watch;
 use store::{LogPoint, LogReader};
 use tokio::sync::oneshot;
@@ -193,7 +194,7 @@ impl Responder {
         let term = self.raft.metrics().borrow_watched().current_term;
         let network = &self.network;
         Response::Report {
-            last: self.reader.last(),
+            last: self.last_to_report(),
             term,
             is_new_directory: network.directory_state() == DirectoryState::New,
             group_id: network.group_id(),
@@ -201,6 +202,24 @@ impl Responder {
             voters: network.possible_members(),
             record_of_caller: network.peer_record(from),
         }
+    }
+
+    /// The entry that a fenced node must require of a candidate. A learner leaves out its uncommitted entries:
+    /// it cannot campaign, so if no voter had them, nobody could be elected.
+    fn last_to_report(&self) -> Option<LogPoint> {
+        let (own_id, last) = (self.network.node, self.reader.last());
+        let is_being_added = self.network.roster().is_adding(own_id);
+        let is_learner = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let membership = &metrics.membership_config;
+            // Metrics that lag behind the log may lack this node's promotion.
+            metrics.last_log_index == last.map(|last| last.log_index)
+                && membership.voter_ids().all(|id| id != own_id)
+                // A former voter is no learner: it may still lead, and commit its last entries.
+                && (is_being_added || membership.get_node(&own_id).is_some())
+        };
+        if is_learner && !is_active("learner-reports-tail") { self.reader.committed().or(last) } else { last }
     }
 
     /// Confirms that the caller is being added and is not a voter yet. The quorum is consulted after the

@@ -122,6 +122,12 @@ fn a_leader_that_completes_its_own_removal_is_unsafe() {
     assert_unsafe(Flaw::LeaderRemovesItself, REPLACE_LEADER, 2, 3);
 }
 
+/// It may still lead, and commit those entries with an acknowledgment that the fenced node has forgotten.
+#[test]
+fn a_former_voter_that_reports_like_a_learner_is_unsafe() {
+    assert_unsafe(Flaw::FormerVoterOmitsTail, REPLACE_LEADER, 2, 2);
+}
+
 #[test]
 fn admission_without_a_quorum_is_unsafe() {
     assert_unsafe(Flaw::AdmitsWithoutQuorum, REPLACE_FOLLOWER, 3, 3);

@@ -24,6 +24,8 @@ pub enum Flaw {
     SkipsLeavingMember,
     /// A report leaves out a member as soon as the log has an entry that removes it.
     OmitsUncommittedRemoval,
+    /// A node that has left the voters omits its uncommitted entries from a report, like a learner.
+    FormerVoterOmitsTail,
     /// A leader that is no longer a voter adds its own id to the removed ones.
     LeaderRemovesItself,
     /// A leader admits a learner without confirming that it still is the leader.
@@ -246,6 +248,13 @@ impl Group {
         let node = &state.nodes[from];
         let missing = self.named_members(state, &node.log);
         let mut news = Reports { missing, settled: NodeSet::of([from]), bound: node.bound() };
+        // A learner reports what it knows to be committed, which may be nothing.
+        let is_spare = !self.plan[0].members.contains(from);
+        if !self.config(&node.log).voters().contains(from)
+            && (is_spare || self.flaw == Some(Flaw::FormerVoterOmitsTail))
+        {
+            news.bound.end = Log::default().end();
+        }
         match self.flaw {
             Some(Flaw::IgnoresNamedMembers) => news.missing = NodeSet::default(),
             Some(Flaw::SkipsLeavingMember) => {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use raft::{MemberChange, NodeId};
 use rand::Rng;
 use rand::seq::IndexedRandom;
-use simulator::{SEGMENT_BYTES, Stop};
+use simulator::{SEGMENT_BYTES, Stop, ip};
 use store::sim::SimDisk;
 
 use super::faults;
@@ -207,6 +207,32 @@ pub async fn strand_learner(cluster: &mut Cluster) -> Option<()> {
     operator.complete(cluster).await?;
     settle(cluster).await?;
     cluster.heal();
+    finish(cluster).await
+}
+
+/// Only a learner receives the last entries of a leader, which is then wiped. In a group of two, the other
+/// voter needs the wiped node's vote, although it lacks those entries.
+pub async fn leave_learner_ahead(cluster: &mut Cluster) -> Option<()> {
+    let operator = &mut Operator::default();
+    settle(cluster).await?;
+    let node = cluster.pick_any();
+    operator.decide(cluster, MemberChange::Remove { node });
+    operator.complete(cluster).await?;
+    let leader = settle(cluster).await?;
+    let follower = members(cluster).into_iter().find(|id| *id != leader)?;
+    let learner = operator.add(cluster).await;
+    operator.attempt(cluster).await;
+    cluster.isolate(learner);
+    cluster.run_for(PROMOTION_TIME).await;
+    cluster.heal();
+    cluster.net.set_cut(ip(leader), ip(follower), true);
+    let last = |cluster: &Cluster, id| cluster.process(id).node.log().last();
+    let is_ahead = |cluster: &Cluster| last(cluster, learner) > last(cluster, follower);
+    wait_until(cluster, "the learner to get ahead", is_ahead).await?;
+    cluster.net.reset(ip(leader), ip(follower)); // the entries must not arrive late
+    wipe(cluster, leader).await;
+    cluster.heal();
+    operator.complete(cluster).await?;
     finish(cluster).await
 }
 

@@ -85,6 +85,10 @@ simulator::seeded_tests! {
     fn a_stranded_learner_is_not_promoted_and_can_be_canceled(seeds in 1..4) {
         check(Faults::StrandedLearner, seeds);
     }
+
+    fn a_learner_that_is_ahead_does_not_block_the_election(seeds in 1..4) {
+        check(Faults::LearnerAhead, seeds);
+    }
 }
 
 #[test]
@@ -106,6 +110,7 @@ fn regression_seeds_pass() {
             "member-steps" => Faults::InterruptedChanges,
             "sleepers" => Faults::SleepingMember,
             "learners" => Faults::StrandedLearner,
+            "learner-ahead" => Faults::LearnerAhead,
             _ => panic!("unknown scenario {name}"),
         };
         (seed, Scenario::from(faults))
@@ -259,6 +264,12 @@ mod catches {
     #[ignore = "slow"]
     fn a_fenced_node_that_does_not_ask_the_learner() {
         mutant("learner-not-asked", Faults::StrandedLearner, 0..5, 0, "did not wait for the learner");
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_learner_that_reports_uncommitted_entries() {
+        mutant("learner-reports-tail", Faults::LearnerAhead, 0..5, 0, "timed out waiting for Add");
     }
 
     #[test]

@@ -62,6 +62,8 @@ pub enum Faults {
     SleepingMember,
     /// A learner is cut off, and a member is wiped.
     StrandedLearner,
+    /// The leader is wiped while a learner has entries that the other voter lacks.
+    LearnerAhead,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -107,6 +109,7 @@ impl simulator::Scenario for Scenario {
             Faults::InterruptedChanges => _ = members::crash_leader_at_each_step(cluster).await,
             Faults::SleepingMember => _ = members::sleep_through_changes(cluster).await,
             Faults::StrandedLearner => _ = members::strand_learner(cluster).await,
+            Faults::LearnerAhead => _ = members::leave_learner_ahead(cluster).await,
         }
         stop.send_replace(true);
         cluster.end_faults().await;
