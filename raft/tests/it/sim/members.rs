@@ -94,6 +94,11 @@ fn may_lose_disk(cluster: &Cluster, id: NodeId, newcomer: Option<NodeId>) -> boo
 async fn wipe_randomly(cluster: &mut Cluster, operator: &Operator) {
     let id = cluster.pick_any();
     if may_lose_disk(cluster, id, operator.newcomer()) {
+        // A wiped node must reach every member, and only its file can tell it of a move that is not committed.
+        if let Some(moving) = operator.moving() {
+            let addr = cluster.system.addr(moving);
+            cluster.system.files.entry(id).or_default().members.insert(moving, addr);
+        }
         wipe(cluster, id).await;
     }
 }

@@ -107,6 +107,14 @@ impl Operator {
         }
     }
 
+    /// The node that the command moves to another address.
+    pub fn moving(&self) -> Option<NodeId> {
+        match self.command {
+            Some(MemberChange::Replace { old, new, .. }) if old == new => Some(new),
+            _ => None,
+        }
+    }
+
     /// Runs the command once. It may fail for any reason, and is forgotten only when the leader calls it done.
     pub async fn attempt(&mut self, cluster: &Cluster) {
         let Some((command, (id, _))) = self.command.as_ref().zip(leader(cluster)) else { return };
