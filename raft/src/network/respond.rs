@@ -216,7 +216,7 @@ impl Responder {
             // Metrics that lag behind the log may lack this node's promotion.
             metrics.last_log_index == last.map(|last| last.log_index)
                 && membership.voter_ids().all(|id| id != own_id)
-                // A former voter is no learner: it may still lead, and commit its last entries.
+                // A former voter is not a learner: it may still lead, and commit its last entries.
                 && (is_being_added || membership.get_node(&own_id).is_some())
         };
         if is_learner && !is_active("learner-reports-tail") { self.reader.committed().or(last) } else { last }
