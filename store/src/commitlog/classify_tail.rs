@@ -62,14 +62,21 @@ impl LogMetadata {
         if *end < self.checkpointed {
             return self.accept_hole(scanned, self.damaged_below(scanned, self.checkpointed));
         }
-        if self.has_peers
-            && !is_active("hole-is-torn")
-            && let Some(part) = scanned.segments.last()
-            && is_corrupt(&part.segment, *end, scanned.last).map_err(io_at(part.segment.path()))?
-        {
+        if self.has_peers && !is_active("hole-is-torn") && self.has_corrupt_tail(scanned)? {
             return Ok(report_hole(scanned, reason));
         }
         Ok(Tail::Torn { until: leftover.end })
+    }
+
+    /// The bad entry is at the end of the log or, after a filler, at the start of the next segment.
+    fn has_corrupt_tail(&self, scanned: &ScannedLog) -> Result<bool, OpenError> {
+        let Some(part) = scanned.segments.last() else { return Ok(false) };
+        if is_corrupt(&part.segment, scanned.end, scanned.last).map_err(io_at(part.segment.path()))? {
+            return Ok(true);
+        }
+        let Some(base) = scanned.later_segments.first() else { return Ok(false) };
+        let next = self.open_segment(*base)?;
+        is_corrupt(&next, *base, scanned.last).map_err(io_at(next.path()))
     }
 
     /// Possibly acknowledged data is missing. With peers it can be fetched again; without them, recovery

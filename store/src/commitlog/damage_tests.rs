@@ -208,6 +208,26 @@ fn corrupt_entry_above_the_durable_mark_fences() {
     }
 }
 
+/// The log then ends before the previous segment's filler, which is intact.
+#[test]
+fn first_entry_of_a_segment_fences_only_if_it_is_corrupt() {
+    let disk = SimDisk::new();
+    let (platform, _) = platform(Arc::new(disk.clone()));
+    let (mut log, ..) = open(&platform, SYNC).unwrap();
+    for n in 1..=2 {
+        log.append(draft(command(n, 1, &[7; 3_000])), ignore()).unwrap();
+    }
+    assert_eq!(stored(&log, 2).0, 4096);
+    for at in [0, 20, 60, 3_000] {
+        let disk = disk.crash(0);
+        disk.corrupt(&segment_path(4096), at);
+        assert_eq!(recover(&disk), (1, true), "byte {at}");
+    }
+    let torn = disk.crash(0);
+    overwrite(&torn, 4096, 512, &[0; 512]);
+    assert_eq!(recover(&torn), (1, false));
+}
+
 #[test]
 fn corrupt_filler_above_the_durable_mark_fences() {
     let (disk, entry) = with_unmarked_entry();
