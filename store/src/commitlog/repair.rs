@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::entry::verify_crc;
 use super::error::ReadError;
-use super::layout::{ALIGN_BYTES, ENTRY_HEADER_BYTES, EntryHeader};
+use super::layout::{ALIGN_BYTES, ENTRY_HEADER_BYTES, EntryHeader, SECTOR_BYTES};
 use super::log_range::LogRange;
 use super::read::LogReader;
 use super::shared::Shared;
@@ -48,8 +48,8 @@ impl Shared {
         let step = ALIGN_BYTES as usize;
         if segment.read(range.start.0, &mut bytes).is_err() {
             // Part of the range is unreadable. Read it sector by sector, with zeros for the bad ones.
-            for (at, sector) in bytes.chunks_mut(SECTOR_BYTES).enumerate() {
-                let offset = range.start.0 + (at * SECTOR_BYTES) as u64;
+            for (at, sector) in bytes.chunks_mut(SECTOR_BYTES as usize).enumerate() {
+                let offset = range.start.0 + at as u64 * SECTOR_BYTES;
                 if segment.read(offset, sector).is_err() {
                     sector.fill(0);
                 }
@@ -87,9 +87,6 @@ impl Shared {
             && self.term_of(header.log_index) == Some(header.term)
     }
 }
-
-/// Read size for salvaging a range that cannot be read as a whole.
-const SECTOR_BYTES: usize = 512;
 
 impl LogReader {
     /// Returns the stored bytes of the locally intact entries in `first_index..next_index`, for repairing
