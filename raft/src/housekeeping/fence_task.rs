@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
+use store::LogPoint;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
@@ -74,6 +75,7 @@ impl FenceTask {
         let mut reports = BTreeMap::new();
         let mut rounds = 0_u32;
         let mut last_standing = None;
+        let mut log_ends = Vec::new();
         loop {
             let metrics = self.raft.metrics().borrow_watched().clone();
             let has_joined = matches!(self.network.fence(), Fence::Above { .. });
@@ -109,7 +111,7 @@ impl FenceTask {
                 }
                 last_standing = Some(standing);
             } else if rounds.is_multiple_of(ROUNDS_PER_REMINDER) {
-                self.check_for_lost_log(&self.required(&reports)).await;
+                self.check_for_lost_log(&self.required(&reports), &mut log_ends).await;
             }
             rounds = rounds.wrapping_add(1);
             sleep(POLL_INTERVAL).await;
@@ -140,14 +142,18 @@ impl FenceTask {
     }
 
     /// Raises an alarm if no member has any entries, or only a learner has the latest ones, because Raft cannot
-    /// elect a leader then.
-    async fn check_for_lost_log(&self, voters: &BTreeSet<NodeId>) {
+    /// elect a leader then. `log_ends` holds each node's last entry from one call to the next.
+    async fn check_for_lost_log(&self, voters: &BTreeSet<NodeId>, log_ends: &mut Vec<Option<LogPoint>>) {
         let mut reports = BTreeMap::new();
         self.collect_reports(voters, &mut reports, REQUEST_TIMEOUT).await;
         let is_missing = voters.iter().any(|id| *id != self.own_id() && !reports.contains_key(id));
         let has_entries = reports.values().any(|report| report.last.is_some());
         let own_last = self.files.reader().last();
+        let current_ends = reports.values().map(|report| report.last).chain([own_last]).collect();
+        // The node that is being added may already be a voter. It then wins an election, and the logs move.
+        let is_stalled = std::mem::replace(log_ends, current_ends) == *log_ends;
         if let Some(learner) = self.network.roster().change.and_then(|change| change.add)
+            && is_stalled
             && !is_missing
             && self.network.fence().admits_only(learner, own_last, &reports)
         {

@@ -125,3 +125,48 @@ async fn a_fenced_node_stops_waiting_for_a_member_that_is_removed() {
     group.command("second").await;
     assert_eq!(group.settle().await.commands.len(), 2);
 }
+
+/// Takes the two checks, ten seconds apart, that the alarm needs.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_group_whose_learner_has_the_only_copy_waits_until_that_copy_is_given_up() {
+    let mut group = group_with_spares(4).await;
+    let leader = group.leader().await;
+    group.start_node(4);
+    group.node(4).set_unfit(Some("it must remain a learner".into()));
+    let add = MemberChange::Add { node: 4, addr: addr(&group, 4) };
+    group.node(leader).begin_change(&add, false).await.unwrap();
+    group.settle().await;
+    let lagging = leader % 3 + 1;
+    group.crash(lagging).await;
+    group.command("second").await;
+    group.settle().await;
+    let wiped: Vec<_> = (1..=3).filter(|id| *id != lagging).collect();
+    for id in &wiped {
+        group.crash(*id).await;
+        std::fs::remove_dir_all(group.dir(*id)).unwrap();
+    }
+    (1..=3).for_each(|id| group.start_node(id));
+
+    let is_stuck = || {
+        assert!(
+            (1..=4).all(|id| !group.view(id).is_ready()),
+            "a leader was elected without the second command"
+        );
+        let view = group.view(leader);
+        let has_alarm =
+            view.alarms.iter().any(|alarm| alarm.starts_with("only the learner n3 has the latest"));
+        has_alarm.then_some(()).ok_or(view)
+    };
+    wait_for("the alarm", is_stuck).await;
+
+    for id in 1..=4 {
+        group.crash(id).await;
+    }
+    std::fs::remove_dir_all(group.dir(4)).unwrap();
+    (1..=4).for_each(|id| group.start_node(id));
+    carry_out(&group, &add).await;
+    group.command("third").await;
+    group.settle().await;
+    assert_eq!(group.recorder(4).commands(), [b"first", b"third"]);
+}
