@@ -105,6 +105,8 @@ async fn an_import_does_what_its_plan_says_and_widens_nothing() {
     verb(cluster, "access enforce --force").await;
     assert!(verb(cluster, &format!("deleteUser -b {addr} -u limited --plan")).await.contains("would delete"));
     assert!(verb(cluster, &format!("deleteUser -b {addr} -u limted")).await.contains("nothing was deleted"));
+    let line = format!("ln -s $TRIREME mqadmin && ./mqadmin deleteUser -b {addr} -u limted 2>&1 >/dev/null");
+    assert_eq!(shell(cluster, &line).await, "warning: nothing was deleted: there is no user limted\n");
     assert!(
         verb(cluster, &format!("deleteAcl -b {addr} -s User:limited --plan")).await.contains("Topic:payroll")
     );

@@ -157,6 +157,10 @@ impl AdminCommand for DeleteUser {
             // The caller may have permission to delete users, but not to read them.
             Err(_) => format!("deleted user {name}, if it existed,"),
         };
+        // Scripts expect RocketMQ's output, which reports success either way.
+        if context.is_classic() && matches!(exists, Ok(false)) {
+            eprintln!("warning: {outcome}");
+        }
         Ok(confirmation("delete user", &outcome, &nodes))
     }
 }
