@@ -126,7 +126,6 @@ async fn a_fenced_node_stops_waiting_for_a_member_that_is_removed() {
     assert_eq!(group.settle().await.commands.len(), 2);
 }
 
-/// Takes the two checks, ten seconds apart, that the alarm needs.
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_group_whose_learner_has_the_only_copy_waits_until_that_copy_is_given_up() {
@@ -146,6 +145,7 @@ async fn a_group_whose_learner_has_the_only_copy_waits_until_that_copy_is_given_
         group.crash(*id).await;
         std::fs::remove_dir_all(group.dir(*id)).unwrap();
     }
+    let restarted_at = tokio::time::Instant::now();
     (1..=3).for_each(|id| group.start_node(id));
 
     let is_stuck = || {
@@ -159,6 +159,8 @@ async fn a_group_whose_learner_has_the_only_copy_waits_until_that_copy_is_given_
         has_alarm.then_some(()).ok_or(view)
     };
     wait_for("the alarm", is_stuck).await;
+    // Checks are ten seconds apart, and the first cannot know whether the logs still move.
+    assert!(restarted_at.elapsed() > Duration::from_secs(15), "the alarm came at the first check");
 
     for id in 1..=4 {
         group.crash(id).await;
