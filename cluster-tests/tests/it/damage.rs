@@ -176,7 +176,7 @@ async fn an_entry_damaged_on_every_node_does_not_block_the_rest() {
     let entries = group.cluster.count_entries(0).unwrap();
     for node in 0..3 {
         OsDisk.remove_dir_all(&group.cluster.store_dir(node).join("consumequeue")).unwrap();
-        group.cluster.damage_entry(node, entries - 20, 100).unwrap();
+        group.cluster.damage_entry(node, entries / 2, 100).unwrap();
     }
     for node in 0..3 {
         group.cluster.start_node(node).await.unwrap();
@@ -202,7 +202,7 @@ async fn an_unapplied_entry_damaged_on_every_node_does_not_halt_the_group() {
     let entries = group.cluster.count_entries(0).unwrap();
     for node in 0..3 {
         // This offset is in the message body, after the entry header and the message header.
-        group.cluster.damage_entry(node, entries - 20, 160).unwrap();
+        group.cluster.damage_entry(node, entries / 2, 160).unwrap();
         group.cluster.start_node(node).await.unwrap();
     }
     wait_for_all(&group, "the entry to be reported as damaged everywhere", |status| {

@@ -354,7 +354,10 @@ fn segments(store: &Path) -> Result<Vec<PathBuf>> {
 /// An entry in a segment: its log index, file offset and length.
 type EntrySpan = (u64, u64, u64);
 
-/// The path and the entries of a log's first segment. See `docs/internals/formats.md`.
+/// The kind of an entry that holds messages. Recovery treats damage to the other kinds differently.
+const MESSAGES_KIND: u8 = 2;
+
+/// The path and the message entries of a log's first segment. See `docs/internals/formats.md`.
 pub(crate) fn entries(store: &Path) -> Result<(PathBuf, Vec<EntrySpan>)> {
     let path = segments(store)?.into_iter().next().context("no log")?;
     let file = OsDisk.open(&path, OpenMode::Read)?;
@@ -366,13 +369,15 @@ pub(crate) fn entries(store: &Path) -> Result<(PathBuf, Vec<EntrySpan>)> {
         if &head[..4] != b"TRIe" || bytes < 48 {
             break;
         }
-        entries.push((u64::from_be_bytes(head[16..24].try_into()?), at, bytes));
+        if head[12] == MESSAGES_KIND {
+            entries.push((u64::from_be_bytes(head[16..24].try_into()?), at, bytes));
+        }
         at += bytes;
     }
     Ok((path, entries))
 }
 
-/// Flips a bit of an entry in the first segment, and returns the entry's log index.
+/// Flips a bit of a message entry in the first segment, and returns the entry's log index.
 pub(crate) fn damage_entry(store: &Path, number: usize, at: u64) -> Result<u64> {
     let (path, entries) = entries(store)?;
     let (log_index, start, bytes) = *entries.get(number).context("no such entry")?;
@@ -385,7 +390,7 @@ pub(crate) fn damage_entry(store: &Path, number: usize, at: u64) -> Result<u64> 
     Ok(log_index)
 }
 
-/// Replaces every occurrence of `old` in the first segment with `new`.
+/// Replaces every occurrence of `old` in the first segment's messages with `new`.
 pub(crate) fn alter(store: &Path, old: &[u8], new: &[u8]) -> Result<()> {
     ensure!(old.len() == new.len(), "the replacement must have the same length");
     let (path, entries) = entries(store)?;

@@ -59,8 +59,8 @@ impl Cluster {
         rig::flip_bit(&self.store_dir(id), choice)
     }
 
-    /// Flips a bit at byte `offset` of the `number`th entry in a node's first segment, and returns the
-    /// entry's log index. The node may be running.
+    /// Flips a bit at byte `offset` of the `number`th message entry in a node's first segment, and returns
+    /// the entry's log index. The node may be running.
     ///
     /// # Errors
     /// If there is no such entry.
@@ -76,7 +76,7 @@ impl Cluster {
         rig::alter(&self.store_dir(id), old.as_bytes(), new.as_bytes())
     }
 
-    /// The number of entries in a node's first segment.
+    /// The number of message entries in a node's first segment.
     ///
     /// # Errors
     /// If the node has no log.
