@@ -24,6 +24,7 @@ use crate::election::slow_vote_election::SlowVoteElection;
 use crate::error::{ShutdownError, StartError};
 use crate::housekeeping::fence_task::FenceTask;
 use crate::housekeeping::finish_recovery::{DamageMarker, finish_rebuilding_offsets, finish_restoring};
+use crate::housekeeping::hidden_change::HiddenChangeGuard;
 use crate::housekeeping::member_changes::{ChangeDriver, MemberChanges};
 use crate::housekeeping::membership_sync::MembershipSync;
 use crate::housekeeping::peer_progress::record_peer_progress;
@@ -204,7 +205,7 @@ async fn start(
         recovery.checkpoint,
         snapshot_boundary.clone(),
         writer.clone(),
-        halted_tx,
+        halted_tx.clone(),
     )?;
     let is_pending = machine.is_pending();
     let log_store = LogStore::new(Arc::clone(&files), first_to_apply);
@@ -219,6 +220,7 @@ async fn start(
         NodeContext { config, platform: platform.clone(), files, network, raft, views, halted, warnings };
     node.finish_recovery(is_pending, damage);
     wait_for_initial_metrics(&node.raft, node.files.vote().map_or(0, |vote| vote.leader_id.term)).await;
+    node.guard_membership(halted_tx, first_to_apply);
     let detector = node.spawn_election_tasks();
     spawn(network::serve(
         Arc::clone(&node.network),
@@ -342,6 +344,12 @@ impl NodeContext {
         if self.files.blockers().blocks_offsets() {
             spawn(finish_rebuilding_offsets(Arc::clone(&self.files), damage));
         }
+    }
+
+    /// Keeps this node from campaigning while log damage may hide a change of members.
+    fn guard_membership(&self, halted: watch::Sender<Option<Halted>>, first_to_apply: u64) {
+        let (files, network, raft) = (Arc::clone(&self.files), Arc::clone(&self.network), self.raft.clone());
+        HiddenChangeGuard { files, network, raft, halted }.start(first_to_apply);
     }
 
     /// Spawns the dead leader detector and the slow-vote election.

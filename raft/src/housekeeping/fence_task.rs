@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
-use store::LogPoint;
+use store::{LogPoint, TruncatedCommit};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
@@ -20,7 +20,7 @@ use crate::membership::fence::{
 use crate::membership::identity::{DirectoryState, GroupId};
 use crate::network::{Alarm, Network};
 use crate::state::state_machine::RaftHandle;
-use crate::types::{LogId, TypeConfig, initial_members};
+use crate::types::{LogId, TypeConfig, initial_members, log_point};
 use crate::{NodeId, node_name, node_names};
 
 /// Delay between rounds.
@@ -36,6 +36,17 @@ const ROUNDS_PER_REMINDER: u32 = 100;
 const EMPTY_GROUP_ALARM: &str = "no member of this group has any log entries: the data is lost, or the group never finished \
      bootstrapping. It will not be bootstrapped again automatically. Restore a store from a backup, or, to \
      start empty, stop every node, empty all store directories and start the nodes again";
+
+/// The alarm for a group that elects nobody after this node has truncated committed entries.
+fn truncation_alarm(truncated: &TruncatedCommit) -> String {
+    format!(
+        "this node truncated committed entries up to {} at a damaged one, and no node that has them can be \
+         elected. If no other node has them, restore a backup. To continue without them, stop every node, \
+         delete {} and the same file on the other nodes, and start them again",
+        truncated.committed,
+        truncated.path.display()
+    )
+}
 
 /// The task that manages this node's fence.
 pub(crate) struct FenceTask {
@@ -141,8 +152,8 @@ impl FenceTask {
         responses.into_iter().find_map(Result::ok).map(|fence| FenceDecision::Join(group_id, fence))
     }
 
-    /// Raises an alarm if no member has any entries, or only a learner has the latest ones, because Raft cannot
-    /// elect a leader then. `log_ends` holds each node's last entry from one call to the next.
+    /// Raises an alarm if no voter has the latest committed entries, or any at all, because Raft cannot elect a
+    /// leader then. `log_ends` holds each node's last entry from one call to the next.
     async fn check_for_lost_log(&self, voters: &BTreeSet<NodeId>, log_ends: &mut Vec<Option<LogPoint>>) {
         let mut reports = BTreeMap::new();
         self.collect_reports(voters, &mut reports, REQUEST_TIMEOUT).await;
@@ -152,7 +163,13 @@ impl FenceTask {
         let current_ends = reports.values().map(|report| report.last).chain([own_last]).collect();
         // The node that is being added may already be a voter. It then wins an election, and the logs move.
         let is_stalled = std::mem::replace(log_ends, current_ends) == *log_ends;
-        if let Some(learner) = self.network.roster().change.and_then(|change| change.add)
+        if let Some(truncated) = self.files.reader().truncated_commit()
+            && is_stalled
+            && (!is_missing || self.network.is_forced())
+            && self.leader_commit() < Some(truncated.committed)
+        {
+            self.network.raise_alarm(Alarm::Group, truncation_alarm(&truncated));
+        } else if let Some(learner) = self.network.roster().change.and_then(|change| change.add)
             && is_stalled
             && !is_missing
             && self.network.fence().admits_only(learner, own_last, &reports)
@@ -168,6 +185,11 @@ impl FenceTask {
         } else {
             self.network.raise_alarm(Alarm::Group, EMPTY_GROUP_ALARM.into());
         }
+    }
+
+    /// The latest commit point that this node has heard of.
+    fn leader_commit(&self) -> Option<LogPoint> {
+        self.raft.metrics().borrow_watched().cluster_committed.as_ref().map(log_point)
     }
 
     fn own_id(&self) -> NodeId {
@@ -200,6 +222,7 @@ impl FenceTask {
             group_id: self.files.group_id(),
             may_bootstrap: self.may_bootstrap && self.network.roster().is_empty(),
             is_forced: self.network.is_forced(),
+            truncated_commit: self.files.reader().truncated_commit().map(|truncated| truncated.committed),
             voters,
             reports,
         })
@@ -230,7 +253,7 @@ impl FenceTask {
         if is_founder && let Err(error) = self.raft.initialize(initial_members(voters.clone())).await {
             error!(node = node_name(self.own_id()), %error, "failed to bootstrap the group");
         }
-        let may_campaign = fence.admits(u64::MAX, self.files.reader().last());
+        let may_campaign = self.network.may_campaign();
         self.raft.runtime_config().elect(may_campaign);
         info!(node = node_name(self.own_id()), %group_id, is_founder, ?fence, may_campaign, "joined the group");
         Ok(())
@@ -295,7 +318,7 @@ impl FenceTask {
         for alarm in [Alarm::Fence, Alarm::Missing, Alarm::Group] {
             self.network.clear_alarm(alarm);
         }
-        self.raft.runtime_config().elect(true);
+        self.raft.runtime_config().elect(self.network.may_campaign());
         info!(node = node_name(self.own_id()), term, "fence lifted: caught up with the leader");
     }
 }

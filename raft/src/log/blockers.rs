@@ -30,6 +30,8 @@ struct Inner {
     offsets: Option<FailedRead>,
     /// The entry that cannot be sent to a follower.
     replication: Option<u64>,
+    /// The first entry of a hole that may hide a change of members.
+    membership: Option<u64>,
 }
 
 impl Blockers {
@@ -61,6 +63,15 @@ impl Blockers {
 
     pub(crate) fn set_replication(&self, log_index: Option<u64>) {
         self.with(|blockers| blockers.replication = log_index);
+    }
+
+    pub(crate) fn set_membership(&self, log_index: Option<u64>) {
+        self.with(|blockers| blockers.membership = log_index);
+    }
+
+    /// Whether the members that openraft found at startup may be outdated.
+    pub(crate) fn blocks_elections(&self) -> bool {
+        self.with(|blockers| blockers.membership.is_some())
     }
 
     /// The damaged entry that a follower needs.
@@ -97,7 +108,12 @@ impl Blockers {
                 "entry {log_index} is damaged in this node's log; queue offsets cannot be assigned until \
                  it is fetched from another node"
             )),
-            (None, None, None) => None,
+            (None, None, None) => blockers.membership.map(|log_index| {
+                format!(
+                    "entry {log_index} is damaged in this node's log; the node does not campaign until it is \
+                     fetched from another node"
+                )
+            }),
         })
     }
 }

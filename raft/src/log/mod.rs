@@ -7,4 +7,4 @@ pub(crate) mod log_store;
 pub(crate) mod restore_mark;
 mod roster_file;
 mod slot;
-mod verified_read;
+pub(crate) mod verified_read;

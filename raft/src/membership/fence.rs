@@ -12,6 +12,9 @@
 //!    campaign if it has that entry itself. This rule lets a group recover when all of its nodes are fenced,
 //!    which includes its very first start.
 //!
+//! A node that truncated committed entries at a hole reports, and requires, the last of them as if it still
+//! had it. If no node has that entry, nobody is elected until an operator accepts the loss.
+//!
 //! A node whose directory is not [`DirectoryState::Intact`] has lost its votes too. One of them may have
 //! elected a newer leader than the one it follows, and that leader may have committed entries that only the
 //! two of them had. So for such a node, rule 1 applies only after rule 2 holds, and it does not bootstrap a
@@ -119,6 +122,8 @@ pub(crate) struct FenceInputs<'a> {
     pub(crate) may_bootstrap: bool,
     /// Whether the operator has allowed this node to proceed without the missing members.
     pub(crate) is_forced: bool,
+    /// The last committed entry that recovery truncated from this node's log.
+    pub(crate) truncated_commit: Option<LogPoint>,
     pub(crate) voters: &'a BTreeSet<NodeId>,
     pub(crate) reports: &'a BTreeMap<NodeId, PeerReport>,
 }
@@ -156,9 +161,9 @@ pub(crate) fn decide(inputs: &FenceInputs<'_>) -> FenceDecision {
     if groups.len() > 1 {
         return FenceDecision::ConflictingGroups(groups);
     }
-    let none = (None, 0);
+    let own = (inputs.truncated_commit, 0);
     let (last, term) =
-        voter_reports().fold(none, |(last, term), report| (report.last.max(last), report.term.max(term)));
+        voter_reports().fold(own, |(last, term), report| (report.last.max(last), report.term.max(term)));
     let fence = Fence::Above { last, term };
     let founder = founder(voters.iter().copied());
     let is_founder = inputs.may_bootstrap && (inputs.is_forced || founder == Some(own_id));
@@ -241,6 +246,7 @@ mod tests {
     ) -> FenceDecision {
         let (voters, reports) = (BTreeSet::from([1, 2, 3]), reports.iter().cloned().collect());
         decide(&FenceInputs {
+            truncated_commit: None,
             own_id,
             group_id: None,
             may_bootstrap,
@@ -292,6 +298,7 @@ mod tests {
         );
         let (voters, reports) = (BTreeSet::new(), BTreeMap::new());
         let inputs = FenceInputs {
+            truncated_commit: None,
             own_id: 1,
             group_id: None,
             may_bootstrap: true,
@@ -338,6 +345,7 @@ mod tests {
             let (voters, reports) = (BTreeSet::from([1, 2, 3]), reports.iter().cloned().collect());
             let group_id = Some(GroupId(7));
             decide(&FenceInputs {
+                truncated_commit: None,
                 own_id: 1,
                 group_id,
                 may_bootstrap: true,

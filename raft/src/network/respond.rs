@@ -205,7 +205,8 @@ impl Responder {
     }
 
     /// The entry that a fenced node must require of a candidate. A learner leaves out its uncommitted entries:
-    /// it cannot campaign, so if no voter had them, nobody could be elected.
+    /// it cannot campaign, so if no voter had them, nobody could be elected. Committed entries that recovery
+    /// truncated still count.
     fn last_to_report(&self) -> Option<LogPoint> {
         let (own_id, last) = (self.network.node, self.reader.last());
         let is_being_added = self.network.roster().is_adding(own_id);
@@ -219,7 +220,9 @@ impl Responder {
                 // A former voter is not a learner: it may still lead, and commit its last entries.
                 && (is_being_added || membership.get_node(&own_id).is_some())
         };
-        if is_learner && !is_active("learner-reports-tail") { self.reader.committed().or(last) } else { last }
+        let omits_tail = is_learner && !is_active("learner-reports-tail");
+        let present = if omits_tail { self.reader.committed().or(last) } else { last };
+        present.max(self.reader.truncated_commit().map(|truncated| truncated.committed))
     }
 
     /// Confirms that the caller is being added and is not a voter yet. The quorum is consulted after the

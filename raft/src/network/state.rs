@@ -369,6 +369,14 @@ impl Network {
         self.files.upgrade()?.blockers().describe()
     }
 
+    /// Whether this node may campaign when its election timer expires.
+    pub(crate) fn may_campaign(&self) -> bool {
+        let Some(files) = self.files.upgrade() else { return false };
+        self.fence().admits(u64::MAX, files.reader().last())
+            && !self.is_halted()
+            && !files.blockers().blocks_elections()
+    }
+
     /// Marks this node as halted for the rest of the process's life.
     pub(crate) fn set_halted(&self) {
         self.is_halted.store(true, Ordering::Relaxed);

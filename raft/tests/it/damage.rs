@@ -2,6 +2,7 @@
 //! so these tests perform them.
 
 use raft::NodeId;
+use store::EntryKind;
 
 use crate::disk::{TestDisk, change_byte};
 use crate::group::{Group, wait_for};
@@ -12,17 +13,35 @@ fn corrupt(group: &Group, id: NodeId, offset: u64, byte: u64) {
     change_byte(&path, offset % (1 << 20) + byte);
 }
 
-fn entry_offset(group: &Group, id: NodeId, log_index: u64) -> u64 {
+/// Corrupts an entry's magic number and checksum, so that recovery cannot reconstruct its header.
+pub fn corrupt_header(group: &Group, id: NodeId, offset: u64) {
+    [1, 9].into_iter().for_each(|byte| corrupt(group, id, offset, byte));
+}
+
+pub fn entry_offset(group: &Group, id: NodeId, log_index: u64) -> u64 {
     group.node(id).log().position(log_index).unwrap().unwrap().offset.0
 }
 
 /// Repairs all known damage on `id` with entries from `from`.
-fn repair(group: &Group, id: NodeId, from: NodeId) {
+pub fn repair(group: &Group, id: NodeId, from: NodeId) {
     let (log, other) = (group.node(id).log(), group.node(from).log());
     for damage in log.damage() {
         let intact = other.read_intact(damage.range.first_index, damage.range.next_index);
         assert_eq!(log.repair(&damage.range, &intact).unwrap(), [], "{damage:?}");
     }
+}
+
+/// Waits until a node's log has at least `count` membership entries, and returns their indexes.
+pub async fn wait_for_memberships(group: &Group, id: NodeId, count: usize) -> Vec<u64> {
+    let log = group.node(id).log();
+    wait_for("the membership entries", || {
+        let end = log.last().map_or(0, |last| last.log_index + 1);
+        let headers = log.entries(0..end, u64::MAX).unwrap().into_iter().map(|entry| entry.header);
+        let memberships = headers.filter(|header| header.kind == EntryKind::Membership);
+        let indexes: Vec<_> = memberships.map(|header| header.log_index).collect();
+        if indexes.len() >= count { Ok(indexes) } else { Err(indexes) }
+    })
+    .await
 }
 
 async fn write_commands(group: &Group, count: u32) {
@@ -142,6 +161,29 @@ async fn a_node_that_starts_with_a_hole_resumes_applying_after_the_repair() {
     }
 }
 
+/// Regression test: the intact entries before the hole were taken for damaged, so the node forgot the members
+/// and never campaigned again.
+#[tokio::test]
+async fn a_node_that_starts_with_damaged_headers_remains_a_voter() {
+    let mut group = Group::start(3);
+    let victim = group.leader().await;
+    wait_for_memberships(&group, victim, 2).await;
+    write_commands(&group, 10).await;
+    let commands = group.settle().await.commands;
+    let offsets = [4, 5].map(|n| entry_offset(&group, victim, commands[n].0));
+    group.crash(victim).await;
+    offsets.into_iter().for_each(|offset| corrupt_header(&group, victim, offset));
+    group.start_node(victim);
+    wait_for("the voters", || {
+        let view = group.view(victim);
+        if view.voters == [1, 2, 3] { Ok(()) } else { Err(view) }
+    })
+    .await;
+    repair(&group, victim, victim % 3 + 1);
+    group.command("after").await;
+    assert_eq!(group.settle().await.commands.len(), 11);
+}
+
 /// A checkpoint that cannot be written is reported and retried, and the partial file is ignored.
 #[tokio::test]
 async fn a_failed_checkpoint_is_reported_and_retried_and_never_partly_used() {
@@ -217,4 +259,52 @@ async fn a_node_whose_first_entries_are_damaged_starts_and_stops() {
     .await;
     group.command("after").await;
     group.settle().await;
+}
+
+/// Crashes a group after ten commands, and corrupts an earlier membership entry on `victims`. Recovery cannot
+/// keep such a hole, so it truncates the commands too.
+async fn group_with_truncated_logs(victims: &[NodeId]) -> Group {
+    let mut group = Group::start(3);
+    let leader = group.leader().await;
+    // The second one records the members' addresses.
+    let membership = wait_for_memberships(&group, leader, 2).await[1];
+    write_commands(&group, 10).await;
+    group.settle().await;
+    let offset = entry_offset(&group, leader, membership);
+    for id in 1..=3 {
+        group.crash(id).await;
+    }
+    victims.iter().for_each(|id| corrupt(&group, *id, offset, 60));
+    (1..=3).for_each(|id| group.start_node(id));
+    group
+}
+
+#[tokio::test]
+async fn truncated_logs_are_refilled_from_the_only_intact_one() {
+    let group = group_with_truncated_logs(&[1, 2]).await;
+    group.command("after").await;
+    assert_eq!(group.settle().await.commands.len(), 11);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_group_whose_logs_were_all_truncated_waits_until_the_loss_is_accepted() {
+    let mut group = group_with_truncated_logs(&[1, 2, 3]).await;
+    let file = |group: &Group, id| group.dir(id).join("commitlog/truncated");
+    let has_alarm = |id| {
+        let (view, path) = (group.view(id), file(&group, id).display().to_string());
+        assert!(!view.is_leader(), "a leader was elected without the commands");
+        view.alarms.iter().any(|alarm| alarm.contains(&path))
+    };
+    let is_stuck = || (1..=3).map(has_alarm).eq([true; 3]).then_some(()).ok_or_else(|| group.view(1));
+    wait_for("the alarm", is_stuck).await;
+
+    for id in 1..=3 {
+        group.crash(id).await;
+        std::fs::remove_file(file(&group, id)).unwrap();
+    }
+    (1..=3).for_each(|id| group.start_node(id));
+    group.command("after").await;
+    group.settle().await;
+    assert_eq!(group.recorder(1).commands(), [b"after"]);
 }

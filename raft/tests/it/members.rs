@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use raft::{ChangeError, MemberChange, NodeId, PlanStatus, Refusal};
 
+use crate::damage::{corrupt_header, entry_offset, repair, wait_for_memberships};
 use crate::group::{Group, wait_for};
 
 /// A spare node whose settings differ from the group's.
@@ -171,4 +172,69 @@ async fn a_group_whose_learner_has_the_only_copy_waits_until_that_copy_is_given_
     group.command("third").await;
     group.settle().await;
     assert_eq!(group.recorder(4).commands(), [b"first", b"third"]);
+}
+
+/// Raft reads the membership from the log only at startup, and cannot see into a hole.
+#[tokio::test]
+async fn a_node_halts_until_its_restart_if_a_hole_hid_a_change_of_members() {
+    let mut group = group_with_spares(4).await;
+    let leader = group.leader().await;
+    let victim = leader % 3 + 1;
+    let before = wait_for_memberships(&group, leader, 2).await.len();
+    group.start_node(4);
+    carry_out(&group, &MemberChange::Add { node: 4, addr: addr(&group, 4) }).await;
+    // One entry adds the learner, two promote it, and one records its address.
+    let memberships = wait_for_memberships(&group, victim, before + 4).await;
+    group.command("second").await;
+    group.settle().await;
+    let hole = memberships[before]..=*memberships.last().unwrap();
+    let offsets: Vec<_> = hole.map(|log_index| entry_offset(&group, victim, log_index)).collect();
+    group.crash(victim).await;
+    offsets.into_iter().for_each(|offset| corrupt_header(&group, victim, offset));
+    group.start_node(victim);
+    // The hole is kept only if the leader has not changed within it.
+    if !group.node(victim).log().damage().is_empty() {
+        repair(&group, victim, group.leader().await);
+        let halted =
+            wait_for("the halt", || group.view(victim).halted.ok_or_else(|| group.view(victim))).await;
+        assert!(halted.contains("restart this node"), "{halted}");
+        group.crash(victim).await;
+        group.start_node(victim);
+    }
+    group.command("third").await;
+    assert_eq!(group.settle().await.commands.len(), 3);
+    assert_eq!(group.view(victim).voters, [1, 2, 3, 4]);
+}
+
+/// Only the damaged node's log is long enough to win, so the group waits for the repair and for nothing else.
+#[tokio::test]
+async fn a_node_with_a_hole_campaigns_during_a_change_of_members_only_after_the_repair() {
+    let mut group = group_with_spares(4).await;
+    let leader = group.leader().await;
+    let (lagging, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let before = wait_for_memberships(&group, leader, 2).await.len();
+    group.start_node(4);
+    group.node(4).set_unfit(Some("it must remain a learner".into()));
+    let add = MemberChange::Add { node: 4, addr: addr(&group, 4) };
+    group.node(leader).begin_change(&add, false).await.unwrap();
+    // One entry adds the learner, and one records its address.
+    wait_for_memberships(&group, leader, before + 2).await;
+    for command in ["damaged", "damaged too", "intact"] {
+        group.command(command).await;
+    }
+    let commands = group.settle().await.commands;
+    let offsets = [1, 2].map(|n| entry_offset(&group, other, commands[n].0));
+    group.crash(lagging).await;
+    group.command("last").await;
+    for id in [4, leader, other] {
+        group.crash(id).await;
+    }
+    offsets.into_iter().for_each(|offset| corrupt_header(&group, other, offset));
+    [other, lagging].into_iter().for_each(|id| group.start_node(id));
+    let term = group.view(other).term;
+    let is_elected = wait_for("an election", || (group.view(other).term > term).then_some(()).ok_or(()));
+    assert!(tokio::time::timeout(Duration::from_secs(2), is_elected).await.is_err(), "it campaigned");
+    repair(&group, other, lagging);
+    group.command("after").await;
+    assert_eq!(group.recorder(other).commands().len(), 6);
 }

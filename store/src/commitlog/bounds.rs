@@ -34,7 +34,12 @@ impl CommitLog {
         let appended = self.appended();
         self.flusher.flush_and_wait(appended)?;
         let reader = self.reader();
-        let position = reader.start_offset_of(first_dropped).map_err(io::Error::other)?;
+        let position = reader.start_offset_of(first_dropped).map_err(|error| {
+            io::Error::other(format!(
+                "cannot truncate the log at entry {first_dropped}, whose start is unreadable: {error}. If this \
+                 repeats and the other nodes are healthy, empty this node's directory"
+            ))
+        })?;
         let end = position.expect("the first dropped entry exists");
         // If the first dropped entry starts a segment, the filler before it must go too, so the log ends
         // where the previous entry does.
@@ -266,7 +271,7 @@ impl CommitLog {
 
 impl LogState {
     /// Returns the newest entry before `log_index` whose end offset is known without I/O, and that offset.
-    fn known_end_below(&self, log_index: u64) -> Option<(LogPoint, u64)> {
+    pub(super) fn known_end_below(&self, log_index: u64) -> Option<(LogPoint, u64)> {
         let at = self.segment_of(log_index)?;
         let index = &self.segments[at].index;
         let start = index.start_at(index.start_of(log_index).offset)?;

@@ -135,16 +135,16 @@ impl LogState {
 impl LogReader {
     /// Lists the known damage, oldest first.
     pub fn damage(&self) -> Vec<Damage> {
-        let info: Vec<_> =
-            self.shared.damage.lock().iter().map(|(range, info)| (*range, info.clone())).collect();
-        let (present, gone): (Vec<_>, Vec<_>) =
-            info.into_iter().partition(|(range, _)| self.shared.has_range(range));
-        let mut damage = self.shared.damage.lock();
-        for (range, _) in gone {
-            damage.remove(&range); // purged, truncated, or its bounds changed
+        let known = || -> Vec<_> {
+            self.shared.damage.lock().iter().map(|(range, info)| (*range, info.clone())).collect()
+        };
+        for (range, info) in known().into_iter().filter(|(range, _)| !self.shared.has_range(range)) {
+            self.shared.damage.lock().remove(&range);
+            // Unless it was purged or truncated, sealing its segment has changed its bounds.
+            self.shared.report_damage(range.start.0, &info.reason);
         }
         let damage = |(range, DamageInfo { reason, is_lost })| Damage { range, reason, is_lost };
-        present.into_iter().map(damage).collect()
+        known().into_iter().filter(|(range, _)| self.shared.has_range(range)).map(damage).collect()
     }
 
     /// Returns the first log index at or after `log_index` that is in a damaged range.

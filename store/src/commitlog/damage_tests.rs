@@ -111,6 +111,78 @@ fn reopen_with_peers(disk: &SimDisk) -> Result<(CommitLog, Recovery), OpenError>
     )
 }
 
+/// The disk of a killed log with one entry for each of `terms`, committed up to entry 3, in which entries 2 to 4
+/// form a hole.
+fn with_hole(terms: [u64; 5]) -> SimDisk {
+    let disk = SimDisk::new();
+    let (platform, _) = platform(Arc::new(disk.clone()));
+    let (mut log, ..) = open(&platform, SYNC).unwrap();
+    for (log_index, term) in (1..).zip(terms) {
+        log.append(draft(command(log_index, term, b"oar")), ignore()).unwrap();
+    }
+    log.set_committed(3).unwrap();
+    let offsets = [2, 3, 4].map(|log_index| stored(&log, log_index).0);
+    drop(log);
+    let disk = disk.kill(0);
+    for offset in offsets {
+        // The magic number and the checksum.
+        [1, 9].into_iter().for_each(|at| disk.corrupt(&segment_path(0), offset as usize + at));
+    }
+    disk
+}
+
+#[test]
+fn log_opens_with_its_commit_point_in_a_hole() {
+    let (_, recovery) = reopen_with_peers(&with_hole([1; 5])).unwrap();
+    assert_eq!((recovery.last.unwrap().log_index, recovery.committed.unwrap().log_index), (5, 1));
+}
+
+#[test]
+fn truncation_within_a_hole_fails_and_keeps_the_log() {
+    let disk = with_hole([1; 5]);
+    let (mut log, _) = reopen_with_peers(&disk).unwrap();
+    let error = log.truncate_after(Some(3)).unwrap_err().to_string();
+    assert!(error.contains("empty this node's directory"), "{error}");
+    drop(log);
+    assert_eq!(reopen_with_peers(&disk.crash(0)).unwrap().1.last.unwrap().log_index, 5);
+}
+
+#[test]
+fn hole_stays_listed_when_its_segment_is_sealed() {
+    let (mut log, _) = reopen_with_peers(&with_hole([1; 5])).unwrap();
+    for log_index in 6..12 {
+        log.append(draft(command(log_index, 1, &[7; 1000])), ignore()).unwrap();
+    }
+    let reader = log.reader();
+    assert!(reader.sealed_end().0 > 0);
+    let missing: Vec<_> =
+        reader.damage().iter().flat_map(|damage| reader.missing_entries(&damage.range)).collect();
+    assert_eq!(missing, [(2, 5)]);
+}
+
+#[test]
+fn truncated_commit_point_is_kept_until_the_fence_is_lifted() {
+    // A hole that spans two terms cannot be kept.
+    let mut disk = with_hole([1, 1, 2, 2, 2]);
+    let path = Path::new("/log/truncated");
+    for seed in 0..2 {
+        let (log, recovery) = reopen_with_peers(&disk).unwrap();
+        assert_eq!(recovery.last.unwrap().log_index, 1);
+        let truncated = log.reader().truncated_commit().unwrap();
+        assert_eq!((truncated.committed.term, truncated.committed.log_index, &*truncated.path), (2, 3, path));
+        drop(log);
+        disk = disk.crash(seed);
+    }
+    let (mut log, _) = reopen_with_peers(&disk).unwrap();
+    for (log_index, term) in [(2, 1), (3, 2)] {
+        assert!(log.reader().truncated_commit().is_some());
+        log.append(draft(command(log_index, term, b"oar")), ignore()).unwrap();
+    }
+    assert_eq!(log.reader().truncated_commit(), None);
+    log.lift_fence().unwrap();
+    assert!(!disk.crash(2).exists(path));
+}
+
 /// `ends` is written without a sync, so after a power loss it can be arbitrarily stale.
 #[test]
 fn bad_entry_below_the_durable_mark_is_a_hole() {

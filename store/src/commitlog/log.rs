@@ -16,6 +16,7 @@ use super::rebuild_offsets::OffsetRebuild;
 use super::records::{self, EndsRecord, PurgeRecord, RunRecord};
 use super::seal::Sealer;
 use super::shared::Shared;
+use super::truncated_commit;
 use super::zero_fill::ZeroFill;
 use crate::FlushMode;
 use crate::LogPoint;
@@ -66,7 +67,7 @@ impl CommitLog {
     /// offsets. Used when a newer leader overwrites them. The truncation is durable on return.
     ///
     /// # Errors
-    /// If the disk fails, which stops the log.
+    /// If the disk fails, or the first entry to remove is inside a hole. Either stops the log.
     ///
     /// # Panics
     /// If a committed entry would be removed.
@@ -156,6 +157,7 @@ impl CommitLog {
         if !self.run.may_have_lost_data {
             return Ok(());
         }
+        truncated_commit::clear(&self.shared, &self.options.dir)?;
         let run = RunRecord { may_have_lost_data: false, ..self.run.clone() };
         records::write(&mut self.run_slot, &run, true)?;
         self.run = run;

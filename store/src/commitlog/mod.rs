@@ -41,6 +41,7 @@ mod shared;
 mod store_time;
 #[cfg(test)]
 mod tests;
+mod truncated_commit;
 mod zero_fill;
 
 pub use damage::Damage;
@@ -51,7 +52,7 @@ pub use flush::FlushCallback;
 pub use layout::{ENTRY_HEADER_BYTES, EntryError, EntryHeader, EntryKind, LAYOUT_VERSION};
 pub use log::CommitLog;
 pub use log_range::{LogRange, LogRangeError};
-pub use options::{FlushMode, LogOptions, Recovery, WorkerMode};
+pub use options::{FlushMode, LogOptions, Recovery, TruncatedCommit, WorkerMode};
 pub use positions::{Digest, EncodedEntries, EntryPosition, LogEnds, SegmentInfo};
 pub use prefix::PrefixLayout;
 pub use read::LogReader;

@@ -80,3 +80,12 @@ pub struct Recovery {
     /// or if a metadata file was damaged.
     pub may_have_lost_data: bool,
 }
+
+/// The commit point that a log had before recovery truncated it at a hole.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TruncatedCommit {
+    /// The last entry that was known to be committed.
+    pub committed: LogPoint,
+    /// The file that records it.
+    pub path: PathBuf,
+}

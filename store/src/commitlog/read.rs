@@ -273,23 +273,24 @@ impl LogReader {
     }
 
     /// Returns consecutive entries from the start of `range`, up to about `bytes_max` bytes but at least one.
+    /// It stops before a damaged header.
     ///
     /// Entries of the same segment share one buffer. Uncommitted entries can change under the reader when a
     /// new leader overwrites them, so the caller must verify their checksums.
     ///
     /// # Errors
-    /// If the first entry is purged, or a segment cannot be read.
+    /// If the first entry is purged or cannot be read.
     pub fn entries(&self, range: Range<u64>, bytes_max: u64) -> Result<Vec<StoredEntry>, ReadError> {
         self.check_not_purged(range.start)?;
         let mut entries = Vec::new();
         let mut remaining = bytes_max;
         let mut next = range.start;
         while next < range.end && (entries.is_empty() || remaining > 0) {
-            let Some((headers, bytes)) =
-                self.read_contiguous(next..range.end, remaining, entries.is_empty())?
-            else {
-                break;
+            let read = match self.read_contiguous(next..range.end, remaining, entries.is_empty()) {
+                Err(error) if error.is_damage() && !entries.is_empty() => break,
+                read => read?,
             };
+            let Some((headers, bytes)) = read else { break };
             let start = headers[0].offset.0;
             entries.extend(headers.iter().map(|header| {
                 let at = (header.offset.0 - start) as usize;

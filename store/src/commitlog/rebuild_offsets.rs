@@ -65,12 +65,10 @@ impl OffsetRebuild {
         while next <= last.log_index {
             let entries = match reader.entries(next..last.log_index + 1, READ_BYTES) {
                 Ok(entries) => entries,
-                // The damage may come after intact entries of the same read.
                 Err(error) if error.is_damage() => {
-                    let log_index = reader.first_damaged(next).unwrap_or(next);
-                    tracing::debug!(log_index, %error, "failed to rebuild queue offsets");
+                    tracing::debug!(log_index = next, %error, "failed to rebuild queue offsets");
                     let source = EntryError::Magic { found: 0 };
-                    return Err(RebuildError::Damaged { log_index, source });
+                    return Err(RebuildError::Damaged { log_index: next, source });
                 }
                 Err(error) => return Err(RebuildError::Open(error.into())),
             };

@@ -73,6 +73,18 @@ impl RunRecord {
     }
 }
 
+/// The commit point of a log that was truncated below it. See [`super::truncated_commit`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct TruncatedRecord {
+    pub(super) committed: LogPoint,
+}
+
+impl Record for TruncatedRecord {
+    const KIND: u16 = 0x0110;
+    const NAME: &'static str = "log-truncated";
+    const BYTES_MAX: usize = ATOMIC_BYTES_MAX;
+}
+
 /// Reads the record in a slot file. Returns `None` if none was ever written.
 pub(super) fn read<R: Record>(slot: &SlotFile) -> io::Result<Option<R>> {
     if slot.value().is_empty() {
@@ -101,6 +113,7 @@ mod tests {
         let point = LogPoint { term: 3, log_index: 700 };
         golden(&[EndsRecord { committed: Some(point), flushed: 4096 }, EndsRecord::default()], &[]);
         golden(&[PurgeRecord { purged: Some(point), min: 1 << 30, is_resetting: true }], &[]);
+        golden(&[TruncatedRecord { committed: point }], &[]);
         let async_flush = FlushMode::Async { interval_ms: 500 };
         golden(&[RunRecord::at_startup("a boot".into(), async_flush, 1 << 30, true)], &[]);
     }

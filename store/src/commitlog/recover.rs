@@ -35,6 +35,7 @@ use super::rebuild_offsets::OffsetRebuild;
 use super::records::{self, RunRecord};
 use super::seal::Sealer;
 use super::shared::Shared;
+use super::truncated_commit;
 use super::zero_fill::ZeroFill;
 use crate::LogPoint;
 use crate::checkpoint::{Checkpoint, CheckpointKind, Checkpoints, SealState};
@@ -101,15 +102,25 @@ fn open(
     }
     metadata.finish_reset(&mut purge_slot, &mut ends_slot)?;
 
-    let raise =
-        || if may_have_lost_data { Ok(()) } else { raise_fence(&mut run_slot, run.as_ref(), &options) };
-    let mut trimmed = metadata.scan()?.trim(&metadata, raise)?;
+    let scanned = metadata.scan()?;
+    // After a power loss in `Async` mode, the entries above the checkpoint may be gone everywhere, which that
+    // mode accepts.
+    let committed = metadata.ends.committed.filter(|_| !has_lost_power).max(metadata.last_checkpointed);
+    let truncated = committed.filter(|committed| scanned.last < Some(*committed));
+    let record_loss = || {
+        if !may_have_lost_data {
+            raise_fence(&mut run_slot, run.as_ref(), &options)?;
+        }
+        truncated.map_or(Ok(()), |committed| truncated_commit::record(&*disk, &options.dir, committed))
+    };
+    let mut trimmed = scanned.trim(&metadata, record_loss)?;
     may_have_lost_data |= trimmed.has_lost_data();
     let (truncated_bytes, holes) = (trimmed.truncated_bytes(), trimmed.take_holes());
     let (state, mark_writer) = trimmed.into_state(&metadata, &mut ends_slot)?;
     let flushed = state.appended;
 
     let shared = Arc::new(Shared::new(disk, dir, options.segment_bytes, state, flushed, mark_writer));
+    *shared.truncated_commit.lock() = truncated_commit::read(&*shared.disk, &options.dir)?;
     let reader = LogReader { shared: Arc::clone(&shared) };
     for (offset, reason) in &holes {
         shared.report_damage(*offset, &reason.to_string());

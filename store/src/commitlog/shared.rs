@@ -12,6 +12,7 @@ use platform::{Disk, Histogram};
 
 use super::durable_mark::DurableMarkWriter;
 use super::log_range::{DamageInfo, LogRange};
+use super::options::TruncatedCommit;
 use super::recent::RecentEntries;
 use crate::LogPoint;
 use crate::log_index::SegmentIndex;
@@ -57,6 +58,8 @@ pub(super) struct Shared {
     pub(super) damage: Mutex<BTreeMap<LogRange, DamageInfo>>,
     /// Advances on every change to `damage`.
     pub(super) damage_generation: AtomicU64,
+    /// The contents of the `truncated` file.
+    pub(super) truncated_commit: Mutex<Option<TruncatedCommit>>,
     /// Number of ranges repaired so far.
     pub(super) repair_count: AtomicU64,
     /// Segment sync latencies, in microseconds.
@@ -118,6 +121,7 @@ impl Shared {
             last_stored_ms: Mutex::default(),
             damage: Mutex::default(),
             damage_generation: AtomicU64::new(0),
+            truncated_commit: Mutex::default(),
             repair_count: AtomicU64::new(0),
             mean_append_us: AtomicU64::new(0),
             sync_times: Histogram::new(&LATENCY_BUCKETS_US),

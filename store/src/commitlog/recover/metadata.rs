@@ -21,6 +21,7 @@ use super::super::error::OpenError;
 use super::super::error::io_at;
 use super::super::options::LogOptions;
 use super::super::records::{self, EndsRecord, PurgeRecord, RunRecord};
+use crate::LogPoint;
 use crate::checkpoint::{CheckpointKind, Checkpoints};
 use crate::segment::Segment;
 use crate::slot::SlotFile;
@@ -34,6 +35,8 @@ pub(in crate::commitlog) struct LogMetadata {
     pub(super) ends: EndsRecord,
     /// A local checkpoint proves that everything below this offset is durable.
     pub(in crate::commitlog) checkpointed: u64,
+    /// The last entry of that checkpoint.
+    pub(super) last_checkpointed: Option<LogPoint>,
     /// The machine has not rebooted since the last run, so the page cache has lost nothing.
     pub(in crate::commitlog) is_same_boot: bool,
     /// Truncated entries can be fetched from other nodes.
@@ -56,7 +59,8 @@ impl LogMetadata {
             segment_bytes: options.segment_bytes,
             purge: records::read(purge).map_err(io_at(purge.path()))?.unwrap_or_default(),
             ends: records::read(ends).map_err(io_at(ends.path()))?.unwrap_or_default(),
-            checkpointed: local.map(|info| info.next_offset.0).max().unwrap_or(0),
+            checkpointed: local.clone().map(|info| info.next_offset.0).max().unwrap_or(0),
+            last_checkpointed: local.map(|info| info.last).max(),
             is_same_boot: run.is_some_and(|run| run.boot_id == disk.boot_id()),
             has_peers: options.has_peers,
         })

@@ -39,7 +39,7 @@ pub(super) struct TrimmedLog {
 }
 
 impl ScannedLog {
-    /// Classifies the tail and clears it. `raise_fence` is called before any write that would hide a data
+    /// Classifies the tail and clears it. `record_loss` is called before any write that would hide a data
     /// loss, so that a second crash cannot lose the fence.
     ///
     /// # Errors
@@ -48,11 +48,11 @@ impl ScannedLog {
     pub(super) fn trim(
         self,
         metadata: &LogMetadata,
-        raise_fence: impl FnOnce() -> Result<(), OpenError>,
+        record_loss: impl FnOnce() -> Result<(), OpenError>,
     ) -> Result<TrimmedLog, OpenError> {
         let tail = metadata.classify_tail(&self)?;
         if tail == Tail::Hole {
-            raise_fence()?;
+            record_loss()?;
         }
         let truncated_bytes = self.clear_tail(metadata, tail)?;
         self.remove_later_files(metadata)?;
@@ -162,8 +162,17 @@ impl TrimmedLog {
             && let Some(point) = state.point(committed.log_index.min(last.log_index))
             && state.committed.is_none_or(|purged| purged.log_index < point.log_index)
         {
-            state.committed = Some(point);
-            state.committed_end = end_of(&state, point.log_index).map_err(io_at(&metadata.dir))?;
+            let known = match end_of(&state, point.log_index) {
+                Ok(end) => Some((point, end)),
+                // A header on the way is corrupt. The leader reports the commit point again.
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                    state.known_end_below(point.log_index)
+                }
+                Err(error) => return Err(io_at(&metadata.dir)(error)),
+            };
+            if let Some((point, end)) = known.filter(|(point, _)| state.committed < Some(*point)) {
+                (state.committed, state.committed_end) = (Some(point), end);
+            }
         }
         // The log may now end below its durable mark. Lower the mark first, as `truncate_at` does.
         let mark_writer = DurableMarkWriter::resume_after(mark);
