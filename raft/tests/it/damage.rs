@@ -1,6 +1,7 @@
 //! Log damage never stops a node, and blocked work resumes after a repair. Repairs are the application's job,
 //! so these tests perform them.
 
+use platform::{Disk, OsDisk};
 use raft::NodeId;
 use store::EntryKind;
 
@@ -15,7 +16,9 @@ fn corrupt(group: &Group, id: NodeId, offset: u64, byte: u64) {
 
 /// Corrupts an entry's magic number and checksum, so that recovery cannot reconstruct its header.
 pub fn corrupt_header(group: &Group, id: NodeId, offset: u64) {
-    [1, 9].into_iter().for_each(|byte| corrupt(group, id, offset, byte));
+    for byte in [1, 9] {
+        corrupt(group, id, offset, byte);
+    }
 }
 
 pub fn entry_offset(group: &Group, id: NodeId, log_index: u64) -> u64 {
@@ -172,7 +175,9 @@ async fn a_node_that_starts_with_damaged_headers_remains_a_voter() {
     let commands = group.settle().await.commands;
     let offsets = [4, 5].map(|n| entry_offset(&group, victim, commands[n].0));
     group.crash(victim).await;
-    offsets.into_iter().for_each(|offset| corrupt_header(&group, victim, offset));
+    for offset in offsets {
+        corrupt_header(&group, victim, offset);
+    }
     group.start_node(victim);
     wait_for("the voters", || {
         let view = group.view(victim);
@@ -274,7 +279,9 @@ async fn group_with_truncated_logs(victims: &[NodeId]) -> Group {
     for id in 1..=3 {
         group.crash(id).await;
     }
-    victims.iter().for_each(|id| corrupt(&group, *id, offset, 60));
+    for id in victims {
+        corrupt(&group, *id, offset, 60);
+    }
     (1..=3).for_each(|id| group.start_node(id));
     group
 }
@@ -301,7 +308,7 @@ async fn a_group_whose_logs_were_all_truncated_waits_until_the_loss_is_accepted(
 
     for id in 1..=3 {
         group.crash(id).await;
-        std::fs::remove_file(file(&group, id)).unwrap();
+        OsDisk.remove_file(&file(&group, id)).unwrap();
     }
     (1..=3).for_each(|id| group.start_node(id));
     group.command("after").await;

@@ -190,7 +190,9 @@ async fn a_node_halts_until_its_restart_if_a_hole_hid_a_change_of_members() {
     let hole = memberships[before]..=*memberships.last().unwrap();
     let offsets: Vec<_> = hole.map(|log_index| entry_offset(&group, victim, log_index)).collect();
     group.crash(victim).await;
-    offsets.into_iter().for_each(|offset| corrupt_header(&group, victim, offset));
+    for offset in offsets {
+        corrupt_header(&group, victim, offset);
+    }
     group.start_node(victim);
     // The hole is kept only if the leader has not changed within it.
     if !group.node(victim).log().damage().is_empty() {
@@ -229,8 +231,12 @@ async fn a_node_with_a_hole_campaigns_during_a_change_of_members_only_after_the_
     for id in [4, leader, other] {
         group.crash(id).await;
     }
-    offsets.into_iter().for_each(|offset| corrupt_header(&group, other, offset));
-    [other, lagging].into_iter().for_each(|id| group.start_node(id));
+    for offset in offsets {
+        corrupt_header(&group, other, offset);
+    }
+    for id in [other, lagging] {
+        group.start_node(id);
+    }
     let term = group.view(other).term;
     let is_elected = wait_for("an election", || (group.view(other).term > term).then_some(()).ok_or(()));
     assert!(tokio::time::timeout(Duration::from_secs(2), is_elected).await.is_err(), "it campaigned");

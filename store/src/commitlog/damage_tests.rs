@@ -126,7 +126,9 @@ fn with_hole(terms: [u64; 5]) -> SimDisk {
     let disk = disk.kill(0);
     for offset in offsets {
         // The magic number and the checksum.
-        [1, 9].into_iter().for_each(|at| disk.corrupt(&segment_path(0), offset as usize + at));
+        for at in [1, 9] {
+            disk.corrupt(&segment_path(0), offset as usize + at);
+        }
     }
     disk
 }
