@@ -177,6 +177,16 @@ async fn a_group_whose_learner_has_the_only_copy_waits_until_that_copy_is_given_
 /// Raft reads the membership from the log only at startup, and cannot see into a hole.
 #[tokio::test]
 async fn a_node_halts_until_its_restart_if_a_hole_hid_a_change_of_members() {
+    for _ in 0..3 {
+        if damage_a_change_of_members().await {
+            return;
+        }
+    }
+    panic!("recovery never kept the hole, so the halt was not tested");
+}
+
+/// Returns whether recovery kept the hole, which it does only if the leader has not changed within it.
+async fn damage_a_change_of_members() -> bool {
     let mut group = group_with_spares(4).await;
     let leader = group.leader().await;
     let victim = leader % 3 + 1;
@@ -194,8 +204,8 @@ async fn a_node_halts_until_its_restart_if_a_hole_hid_a_change_of_members() {
         corrupt_header(&group, victim, offset);
     }
     group.start_node(victim);
-    // The hole is kept only if the leader has not changed within it.
-    if !group.node(victim).log().damage().is_empty() {
+    let is_kept = !group.node(victim).log().damage().is_empty();
+    if is_kept {
         repair(&group, victim, group.leader().await);
         let halted =
             wait_for("the halt", || group.view(victim).halted.ok_or_else(|| group.view(victim))).await;
@@ -206,6 +216,7 @@ async fn a_node_halts_until_its_restart_if_a_hole_hid_a_change_of_members() {
     group.command("third").await;
     assert_eq!(group.settle().await.commands.len(), 3);
     assert_eq!(group.view(victim).voters, [1, 2, 3, 4]);
+    is_kept
 }
 
 /// Only the damaged node's log is long enough to win, so the group waits for the repair and for nothing else.
