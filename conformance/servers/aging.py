@@ -87,7 +87,7 @@ class Past(Processes):
 
     def found(self) -> None:
         """Starts a name server and the first members."""
-        conf = self.write_properties("namesrv", {"bindAddress": "127.0.0.1", "listenPort": self.namesrv.split(":")[1], "httpPort": 0,
+        conf = self.write_properties("namesrv", {"bindAddress": "127.0.0.1", "listenPort": self.namesrv.split(":")[1],
                                                  "kvConfigPath": self.directory / "kvConfig.json"})
         self.spawn("namesrv", [self.group.trireme, "namesrv", "-c", conf])
         for node in (members := ["n0", "n1", "n3"]):
