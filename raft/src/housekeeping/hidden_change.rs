@@ -64,7 +64,9 @@ impl HiddenChangeGuard {
                         "entry {log_index} changes the members, and was damaged at startup; restart this node"
                     )
                 }
-                Err(error) => format!("failed to read the repaired entries: {error}"),
+                Err(error) => format!(
+                    "failed to read the repaired entries: {error}; check the disk, and restart this node"
+                ),
             };
             error!(reason, "this node has stopped applying entries");
             let applied = self.raft.metrics().borrow_watched().last_applied;
