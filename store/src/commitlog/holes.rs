@@ -73,7 +73,10 @@ impl HoleAnalyzer<'_> {
         let Some((next, end)) = self.next_intact()? else {
             return match first_index {
                 Some(first_index) if self.header_ends_at(self.durable_end)? => {
-                    self.analyze_single_entry(first_index, self.durable_end, last_term)
+                    // No later entry bounds the term, so this one may have begun a new term.
+                    let is_same_term = u64_at(&self.raw_header()?, TERM_AT) == last_term;
+                    let resume = self.analyze_single_entry(first_index, self.durable_end, last_term)?;
+                    Ok(resume.filter(|resume| is_same_term || matches!(resume, Resume::Repaired(_))))
                 }
                 _ => Ok(None),
             };
