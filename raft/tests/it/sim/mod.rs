@@ -190,7 +190,7 @@ mod catches {
     #[test]
     #[ignore = "slow"]
     fn a_missing_directory_sync() {
-        mutant("lost-fsync-dir", Faults::Random, 0..100, 21, DIVERGED);
+        mutant("lost-fsync-dir", Faults::Random, 0..100, 21, "truncated possibly committed entries");
     }
 
     #[test]
