@@ -37,11 +37,11 @@ const EMPTY_GROUP_ALARM: &str = "no member of this group has any log entries: th
      bootstrapping. It will not be bootstrapped again automatically. Restore a store from a backup, or, to \
      start empty, stop every node, empty all store directories and start the nodes again";
 
-/// The alarm for a group that elects nobody after this node has truncated committed entries.
+/// The alarm for a group that elects nobody after this node has truncated possibly committed entries.
 fn truncation_alarm(truncated: &TruncatedCommit) -> String {
     format!(
-        "this node truncated committed entries up to {} at a damaged one, and no node that has them can be \
-         elected. If no other node has them, restore a backup. To continue without them, stop every node, \
+        "this node truncated possibly committed entries up to {} at a damaged one, and no node that has them \
+         can be elected. If no other node has them, restore a backup. To continue without them, stop every node, \
          delete {} and the same file on the other nodes, and start them again",
         truncated.committed,
         truncated.path.display()

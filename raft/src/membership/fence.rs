@@ -12,8 +12,9 @@
 //!    campaign if it has that entry itself. This rule lets a group recover when all of its nodes are fenced,
 //!    which includes its very first start.
 //!
-//! A node that truncated committed entries at a hole reports, and requires, the last of them as if it still
-//! had it. If no node has that entry, nobody is elected until an operator accepts the loss.
+//! A node that truncated entries at a hole reports, and requires, the last of them as if it still had it, since
+//! it may be committed. If no node has that entry, only a majority of unfenced nodes can elect a leader, until an
+//! operator accepts the loss.
 //!
 //! A node whose directory is not [`DirectoryState::Intact`] has lost its votes too. One of them may have
 //! elected a newer leader than the one it follows, and that leader may have committed entries that only the
@@ -122,7 +123,7 @@ pub(crate) struct FenceInputs<'a> {
     pub(crate) may_bootstrap: bool,
     /// Whether the operator has allowed this node to proceed without the missing members.
     pub(crate) is_forced: bool,
-    /// The last committed entry that recovery truncated from this node's log.
+    /// The last possibly committed entry that recovery truncated from this node's log.
     pub(crate) truncated_commit: Option<LogPoint>,
     pub(crate) voters: &'a BTreeSet<NodeId>,
     pub(crate) reports: &'a BTreeMap<NodeId, PeerReport>,

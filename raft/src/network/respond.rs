@@ -205,7 +205,7 @@ impl Responder {
     }
 
     /// The entry that a fenced node must require of a candidate. A learner leaves out its uncommitted entries:
-    /// it cannot campaign, so if no voter had them, nobody could be elected. Committed entries that recovery
+    /// it cannot campaign, so if no voter had them, nobody could be elected. Entries that recovery
     /// truncated still count.
     fn last_to_report(&self) -> Option<LogPoint> {
         let (own_id, last) = (self.network.node, self.reader.last());

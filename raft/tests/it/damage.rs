@@ -267,7 +267,8 @@ async fn a_node_whose_first_entries_are_damaged_starts_and_stops() {
 }
 
 /// Crashes a group after ten commands, and corrupts an earlier membership entry on `victims`. Recovery cannot
-/// keep such a hole, so it truncates the commands too.
+/// keep such a hole, so it truncates the commands too. The victims also forget their commit points, as they may
+/// in a power loss.
 async fn group_with_truncated_logs(victims: &[NodeId]) -> Group {
     let mut group = Group::start(3);
     let leader = group.leader().await;
@@ -276,11 +277,13 @@ async fn group_with_truncated_logs(victims: &[NodeId]) -> Group {
     write_commands(&group, 10).await;
     group.settle().await;
     let offset = entry_offset(&group, leader, membership);
-    for id in 1..=3 {
+    // The leader crashes last, so that no successor appends an entry.
+    for id in (1..=3).filter(|id| *id != leader).chain([leader]) {
         group.crash(id).await;
     }
     for id in victims {
         corrupt(&group, *id, offset, 60);
+        OsDisk.remove_file(&group.dir(*id).join("commitlog/ends")).unwrap();
     }
     (1..=3).for_each(|id| group.start_node(id));
     group

@@ -2,7 +2,7 @@
 //!
 //! A sector that an interrupted write did not reach is still blank. If no sector of a bad entry is blank, the
 //! write was complete, and may have been synced and acknowledged. The exception is a write over truncated
-//! entries, whose payloads can show through. Taking that for corruption costs only a needless fence.
+//! entries, whose payloads can show through. Taking that for corruption loses nothing, but fences the node.
 
 use std::io;
 use std::sync::Arc;

@@ -171,18 +171,45 @@ fn truncated_commit_point_is_kept_until_the_fence_is_lifted() {
         let (log, recovery) = reopen_with_peers(&disk).unwrap();
         assert_eq!(recovery.last.unwrap().log_index, 1);
         let truncated = log.reader().truncated_commit().unwrap();
-        assert_eq!((truncated.committed.term, truncated.committed.log_index, &*truncated.path), (2, 3, path));
+        assert_eq!((truncated.committed.term, truncated.committed.log_index, &*truncated.path), (2, 5, path));
         drop(log);
         disk = disk.crash(seed);
     }
     let (mut log, _) = reopen_with_peers(&disk).unwrap();
-    for (log_index, term) in [(2, 1), (3, 2)] {
+    for (log_index, term) in [(2, 1), (3, 2), (4, 2), (5, 2)] {
         assert!(log.reader().truncated_commit().is_some());
         log.append(draft(command(log_index, term, b"oar")), ignore()).unwrap();
     }
     assert_eq!(log.reader().truncated_commit(), None);
     log.lift_fence().unwrap();
     assert!(!disk.crash(2).exists(path));
+}
+
+#[test]
+fn truncated_entries_count_as_committed_without_a_saved_commit_point() {
+    let disk = SimDisk::new();
+    let (platform, _) = platform(Arc::new(disk.clone()));
+    let (mut log, ..) = open(&platform, SYNC).unwrap();
+    // With a term for each entry, no hole of two entries can be kept.
+    for log_index in 1..=12 {
+        log.append(draft(command(log_index, log_index, &[7; 800])), ignore()).unwrap();
+    }
+    let offsets: Vec<_> = (1..=12).map(|log_index| stored(&log, log_index).0).collect();
+    assert!(offsets[11] >= 2 * 4096);
+    drop(log);
+    // The hole is followed by other segments, by an entry in its own segment, and by nothing.
+    for (first, expected) in [(2, (12, 12)), (10, (12, 12)), (11, (10, 11))] {
+        let disk = disk.crash(0);
+        for offset in &offsets[first - 1..=first] {
+            for at in [1, 9] {
+                disk.corrupt(&segment_path(offset / 4096 * 4096), (offset % 4096) as usize + at);
+            }
+        }
+        let (log, recovery) = reopen_with_peers(&disk).unwrap();
+        assert_eq!(recovery.last.unwrap().log_index, first as u64 - 1);
+        let committed = log.reader().truncated_commit().unwrap().committed;
+        assert_eq!((committed.term, committed.log_index), expected, "hole at {first}");
+    }
 }
 
 /// `ends` is written without a sync, so after a power loss it can be arbitrarily stale.

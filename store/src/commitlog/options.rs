@@ -81,10 +81,10 @@ pub struct Recovery {
     pub may_have_lost_data: bool,
 }
 
-/// The commit point that a log had before recovery truncated it at a hole.
+/// The commit point that a log may have had before recovery truncated it at a hole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TruncatedCommit {
-    /// The last entry that was known to be committed.
+    /// The last truncated entry that may have been committed.
     pub committed: LogPoint,
     /// The file that records it.
     pub path: PathBuf,

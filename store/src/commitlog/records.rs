@@ -73,7 +73,7 @@ impl RunRecord {
     }
 }
 
-/// The commit point of a log that was truncated below it. See [`super::truncated_commit`].
+/// The possible commit point of a log that was truncated below it. See [`super::truncated_commit`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TruncatedRecord {
     pub(super) committed: LogPoint,

@@ -103,14 +103,15 @@ fn open(
     metadata.finish_reset(&mut purge_slot, &mut ends_slot)?;
 
     let scanned = metadata.scan()?;
-    // After a power loss in `Async` mode, the entries above the checkpoint may be gone everywhere, which that
-    // mode accepts.
-    let committed = metadata.ends.committed.filter(|_| !has_lost_power).max(metadata.last_checkpointed);
-    let truncated = committed.filter(|committed| scanned.last < Some(*committed));
-    let record_loss = || {
+    let last = scanned.last;
+    let record_loss = |last_truncated: Option<LogPoint>| {
         if !may_have_lost_data {
             raise_fence(&mut run_slot, run.as_ref(), &options)?;
         }
+        // After a power loss in `Async` mode, the entries above the checkpoint may be gone everywhere, which that
+        // mode accepts.
+        let committed = last_truncated.max(metadata.ends.committed).filter(|_| !has_lost_power);
+        let truncated = committed.max(metadata.last_checkpointed).filter(|committed| last < Some(*committed));
         truncated.map_or(Ok(()), |committed| truncated_commit::record(&*disk, &options.dir, committed))
     };
     let mut trimmed = scanned.trim(&metadata, record_loss)?;

@@ -203,6 +203,8 @@ pub(super) struct Leftover {
     pub(super) end: u64,
     /// The first intact entry that could be a later part of the same log.
     pub(super) later: Option<LogPoint>,
+    /// The highest such entry.
+    pub(super) latest: Option<LogPoint>,
     /// The number of intact entries, stale ones included.
     pub(super) intact_count: u32,
 }
@@ -226,8 +228,9 @@ pub(super) fn scan_past_end(
                 let Some(header) = intact_entry(segment, offset)? else { continue };
                 skip_to = header.end().0;
                 leftover.intact_count += 1;
-                if leftover.later.is_none() && may_come_after(last, header.point()) {
-                    leftover.later = Some(header.point());
+                if may_come_after(last, header.point()) {
+                    leftover.later.get_or_insert(header.point());
+                    leftover.latest = leftover.latest.max(Some(header.point()));
                 }
             }
         }

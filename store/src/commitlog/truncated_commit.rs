@@ -1,4 +1,6 @@
-//! The `truncated` file, which keeps the commit point of a log that recovery truncated at a hole.
+//! The `truncated` file, which keeps the possible commit point of a log that recovery truncated at a hole.
+//!
+//! That is its last known entry: a follower learns of a commit only after the producer, and `ends` is not synced.
 //!
 //! If every node with those entries truncates them, the longest remaining log would win an election, and the
 //! group would continue without acknowledged messages. The file lets Raft refuse that. It exists only until
@@ -52,7 +54,7 @@ pub(super) fn clear(shared: &Shared, dir: &Path) -> io::Result<()> {
 }
 
 impl LogReader {
-    /// The commit point that recovery truncated, unless the log has reached it again.
+    /// The possible commit point that recovery truncated, unless the log has reached it again.
     pub fn truncated_commit(&self) -> Option<TruncatedCommit> {
         let truncated = self.shared.truncated_commit.lock().clone();
         truncated.filter(|truncated| self.last() < Some(truncated.committed))

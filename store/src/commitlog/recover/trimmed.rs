@@ -40,7 +40,7 @@ pub(super) struct TrimmedLog {
 
 impl ScannedLog {
     /// Classifies the tail and clears it. `record_loss` is called before any write that would hide a data
-    /// loss, so that a second crash cannot lose the fence.
+    /// loss, so that a second crash cannot lose the fence. It gets the last entry known to be truncated.
     ///
     /// # Errors
     /// If the disk fails, or if possibly acknowledged data is missing and there are no peers. In the latter
@@ -48,11 +48,11 @@ impl ScannedLog {
     pub(super) fn trim(
         self,
         metadata: &LogMetadata,
-        record_loss: impl FnOnce() -> Result<(), OpenError>,
+        record_loss: impl FnOnce(Option<LogPoint>) -> Result<(), OpenError>,
     ) -> Result<TrimmedLog, OpenError> {
         let tail = metadata.classify_tail(&self)?;
         if tail == Tail::Hole {
-            record_loss()?;
+            record_loss(self.last_truncated(metadata))?;
         }
         let truncated_bytes = self.clear_tail(metadata, tail)?;
         self.remove_later_files(metadata)?;
@@ -66,6 +66,17 @@ impl ScannedLog {
             truncated_bytes,
             has_lost_data: tail == Tail::Hole,
         })
+    }
+
+    /// The last intact entry after a hole. If there is none, a lower bound for the entry that the hole begins with.
+    fn last_truncated(&self, metadata: &LogMetadata) -> Option<LogPoint> {
+        let current = self.segments.last().map(|part| part.segment.base());
+        // An unreadable segment is about to be deleted, and must not keep the node from starting.
+        let intact = current.iter().chain(&self.later_segments).rev().find_map(|base| {
+            let segment = metadata.open_segment(*base).ok()?;
+            scan_past_end(&segment, self.end.max(*base), u64::MAX, self.last).ok()?.latest
+        });
+        intact.or(self.last.map(|last| LogPoint { log_index: last.log_index + 1, ..last }))
     }
 
     /// Zeroes the rest of the last segment, and returns the number of bytes removed.
