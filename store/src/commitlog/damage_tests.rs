@@ -1,9 +1,10 @@
 //! Tests of a single log under corruption, a full disk and failed syncs.
 
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use platform::{Disk, OpenMode, OsDisk, Platform};
@@ -12,7 +13,7 @@ use super::tests::{SYNC, draft, fill, overwrite, reopen, segment_path, stored, w
 use super::*;
 use crate::CommitlogOffset;
 use crate::checkpoint::{CheckpointKind, Checkpoints, SealState};
-use crate::sim::SimDisk;
+use crate::sim::{HookedDisk, Operation, SimDisk};
 use crate::testing::{self, command, ignore, open, platform, unit, units};
 
 /// An older purge record would refer to deleted segments, and the log would fail to open.
@@ -102,7 +103,11 @@ fn segment_age_comes_from_its_last_message() {
 }
 
 fn reopen_with_peers(disk: &SimDisk) -> Result<(CommitLog, Recovery), OpenError> {
-    let (platform, _) = platform(Arc::new(disk.clone()));
+    open_with_peers(Arc::new(disk.clone()))
+}
+
+fn open_with_peers(disk: Arc<dyn Disk>) -> Result<(CommitLog, Recovery), OpenError> {
+    let (platform, _) = platform(disk);
     let mut checkpoints = Checkpoints::open(Arc::clone(&platform.disk), "/log/checkpoints")?;
     CommitLog::open(
         &platform,
@@ -185,8 +190,8 @@ fn truncated_commit_point_is_kept_until_the_fence_is_lifted() {
     assert!(!disk.crash(2).exists(path));
 }
 
-#[test]
-fn truncated_entries_count_as_committed_without_a_saved_commit_point() {
+/// Twelve uncommitted entries in three segments, with a hole at `first` and the next entry.
+fn disk_with_hole_at(first: usize) -> SimDisk {
     let disk = SimDisk::new();
     let (platform, _) = platform(Arc::new(disk.clone()));
     let (mut log, ..) = open(&platform, SYNC).unwrap();
@@ -195,20 +200,47 @@ fn truncated_entries_count_as_committed_without_a_saved_commit_point() {
         log.append(draft(command(log_index, log_index, &[7; 800])), ignore()).unwrap();
     }
     let offsets: Vec<_> = (1..=12).map(|log_index| stored(&log, log_index).0).collect();
-    assert!(offsets[11] >= 2 * 4096);
+    assert_eq!(offsets[11] / 4096, 2);
     drop(log);
+    let disk = disk.crash(0);
+    for offset in &offsets[first - 1..=first] {
+        for at in [1, 9] {
+            disk.corrupt(&segment_path(offset / 4096 * 4096), (offset % 4096) as usize + at);
+        }
+    }
+    disk
+}
+
+#[test]
+fn truncated_entries_count_as_committed_without_a_saved_commit_point() {
     // The hole is followed by other segments, by an entry in its own segment, and by nothing.
     for (first, expected) in [(2, (12, 12)), (10, (12, 12)), (11, (10, 11))] {
-        let disk = disk.crash(0);
-        for offset in &offsets[first - 1..=first] {
-            for at in [1, 9] {
-                disk.corrupt(&segment_path(offset / 4096 * 4096), (offset % 4096) as usize + at);
-            }
-        }
-        let (log, recovery) = reopen_with_peers(&disk).unwrap();
+        let (log, recovery) = reopen_with_peers(&disk_with_hole_at(first)).unwrap();
         assert_eq!(recovery.last.unwrap().log_index, first as u64 - 1);
         let committed = log.reader().truncated_commit().unwrap().committed;
         assert_eq!((committed.term, committed.log_index), expected, "hole at {first}");
+    }
+}
+
+#[test]
+fn read_error_after_a_hole_does_not_hide_truncated_entries() {
+    for failing in 0.. {
+        let (disk, reads) = (disk_with_hole_at(2), Arc::new(AtomicU64::new(0)));
+        let counter = Arc::clone(&reads);
+        let failing_disk = HookedDisk::new(disk.clone(), move |operation, path| {
+            let is_counted = operation == Operation::Read && path == segment_path(2 * 4096);
+            if is_counted && counter.fetch_add(1, Ordering::Relaxed) == failing {
+                return Err(io::Error::other("bad sector"));
+            }
+            Ok(())
+        });
+        let first_attempt = open_with_peers(Arc::new(failing_disk));
+        let (log, _) = first_attempt.or_else(|_| reopen_with_peers(&disk)).unwrap();
+        assert_eq!(log.reader().truncated_commit().unwrap().committed.log_index, 12, "read {failing}");
+        if reads.load(Ordering::Relaxed) <= failing {
+            assert!(failing > 0, "the segment was never read");
+            break;
+        }
     }
 }
 

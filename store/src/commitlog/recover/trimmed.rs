@@ -52,7 +52,7 @@ impl ScannedLog {
     ) -> Result<TrimmedLog, OpenError> {
         let tail = metadata.classify_tail(&self)?;
         if tail == Tail::Hole {
-            record_loss(self.last_truncated(metadata))?;
+            record_loss(self.last_truncated(metadata)?)?;
         }
         let truncated_bytes = self.clear_tail(metadata, tail)?;
         self.remove_later_files(metadata)?;
@@ -69,14 +69,16 @@ impl ScannedLog {
     }
 
     /// The last intact entry after a hole. If there is none, a lower bound for the entry that the hole begins with.
-    fn last_truncated(&self, metadata: &LogMetadata) -> Option<LogPoint> {
+    fn last_truncated(&self, metadata: &LogMetadata) -> Result<Option<LogPoint>, OpenError> {
         let current = self.segments.last().map(|part| part.segment.base());
-        // An unreadable segment is about to be deleted, and must not keep the node from starting.
-        let intact = current.iter().chain(&self.later_segments).rev().find_map(|base| {
-            let segment = metadata.open_segment(*base).ok()?;
-            scan_past_end(&segment, self.end.max(*base), u64::MAX, self.last).ok()?.latest
-        });
-        intact.or(self.last.map(|last| LogPoint { log_index: last.log_index + 1, ..last }))
+        for base in current.iter().chain(&self.later_segments).rev() {
+            let segment = metadata.open_segment(*base)?;
+            let found = scan_past_end(&segment, self.end.max(*base), u64::MAX, self.last);
+            if let Some(latest) = found.map_err(io_at(segment.path()))?.latest {
+                return Ok(Some(latest));
+            }
+        }
+        Ok(self.last.map(|last| LogPoint { log_index: last.log_index + 1, ..last }))
     }
 
     /// Zeroes the rest of the last segment, and returns the number of bytes removed.
