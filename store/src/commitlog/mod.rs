@@ -42,6 +42,8 @@ mod store_time;
 #[cfg(test)]
 mod tests;
 mod truncated_commit;
+#[cfg(test)]
+mod truncated_commit_tests;
 mod zero_fill;
 
 pub use damage::Damage;
