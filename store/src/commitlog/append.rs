@@ -2,11 +2,13 @@
 //! segment.
 
 use std::io::{self, IoSlice};
+use std::iter;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
+use super::corrupt_tail::has_blank_sector;
 use super::entry::verify_crc;
 use super::entry::{DraftEntry, PendingEntry, StoredEntry};
 use super::error::AppendError;
@@ -39,6 +41,8 @@ struct Batch {
     /// The log end after the last entry.
     end: u64,
     last: Option<LogPoint>,
+    /// Whether an entry fills a sector with zeros of its own.
+    has_blank_sector: bool,
 }
 
 /// The encoded form of one entry.
@@ -53,22 +57,16 @@ impl EntryBytes {
         if let Self::Sealed(bytes) = self {
             return bytes;
         }
-        let mut slices = Vec::new();
-        self.push_to(&mut slices);
-        slices.iter().map(|slice| &**slice).collect::<Vec<_>>().concat().into()
+        self.slices().collect::<Vec<_>>().concat().into()
     }
 
-    fn push_to<'a>(&'a self, slices: &mut Vec<IoSlice<'a>>) {
-        match self {
-            Self::Sealed(bytes) => slices.push(IoSlice::new(bytes)),
-            Self::Draft { header, parts, pad } => {
-                slices.push(IoSlice::new(header));
-                slices.extend(parts.iter().map(|part| IoSlice::new(part)));
-                if *pad > 0 {
-                    slices.push(IoSlice::new(&ZEROS[..*pad]));
-                }
-            }
-        }
+    /// Returns the entry's buffers in order.
+    fn slices(&self) -> impl Iterator<Item = &[u8]> {
+        let (first, parts, pad): (&[u8], &[BytesMut], _) = match self {
+            Self::Sealed(bytes) => (bytes, &[], 0),
+            Self::Draft { header, parts, pad } => (header, parts, *pad),
+        };
+        iter::once(first).chain(parts.iter().map(|part| &part[..])).chain((pad > 0).then(|| &ZEROS[..pad]))
     }
 }
 
@@ -144,6 +142,7 @@ impl CommitLog {
             rolled: Vec::new(),
             end: state.appended,
             last: state.last,
+            has_blank_sector: false,
         }
     }
 
@@ -179,6 +178,7 @@ impl CommitLog {
         }
         batch.end = header.end().0;
         batch.last = Some(header.point());
+        batch.has_blank_sector |= has_blank_sector(bytes_of_entry.slices(), offset);
         batch.headers.push(header);
         batch.encoded.push(bytes_of_entry);
         Ok(())
@@ -304,7 +304,7 @@ impl CommitLog {
                 start = header.offset.0;
             }
             assert!(header.offset.0 >= end, "entry at {} overlaps the one that ends at {end}", header.offset);
-            image.push_to(&mut slices);
+            slices.extend(image.slices().map(IoSlice::new));
             end = header.end().0;
         }
         write(&segment, start, &slices)?;
@@ -338,7 +338,7 @@ impl CommitLog {
 
     /// Makes the written entries visible to readers.
     fn publish(&mut self, batch: Batch) -> (Vec<EntryHeader>, FlushJob) {
-        let Batch { headers, encoded, rolled, end, last } = batch;
+        let Batch { headers, encoded, rolled, end, last, has_blank_sector } = batch;
         for (header, image) in headers.iter().zip(encoded) {
             if header.kind == EntryKind::Units && header.entry_bytes < recent::ENTRY_BYTES_MAX {
                 self.shared.recent.lock().push(StoredEntry { header: *header, bytes: image.into_bytes() });
@@ -371,7 +371,19 @@ impl CommitLog {
         self.maintenance.on_written(&tail, before, end);
         self.prepare_next(&tail, end);
         let needs_sync = self.options.flush == FlushMode::Sync;
-        (headers, FlushJob { written, started: None, end, needs_sync, done: None, error: None, sidecars })
+        (
+            headers,
+            FlushJob {
+                written,
+                started: None,
+                end,
+                has_blank_sector,
+                needs_sync,
+                done: None,
+                error: None,
+                sidecars,
+            },
+        )
     }
 }
 

@@ -37,6 +37,8 @@ pub(super) struct FlushJob {
     pub(super) started: Option<Duration>,
     /// The log end at submission.
     pub(super) end: u64,
+    /// Whether an appended entry fills a sector with zeros of its own.
+    pub(super) has_blank_sector: bool,
     /// Whether `done` waits for a sync.
     pub(super) needs_sync: bool,
     pub(super) done: Option<FlushCallback>,
@@ -64,6 +66,7 @@ impl Flusher {
             shared: Arc::clone(shared),
             clock: Arc::clone(clock),
             dirty: Vec::new(),
+            has_blank_sector: false,
             end: 0,
             sidecars: Vec::new(),
             unmarked: None,
@@ -119,6 +122,7 @@ impl FlushJob {
             written: Vec::new(),
             started: None,
             end,
+            has_blank_sector: false,
             needs_sync: true,
             done: Some(done),
             error: None,
@@ -198,6 +202,8 @@ pub(super) struct FlushState {
     shared: Arc<Shared>,
     clock: Arc<dyn Clock>,
     dirty: Vec<Arc<Segment>>,
+    /// Whether an entry that is not yet synced fills a sector with zeros of its own.
+    has_blank_sector: bool,
     end: u64,
     sidecars: Vec<(u64, Vec<u8>)>,
     /// The segment synced last, until a durable mark covers that sync.
@@ -214,6 +220,7 @@ impl FlushState {
                     self.dirty.push(segment);
                 }
             }
+            self.has_blank_sector |= job.has_blank_sector;
             self.end = job.end; // not the maximum: the log may have been truncated in between
             self.sidecars.append(&mut job.sidecars);
         }
@@ -243,6 +250,7 @@ impl FlushState {
             self.unmarked = Some(Arc::clone(tail));
             self.write_mark(&Arc::clone(tail));
         }
+        self.has_blank_sector = false;
         for segment in std::mem::take(&mut self.dirty) {
             self.sync_segment(&segment);
         }
@@ -272,7 +280,9 @@ impl FlushState {
         if self.shared.failure().is_some() {
             return;
         }
-        if let Err(error) = self.shared.mark_writer.write(segment, || self.shared.flushed()) {
+        if let Err(error) =
+            self.shared.mark_writer.write(segment, self.has_blank_sector, || self.shared.flushed())
+        {
             self.shared.fail(&format!("failed to write {}: {error}", segment.path().display()));
         }
     }

@@ -11,6 +11,8 @@ mod classify_tail;
 mod copy_tests;
 mod corrupt_tail;
 #[cfg(test)]
+mod corrupt_tail_tests;
+#[cfg(test)]
 mod crash_tests;
 mod damage;
 #[cfg(test)]

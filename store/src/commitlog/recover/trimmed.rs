@@ -192,7 +192,7 @@ impl TrimmedLog {
         if mark.is_some_and(|mark| mark.flushed > end) {
             let segment = &state.tail().segment;
             mark_writer
-                .write(segment, || end)
+                .write(segment, false, || end)
                 .and_then(|()| segment.sync())
                 .map_err(io_at(segment.path()))?;
         }

@@ -1,0 +1,139 @@
+//! Tests of recovery from a bad entry in the last batch, which no durable mark covers.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::damage_tests::reopen_with_peers;
+use super::tests::{SYNC, draft, fill, overwrite, segment_path, stored};
+use super::*;
+use crate::sim::SimDisk;
+use crate::testing::{command, ignore, open, platform};
+
+/// Returns a disk whose log ends with entry 4, which no durable mark covers, and the offsets of that entry. A
+/// sector boundary runs through its header.
+fn with_unmarked_entry() -> (SimDisk, Range<u64>) {
+    let disk = SimDisk::new();
+    let (platform, _) = platform(Arc::new(disk.clone()));
+    let (mut log, ..) = open(&platform, SYNC).unwrap();
+    fill(&mut log, 2, 2);
+    log.append(draft(command(3, 2, &[3; 136])), ignore()).unwrap();
+    log.append(draft(command(4, 2, &[4; 1_100])), ignore()).unwrap();
+    let (offset, bytes) = stored(&log, 4);
+    assert_eq!(offset, 488);
+    (disk, offset..offset + bytes.len() as u64)
+}
+
+/// The last index after recovery, and whether the node is fenced.
+fn recover(disk: &SimDisk) -> (u64, bool) {
+    let (_, recovery) = reopen_with_peers(disk).unwrap();
+    (recovery.last.unwrap().log_index, recovery.may_have_lost_data)
+}
+
+#[test]
+fn corrupt_entry_above_the_durable_mark_fences() {
+    let (disk, entry) = with_unmarked_entry();
+    for at in entry {
+        let disk = disk.crash(0);
+        disk.corrupt(&segment_path(0), at as usize);
+        assert_eq!(recover(&disk), (3, true), "byte {at}");
+    }
+}
+
+/// The log then ends before the previous segment's filler, which is intact.
+#[test]
+fn first_entry_of_a_segment_fences_only_if_it_is_corrupt() {
+    let disk = SimDisk::new();
+    let (platform, _) = platform(Arc::new(disk.clone()));
+    let (mut log, ..) = open(&platform, SYNC).unwrap();
+    for n in 1..=2 {
+        log.append(draft(command(n, 1, &[7; 3_000])), ignore()).unwrap();
+    }
+    assert_eq!(stored(&log, 2).0, 4096);
+    for at in [0, 20, 60, 3_000] {
+        let disk = disk.crash(0);
+        disk.corrupt(&segment_path(4096), at);
+        assert_eq!(recover(&disk), (1, true), "byte {at}");
+    }
+    let torn = disk.crash(0);
+    overwrite(&torn, 4096, 512, &[0; 512]);
+    assert_eq!(recover(&torn), (1, false));
+}
+
+#[test]
+fn corrupt_filler_above_the_durable_mark_fences() {
+    let (disk, entry) = with_unmarked_entry();
+    let filler = [layout::FILLER_MAGIC, 4096 - entry.end as u32].map(u32::to_be_bytes).concat();
+    for at in 0..filler.len() {
+        let disk = disk.crash(0);
+        overwrite(&disk, 0, entry.end, &filler);
+        disk.corrupt(&segment_path(0), entry.end as usize + at);
+        assert_eq!(recover(&disk), (4, true), "byte {at}");
+    }
+}
+
+/// A fence would keep two nodes from electing a leader after a power loss that the third did not survive.
+#[test]
+fn torn_entry_does_not_fence() {
+    let (disk, entry) = with_unmarked_entry();
+    let bounds = [entry.start, 512, 1_024, 1_536, entry.end];
+    for missing in 1..16 {
+        let disk = disk.crash(0);
+        for sector in (0..4).filter(|sector| missing & 1 << sector != 0) {
+            overwrite(&disk, 0, bounds[sector], &vec![0; (bounds[sector + 1] - bounds[sector]) as usize]);
+        }
+        assert_eq!(recover(&disk), (3, false), "without the sectors {missing:04b}");
+    }
+}
+
+#[test]
+fn payload_of_a_truncated_entry_does_not_fence() {
+    let disk = with_unmarked_entry().0.kill(0);
+    let (mut log, _) = reopen_with_peers(&disk).unwrap();
+    log.truncate_after(Some(3)).unwrap();
+    fill(&mut log, 3, 1);
+    assert_eq!(recover(&disk.crash(0)), (4, false));
+}
+
+/// Returns the disk of a log with one batch for each list of payloads, and the offsets of its last entry.
+fn with_batches(batches: &[&[&[u8]]]) -> (SimDisk, Range<u64>) {
+    let disk = SimDisk::new();
+    let (platform, _) = platform(Arc::new(disk.clone()));
+    let (mut log, ..) = open(&platform, SYNC).unwrap();
+    let mut last = 0;
+    for batch in batches {
+        let entries = batch.iter().flat_map(|payload| {
+            last += 1;
+            draft(command(last, 1, payload))
+        });
+        log.append(entries.collect(), ignore()).unwrap();
+    }
+    let (offset, bytes) = stored(&log, last);
+    (disk, offset..offset + bytes.len() as u64)
+}
+
+#[test]
+fn zeros_of_its_own_do_not_make_a_corrupt_entry_look_torn() {
+    // The entry starts at 400. It has a whole sector of zeros, 8 of them past a boundary, or a header that ends in 8.
+    let ends_in_zeros = [&[7; 64][..], &[0; 8]].concat();
+    for (first, payload) in [(352, &[0; 1_100][..]), (352, &ends_in_zeros), (424, &[])] {
+        let (disk, entry) = with_batches(&[&[&vec![1; first]], &[payload]]);
+        for at in entry {
+            let disk = disk.crash(0);
+            disk.corrupt(&segment_path(0), at as usize);
+            assert_eq!(recover(&disk), (1, true), "{} bytes, byte {at}", payload.len());
+        }
+    }
+}
+
+#[test]
+fn zeros_count_anywhere_in_the_last_batch_but_not_in_earlier_ones() {
+    let (zeros, sevens) = (&[0; 1_100][..], &[7; 1_100][..]);
+    let disk = with_batches(&[&[sevens], &[zeros, sevens]]).0.crash(0);
+    disk.corrupt(&segment_path(0), 1_300);
+    assert_eq!(recover(&disk), (1, true));
+
+    let (disk, entry) = with_batches(&[&[zeros], &[sevens]]);
+    let disk = disk.crash(0);
+    overwrite(&disk, 0, entry.start.next_multiple_of(512), &[0; 512]);
+    assert_eq!(recover(&disk), (1, false));
+}
