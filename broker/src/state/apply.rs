@@ -368,6 +368,9 @@ impl BrokerApply {
         }
         let retries = tables.retry_topics_deleted_by(change);
         let outcome = tables.apply(change);
+        if matches!(change, Change::SetProperties { .. }) && outcome == (Outcome::Done { changed: true }) {
+            self.refresh_properties(&tables);
+        }
         drop(tables);
         if let Change::Lock { now_ms, .. } = change {
             self.signals.lock_clock.observe(*now_ms);
@@ -377,9 +380,6 @@ impl BrokerApply {
         }
         for topic in &retries {
             self.truncate_topic_queues(topic);
-        }
-        if matches!(change, Change::SetProperties { .. }) && outcome == (Outcome::Done { changed: true }) {
-            self.refresh_properties();
         }
         if matches!(change, Change::PutTopics { .. } | Change::DeleteTopic { .. }) || !retries.is_empty() {
             self.signals.topics_changed.send_modify(|count| *count += 1);
@@ -412,8 +412,10 @@ impl BrokerApply {
 
     /// Reloads the replicated properties. They may include the broker permission, which name servers receive
     /// with the topics.
-    fn refresh_properties(&self) {
-        let tables = self.tables.read();
+    ///
+    /// The caller still holds the write lock. A name server applies each version of the topics only once, so a
+    /// registration must not pair the new version with the old permission.
+    fn refresh_properties(&self, tables: &Tables) {
         self.signals.live.refresh(tables.properties());
         self.signals.topics_changed.send_modify(|count| *count += 1);
         self.signals.access_changed.send_modify(|count| *count += 1);
@@ -430,8 +432,9 @@ impl BrokerApply {
             &tables.archive,
             self.tables.read().archive.queues().chain(tables.archive.queues()),
         );
-        *self.tables.write() = tables;
-        self.refresh_properties();
+        let mut current = self.tables.write();
+        *current = tables;
+        self.refresh_properties(&current);
     }
 
     fn clear(&self) -> Result<(), ApplyError> {

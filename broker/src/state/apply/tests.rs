@@ -160,3 +160,26 @@ fn invalid_effect_halts_before_its_entry_is_visible() {
         assert!(fixture.apply.tables.read().topic("U").is_none());
     }
 }
+
+/// A name server kept the old permission if a registration had read it together with the new version.
+#[test]
+fn permission_and_topic_version_change_together() {
+    let Fixture { apply, .. } = &Fixture::new();
+    let (tables, live) = (&apply.tables, &apply.signals.live);
+    let first = tables.read().topic_version().counter;
+    let permission_at = |counter: u64| if (counter - first).is_multiple_of(2) { 6 } else { 4 };
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut counter = first;
+            while counter < first + 100 {
+                let tables = tables.read();
+                counter = tables.topic_version().counter;
+                assert_eq!(live.current().identity.permission, permission_at(counter));
+            }
+        });
+        for counter in first + 1..=first + 100 {
+            let properties = [("brokerPermission".to_owned(), permission_at(counter).to_string())].into();
+            apply.apply_change(&Change::SetProperties { properties, now_ms: 1 });
+        }
+    });
+}
