@@ -41,6 +41,22 @@ fn pull(queue_offset: i64, hold: Duration) -> Command {
     })
 }
 
+/// Its responses to heartbeats, which would tell the leader what it lacks, all arrive too late.
+#[tokio::test]
+async fn a_distant_wiped_node_is_refilled_while_the_group_is_idle() {
+    let group = TestGroup::start("wiped-distant").await;
+    let leader = group.wait_for_convergence().await;
+    let (cluster, [wiped, _]) = (&group.cluster, group.followers(leader));
+    cluster.wait_until_idle().await;
+    cluster.kill(wiped).await.unwrap();
+    cluster.wipe(wiped).await.unwrap();
+    cluster.links().delay_one_way(wiped, leader, Duration::from_millis(100));
+    cluster.start_node(wiped).await.unwrap();
+    let is_refilled = async || cluster.status(wiped).await.ok().filter(|status| !status.fenced);
+    eventually("the fence to be lifted", WAIT_TIMEOUT, is_refilled).await;
+    group.cluster.finish().await.unwrap();
+}
+
 #[tokio::test]
 async fn a_wiped_node_rejects_clients_until_it_knows_the_users() {
     let group = TestGroup::start("wiped-enforce").await;

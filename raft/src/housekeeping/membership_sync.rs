@@ -1,5 +1,5 @@
 //! Membership upkeep on the leader: raises the group's feature level once every member supports a higher one,
-//! and keeps the members' addresses in the log up to date.
+//! keeps the members' addresses in the log up to date, and starts the refill of a member that has lost its log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use store::codec;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
+use crate::housekeeping::lost_log::LostLogs;
 use crate::housekeeping::member_changes::MemberChanges;
 use crate::membership::identity::DirectoryState;
 use crate::membership::level::{FeatureLevel, GroupChange, MEMBERS_HAVE_ADDRESSES};
@@ -48,6 +49,7 @@ pub(crate) struct MembershipSync {
 impl MembershipSync {
     /// Runs until the node stops.
     pub(crate) async fn run(mut self) {
+        let mut lost_logs = LostLogs::default();
         loop {
             // Also check when this node becomes the leader, and when a peer reports a new level, so that a
             // new group starts at the highest level that it supports.
@@ -74,6 +76,7 @@ impl MembershipSync {
             if ready {
                 self.raise_level(&membership, term).await;
                 self.publish_addresses().await;
+                self.probe_lost_logs(&mut lost_logs).await;
             }
         }
     }
@@ -130,6 +133,23 @@ impl MembershipSync {
         let written = self.raft.write(Proposed::Group(change)).with_leader(leader).await;
         if let Err(error) = written {
             debug!(%error, "failed to raise the feature level; retrying");
+        }
+    }
+
+    /// Writes a blank entry if a follower may have lost its log; see [`super::lost_log`].
+    async fn probe_lost_logs(&self, lost_logs: &mut LostLogs) {
+        let (now, mut is_due) = (self.network.platform.clock.monotonic(), false);
+        let view = self.views.borrow().clone();
+        for peer in &view.peers {
+            let (Some(health), Some(process)) = (&peer.health, self.network.peer(peer.id)) else { continue };
+            if health.is_caught_up {
+                lost_logs.clear(peer.id);
+            } else if peer.matched_index == Some(view.last_log_index) {
+                is_due |= lost_logs.suspect(peer.id, process.incarnation(), now);
+            }
+        }
+        if is_due && let Ok(Err(error)) = timeout(CHANGE_TIMEOUT, self.raft.write_blank()).await {
+            debug!(%error, "failed to write a blank entry; the next leader starts with one");
         }
     }
 

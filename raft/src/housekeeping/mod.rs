@@ -4,6 +4,7 @@ pub(crate) mod fence_task;
 pub(crate) mod finish_recovery;
 pub(crate) mod halt;
 pub(crate) mod hidden_change;
+mod lost_log;
 pub(crate) mod member_changes;
 pub(crate) mod membership_sync;
 pub(crate) mod peer_progress;

@@ -125,6 +125,11 @@ impl Peer {
         self.member.lock().clone()
     }
 
+    /// The incarnation from its last handshake.
+    pub(crate) fn incarnation(&self) -> Incarnation {
+        *self.incarnation.lock()
+    }
+
     /// The feature level from its last handshake, or 0 before the first.
     pub(crate) fn feature_level(&self) -> u16 {
         self.feature_level.load(Ordering::Relaxed)
