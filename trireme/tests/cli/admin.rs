@@ -421,6 +421,10 @@ fn as_mqadmin(admin: &Admin<'_>, leader: &str) {
             ),
             "1",
         ),
+        (
+            "{ mqadmin wipeWritePerm -b typo 2>&1 >/dev/null && echo 0; } | cut -d ' ' -f 1-7".to_owned(),
+            "warning: broker group typo is not registered\n0",
+        ),
         (format!("mqadmin queryCq -t {TOPIC} -q 0 -i 0 -c 1 | sed -n 's/^max: .*, min: //p'"), "0"),
         (
             format!(

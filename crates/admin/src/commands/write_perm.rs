@@ -60,7 +60,7 @@ impl AdminCommand for AddWritePerm {
     }
 }
 
-/// Fails if a name server changed no topic, unless it is `exempt`. `mqadmin` only prints the count of 0.
+/// Fails if a name server changed no topic, unless it is `exempt`. `mqadmin` only warns, since scripts expect it to succeed.
 fn report(
     context: &Context,
     broker: &str,
@@ -72,13 +72,16 @@ fn report(
         .filter(|(addr, count)| *count == 0 && !exempt.contains(&addr))
         .map(|(addr, _)| addr.as_str())
         .collect();
-    ensure!(
-        unaware.is_empty() || context.is_classic(),
-        "broker group {broker} is not registered at {}; changed the routes of {} of {} name servers",
-        unaware.join(", "),
-        counts.len() - unaware.len(),
-        counts.len()
-    );
+    if !unaware.is_empty() {
+        let problem = format!(
+            "broker group {broker} is not registered at {}; changed the routes of {} of {} name servers",
+            unaware.join(", "),
+            counts.len() - unaware.len(),
+            counts.len()
+        );
+        ensure!(context.is_classic(), problem);
+        eprintln!("warning: {problem}");
+    }
     let mut table =
         Table::new(&[("namesrv", "Name server"), ("topics", "Topics concerned"), ("brokerName", "Broker")]);
     for (addr, count) in counts {
