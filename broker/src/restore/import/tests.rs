@@ -131,11 +131,12 @@ impl OldStore {
             ..LogOptions::new(dir.join("commitlog"))
         };
         let (log, _) = CommitLog::open(&platform, options, &mut checkpoints).unwrap();
-        let mut topics = BTreeMap::<_, Vec<_>>::new();
+        let (mut topics, mut due_times_ms) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for entry in log.reader().entries(2..log.reader().last().unwrap().log_index + 1, u64::MAX).unwrap() {
             for view in
                 message::walk(&entry.units().unwrap()).map(|unit| unit.and_then(message::parse).unwrap())
             {
+                due_times_ms.extend((view.topic == TIMER_TOPIC).then(|| message::Timing::of(&view).due_ms));
                 let body = String::from_utf8_lossy(view.body).into_owned();
                 topics.entry(view.topic.to_owned()).or_default().push((
                     view.queue_offset,
@@ -144,7 +145,7 @@ impl OldStore {
                 ));
             }
         }
-        Ok(Imported { survey, topics })
+        Ok(Imported { survey, topics, due_times_ms })
     }
 
     fn error(&self) -> String {
@@ -156,6 +157,7 @@ struct Imported {
     survey: Survey,
     /// Each message's queue offset, body and store time.
     topics: BTreeMap<String, Vec<(i64, String, i64)>>,
+    due_times_ms: Vec<u64>,
 }
 
 impl Imported {
@@ -275,6 +277,7 @@ fn each_pending_message_is_imported_once() {
     let imported = store.import().unwrap();
     assert_eq!(imported.bodies(SCHEDULE_TOPIC), ["twin"]);
     assert_eq!(imported.bodies(TIMER_TOPIC), ["waiting", "rolled"]);
+    assert_eq!(imported.due_times_ms, [6_000; 2], "the end of their slot, so that none is early");
     assert_eq!(imported.bodies(HALF_TOPIC), ["open"]);
     assert_eq!(imported.bodies("%RETRY%G+T"), ["1", "retried"]);
     assert_eq!(imported.concerns(), []);

@@ -29,6 +29,8 @@ use crate::state::{self, AdvanceLogStart, Change, OffsetRow, PoppedQueue, TopicC
 const ENTRY_BYTES: usize = 48 << 10;
 /// Topics, groups or offsets in one entry.
 const ROWS_MAX: usize = 50;
+/// RocketMQ stores the start of a timer's slot, and delivers at its end. This is its default `timerPrecisionMs`, and the largest.
+const TIMER_SLOT_MS: u64 = 1_000;
 /// The concerns under which consumers may have seen messages that the import lacks.
 const LOST_END: [&str; 3] = ["unclean-stop", "torn-end", "follower"];
 
@@ -193,7 +195,9 @@ impl Writer<'_> {
         let mut text = view.properties.clone().into_owned();
         match view.topic {
             names::TIMER_TOPIC => {
-                let enqueued_ms = self.store.source.now_ms.min(Timing::of(view).due_ms);
+                let due_ms = Timing::of(view).due_ms + TIMER_SLOT_MS;
+                let enqueued_ms = self.store.source.now_ms.min(due_ms);
+                properties::set(&mut text, properties::TIMER_OUT_MS, &due_ms.to_string());
                 properties::remove(&mut text, properties::TIMER_DEQUEUE_MS);
                 properties::set(&mut text, properties::TIMER_ENQUEUE_MS, &enqueued_ms.to_string());
             }
