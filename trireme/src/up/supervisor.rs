@@ -184,7 +184,10 @@ impl Supervisor {
     fn write_state(&self) {
         let written = state::write(&*self.platform.disk, &self.plan, &self.pids(), self.proxy_pid());
         if let Err(error) = written {
-            self.warn(&format!("cannot write {}: {error}", self.plan.dir.join("up.json").display()));
+            let path = self.plan.dir.join("up.json");
+            self.warn(&format!("cannot write {}: {error}", path.display()));
+            // A script could signal the old process ids. The file may not exist.
+            let _ = self.platform.disk.remove_file(&path);
         }
     }
 

@@ -64,8 +64,10 @@ fn up_restarts_on_a_full_volume() {
         ./trireme ready --port 30903 --wait 60
         kill $! && wait $!
         fails dd if=/dev/zero of=volume/filler bs=64k
+        cp volume/up.json stale.json
         up &
         ./trireme ready --port 30903 --wait 60
+        fails cmp stale.json volume/up.json
         ",
     );
     assert_contains(&output, &["up.json: No space left on device"]);
