@@ -1,5 +1,6 @@
 //! Nodes that have not caught up: they reject clients with a reason, and health checks do not count them.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use client::{Admin, ClientConfig};
@@ -10,6 +11,7 @@ use protocol::command::access::UserInfo;
 use protocol::command::pull::{PullRequest, sys_flag};
 use protocol::{Command, RequestCode, ResponseCode as code};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::Instant;
 
 use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup};
 
@@ -47,7 +49,16 @@ async fn a_distant_wiped_node_is_refilled_while_the_group_is_idle() {
     let group = TestGroup::start("wiped-distant").await;
     let leader = group.wait_for_convergence().await;
     let (cluster, [wiped, _]) = (&group.cluster, group.followers(leader));
-    cluster.wait_until_idle().await;
+    // A new group records its settings and addresses in its first second, and any such entry would start the refill.
+    let latest = Cell::new((0, Instant::now()));
+    eventually("the log to stop growing", WAIT_TIMEOUT, async || {
+        let index = cluster.status(leader).await.ok()?.commit_index;
+        if index != latest.get().0 {
+            latest.set((index, Instant::now()));
+        }
+        (latest.get().1.elapsed() > Duration::from_secs(2)).then_some(())
+    })
+    .await;
     cluster.kill(wiped).await.unwrap();
     cluster.wipe(wiped).await.unwrap();
     cluster.links().delay_one_way(wiped, leader, Duration::from_millis(100));
