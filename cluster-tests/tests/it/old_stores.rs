@@ -1,16 +1,20 @@
 //! Stores written by released builds: this build opens them, and every node serves everything that was
 //! acknowledged.
 //!
-//! `tests/stores/<commit>-<shutdown>.tar.zst` contains the stores of three nodes and `expected.json`. Never
-//! regenerate these archives: a build that cannot read one needs a reader for the old format.
+//! `tests/stores/<release or commit>-<shutdown>.tar.zst` contains the stores of three nodes and `expected.json`.
+//! `write.rs` adds those of a new release. Never regenerate an archive: a build that cannot read one needs a
+//! reader for the old format.
 
 mod backup;
+mod lite;
+mod write;
 
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command as Process, Stdio};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -22,10 +26,21 @@ use protocol::{Command, RequestCode};
 use serde_json::Value;
 
 use crate::fixture::{REQUEST_TIMEOUT, permit};
+use crate::members::commands::admin;
 
 /// A message as a client sees it: unique key, business key, tag and body.
 type Message = [Option<Vec<u8>>; 4];
 type Messages = BTreeMap<(String, u32, i64), Message>;
+
+#[tokio::test]
+async fn a_store_of_0_3_0_opens_after_a_clean_shutdown() {
+    assert_opens(include_bytes!("../stores/0.3.0-stopped.tar.zst"), Conversion::None).await;
+}
+
+#[tokio::test]
+async fn a_store_of_0_3_0_opens_after_a_kill() {
+    assert_opens(include_bytes!("../stores/0.3.0-killed.tar.zst"), Conversion::None).await;
+}
 
 #[tokio::test]
 async fn a_store_of_a15bf85_opens_after_a_clean_shutdown() {
@@ -87,12 +102,17 @@ enum Conversion {
 }
 
 async fn assert_opens(archive: &[u8], conversion: Conversion) {
+    assert_opens_in(Duration::ZERO, archive, conversion).await;
+}
+
+/// Like [`assert_opens`], with the nodes' clocks set `ahead`.
+async fn assert_opens_in(ahead: Duration, archive: &[u8], conversion: Conversion) {
     let _permit = permit().await;
     let options = ClusterOptions { network: PeerNetwork::Direct, ..ClusterOptions::new("old-stores") };
     let options = options.with("mappedFileSizeCommitLog", 1 << 20).with("maxMessageSize", 131_072);
     // Nothing in the archive may expire, no matter how old it is by now.
     let options = options.with("fileReservedTime", 1_000_000);
-    let cluster = Cluster::prepare(options).await.unwrap();
+    let cluster = prepare(options, ahead).await;
     let old = cluster.dir().join("old");
     unpack(archive, &old);
     let expected = harness::files::read(&old.join("expected.json")).unwrap();
@@ -120,7 +140,20 @@ async fn assert_opens(archive: &[u8], conversion: Conversion) {
     cluster.wait_for("all nodes to follow one leader", ClusterView::converged).await;
     cluster.wait_until_idle().await;
     assert_contents(&cluster, 2, &expected).await;
+    lite::assert_resumes(&cluster, &expected).await;
     cluster.finish().await.unwrap();
+}
+
+/// Prepares a cluster whose nodes have their clocks set `ahead`.
+async fn prepare(options: ClusterOptions, ahead: Duration) -> Cluster {
+    let has_clock_shim = !ahead.is_zero();
+    let cluster = Cluster::prepare(ClusterOptions { has_clock_shim, ..options }).await.unwrap();
+    if has_clock_shim {
+        for id in 0..cluster.size() {
+            cluster.shift_clock(id, ahead.as_millis() as i64).unwrap();
+        }
+    }
+    cluster
 }
 
 fn unpack(archive: &[u8], to: &Path) {
@@ -190,6 +223,28 @@ async fn assert_contents(cluster: &Cluster, id: usize, expected: &Value) {
         let topics = body(&client, &addr, Command::request(RequestCode::GET_ALL_TOPIC_CONFIG)).await;
         assert!(topics.contains("idempotent.window.seconds"), "{topics} at n{id}");
     }
+    assert_settings(cluster, &client, &addr, expected).await;
+}
+
+/// Asserts the topic attributes, live properties and user quotas that `expected` has, if any.
+async fn assert_settings(cluster: &Cluster, client: &RawClient, addr: &str, expected: &Value) {
+    for (topic, attributes) in expected["topicAttributes"].as_object().into_iter().flatten() {
+        let request = Command::request(RequestCode::GET_TOPIC_CONFIG).with("topic", topic.as_str());
+        let config: Value = serde_json::from_str(&body(client, addr, request).await).unwrap();
+        for (name, value) in attributes.as_object().unwrap() {
+            assert_eq!(&config["attributes"][name], value, "{name} of {topic} at {addr}");
+        }
+    }
+    for property in expected["liveProperties"].as_array().into_iter().flatten() {
+        let config = body(client, addr, Command::request(RequestCode::GET_BROKER_CONFIG)).await;
+        assert!(config.lines().any(|line| property == line), "{property} at {addr}: {config}");
+    }
+    for (user, bytes) in expected["userQuotaBytes"].as_object().into_iter().flatten() {
+        let usage = admin(cluster, &format!("usage --json -b {addr}"), 0, &[]).await;
+        let usage: Value = serde_json::from_str(&usage).unwrap();
+        let quota = usage[0]["quotas"].as_array().unwrap().iter().find(|quota| quota["name"] == *user);
+        assert_eq!(quota.map(|quota| &quota["bytes"]), Some(bytes), "{user} at {addr}");
+    }
 }
 
 /// Asserts that the node at `addr` has the users, the rules and the access mode of `expected`.
@@ -232,11 +287,19 @@ fn messages_of(list: &Value, waits_in: Option<&str>) -> Messages {
     list.as_array().into_iter().flatten().enumerate().map(message).collect()
 }
 
+async fn min_offset(client: &RawClient, addr: &str, queue: &Queue) -> u64 {
+    let request = Command::request(RequestCode::GET_MIN_OFFSET)
+        .with("topic", &*queue.topic)
+        .with("queueId", queue.queue_id);
+    let response = client.call_ok(addr, request, REQUEST_TIMEOUT).await.unwrap();
+    response.ext.required_i64("offset").unwrap() as u64
+}
+
 /// Reads a whole queue.
 async fn read(client: &RawClient, addr: &str, topic: &str, queue_id: u32) -> Messages {
     let queue = Queue { topic: Arc::from(topic), queue_id };
     let end = client.max_offset(addr, &queue, REQUEST_TIMEOUT).await.unwrap();
-    let (mut next, mut messages) = (0, Messages::new());
+    let (mut next, mut messages) = (min_offset(client, addr, &queue).await, Messages::new());
     while next < end {
         let pull = Command::request(RequestCode::PULL_MESSAGE)
             .with("consumerGroup", "reader")

@@ -1,33 +1,64 @@
 //! Backups written by released builds: this build verifies them, and restores each recorded state.
 
+use std::time::Duration;
+
 use harness::raw_client::RawClient;
 use harness::{Cluster, ClusterOptions, WAIT_TIMEOUT, eventually, files};
+use platform::{Clock, OsClock};
 use protocol::{Command, RequestCode};
 use serde_json::Value;
 
-use super::{assert_contents, body, messages_of, read, trireme, unpack};
+use super::{assert_contents, body, lite, messages_of, prepare, read, trireme, unpack};
 use crate::fixture::permit;
+
+const V0_3_0: &[u8] = include_bytes!("../../stores/0.3.0-backup.tar.zst");
+const A15BF85: &[u8] = include_bytes!("../../stores/a15bf85-backup.tar.zst");
+
+#[tokio::test]
+async fn a_backup_of_0_3_0_restores_its_latest_state() {
+    assert_restores_latest(Duration::ZERO, V0_3_0).await;
+}
+
+#[tokio::test]
+async fn a_backup_of_0_3_0_restores_an_earlier_state() {
+    assert_restores_earlier(Duration::ZERO, V0_3_0).await;
+}
 
 #[tokio::test]
 async fn a_backup_of_a15bf85_restores_its_latest_state() {
-    let _permit = permit().await;
-    let (cluster, expected) = restore("expected.json").await;
-    let (addr, client) = (cluster.broker_addr(0), RawClient::new("reader"));
-    let delayed = expected["waiting"].as_array().unwrap().iter().filter(|one| one["level"].is_u64());
-    let delayed = messages_of(&delayed.cloned().collect(), None);
-    assert_eq!(delayed.len(), 5);
-    eventually("the overdue delayed messages", WAIT_TIMEOUT, async || {
-        let found: Vec<_> = read(&client, &addr, "Orders", 0).await.into_values().collect();
-        delayed.values().all(|message| found.contains(message)).then_some(())
-    })
-    .await;
-    cluster.finish().await.unwrap();
+    assert_restores_latest(Duration::ZERO, A15BF85).await;
 }
 
 #[tokio::test]
 async fn a_backup_of_a15bf85_restores_an_earlier_state() {
+    assert_restores_earlier(Duration::ZERO, A15BF85).await;
+}
+
+/// Checks the state of `expected.json`, on a node whose clock is set `ahead`.
+pub async fn assert_restores_latest(ahead: Duration, archive: &[u8]) {
     let _permit = permit().await;
-    let (cluster, _) = restore("expected-earlier.json").await;
+    let (cluster, expected) = restore(ahead, archive, "expected.json").await;
+    let (addr, client) = (cluster.broker_addr(0), RawClient::new("reader"));
+    let delayed = expected["waiting"].as_array().unwrap().iter().filter(|one| one["level"].is_u64());
+    let delayed = messages_of(&delayed.cloned().collect(), None);
+    assert_eq!(delayed.len(), 5);
+    // They are still pending for the first two hours after the archive was written.
+    let now_ms = OsClock::new().wall_ms() + ahead.as_millis() as u64;
+    if expected["delayedDueMs"].as_u64().is_none_or(|due_ms| due_ms <= now_ms) {
+        eventually("the overdue delayed messages", WAIT_TIMEOUT, async || {
+            let found: Vec<_> = read(&client, &addr, "Orders", 0).await.into_values().collect();
+            delayed.values().all(|message| found.contains(message)).then_some(())
+        })
+        .await;
+    }
+    lite::assert_resumes(&cluster, &expected).await;
+    cluster.finish().await.unwrap();
+}
+
+/// Checks the state of `expected-earlier.json`, on a node whose clock is set `ahead`.
+pub async fn assert_restores_earlier(ahead: Duration, archive: &[u8]) {
+    let _permit = permit().await;
+    let (cluster, expected) = restore(ahead, archive, "expected-earlier.json").await;
     let (addr, client) = (cluster.broker_addr(0), RawClient::new("reader"));
     let later = [
         ("Once", 0),
@@ -40,20 +71,21 @@ async fn a_backup_of_a15bf85_restores_an_earlier_state() {
     }
     let users = body(&client, &addr, Command::request(RequestCode::AUTH_LIST_USER)).await;
     assert!(!users.contains("shop"), "{users}");
+    lite::assert_resumes(&cluster, &expected).await;
     cluster.finish().await.unwrap();
 }
 
 /// Restores the state that the archive's `file` describes, starts a node on it, and checks its contents.
-async fn restore(file: &str) -> (Cluster, Value) {
+async fn restore(ahead: Duration, archive: &[u8], file: &str) -> (Cluster, Value) {
     let dir = tempfile::tempdir().unwrap();
-    unpack(include_bytes!("../../stores/a15bf85-backup.tar.zst"), dir.path());
+    unpack(archive, dir.path());
     let expected: Value = serde_json::from_str(&files::read(&dir.path().join(file)).unwrap()).unwrap();
     let mut options = ClusterOptions { nodes: 1, ..ClusterOptions::new("old-backup") };
     for property in expected["properties"].as_array().unwrap() {
         let (key, value) = property.as_str().unwrap().split_once('=').unwrap();
         options = options.with(key, value);
     }
-    let cluster = Cluster::prepare(options).await.unwrap();
+    let cluster = prepare(options, ahead).await;
     let [backup, store] =
         [dir.path().join("backup"), cluster.store_dir(0)].map(|path| path.display().to_string());
     trireme(&["backup", "verify", &backup]).unwrap();
