@@ -15,7 +15,7 @@ use protocol::command::pull::sys_flag::{SUBSCRIPTION, SUSPEND};
 use protocol::command::send::EndTransaction;
 use protocol::command::session::{OPEN_SESSION, OpenResponse, RESOLVE_REQUESTS, ResolveRequest};
 use protocol::route::TopicRouteData;
-use protocol::{Command, RequestCode, ResponseCode as code, frame, message};
+use protocol::{Command, Language, RequestCode, ResponseCode as code, frame, message};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
@@ -476,5 +476,35 @@ async fn the_log_and_readyz_name_the_cause_of_an_outage() {
         proxy.get("/readyz").await.err()?.to_string().contains("no name server is responding").then_some(())
     };
     eventually("the name server's absence in /readyz", WAIT_TIMEOUT, is_reported).await;
+    group.cluster.finish().await.unwrap();
+}
+
+/// Go's client takes any response to a send-back for a success, and would commit past the message.
+#[tokio::test]
+async fn a_failed_send_back_from_go_gets_no_response() {
+    let group = TestGroup::start_with(single("proxy-go")).await;
+    let node = group.leader_addr().await;
+    let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    let route = eventually("the route", WAIT_TIMEOUT, async || route(&group.client, &proxy).await).await;
+    let send = group.client.send_request(&queue(), b"oars".into(), "");
+    let sent = group.client.call_ok(&node, send, REQUEST_TIMEOUT).await.unwrap();
+    let (_, offset) = message::id::parse_offset_message_id(sent.ext.get("msgId").unwrap()).unwrap();
+    let send_back = |language, opaque, offset: i64| {
+        let request = Command::request(RequestCode::CONSUMER_SEND_MSG_BACK).with("group", "app");
+        Command { language, opaque, ..request.with("offset", offset).with("delayLevel", 0) }
+    };
+    let missing = 1 << 40;
+    for addr in [&*node, route.broker_datas[0].leader_addr().unwrap()] {
+        let mut socket = Socket::connect(addr).await;
+        socket.write(&send_back(Language::Go, 1, missing)).await;
+        let failed = socket.call(&send_back(Language::Java, 2, missing)).await;
+        let stored = socket.call(&send_back(Language::Go, 3, offset)).await;
+        let responses = [failed, stored].map(|response| (response.opaque, response.code));
+        assert_eq!(responses, [(2, code::SYSTEM_ERROR), (3, code::SUCCESS)], "{addr}");
+    }
+    // A proxy of an earlier release passes the language on, and waits for the response.
+    let mut session = Socket::connect(&node).await;
+    session.call(&Command::request(OPEN_SESSION)).await;
+    assert_eq!(session.call(&send_back(Language::Go, 1, missing)).await.code, code::SYSTEM_ERROR);
     group.cluster.finish().await.unwrap();
 }

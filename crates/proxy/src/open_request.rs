@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use protocol::command::pop::{NotificationResponse, PopResponse};
 use protocol::command::pull::{PullRequest, PullResponse, sys_flag};
-use protocol::{Command, RequestCode as code, ResponseCode};
+use protocol::{Command, Language, RequestCode as code, ResponseCode};
 use remoting::Responder;
 use tokio::time::Instant;
 
@@ -33,7 +33,11 @@ pub(crate) struct OpenRequest {
 }
 
 impl OpenRequest {
-    pub fn new(request: Command, responder: Responder, arrived: Instant) -> Self {
+    pub fn new(mut request: Command, responder: Responder, arrived: Instant) -> Self {
+        // Outside a session, a node would withhold an error. The proxy needs it, and `responder` withholds it instead.
+        if responder.withholds_errors() {
+            request.language = Language::Other;
+        }
         Self { request: Command { flag: 0, ..request }, responder, arrived, applied_index: 0 }
     }
 

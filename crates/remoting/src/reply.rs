@@ -4,7 +4,7 @@ use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::{Command, FrameError, code};
+use protocol::{Command, FrameError, Language, code};
 use tokio::sync::oneshot;
 
 use crate::budget::Permit;
@@ -92,6 +92,7 @@ pub struct Responder {
     permit: Permit,
     opaque: i32,
     oneway: bool,
+    withholds_errors: bool,
     /// Takes the reply instead of the write queue, if the connection has no socket.
     local: Option<(oneshot::Sender<Reply>, Context)>,
 }
@@ -102,7 +103,9 @@ pub type Context = Arc<dyn Any + Send + Sync>;
 impl Responder {
     pub(crate) fn new(connection: &Arc<Connection>, permit: Permit, request: &Command) -> Self {
         let (opaque, oneway) = (request.opaque, request.is_oneway());
-        Self { connection: connection.clone(), permit, opaque, oneway, local: None }
+        let withholds_errors =
+            request.code == code::request::CONSUMER_SEND_MSG_BACK && request.language == Language::Go;
+        Self { connection: connection.clone(), permit, opaque, oneway, withholds_errors, local: None }
     }
 
     pub(crate) fn local(
@@ -125,6 +128,17 @@ impl Responder {
         self.oneway
     }
 
+    /// Whether an error response is dropped. Go's client takes any response to a send-back for a success, and commits
+    /// past the message. After a timeout, it processes the message again.
+    pub fn withholds_errors(&self) -> bool {
+        self.withholds_errors
+    }
+
+    /// Sends errors too, because the peer is a proxy that waits for every response.
+    pub fn always_respond(&mut self) {
+        self.withholds_errors = false;
+    }
+
     /// The request's opaque, as assigned by the peer.
     pub fn opaque(&self) -> i32 {
         self.opaque
@@ -136,7 +150,7 @@ impl Responder {
     }
 
     /// Queues the reply, overwriting its opaque and response flag. Does nothing if the connection is closed
-    /// or the request is one-way.
+    /// or the request is one-way, or if the reply is a [withheld error](Self::withholds_errors).
     pub fn send(mut self, reply: impl Into<Reply>) {
         let reply = self.count(reply.into());
         if let Some((sender, _)) = self.local.take() {
@@ -178,7 +192,7 @@ impl Responder {
         let count_max = responses.size_hint().1.unwrap_or_default();
         let mut batch: Option<ReplyBatch> = None;
         for (responder, reply) in responses {
-            if responder.oneway || responder.local.is_some() {
+            if responder.oneway || responder.withholds_errors || responder.local.is_some() {
                 responder.send(reply);
                 continue;
             }
@@ -202,6 +216,13 @@ impl Responder {
     /// Encodes the reply. Returns `None` if there is nothing to send.
     fn encode(self, mut reply: Reply) -> Option<(Arc<Connection>, Frame)> {
         if self.oneway {
+            return None;
+        }
+        if self.withholds_errors && reply.head.code != code::response::SUCCESS {
+            if let Some(suppressed) = self.connection.limits.shared.withheld_log.admit() {
+                let (peer, Command { code, remark, .. }) = (self.connection.peer(), reply.head);
+                tracing::warn!(%peer, code, remark, suppressed, "a Go client's send-back failed; letting it time out");
+            }
             return None;
         }
         self.mark_as_response(&mut reply.head);

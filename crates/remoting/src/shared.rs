@@ -43,6 +43,8 @@ pub struct SharedLimits {
     pub(crate) large_buffers: Semaphore,
     /// Limits the warnings about evicted clients.
     pub(crate) eviction_log: LogLimit,
+    /// Limits the warnings about error responses that were not sent.
+    pub(crate) withheld_log: LogLimit,
 }
 
 impl SharedLimits {
@@ -67,6 +69,7 @@ impl SharedLimits {
                 (bytes_max / LARGE_BUFFER_DIVISOR).clamp(1, Semaphore::MAX_PERMITS),
             ),
             eviction_log: LogLimit::default(),
+            withheld_log: LogLimit::default(),
         }
     }
 
