@@ -189,7 +189,14 @@ fn rows(responses: Vec<StatusResponse>) -> Vec<NodeRow> {
     let findings = rows.iter().map(|row| match &row.status {
         // The old process of a moved node shares its name with a member.
         Some(status) if status.removed.is_some() => status.all_findings(),
-        Some(_) => judge(&rows, &row.group).findings(&row.node),
+        Some(status) => {
+            // The group's verdict is by name, and a copy of a node has the same name as the original.
+            let mut findings = judge(&rows, &row.group).findings(&row.node);
+            let mut own = status.all_findings();
+            own.retain(|own| findings.iter().all(|known| known.text != own.text));
+            findings.append(&mut own);
+            findings
+        }
         None => Vec::new(),
     });
     for (findings, row) in findings.collect::<Vec<_>>().into_iter().zip(&mut rows) {
@@ -303,6 +310,14 @@ mod tests {
             response("h:2", "g", json!({"node": "n2", "group": "g", "alarms": ["fenced"]})),
         ];
         assert_eq!(problems(&rows(responses)), ["n1 of g: no answer", "n2 of g: fenced"]);
+    }
+
+    #[test]
+    fn a_copy_of_the_leader_keeps_its_own_alarms() {
+        let n0 = json!({"node": "n0", "group": "g", "role": "leader", "term": 4, "voters": ["n0"]});
+        let copy = json!({"node": "n0", "group": "g", "alarms": ["fenced"]});
+        let rows = rows(vec![response("h:0", "g", n0), response("copy:0", "g", copy)]);
+        assert_eq!(problems(&rows), ["n0 of g: fenced"]);
     }
 
     #[test]
