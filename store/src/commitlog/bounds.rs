@@ -1,6 +1,6 @@
 //! Operations that move the bounds of the log: truncate, purge, commit, and reset to a received checkpoint.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -64,8 +64,10 @@ impl CommitLog {
     /// 2. Delete the sidecars that list dropped entries.
     /// 3. Zero the headers, last one first, and sync. Otherwise recovery could resurrect a dropped entry
     ///    after new ones of the same size. The whole header is zeroed, because a torn new header of the same
-    ///    size could complete a partly zeroed old one.
+    ///    size could complete a partly zeroed old one. In the segment that stays, the payloads follow, because
+    ///    recovery would take them for corruption ([`super::corrupt_tail`]).
     fn truncate_at(&mut self, first_dropped: u64, end: u64) -> io::Result<()> {
+        let appended = self.appended();
         let committed = self.shared.state.read().committed;
         records::write(&mut self.ends_slot, &EndsRecord { committed, flushed: end }, true)?;
         let (cuts, removed) = self.truncate_state(first_dropped, end)?;
@@ -87,8 +89,10 @@ impl CommitLog {
         self.shared.disk.sync_dir(&dir)?;
         for cut in cuts.iter().rev() {
             for offset in cut.header_offsets.iter().rev() {
-                let bytes = (cut.segment.limit() - offset).min(ENTRY_HEADER_BYTES as u64) as usize;
-                cut.segment.write(*offset, &[IoSlice::new(&[0; ENTRY_HEADER_BYTES][..bytes])])?;
+                cut.segment.zero(*offset..offset + ENTRY_HEADER_BYTES as u64)?;
+            }
+            if !removed.contains(&cut.segment.base()) {
+                cut.segment.zero(end..appended)?;
             }
             cut.segment.sync()?;
         }

@@ -47,7 +47,7 @@ impl LogMetadata {
             return self.accept_hole(scanned, self.damaged_below(scanned, flushed));
         }
         let (leftover, later_segment) = self.scan_past_end(scanned)?;
-        let is_clean = *reason == BadEntry::Blank && leftover.intact_count == 0 && later_segment.is_none();
+        let is_clean = *reason == BadEntry::Blank && leftover.end == *end && later_segment.is_none();
         if is_clean {
             return Ok(Tail::Clean);
         }
@@ -62,7 +62,9 @@ impl LogMetadata {
         if *end < self.checkpointed {
             return self.accept_hole(scanned, self.damaged_below(scanned, self.checkpointed));
         }
-        if self.has_peers && !is_active("hole-is-torn") && self.has_corrupt_tail(scanned)? {
+        // After a clean shutdown, `ends` covers every entry.
+        let may_be_acknowledged = self.has_peers && !self.was_closed && !is_active("hole-is-torn");
+        if may_be_acknowledged && self.has_corrupt_tail(scanned)? {
             return Ok(report_hole(scanned, reason));
         }
         Ok(Tail::Torn { until: leftover.end })
@@ -71,14 +73,12 @@ impl LogMetadata {
     /// The bad entry is at the end of the log or, after a filler, at the start of the next segment.
     fn has_corrupt_tail(&self, scanned: &ScannedLog) -> Result<bool, OpenError> {
         let Some(part) = scanned.segments.last() else { return Ok(false) };
-        if is_corrupt(&part.segment, scanned.end, scanned.last, scanned.mark)
-            .map_err(io_at(part.segment.path()))?
-        {
+        if is_corrupt(&part.segment, scanned.end, scanned.mark).map_err(io_at(part.segment.path()))? {
             return Ok(true);
         }
         let Some(base) = scanned.later_segments.first() else { return Ok(false) };
         let next = self.open_segment(*base)?;
-        is_corrupt(&next, *base, scanned.last, scanned.mark).map_err(io_at(next.path()))
+        is_corrupt(&next, *base, scanned.mark).map_err(io_at(next.path()))
     }
 
     /// Possibly acknowledged data is missing. With peers it can be fetched again; without them, recovery

@@ -71,6 +71,43 @@ fn corrupt_filler_above_the_durable_mark_fences() {
     }
 }
 
+#[test]
+fn garbled_header_or_filler_above_the_durable_mark_fences() {
+    let (disk, entry) = with_unmarked_entry();
+    for junk in [&[0x5a; 24][..], &[0x5a; 536], &[0; 8]] {
+        let disk = disk.crash(0);
+        overwrite(&disk, 0, entry.start, junk);
+        assert_eq!(recover(&disk), (3, true), "{} bytes", junk.len());
+    }
+    let (disk, _) = with_batches(&[&[&[7; 3_000]], &[&[7; 3_000]]]);
+    for (base, at) in [(0, 3_048), (4_096, 0)] {
+        let disk = disk.crash(0);
+        overwrite(&disk, base, at, &[0x5a; 48]);
+        assert_eq!(recover(&disk), (1, true), "at {}", base + at);
+    }
+}
+
+/// Older builds left such bytes, and an upgrade must not fence their nodes.
+#[test]
+fn bytes_past_the_end_of_a_closed_log_do_not_fence() {
+    let (disk, entry) = with_unmarked_entry();
+    let disk = disk.kill(0);
+    reopen_with_peers(&disk).unwrap().0.close().unwrap();
+    overwrite(&disk, 0, entry.end, &[0x5a; 100]);
+    assert_eq!(recover(&disk.crash(0)), (4, false));
+}
+
+/// Its first sector is missing, so the log ends in zeros. The next entry then ends inside the rest.
+#[test]
+fn remains_of_a_torn_entry_do_not_fence_later() {
+    let (disk, entry) = with_unmarked_entry();
+    let disk = disk.crash(0);
+    overwrite(&disk, 0, entry.start, &[0; 24]);
+    let (mut log, _) = reopen_with_peers(&disk).unwrap();
+    fill(&mut log, 3, 1);
+    assert_eq!(recover(&disk.crash(0)), (4, false));
+}
+
 /// A fence would keep two nodes from electing a leader after a power loss that the third did not survive.
 #[test]
 fn torn_entry_does_not_fence() {

@@ -29,7 +29,7 @@ static BLANK_PAGE: [u8; 4096] = [0; 4096];
 /// The reason a scan stopped. Each variant names the write that can cause it in an undamaged log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadEntry {
-    /// Zeros. Segments start out zeroed, `truncate_at` and recovery zero headers, and a torn `write_batch`
+    /// Zeros. Segments start out zeroed, `truncate_at` and recovery zero what they drop, and a torn `write_batch`
     /// can lack its first sector.
     #[error("the data is all zeros")]
     Blank,
@@ -205,8 +205,6 @@ pub(super) struct Leftover {
     pub(super) later: Option<LogPoint>,
     /// The highest such entry.
     pub(super) latest: Option<LogPoint>,
-    /// The number of intact entries, stale ones included.
-    pub(super) intact_count: u32,
 }
 
 /// Scans up to `bytes_max` bytes starting at `from`.
@@ -227,7 +225,6 @@ pub(super) fn scan_past_end(
             if offset >= skip_to && word.starts_with(&ENTRY_MAGIC.to_be_bytes()) {
                 let Some(header) = intact_entry(segment, offset)? else { continue };
                 skip_to = header.end().0;
-                leftover.intact_count += 1;
                 if may_come_after(last, header.point()) {
                     leftover.later.get_or_insert(header.point());
                     leftover.latest = leftover.latest.max(Some(header.point()));

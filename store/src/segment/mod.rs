@@ -6,6 +6,7 @@
 mod map;
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -146,6 +147,16 @@ impl Segment {
     pub(crate) fn write(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
         self.file.write_all_at(parts, self.file_position(offset, bytes))
+    }
+
+    /// Zeroes the part of a range of commitlog offsets that is in this segment.
+    pub(crate) fn zero(&self, range: Range<u64>) -> io::Result<()> {
+        let range = range.start.max(self.base())..range.end.min(self.limit());
+        let zeros = vec![0; range.end.saturating_sub(range.start).clamp(1, 1 << 20) as usize];
+        for at in range.clone().step_by(zeros.len()) {
+            self.write(at, &[IoSlice::new(&zeros[..zeros.len().min((range.end - at) as usize)])])?;
+        }
+        Ok(())
     }
 
     /// Writes at position `at` of the trailer. Does nothing if there is no trailer.

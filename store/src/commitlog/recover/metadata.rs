@@ -39,6 +39,8 @@ pub(in crate::commitlog) struct LogMetadata {
     pub(super) last_checkpointed: Option<LogPoint>,
     /// The machine has not rebooted since the last run, so the page cache has lost nothing.
     pub(in crate::commitlog) is_same_boot: bool,
+    /// The last run shut down cleanly.
+    pub(in crate::commitlog) was_closed: bool,
     /// Truncated entries can be fetched from other nodes.
     pub(in crate::commitlog) has_peers: bool,
 }
@@ -61,6 +63,7 @@ impl LogMetadata {
             ends: records::read(ends).map_err(io_at(ends.path()))?.unwrap_or_default(),
             checkpointed: local.clone().map(|info| info.next_offset.0).max().unwrap_or(0),
             last_checkpointed: local.map(|info| info.last).max(),
+            was_closed: run.as_ref().is_some_and(|run| run.is_clean),
             is_same_boot: run.is_some_and(|run| run.boot_id == disk.boot_id()),
             has_peers: options.has_peers,
         })

@@ -97,7 +97,9 @@ impl ScannedLog {
         };
         let (path, at) = metadata.end_location(self);
         if let Some(part) = segments.last() {
-            zero_range(&part.segment, *end, until).map_err(io_at(&path))?;
+            // At least one header's length, so that no later scan finds an entry there.
+            let until = until.max(end + ENTRY_HEADER_BYTES as u64);
+            part.segment.zero(*end..until).and_then(|()| part.segment.sync()).map_err(io_at(&path))?;
         }
         let truncated_bytes = until - end;
         if tail != Tail::Hole {
@@ -263,17 +265,4 @@ fn rewrite(segment: &Segment, from: u64, until: u64) -> io::Result<()> {
         at += chunk as u64;
     }
     Ok(())
-}
-
-/// Zeroes `from..until`, and at least one header's length, so that no later scan finds an entry there.
-fn zero_range(segment: &Segment, from: u64, until: u64) -> io::Result<()> {
-    let zeroes = vec![0; 1 << 20];
-    let until = until.max(from + ENTRY_HEADER_BYTES as u64).min(segment.limit());
-    let mut at = from;
-    while at < until {
-        let bytes = (until - at).min(zeroes.len() as u64);
-        segment.write(at, &[io::IoSlice::new(&zeroes[..bytes as usize])])?;
-        at += bytes;
-    }
-    segment.sync()
 }
