@@ -170,8 +170,8 @@ pub(crate) struct Entry {
 enum Body {
     Draft(Payload),
     Sealed(StoredEntry),
-    /// A placeholder for a damaged entry. It is used only at startup, when nothing can be repaired yet and
-    /// only the log id matters.
+    /// A placeholder for a damaged entry, where only the log id matters: at startup, when nothing can be repaired
+    /// yet, and to ask a follower whether it has the entry.
     Damaged,
 }
 

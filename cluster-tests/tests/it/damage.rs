@@ -214,6 +214,41 @@ async fn an_unapplied_entry_damaged_on_every_node_does_not_halt_the_group() {
     group.cluster.finish().await.unwrap();
 }
 
+/// A new leader resends its last few entries, although the followers have them. Only a wiped one really needs this one.
+#[tokio::test]
+async fn a_recent_entry_damaged_on_every_node_blocks_only_a_node_that_lacks_it() {
+    let group = TestGroup::start("damaged-recent").await;
+    let (cluster, queue) = (&group.cluster, TestGroup::queues().remove(0));
+    let addr = cluster.broker_addr(group.wait_for_convergence().await);
+    for _ in 0..40 {
+        let send = group.client.send_request(&queue, vec![7; 200].into(), "");
+        group.client.call_ok(&addr, send, REQUEST_TIMEOUT).await.unwrap();
+    }
+    cluster.wait_until_idle().await;
+    cluster.kill_together(&[0, 1, 2]).await.unwrap();
+    let (last, mut log_index) = (cluster.count_entries(0).unwrap() - 1, 0);
+    for node in 0..3 {
+        log_index = cluster.damage_entry(node, last, 160).unwrap();
+        cluster.start_node(node).await.unwrap();
+    }
+    let [wiped, _] = group.followers(group.wait_for_convergence().await);
+    group.send_some().await;
+
+    cluster.kill(wiped).await.unwrap();
+    cluster.wipe(wiped).await.unwrap();
+    cluster.start_node(wiped).await.unwrap();
+    let alarm = format!("no node has an intact copy of entry {log_index};");
+    eventually("the leader's alarm", REPAIR_TIMEOUT, async || {
+        let mut alarms = Vec::new();
+        for node in 0..3 {
+            alarms.extend(cluster.status(node).await.ok()?.alarms);
+        }
+        alarms.iter().any(|text| text.contains(&alarm)).then_some(())
+    })
+    .await;
+    group.cluster.finish().await.unwrap();
+}
+
 /// A failed sync makes the node exit with an error message. Its next start rewrites whatever was left in the
 /// page cache.
 #[tokio::test]

@@ -24,8 +24,8 @@ use crate::{NodeId, node_name};
 /// Interval between attempts to step down. A halted node also disables elections again each time, in case
 /// another task enabled them.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Minimum time between step-downs on behalf of a blocked follower, because the next leader may have the same
-/// damage.
+/// The time between the first two step-downs on behalf of a blocked follower. It doubles with each, because the next
+/// leader may have the same damage.
 const STEP_DOWN_COOLDOWN: Duration = Duration::from_secs(60);
 /// An alarm is raised after this many leadership offers for the same entry.
 const OFFERS_MAX: u32 = 10;
@@ -60,7 +60,8 @@ pub(crate) async fn step_down_when_blocked(
     raft: RaftHandle,
     log: LogReader,
 ) {
-    let mut last_step_down = None;
+    // The entry for which this node last stepped down, when, and how long to wait before doing so again.
+    let mut stepped_down: Option<(u64, Instant, Duration)> = None;
     let mut offered: Option<(LogPoint, u32)> = None;
     loop {
         network.timer.tick(POLL_INTERVAL).await;
@@ -69,6 +70,11 @@ pub(crate) async fn step_down_when_blocked(
         if offered.is_some_and(|(entry, _)| damaged != Some(entry)) {
             offered = None;
             network.clear_alarm(Alarm::SoleCopy);
+        }
+        let unsendable = blockers.replication().filter(|log_index| is_leader && log.is_lost(*log_index));
+        match unsendable.filter(|_| offered.is_none()) {
+            Some(log_index) => network.raise_alarm(Alarm::Unsendable, unsendable_alarm(log_index)),
+            None => network.clear_alarm(Alarm::Unsendable),
         }
         if !is_leader {
             continue;
@@ -86,12 +92,14 @@ pub(crate) async fn step_down_when_blocked(
         }
         if let Some(reason) = blockers.describe() {
             step_down(&network, &raft, &reason).await;
-        } else if blockers.replication().is_some_and(|log_index| log.is_lost(log_index))
-            && last_step_down
-                .is_none_or(|last_step_down: Instant| last_step_down.elapsed() > STEP_DOWN_COOLDOWN)
-        {
+        } else if let Some(log_index) = unsendable {
+            let cooldown = match stepped_down.filter(|(entry, ..)| *entry == log_index) {
+                Some((_, at, cooldown)) if at.elapsed() < cooldown => continue,
+                Some((.., cooldown)) => cooldown.saturating_mul(2),
+                None => STEP_DOWN_COOLDOWN,
+            };
             // A leader that has already purged the entry will send that follower a snapshot instead.
-            last_step_down = Some(Instant::now());
+            stepped_down = Some((log_index, Instant::now(), cooldown));
             let reason = "a follower needs an entry that is damaged on this node and that no other node has";
             step_down(&network, &raft, reason).await;
         }
@@ -143,6 +151,13 @@ fn sole_copy_alarm(damaged: LogPoint, to: NodeId) -> String {
          has the only copy of the log from that entry on; to continue without it, stop every node, empty \
          this node's store directory and start all nodes again",
         node_name(to)
+    )
+}
+
+fn unsendable_alarm(log_index: u64) -> String {
+    format!(
+        "a follower cannot catch up, because no node has an intact copy of entry {log_index}; see \"The log is damaged\" \
+         in the manual"
     )
 }
 

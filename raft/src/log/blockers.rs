@@ -3,8 +3,13 @@
 //! A blocked node keeps its log and still votes, but does not serve clients.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// A stalled replication stream reports itself several times within this period, and one that ends just stops doing so.
+const STALL_EXPIRY: Duration = Duration::from_secs(3);
 
 /// The current blockers, shared between the blocked tasks and those that report on them.
 #[derive(Clone, Default)]
@@ -28,8 +33,8 @@ struct Inner {
     apply: Option<FailedRead>,
     /// The entry that prevents the queue offsets from being rebuilt.
     offsets: Option<FailedRead>,
-    /// The entry that cannot be sent to a follower.
-    replication: Option<u64>,
+    /// The entry that could not be sent to a follower that lacks it, and when.
+    replication: Option<(u64, Instant)>,
     /// The first entry of a hole that may hide a change of members.
     membership: Option<u64>,
 }
@@ -61,8 +66,8 @@ impl Blockers {
         self.with(|blockers| blockers.offsets = read);
     }
 
-    pub(crate) fn set_replication(&self, log_index: Option<u64>) {
-        self.with(|blockers| blockers.replication = log_index);
+    pub(crate) fn record_stalled_replication(&self, log_index: u64) {
+        self.with(|blockers| blockers.replication = Some((log_index, Instant::now())));
     }
 
     pub(crate) fn set_membership(&self, log_index: Option<u64>) {
@@ -76,7 +81,8 @@ impl Blockers {
 
     /// The damaged entry that a follower needs.
     pub(crate) fn replication(&self) -> Option<u64> {
-        self.with(|blockers| blockers.replication)
+        let (log_index, stalled_at) = self.with(|blockers| blockers.replication)?;
+        (stalled_at.elapsed() < STALL_EXPIRY).then_some(log_index)
     }
 
     /// Whether the queue offsets cannot be rebuilt yet.

@@ -30,8 +30,11 @@ pub(crate) const REQUEST_BYTES_MAX: u64 = 1 << 20;
 /// Interval between attempts to read a damaged entry.
 const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long replication waits for a damaged entry before it sends the follower an empty request.
+/// How long replication waits for a damaged entry before it sends the follower a request without entries.
 const REPLICATION_STALL_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// How often to ask a follower whether it already has a damaged entry. A no costs a new connection.
+const DAMAGE_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The log storage that openraft uses. Clones share the same log.
 ///
@@ -43,8 +46,10 @@ pub(crate) struct LogStore {
     log: VerifiedReader,
     /// The first index of this reader's previous replication request.
     last_request_start: Option<u64>,
-    /// The damaged entry that blocks this replication reader.
+    /// The last damaged entry that blocked this replication reader.
     blocked_at: Option<u64>,
+    /// The last damaged entry that the follower was asked about, and when.
+    probed: Option<(u64, Instant)>,
     /// The first entry that the restored state does not include.
     first_to_apply: u64,
 }
@@ -53,7 +58,21 @@ impl LogStore {
     /// `first_to_apply` is the first entry that the restored state does not include.
     pub(crate) fn new(files: Arc<Files>, first_to_apply: u64) -> Self {
         let log = VerifiedReader(files.reader().clone());
-        Self { files, log, last_request_start: None, blocked_at: None, first_to_apply }
+        Self { files, log, last_request_start: None, blocked_at: None, probed: None, first_to_apply }
+    }
+
+    /// Returns a placeholder for a damaged entry, unless the follower has recently been asked about it.
+    ///
+    /// openraft resends up to 16 entries that a follower already has, so replication must be able to get past one that
+    /// is damaged on every node. In between, empty requests still tell the follower the commit index.
+    fn probe_damaged(&mut self, log_index: u64) -> Option<Entry> {
+        if self.probed.is_some_and(|(probed, at)| probed == log_index && at.elapsed() < DAMAGE_PROBE_INTERVAL)
+        {
+            self.files.blockers().record_stalled_replication(log_index);
+            return None;
+        }
+        self.probed = Some((log_index, Instant::now()));
+        self.files.reader().point(log_index).map(Entry::damaged)
     }
 
     /// Reads entries to apply, stopping at `bytes_max` or before a damaged entry. If the first entry is
@@ -113,26 +132,17 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let started_at = Instant::now();
         loop {
             let log_index = match self.log.read_existing(&(start..end), REQUEST_BYTES_MAX, verify)? {
-                Ok(entries) => {
-                    if self.blocked_at.take().is_some() {
-                        self.files.blockers().set_replication(None);
-                    }
-                    return Ok(entries);
-                }
+                Ok(entries) => return Ok(entries),
                 Err(log_index) => log_index,
             };
             if self.blocked_at.replace(log_index) != Some(log_index) {
-                self.files.blockers().set_replication(Some(log_index));
                 warn!(
                     log_index,
                     "an entry that a follower needs is damaged in this node's log; waiting for its repair"
                 );
             }
-            // openraft may only be probing for the follower's matching index, which needs no entries. An
-            // empty result lets the probe proceed, so replication can get past an entry that is damaged on
-            // every node if the follower already has it.
             if started_at.elapsed() >= REPLICATION_STALL_TIMEOUT {
-                return Ok(Vec::new());
+                return Ok(Vec::from_iter(self.probe_damaged(log_index)));
             }
             sleep(REPAIR_POLL_INTERVAL).await;
         }

@@ -182,8 +182,12 @@ impl Pipeline<'_> {
         let (mut input, mut next) = (input.fuse(), Some(first));
         let (mut pacer, mut linger) = (CopyPacer::default(), CommitLinger::default());
         while let Some(request) = next {
-            let request =
+            let mut request =
                 linger.coalesce(request, &mut input, self.has_readers.load(Ordering::Relaxed)).await;
+            // A damaged entry cannot be sent, but a follower that has it accepts an empty request that follows it.
+            if let Some(damaged) = request.entries.pop_if(|entry| entry.is_damaged()) {
+                request.prev_log_id = Some(damaged.log_id());
+            }
             let frames = self.frame(&request, last_id).await;
             let bytes = frames.remaining();
             linger.record(&request, bytes);

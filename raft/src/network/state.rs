@@ -123,6 +123,8 @@ pub(crate) enum Alarm {
     PeerRecords,
     /// This node has the only copy of a damaged entry, and no other node can be elected without it.
     SoleCopy,
+    /// A follower lacks an entry of which no node has an intact copy.
+    Unsendable,
     /// The handshake with this peer fails, for example because its disk was rolled back.
     Peer(NodeId),
 }
