@@ -179,8 +179,13 @@ impl RouteTable {
             self.groups.entry(registration.group.clone()).or_insert_with(|| Group::new(&registration));
         let version_before = group.remove_other_ids(&registration);
         let is_leader = registration.id == LEADER_ID;
-        let is_newer = is_new_id || version_before != Some(registration.version);
         let is_topic_source = group.accepts_topics_of(&registration);
+        // `addWritePerm` also opens read-only topics. In RocketMQ, they stay open until a topic changes.
+        let is_correction = is_leader
+            && is_topic_source
+            && registration.version.state_version > 0
+            && std::mem::take(&mut group.has_added_perm);
+        let is_newer = is_new_id || is_correction || version_before != Some(registration.version);
         let mut registered = RegisterOutcome {
             is_new: group.members.get(&registration.id).is_none_or(|member| member.addr != registration.addr),
             leader_change: group.leader_change(&registration),
@@ -419,7 +424,9 @@ impl RouteTable {
     /// Makes a group's queues readable and writable, and returns its number of topics.
     pub fn add_write_perm(&mut self, group: &str) -> usize {
         self.wiped.remove(group);
-        self.require_full_registration(group);
+        if let Some(group) = self.groups.get_mut(group) {
+            (group.is_in_step, group.has_added_perm) = (false, true);
+        }
         let second =
             if names::first_name(group).is_none() { names::second_name(group) } else { group.to_owned() };
         let count = self.change_perm(&second, |_| perm::WRITE);

@@ -326,6 +326,18 @@ fn write_permission_is_wiped_until_it_is_added_again() {
 }
 
 #[test]
+fn adding_write_permission_does_not_override_a_trireme_leader() {
+    for (term, expected) in [(1, READ), (0, READ_WRITE)] {
+        let mut fixture = Fixture::default();
+        let read_only = || with_topics(broker(0, 1, version(term, 1)), &[("t1", READ), ("t2", READ)]);
+        fixture.register(read_only());
+        fixture.0.add_write_perm("g");
+        fixture.register(read_only());
+        assert_eq!(fixture.perm("t1"), Some(expected), "in term {term}");
+    }
+}
+
+#[test]
 fn a_route_has_the_second_names_of_all_its_groups_or_of_none() {
     let mut fixture = Fixture::default();
     for (node, group, perm, names) in

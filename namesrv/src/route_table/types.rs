@@ -183,6 +183,8 @@ pub(crate) struct Group {
     leader_version: Option<DataVersion>,
     /// Whether the topics are still as the leader registered them, so that it may send only its changes.
     pub(super) is_in_step: bool,
+    /// Whether `addWritePerm` has overwritten the permissions that the leader registered.
+    pub(super) has_added_perm: bool,
     slices: Option<Slices>,
     /// When a leader was last heard from.
     pub(super) led_at: Duration,
@@ -238,6 +240,7 @@ impl Group {
             members: BTreeMap::new(),
             leader_version: None,
             is_in_step: false,
+            has_added_perm: false,
             slices: None,
             led_at: Duration::ZERO,
             rival: None,
