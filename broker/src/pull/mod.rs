@@ -18,6 +18,7 @@ pub mod relocated;
 pub mod requests;
 mod response;
 mod step;
+mod store_host;
 mod subscription;
 pub mod verify;
 pub mod wake;

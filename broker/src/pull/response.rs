@@ -11,6 +11,7 @@ use crate::node::Node;
 use crate::node::services::pull::read_result::{MessageBatch, ReadResult};
 use crate::node::services::pull::types::{Filter, HeldPull, PullContext};
 use crate::pull::error::{InvalidPull, PullError};
+use crate::pull::store_host;
 use crate::request::{RawRequest, error_response, unknown_outcome};
 use crate::stats::name as stat;
 
@@ -35,7 +36,11 @@ pub fn send(node: &Node, pull: HeldPull, result: ReadResult, term: Option<u64>) 
     if pull.deadline.is_some() || delay.is_some() {
         sink.mark_held();
     }
-    let reply = Reply { head, chunks: result.messages.chunks, shared_bytes: result.messages.mapped_bytes };
+    let MessageBatch { chunks, mapped_bytes, .. } = result.messages;
+    let reply = match store_host::for_client(node, &request) {
+        Some(host) => Reply { head, chunks: vec![store_host::replace(&chunks, host)], shared_bytes: 0 },
+        None => Reply { head, chunks, shared_bytes: mapped_bytes },
+    };
     match delay {
         None => sink.send(reply),
         Some(delay) => drop(platform::spawn(async move {

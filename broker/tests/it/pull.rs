@@ -53,6 +53,29 @@ async fn each_offset_range_has_its_response_code() {
     node.stop().await;
 }
 
+/// It hands a failed message back to the store host, and loses it if that node is gone.
+#[tokio::test]
+async fn an_old_cpp_client_gets_a_store_host_that_it_can_reach() {
+    let node = Node::start("groupAddress=192.0.2.1:10911").await;
+    let peer = node.connect().await;
+    peer.create_topic("T", 1, 6).await;
+    for body in ["first", "second"] {
+        peer.send("T", 0, "", body).await;
+    }
+    for (language, version, is_replaced) in
+        [(Language::Cpp, 63, true), (Language::Cpp, 333, false), (Language::Go, 63, false)]
+    {
+        let request = pull("CG", "T", 0, 0, WITH_SUBSCRIPTION, 0).with("subscription", "*");
+        let body = peer.call(Command { language, version, ..request }).await.body;
+        let views =
+            protocol::message::walk(&body).map(|unit| protocol::message::parse(unit.unwrap()).unwrap());
+        let found: Vec<_> =
+            views.map(|view| (view.body, view.store_host.to_string() == "192.0.2.1:10911")).collect();
+        assert_eq!(found, [(&b"first"[..], is_replaced), (b"second", is_replaced)], "{language:?} {version}");
+    }
+    node.stop().await;
+}
+
 #[tokio::test]
 async fn purged_messages_are_skipped() {
     let node = Node::start("maxMessageSize=16384\nmappedFileSizeCommitLog=131072\nfileReservedTime=0").await;
