@@ -41,7 +41,9 @@ impl Handler for SessionService {
 
     fn on_requests(&self, connection: &Arc<Connection>, mut requests: Vec<(Command, Responder)>) {
         if let Some(session) = Session::of(connection) {
-            requests.iter_mut().for_each(|(_, responder)| responder.always_respond());
+            for (_, responder) in &mut requests {
+                responder.always_respond();
+            }
             return self.on_session_requests(session, connection, requests);
         }
         let proxy_requests =

@@ -221,7 +221,7 @@ async fn a_recent_entry_damaged_on_every_node_blocks_only_a_node_that_lacks_it()
     let (cluster, queue) = (&group.cluster, TestGroup::queues().remove(0));
     let addr = cluster.broker_addr(group.wait_for_convergence().await);
     for _ in 0..40 {
-        let send = group.client.send_request(&queue, vec![7; 200].into(), "");
+        let send = group.client.send_request(&queue, vec![7; 200], "");
         group.client.call_ok(&addr, send, REQUEST_TIMEOUT).await.unwrap();
     }
     cluster.wait_until_idle().await;
