@@ -73,7 +73,7 @@ impl CommitLog {
         let (cuts, removed) = self.truncate_state(first_dropped, end)?;
         self.shared.flushed.store(end, Ordering::Release);
         if let Some(tail) = cuts.first() {
-            self.shared.mark_writer.write(&tail.segment, false, || end)?;
+            self.shared.mark_writer.write(&tail.segment, || end)?;
             tail.segment.sync()?;
         }
         if !is_active("offset-twice") {

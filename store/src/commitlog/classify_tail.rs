@@ -37,8 +37,8 @@ impl LogMetadata {
     ///    hole. After a power loss this proves nothing, because any subset of unsynced sectors can survive.
     /// 4. The log ends below a local checkpoint, which is published only after the log below it is synced: a
     ///    hole.
-    /// 5. No sector of the bad entry is blank, or the batch had blank sectors to begin with, so its write may
-    ///    have been complete: a hole. This is not proof, so it does not keep a log without peers from opening.
+    /// 5. No sector of the bad entry is blank, so its write was complete: a hole. This is not quite proof, so
+    ///    it does not keep a log without peers from opening.
     /// 6. Anything else is an interrupted `write_batch`: a torn tail.
     pub(super) fn classify_tail(&self, scanned: &ScannedLog) -> Result<Tail, OpenError> {
         let ScannedLog { end, reason, .. } = scanned;
@@ -73,12 +73,12 @@ impl LogMetadata {
     /// The bad entry is at the end of the log or, after a filler, at the start of the next segment.
     fn has_corrupt_tail(&self, scanned: &ScannedLog) -> Result<bool, OpenError> {
         let Some(part) = scanned.segments.last() else { return Ok(false) };
-        if is_corrupt(&part.segment, scanned.end, scanned.mark).map_err(io_at(part.segment.path()))? {
+        if is_corrupt(&part.segment, scanned.end).map_err(io_at(part.segment.path()))? {
             return Ok(true);
         }
         let Some(base) = scanned.later_segments.first() else { return Ok(false) };
         let next = self.open_segment(*base)?;
-        is_corrupt(&next, *base, scanned.mark).map_err(io_at(next.path()))
+        is_corrupt(&next, *base).map_err(io_at(next.path()))
     }
 
     /// Possibly acknowledged data is missing. With peers it can be fetched again; without them, recovery

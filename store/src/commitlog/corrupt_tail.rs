@@ -5,13 +5,12 @@
 //! before 0.3.0 left the payloads of truncated entries in place. Taking one for corruption loses nothing, but fences
 //! the node.
 //!
-//! An entry can also contain zeros of its own that fill a sector. The durable mark records whether the last
-//! batch has such an entry, and a blank sector is then no evidence of a tear.
+//! An entry that fills a sector with zeros of its own would look torn, so the flusher does not report it durable
+//! until a mark covers it.
 
 use std::io;
 use std::sync::Arc;
 
-use super::durable_mark::DurableMark;
 use super::entry::verify_crc;
 use super::layout::{
     ENTRY_BYTES_AT, ENTRY_HEADER_BYTES, ENTRY_MAGIC, FILLER_HEADER_BYTES, FILLER_MAGIC, MAGIC_AT,
@@ -21,9 +20,8 @@ use super::scan::header_at;
 use crate::segment::Segment;
 
 /// Whether `offset` has a bad entry or filler that may have been written completely.
-pub(super) fn is_corrupt(segment: &Arc<Segment>, offset: u64, mark: Option<DurableMark>) -> io::Result<bool> {
-    let has_own_zeros = mark.is_some_and(|mark| mark.has_blank_sector);
-    let is_torn = |bytes: &[u8]| !has_own_zeros && has_blank_sector([bytes], offset);
+pub(super) fn is_corrupt(segment: &Arc<Segment>, offset: u64) -> io::Result<bool> {
+    let is_torn = |bytes: &[u8]| has_blank_sector([bytes], offset);
     if let Ok(header) = header_at(segment, offset)? {
         let entry = segment.slice(offset, header.entry_bytes as usize)?;
         return Ok(verify_crc(&entry).is_err() && !is_torn(&entry));

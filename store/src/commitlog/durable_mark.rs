@@ -21,12 +21,11 @@ use super::layout::SECTOR_BYTES;
 use crate::segment::Segment;
 
 const MAGIC_AT: usize = 0;
-const CRC_AT: usize = MAGIC_AT + size_of::<u32>(); // crc32c of the next two fields
+const CRC_AT: usize = MAGIC_AT + size_of::<u32>(); // crc32c of the remaining fields
 const SEQUENCE_AT: usize = CRC_AT + size_of::<u32>();
 const FLUSHED_AT: usize = SEQUENCE_AT + size_of::<u64>();
-const BLANK_AT: usize = FLUSHED_AT + size_of::<u64>(); // outside the checksum, so older builds can read the mark
-const MARK_BYTES: usize = BLANK_AT + size_of::<u8>();
-const _: () = assert!(MARK_BYTES == 25);
+const MARK_BYTES: usize = FLUSHED_AT + size_of::<u64>();
+const _: () = assert!(MARK_BYTES == 24);
 
 /// `TRIv`.
 const MAGIC: u32 = 0x5452_4976;
@@ -37,8 +36,6 @@ pub(super) struct DurableMark {
     pub(super) sequence: u64,
     /// Everything below this offset was durable before the mark was written.
     pub(super) flushed: u64,
-    /// Whether an entry that is synced together with this mark fills a sector with zeros of its own.
-    pub(super) has_blank_sector: bool,
 }
 
 /// Assigns sequence numbers to marks. The lock is held during the write, so a newer mark never carries a
@@ -57,16 +54,11 @@ impl DurableMarkWriter {
     ///
     /// `flushed` is called after the sequence number is assigned. A truncation lowers the value first and
     /// then writes its own mark, so the newest mark is always right.
-    pub(super) fn write(
-        &self,
-        segment: &Segment,
-        has_blank_sector: bool,
-        flushed: impl FnOnce() -> u64,
-    ) -> io::Result<()> {
+    pub(super) fn write(&self, segment: &Segment, flushed: impl FnOnce() -> u64) -> io::Result<()> {
         let mut newest = self.0.lock();
         *newest += 1;
-        let mark = DurableMark { sequence: *newest, flushed: flushed(), has_blank_sector };
-        segment.write_trailer(mark.sequence % 2 * SECTOR_BYTES, &mark.to_bytes())
+        let (sequence, flushed) = (*newest, flushed());
+        segment.write_trailer(sequence % 2 * SECTOR_BYTES, &DurableMark { sequence, flushed }.to_bytes())
     }
 }
 
@@ -75,9 +67,8 @@ impl DurableMark {
         let mut bytes = [0; MARK_BYTES];
         bytes[MAGIC_AT..CRC_AT].copy_from_slice(&MAGIC.to_be_bytes());
         bytes[SEQUENCE_AT..FLUSHED_AT].copy_from_slice(&self.sequence.to_be_bytes());
-        bytes[FLUSHED_AT..BLANK_AT].copy_from_slice(&self.flushed.to_be_bytes());
-        bytes[BLANK_AT] = self.has_blank_sector.into();
-        let crc = crc32c::crc32c(&bytes[SEQUENCE_AT..BLANK_AT]);
+        bytes[FLUSHED_AT..].copy_from_slice(&self.flushed.to_be_bytes());
+        let crc = crc32c::crc32c(&bytes[SEQUENCE_AT..]);
         bytes[CRC_AT..SEQUENCE_AT].copy_from_slice(&crc.to_be_bytes());
         bytes
     }
@@ -86,12 +77,8 @@ impl DurableMark {
         let u32_at = |at: usize| bytes[at..].first_chunk().map(|bytes| u32::from_be_bytes(*bytes));
         let u64_at = |at: usize| bytes[at..].first_chunk().map(|bytes| u64::from_be_bytes(*bytes));
         let is_intact =
-            u32_at(MAGIC_AT)? == MAGIC && u32_at(CRC_AT)? == crc32c::crc32c(&bytes[SEQUENCE_AT..BLANK_AT]);
-        is_intact.then_some(Self {
-            sequence: u64_at(SEQUENCE_AT)?,
-            flushed: u64_at(FLUSHED_AT)?,
-            has_blank_sector: bytes[BLANK_AT] != 0,
-        })
+            u32_at(MAGIC_AT)? == MAGIC && u32_at(CRC_AT)? == crc32c::crc32c(&bytes[SEQUENCE_AT..]);
+        is_intact.then_some(Self { sequence: u64_at(SEQUENCE_AT)?, flushed: u64_at(FLUSHED_AT)? })
     }
 
     /// Reads the newer of a segment's two marks. Returns `None` if neither is intact.

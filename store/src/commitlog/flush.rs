@@ -250,7 +250,6 @@ impl FlushState {
             self.unmarked = Some(Arc::clone(tail));
             self.write_mark(&Arc::clone(tail));
         }
-        self.has_blank_sector = false;
         for segment in std::mem::take(&mut self.dirty) {
             self.sync_segment(&segment);
         }
@@ -259,6 +258,10 @@ impl FlushState {
             return;
         }
         self.shared.flushed.store(self.end, Ordering::Release);
+        // Without a mark, recovery would take any damage to such an entry for a tear.
+        if std::mem::take(&mut self.has_blank_sector) {
+            self.sync_mark();
+        }
         for (base, bytes) in sidecars {
             let path = sidecar_path(&self.shared.dir, base);
             if let Err(error) = write_sidecar(&self.shared, &path, &bytes) {
@@ -280,9 +283,7 @@ impl FlushState {
         if self.shared.failure().is_some() {
             return;
         }
-        if let Err(error) =
-            self.shared.mark_writer.write(segment, self.has_blank_sector, || self.shared.flushed())
-        {
+        if let Err(error) = self.shared.mark_writer.write(segment, || self.shared.flushed()) {
             self.shared.fail(&format!("failed to write {}: {error}", segment.path().display()));
         }
     }

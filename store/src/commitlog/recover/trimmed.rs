@@ -194,7 +194,7 @@ impl TrimmedLog {
         if mark.is_some_and(|mark| mark.flushed > end) {
             let segment = &state.tail().segment;
             mark_writer
-                .write(segment, false, || end)
+                .write(segment, || end)
                 .and_then(|()| segment.sync())
                 .map_err(io_at(segment.path()))?;
         }
