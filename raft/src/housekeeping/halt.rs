@@ -93,10 +93,10 @@ pub(crate) async fn step_down_when_blocked(
         if let Some(reason) = blockers.describe() {
             step_down(&network, &raft, &reason).await;
         } else if let Some(log_index) = unsendable {
-            let cooldown = match stepped_down.filter(|(entry, ..)| *entry == log_index) {
+            let cooldown = match stepped_down {
                 Some((_, at, cooldown)) if at.elapsed() < cooldown => continue,
-                Some((.., cooldown)) => cooldown.saturating_mul(2),
-                None => STEP_DOWN_COOLDOWN,
+                Some((entry, _, cooldown)) if entry == log_index => cooldown.saturating_mul(2),
+                _ => STEP_DOWN_COOLDOWN,
             };
             // A leader that has already purged the entry will send that follower a snapshot instead.
             stepped_down = Some((log_index, Instant::now(), cooldown));
