@@ -424,11 +424,13 @@ impl RouteTable {
     /// Makes a group's queues readable and writable, and returns its number of topics.
     pub fn add_write_perm(&mut self, group: &str) -> usize {
         self.wiped.remove(group);
-        if let Some(group) = self.groups.get_mut(group) {
-            (group.is_in_step, group.has_added_perm) = (false, true);
-        }
         let second =
             if names::first_name(group).is_none() { names::second_name(group) } else { group.to_owned() };
+        for name in [group, &second] {
+            if let Some(group) = self.groups.get_mut(name) {
+                (group.is_in_step, group.has_added_perm) = (false, true);
+            }
+        }
         let count = self.change_perm(&second, |_| perm::WRITE);
         if second == group { count } else { self.change_perm(group, |_| perm::READ_WRITE) }
     }

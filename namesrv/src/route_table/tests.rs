@@ -335,6 +335,15 @@ fn adding_write_permission_does_not_override_a_trireme_leader() {
         fixture.register(read_only());
         assert_eq!(fixture.perm("t1"), Some(expected), "in term {term}");
     }
+    let mut fixture = Fixture::default();
+    let second = || Registration {
+        group: "zz-g".into(),
+        ..with_topics(broker(0, 2, version(1, 1)), &[("t1", 0), ("t2", 0)])
+    };
+    fixture.register(second());
+    fixture.0.add_write_perm("g");
+    fixture.register(second());
+    assert_eq!(fixture.0.topics["t1"]["zz-g"].perm, 0);
 }
 
 #[test]
