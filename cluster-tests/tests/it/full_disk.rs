@@ -152,8 +152,14 @@ async fn a_flood_neither_deletes_nor_blocks_a_quiet_topic() {
         send(60_000).await;
     }
     let flood = client.send_request(&flooded, vec![0; 500_000], "");
+    // Nodes check their disks once a second, so filling an empty one within two can briefly get every topic refused.
+    let mut pace = tokio::time::interval(Duration::from_millis(400));
+    pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let three_disks = async {
-        while client.max_offset(&addr, &flooded, REQUEST_TIMEOUT).await.unwrap() < 1_000 {
+        while let stored @ ..1_000 = client.max_offset(&addr, &flooded, REQUEST_TIMEOUT).await.unwrap() {
+            if stored < 250 {
+                pace.tick().await;
+            }
             let burst = (0..16).map(|_| client.call(&addr, flood.clone(), REQUEST_TIMEOUT));
             tokio::join!(futures_util::future::join_all(burst), send(100));
         }
