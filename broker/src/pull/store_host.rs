@@ -1,6 +1,6 @@
 //! Rewrites the store host in the messages for old C++ clients, such as Python's `rocketmq` 0.4.4.
 //!
-//! They hand a failed message back to its store host, and commit past it even if that fails. After a failover, that
+//! They send a failed message back to its store host, and commit past it even if that fails. After a failover, that
 //! would be the dead leader.
 
 use std::net::{SocketAddr, SocketAddrV4};
@@ -14,7 +14,7 @@ use crate::node::Node;
 /// The version that the 1.x cores of the C++ client report. Later ones look the broker up by name.
 const OLD_CPP_VERSION: i32 = 63;
 
-/// Returns the address to which the sender of `request` should hand messages back, if it needs to be told.
+/// Returns the address to which the sender of `request` should send failed messages back, if it is such a client.
 pub fn for_client(node: &Node, request: &Command) -> Option<SocketAddrV4> {
     if request.language != Language::Cpp || request.version > OLD_CPP_VERSION {
         return None;

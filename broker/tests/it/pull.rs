@@ -53,7 +53,7 @@ async fn each_offset_range_has_its_response_code() {
     node.stop().await;
 }
 
-/// It hands a failed message back to the store host, and loses it if that node is gone.
+/// It sends a failed message back to the store host, and loses it if that node is gone.
 #[tokio::test]
 async fn an_old_cpp_client_gets_a_store_host_that_it_can_reach() {
     let node = Node::start("groupAddress=192.0.2.1:10911").await;
