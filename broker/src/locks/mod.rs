@@ -55,7 +55,7 @@ pub async fn lock(node: &Node, batch: LockBatch) -> Result<Vec<MessageQueue>, Lo
         group: batch.consumer_group,
         client_id: batch.client_id,
         queues: batch.mq_set.into_iter().map(locked_queue).collect(),
-        now_ms: node.lock_ms(),
+        now_ms: node.services.lock_clock.propose(),
         lease_ms: node.live().messages.lock_lease_ms,
     };
     match node.group.submit(change).await? {

@@ -8,6 +8,7 @@
 //! A node that replays a lock or loads it from a checkpoint cannot tell how old it is. It counts the lock as new, which is
 //! safe, until a peer reports its age.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,13 +18,20 @@ use serde::{Deserialize, Serialize};
 
 /// The clock slews by at most a tenth of the elapsed time, so a lock lasts at least nine tenths of its lease.
 const SLEW_DIVISOR: i64 = 10;
-/// How old a lock may count as when it is applied. Its leader's clock may have paused, so this node's is only a hint.
-const APPLY_DELAY_MAX_MS: u64 = 1_000;
+/// How many timestamps of its own a node remembers. At one per millisecond, that outlasts any request.
+const PROPOSED_MAX: usize = 1 << 14;
 
 /// This node's lock clock.
 pub struct LockClock {
     clock: Arc<dyn Clock>,
-    anchor: Mutex<Option<Anchor>>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    anchor: Option<Anchor>,
+    /// The timestamps that this node has proposed since it applied another node's, each with its monotonic time.
+    proposed: BTreeMap<u64, Duration>,
 }
 
 /// The reading from which the clock advances.
@@ -32,57 +40,72 @@ struct Anchor {
     lock: LastLock,
     /// The monotonic time at which the lock had that age.
     as_of: Duration,
-    /// The part of that age for which the clock has already slewed.
-    slewed_ms: u64,
 }
 
 /// The last lock that a node has applied.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct LastLock {
     timestamp_ms: u64,
-    /// The time since it was proposed, overstated by at most [`APPLY_DELAY_MAX_MS`].
+    /// A lower bound on the time since it was proposed.
     age_ms: u64,
 }
 
 impl LockClock {
     /// Creates a clock that follows the wall clock until the first lock is applied.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, anchor: Mutex::default() }
+        Self { clock, state: Mutex::default() }
+    }
+
+    /// Returns the timestamp for a lock that this node is about to propose.
+    pub fn propose(&self) -> u64 {
+        let (mut state, now, wall_ms) = (self.state.lock(), self.clock.monotonic(), self.clock.wall_ms());
+        let Some(anchor) = state.anchor else { return wall_ms };
+        let (mut timestamp_ms, last_ms) = (anchor.time_ms(now, wall_ms), anchor.lock.timestamp_ms);
+        if !state.proposed.contains_key(&last_ms) {
+            // The previous leader would take a lock with the same timestamp for its own.
+            timestamp_ms = timestamp_ms.max(last_ms.saturating_add(1));
+        }
+        // The timestamp is rounded down, and the clock would lose the remainder with each lock.
+        let remainder_ns = now.saturating_sub(anchor.as_of).subsec_nanos() % 1_000_000;
+        state.proposed.insert(timestamp_ms, now.saturating_sub(Duration::from_nanos(remainder_ns.into())));
+        if state.proposed.len() > PROPOSED_MAX {
+            state.proposed.pop_first();
+        }
+        timestamp_ms
     }
 
     /// Records the timestamp of an applied lock.
     ///
-    /// The clock keeps the time that has passed since the lock was proposed. Otherwise a client that asks for a lock in
-    /// a tight loop would stop it, and no lock would expire.
+    /// This node's own locks age from their proposal, or a client that asks in a tight loop would stop the clock. Any
+    /// other lock counts as new, because its leader's clock may be behind this one.
     pub fn observe(&self, timestamp_ms: u64) {
-        let (mut anchor, now) = (self.anchor.lock(), self.clock.monotonic());
-        let (age_ms, fraction) = anchor.map_or((0, Duration::ZERO), |anchor| {
-            let age_ms = anchor.time_ms(now, self.clock.wall_ms()).saturating_sub(timestamp_ms);
-            let fraction_ns = now.saturating_sub(anchor.as_of).subsec_nanos() % 1_000_000;
-            (age_ms.min(APPLY_DELAY_MAX_MS), Duration::from_nanos(fraction_ns.into()))
+        let mut state = self.state.lock();
+        let as_of = state.proposed.get(&timestamp_ms).copied().unwrap_or_else(|| {
+            state.proposed.clear();
+            self.clock.monotonic()
         });
-        let (lock, as_of) = (LastLock { timestamp_ms, age_ms }, now.saturating_sub(fraction));
-        *anchor = Some(Anchor { lock, as_of, slewed_ms: age_ms });
+        state.anchor = Some(Anchor { lock: LastLock { timestamp_ms, age_ms: 0 }, as_of });
     }
 
     /// The last applied lock, with its current age.
     pub fn last(&self) -> Option<LastLock> {
-        self.anchor.lock().map(|anchor| anchor.aged(self.clock.monotonic()))
+        self.state.lock().anchor.map(|anchor| anchor.aged(self.clock.monotonic()))
     }
 
-    /// Adopts the age that a peer reports for the same lock, if it is greater.
+    /// Adopts the age that a peer reports for the same lock, if it is greater. Once this node has proposed a lock, it is too
+    /// late: the step would shorten that lease.
     pub fn learn(&self, theirs: LastLock) {
-        let (mut anchor, now) = (self.anchor.lock(), self.clock.monotonic());
-        let ours = anchor.map(|anchor| anchor.aged(now));
+        let (mut state, now) = (self.state.lock(), self.clock.monotonic());
+        let ours = state.anchor.filter(|_| state.proposed.is_empty()).map(|anchor| anchor.aged(now));
         if ours.is_some_and(|ours| ours.timestamp_ms == theirs.timestamp_ms && ours.age_ms < theirs.age_ms) {
-            *anchor = Some(Anchor { lock: theirs, as_of: now, slewed_ms: 0 });
+            state.anchor = Some(Anchor { lock: theirs, as_of: now });
         }
     }
 
     /// Returns the current lock time, which is close to Unix time in milliseconds.
     pub fn now_ms(&self) -> u64 {
         let wall_ms = self.clock.wall_ms();
-        self.anchor.lock().map_or(wall_ms, |anchor| anchor.time_ms(self.clock.monotonic(), wall_ms))
+        self.state.lock().anchor.map_or(wall_ms, |anchor| anchor.time_ms(self.clock.monotonic(), wall_ms))
     }
 }
 
@@ -94,7 +117,7 @@ impl Anchor {
 
     fn time_ms(self, now: Duration, wall_ms: u64) -> u64 {
         let LastLock { timestamp_ms, age_ms } = self.aged(now);
-        slew(timestamp_ms.saturating_add(age_ms), age_ms - self.slewed_ms, wall_ms)
+        slew(timestamp_ms.saturating_add(age_ms), age_ms, wall_ms)
     }
 }
 
@@ -106,33 +129,89 @@ fn slew(now_ms: u64, elapsed_ms: u64, wall_ms: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use platform::ManualClock;
-
     use super::*;
+
+    const START_MS: u64 = 1_000_000;
+
+    /// Unlike `ManualClock`, it keeps fractions of a millisecond.
+    struct FineClock(Mutex<Duration>);
+
+    impl FineClock {
+        fn advance(&self, by: Duration) {
+            *self.0.lock() += by;
+        }
+    }
+
+    impl Clock for FineClock {
+        fn wall_ms(&self) -> u64 {
+            self.monotonic().as_millis() as u64
+        }
+
+        fn monotonic(&self) -> Duration {
+            *self.0.lock()
+        }
+    }
+
+    /// A lock clock that has just applied another node's lock with the timestamp `START_MS`.
+    fn started(wall_ms: u64) -> (Arc<FineClock>, LockClock) {
+        let clock = Arc::new(FineClock(Mutex::new(Duration::from_millis(wall_ms))));
+        let locks = LockClock::new(clock.clone());
+        locks.observe(START_MS);
+        (clock, locks)
+    }
 
     #[test]
     fn keeps_running_while_locks_are_always_in_flight() {
-        for (wall_ms, expected_ms) in [(1_000_000, 1_020_000), (9_000_000, 1_022_000)] {
-            let clock = Arc::new(ManualClock::at(wall_ms));
-            let locks = LockClock::new(clock.clone());
-            locks.observe(1_000_000);
-            for _ in 0..1_000 {
-                let proposed_ms = locks.now_ms();
-                clock.advance(Duration::from_millis(20));
+        for (wall_ms, latency_us, expected_ms) in
+            [(START_MS, 20_000, 20_000), (START_MS, 800, 20_000), (9 * START_MS, 20_000, 22_000)]
+        {
+            let (clock, locks) = started(wall_ms);
+            for _ in 0..20_000_000 / latency_us {
+                let proposed_ms = locks.propose();
+                clock.advance(Duration::from_micros(latency_us));
                 locks.observe(proposed_ms);
             }
-            assert_eq!(locks.now_ms(), expected_ms);
+            let elapsed_ms = locks.now_ms() - START_MS;
+            assert!(elapsed_ms.abs_diff(expected_ms) <= 1, "{elapsed_ms} ms instead of {expected_ms}");
         }
     }
 
     #[test]
-    fn a_lock_from_a_leader_whose_clock_has_paused_is_still_new() {
-        let clock = Arc::new(ManualClock::at(1_000_000));
-        let locks = LockClock::new(clock.clone());
-        locks.observe(1_000_000);
+    fn a_lock_from_a_leader_whose_clock_is_behind_is_still_new() {
+        let (clock, locks) = started(START_MS);
+        locks.propose();
         clock.advance(Duration::from_secs(3_600));
-        locks.observe(1_005_000);
-        assert_eq!(locks.now_ms(), 1_005_000 + APPLY_DELAY_MAX_MS);
+        locks.observe(START_MS + 5_000);
+        assert_eq!(locks.now_ms(), START_MS + 5_000);
+    }
+
+    #[test]
+    fn a_new_leader_does_not_repeat_the_last_timestamp() {
+        let (clock, old) = started(START_MS);
+        let last_ms = old.propose();
+        old.observe(last_ms);
+        clock.advance(Duration::from_secs(30));
+        let new = LockClock::new(clock);
+        new.observe(last_ms);
+        let next_ms = new.propose();
+        old.observe(next_ms);
+        assert_eq!(old.now_ms(), next_ms);
+    }
+
+    #[test]
+    fn a_peers_report_does_not_shorten_a_lock_in_flight() {
+        let report = LastLock { timestamp_ms: START_MS, age_ms: 2_000 };
+        let (_, idle) = started(START_MS + 2_000);
+        idle.learn(report);
+        assert_eq!(idle.now_ms(), START_MS + 2_000);
+
+        let (_, locks) = started(START_MS + 2_000);
+        let first = locks.propose();
+        locks.learn(report);
+        let second = locks.propose();
+        locks.observe(first);
+        locks.observe(second);
+        assert_eq!(locks.now_ms(), first);
     }
 
     #[test]
