@@ -159,6 +159,16 @@ mod tests {
     "#;
 
     #[test]
+    fn the_template_never_takes_two_nodes_down_at_once() {
+        let scenario = Scenario::parse(crate::scenario::TEMPLATE, "my-scenario.toml").unwrap();
+        for seed in 0..100 {
+            let faults = plan(&scenario.phase[1], "chaos", &SeededRng(seed));
+            assert!(faults.len() > 1);
+            assert!(faults.windows(2).all(|pair| pair[0].at + pair[0].duration < pair[1].at), "{faults:?}");
+        }
+    }
+
+    #[test]
     fn a_recorded_fault_can_be_replayed() {
         let lines = concat!(
             r#"{"i":1,"t":5000000000,"p":"harness","type":"info","f":"phase","v":"chaos"}"#,
