@@ -297,6 +297,7 @@ def kill_as_asked(program, group):
     killed = 0
     while program.wait_until(lambda events: sum(event.kind == "KILL" for event in events) > killed, CHECKS_WITHIN_S):
         group.kill_leader()
+        program.tell("KILLED")
         killed += 1
 
 

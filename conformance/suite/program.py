@@ -1,5 +1,6 @@
 """One running client program: its command line, and the lines it says on its standard output."""
 
+import contextlib
 import dataclasses
 import subprocess
 import threading
@@ -75,19 +76,25 @@ class Program:
 
     def stop(self, within_s):
         """Asks a consumer to close as its users would; True when it did."""
+        return self.tell("STOP") and self.wait_end(within_s)
+
+    def tell(self, word):
+        """Writes a line to the program's standard input; False if it has exited."""
         try:
-            self.process.stdin.write(b"STOP\n")
+            self.process.stdin.write(f"{word}\n".encode())
             self.process.stdin.flush()
         except OSError:
             return False
-        return self.wait_end(within_s)
+        return True
 
     def kill(self):
         """Ends the program whatever it does; for cleaning up."""
         if self.process.poll() is None:
             self.process.kill()
         self.reader.join()
-        self.process.stdin.close()
+        # Closing flushes a line that the program was gone too soon to take.
+        with contextlib.suppress(BrokenPipeError):
+            self.process.stdin.close()
 
     def of(self, *kinds):
         """The events of these kinds so far."""

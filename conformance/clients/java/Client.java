@@ -158,10 +158,10 @@ public final class Client {
         }
     }
 
-    /** Waits until the runner sends STOP or closes stdin. */
-    private static void waitForStop() throws IOException {
-        for (String line = IN.readLine(); line != null && !line.equals("STOP"); line = IN.readLine()) {
-            // The runner sends no other commands.
+    /** Waits until the runner sends the word or closes stdin. */
+    static void waitForLine(String word) throws IOException {
+        for (String line = IN.readLine(); line != null && !line.equals(word); line = IN.readLine()) {
+            // Other lines are ignored.
         }
     }
 
@@ -169,7 +169,7 @@ public final class Client {
         AtomicBoolean stop = new AtomicBoolean();
         Thread waiter = new Thread(() -> {
             try {
-                waitForStop();
+                waitForLine("STOP");
             } catch (IOException gone) {
                 // The runner has exited; treat that as STOP.
             }
@@ -271,7 +271,7 @@ public final class Client {
     private void push() throws Exception {
         DefaultMQPushConsumer consumer = startPush(this::newPush);
         say("READY");
-        waitForStop();
+        waitForLine("STOP");
         consumer.shutdown();
     }
 
@@ -419,6 +419,6 @@ public final class Client {
             }
         }
         say("READY");
-        waitForStop();
+        waitForLine("STOP");
     }
 }

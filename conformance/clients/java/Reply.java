@@ -1,3 +1,4 @@
+import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
@@ -53,12 +54,13 @@ final class Reply extends Checks {
         return made;
     }
 
-    void run() {
+    void run() throws IOException {
         check("first-request", () -> await("the first reply", this::isAnswered));
         check("requests", this::requests);
         check("request-with-callback", this::withCallback);
         check("requester-gone", this::requesterGone);
         killLeader();
+        Client.waitForLine("KILLED");
         check("request-after-a-kill", () -> await("a reply after the kill", this::isAnswered));
         check("requests-after-a-kill", this::requests);
         requester.shutdown();

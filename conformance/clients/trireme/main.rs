@@ -124,11 +124,11 @@ fn report(message: &ReceivedMessage) {
     }
 }
 
-/// Waits until the runner sends `STOP` or closes stdin.
-async fn wait_for_stop() {
+/// Waits until the runner sends `word` or closes stdin.
+async fn wait_for_line(word: &str) {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Ok(Some(line)) = lines.next_line().await {
-        if line == "STOP" {
+        if line == word {
             return;
         }
     }
@@ -197,7 +197,7 @@ async fn push(options: &Options) -> Outcome {
         })
         .await?;
     emit("READY");
-    wait_for_stop().await;
+    wait_for_line("STOP").await;
     consumer.shutdown().await;
     Ok(())
 }
@@ -211,7 +211,7 @@ async fn pull(options: &Options) -> Outcome {
     let queues = consumer.queues(&options.text("topic")).await?;
     consumer.assign(queues).await?;
     emit("READY");
-    let mut stop = pin!(wait_for_stop());
+    let mut stop = pin!(wait_for_line("STOP"));
     while let Some(messages) = run_until(stop.as_mut(), consumer.poll(POLL_TIMEOUT)).await {
         messages?.iter().for_each(report);
     }
@@ -227,7 +227,7 @@ async fn lite(options: &Options) -> Outcome {
         .start_polled()
         .await?;
     emit("READY");
-    let mut stop = pin!(wait_for_stop());
+    let mut stop = pin!(wait_for_line("STOP"));
     while let Some(messages) = run_until(stop.as_mut(), consumer.poll(POLL_TIMEOUT)).await {
         messages?.iter().for_each(|message| report(message));
     }

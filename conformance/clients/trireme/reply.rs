@@ -9,7 +9,7 @@ use client::{Admin, ClientConfig, Consume, ConsumeFrom, Message, Producer, PushC
 use tokio::time::Instant;
 
 use crate::odd::{check, expect};
-use crate::{Options, Outcome, emit, error_chain};
+use crate::{Options, Outcome, emit, error_chain, wait_for_line};
 
 const REQUESTS: u32 = 20;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,6 +45,7 @@ pub async fn run(options: &Options) -> Outcome {
     check("requests", requests(&requester, &topic)).await;
     check("requester-gone", requester_gone(&config, &replier)).await;
     emit("KILL");
+    wait_for_line("KILLED").await;
     check("request-after-a-kill", request_until_replied(&requester, &topic)).await;
     check("requests-after-a-kill", requests(&requester, &topic)).await;
     requester.shutdown().await;
