@@ -89,7 +89,8 @@ def kill_majority(target: Target) -> None:
 
 
 def pause_leader(target: Target) -> None:
-    leader = target.group.leader()
+    leader = target.victim
+    target.make_leader(leader)
     leader.process.send_signal(signal.SIGSTOP)
     try:
         time.sleep(target.length_s)

@@ -62,7 +62,7 @@ class Group:
 
     @property
     def spared(self) -> Node:
-        """The node that is only ever paused and cut off, so that a leak has the whole run to show in it."""
+        """The node that is only ever cut off, so that a leak has the whole run to show in it. Even a pause would release memory."""
         return self.nodes[0]
 
     @property
