@@ -166,13 +166,14 @@ mod tests {
             [(START_MS, 20_000, 20_000), (START_MS, 800, 20_000), (9 * START_MS, 20_000, 22_000)]
         {
             let (clock, locks) = started(wall_ms);
+            clock.advance(Duration::from_millis(1));
+            let first_ms = locks.now_ms();
             for _ in 0..20_000_000 / latency_us {
                 let proposed_ms = locks.propose();
                 clock.advance(Duration::from_micros(latency_us));
                 locks.observe(proposed_ms);
             }
-            let elapsed_ms = locks.now_ms() - START_MS;
-            assert!(elapsed_ms.abs_diff(expected_ms) <= 1, "{elapsed_ms} ms instead of {expected_ms}");
+            assert_eq!(locks.now_ms() - first_ms, expected_ms);
         }
     }
 
