@@ -122,7 +122,7 @@ impl Anchor {
 }
 
 fn slew(now_ms: u64, elapsed_ms: u64, wall_ms: u64) -> u64 {
-    let max_step = elapsed_ms as i64 / SLEW_DIVISOR;
+    let max_step = i64::try_from(elapsed_ms).unwrap_or(0) / SLEW_DIVISOR;
     let skew_ms = i128::from(wall_ms) - i128::from(now_ms);
     now_ms.saturating_add_signed(skew_ms.clamp((-max_step).into(), max_step.into()) as i64)
 }
@@ -224,5 +224,6 @@ mod tests {
         assert_eq!(at(20_000, 0), 1_018_000);
         assert_eq!(at(0, u64::MAX), 1_000_000);
         assert_eq!(slew(u64::MAX, u64::MAX, 0), u64::MAX, "nothing overflows");
+        assert_eq!(slew(u64::MAX, 1 << 63, 0), u64::MAX, "a peer can report any age");
     }
 }
