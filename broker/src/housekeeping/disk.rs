@@ -41,15 +41,37 @@ const GROWTH_BYTES: u64 = 192;
 pub async fn watch(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     let own_disk = async {
         let mut ticks = Ticks::new(node.timer, CHECK_INTERVAL, shutdown.clone());
-        while ticks.next().await {
+        let mut checked_end = None;
+        loop {
+            tokio::select! {
+                biased;
+                is_running = ticks.next() => if !is_running { break },
+                () = log_replaced(&node, checked_end) => {}
+            }
+            let appended = node.group.log.ends().appended;
             if let Err(error) = check_disk(&node).await {
                 let path = node.config.storage.commitlog.display();
                 warn!(%path, %error, "failed to check the free disk space; retrying");
             }
+            checked_end = (node.group.reserve.reached_at.load(Ordering::Relaxed) != 0).then_some(appended);
         }
     };
     let followers = watch_followers(&node, shutdown.clone());
     tokio::join!(own_disk, followers, relocate::run(Arc::clone(&node), shutdown.clone()));
+}
+
+/// Waits until the log starts beyond `checked_end`, as it does after a snapshot. The limits on its end are then out of date,
+/// and would make an empty disk look full. `None` means that there are no limits.
+async fn log_replaced(node: &Node, checked_end: Option<CommitlogOffset>) {
+    if let Some(checked_end) = checked_end {
+        let mut views = node.group.views.clone();
+        while views.changed().await.is_ok() {
+            if node.group.log.ends().min > checked_end {
+                return;
+            }
+        }
+    }
+    std::future::pending().await
 }
 
 async fn check_disk(node: &Arc<Node>) -> io::Result<()> {

@@ -8,10 +8,10 @@ use raft::MemberChange;
 use rand::Rng;
 use simulator::{SEGMENT_BYTES, Stop};
 use store::archive::PartId;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{FLOOD, Fixture, QUIET, wait};
-use crate::sim::process::peer_addr;
+use crate::sim::process::{RECOVERY_TIMEOUT, peer_addr};
 
 impl Fixture {
     pub(super) fn first_part(&self) -> PartId {
@@ -266,6 +266,10 @@ async fn a_wiped_node_recovers_in_a_group_that_has_written_more_than_its_disk_ho
     fixture.cluster.replace_disk(wiped);
     fixture.limit_disks();
     fixture.cluster.start(wiped).await;
+    let group = &fixture.node(wiped).group;
+    let caught_up = async { group.raft.views().wait_for(raft::View::is_caught_up).await.is_ok() };
+    assert!(timeout(RECOVERY_TIMEOUT, caught_up).await.unwrap());
+    assert!(!group.is_own_disk_full(), "the snapshot has moved the log's end, but taken no space");
     fixture.settle().await;
     fixture.assert_quiet_is_whole().await;
     fixture.stop().await;
