@@ -51,11 +51,13 @@ pub async fn lock(node: &Node, batch: LockBatch) -> Result<Vec<MessageQueue>, Lo
     if queues > QUEUES_MAX || bytes > LOCKS_BYTES_MAX {
         return Err(LockError::TooMany { queues, bytes });
     }
+    // A node that has just lost the leadership forwards the lock. No entry has term 0.
+    let term = node.group.serving_term().unwrap_or(0);
     let change = Change::Lock {
         group: batch.consumer_group,
         client_id: batch.client_id,
         queues: batch.mq_set.into_iter().map(locked_queue).collect(),
-        now_ms: node.services.lock_clock.propose(),
+        now_ms: node.services.lock_clock.propose(term),
         lease_ms: node.live().messages.lock_lease_ms,
     };
     match node.group.submit(change).await? {

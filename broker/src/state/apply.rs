@@ -18,8 +18,8 @@ use raft::{Apply, ApplyError, Halt, ReadSeal, Reply, WriteSections};
 use store::archive::Archive;
 use store::codec;
 use store::{
-    Checkpoint, CommitlogOffset, DispatchError, EntryKind, KeyIndex, LogReader, QueueOffset, Queues,
-    SectionWriter, StoredEntry,
+    Checkpoint, CommitlogOffset, DispatchError, EntryKind, KeyIndex, LogPoint, LogReader, QueueOffset,
+    Queues, SectionWriter, StoredEntry,
 };
 use tokio::sync::mpsc;
 use tracing::{error, warn};
@@ -133,12 +133,13 @@ impl BrokerApply {
         let mut units = Vec::with_capacity(entry.header.unit_count as usize);
         let mut values = Vec::with_capacity(effects.len());
         let mut effects = effects.into_iter().peekable();
+        let point = entry.header.point();
         let mut apply_effects = |up_to: usize| {
             while let Some((first_unit, effect)) =
                 effects.next_if(|(first_unit, _)| *first_unit as usize <= up_to)
             {
                 let offsets = offsets.get(first_unit as usize..).unwrap_or_default();
-                values.push(self.apply_effect(&effect, offsets, entry.header.log_index));
+                values.push(self.apply_effect(&effect, offsets, point));
             }
         };
         apply_effects(0);
@@ -169,7 +170,6 @@ impl BrokerApply {
             let mut tables = self.tables.write();
             tables.insert_dedup_keys(&dedup_keys);
         }
-        let point = entry.header.point();
         for (first, range) in local_sends {
             let offsets = units.get(first..first + range.unit_count()).unwrap_or_default().to_vec();
             if range.run_id & SESSION_BIT == 0 {
@@ -261,7 +261,8 @@ impl BrokerApply {
 
     /// Applies one effect and returns the encoded result for its proposer. `offsets` holds the queue offsets
     /// of the entry's units, starting at the effect's first unit.
-    fn apply_effect(&self, effect: &Effect, offsets: &[i64], log_index: u64) -> Bytes {
+    fn apply_effect(&self, effect: &Effect, offsets: &[i64], point: LogPoint) -> Bytes {
+        let LogPoint { term, log_index } = point;
         match effect {
             Effect::LevelDelivered(delivered) => {
                 self.apply_deliveries(std::slice::from_ref(delivered));
@@ -332,7 +333,7 @@ impl BrokerApply {
                 self.publish_archived(&tables.archive, rows(&effect.starts));
                 encode_outcome(&Outcome::Done { changed: true }, log_index)
             }
-            Effect::Change(change) => encode_outcome(&self.apply_change(change), log_index),
+            Effect::Change(change) => encode_outcome(&self.apply_change(change, term), log_index),
             _ => self.apply_pop_effect(effect, offsets, log_index),
         }
     }
@@ -361,7 +362,7 @@ impl BrokerApply {
         encode_outcome(&outcome, log_index)
     }
 
-    fn apply_change(&self, change: &Change) -> Outcome {
+    fn apply_change(&self, change: &Change, term: u64) -> Outcome {
         let mut tables = self.tables.write();
         if let Change::ResetOffsets { rows, now_ms } = change {
             self.applied.resets.record(&tables, rows, *now_ms);
@@ -373,7 +374,7 @@ impl BrokerApply {
         }
         drop(tables);
         if let Change::Lock { now_ms, .. } = change {
-            self.signals.lock_clock.observe(*now_ms);
+            self.signals.lock_clock.observe(Some(term), *now_ms);
         }
         if let Change::DeleteTopic { topic, .. } = change {
             self.truncate_topic_queues(topic);
@@ -425,7 +426,7 @@ impl BrokerApply {
         let _ = self.signals.leased.send(tables.leased().collect());
         if let Some(expires_ms) = tables.last_lock_expiry_ms() {
             let lease_ms = self.signals.live.current().messages.lock_lease_ms;
-            self.signals.lock_clock.observe(expires_ms.saturating_sub(lease_ms));
+            self.signals.lock_clock.observe(None, expires_ms.saturating_sub(lease_ms));
         }
         self.archive.set_listed(tables.archive.parts());
         self.publish_archived(

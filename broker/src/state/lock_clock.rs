@@ -30,8 +30,9 @@ pub struct LockClock {
 #[derive(Default)]
 struct State {
     anchor: Option<Anchor>,
-    /// The timestamps that this node has proposed since it applied another node's, each with its monotonic time.
-    proposed: BTreeMap<u64, Duration>,
+    /// The terms and timestamps of the locks that this node has proposed since it applied another node's, each with its
+    /// monotonic time.
+    proposed: BTreeMap<(u64, u64), Duration>,
 }
 
 /// The reading from which the clock advances.
@@ -56,31 +57,33 @@ impl LockClock {
         Self { clock, state: Mutex::default() }
     }
 
-    /// Returns the timestamp for a lock that this node is about to propose.
-    pub fn propose(&self) -> u64 {
+    /// Returns the timestamp for a lock that this node is about to propose in `term`.
+    pub fn propose(&self, term: u64) -> u64 {
         let (mut state, now, wall_ms) = (self.state.lock(), self.clock.monotonic(), self.clock.wall_ms());
         let Some(anchor) = state.anchor else { return wall_ms };
         let (mut timestamp_ms, last_ms) = (anchor.time_ms(now, wall_ms), anchor.lock.timestamp_ms);
-        if !state.proposed.contains_key(&last_ms) {
-            // The previous leader would take a lock with the same timestamp for its own.
+        if !state.proposed.contains_key(&(term, last_ms)) {
+            // Peers report a lock's age by its timestamp, and the previous leader's last lock may be old.
             timestamp_ms = timestamp_ms.max(last_ms.saturating_add(1));
         }
         // The timestamp is rounded down, and the clock would lose the remainder with each lock.
         let remainder_ns = now.saturating_sub(anchor.as_of).subsec_nanos() % 1_000_000;
-        state.proposed.insert(timestamp_ms, now.saturating_sub(Duration::from_nanos(remainder_ns.into())));
+        let as_of = now.saturating_sub(Duration::from_nanos(remainder_ns.into()));
+        state.proposed.insert((term, timestamp_ms), as_of);
         if state.proposed.len() > PROPOSED_MAX {
             state.proposed.pop_first();
         }
         timestamp_ms
     }
 
-    /// Records the timestamp of an applied lock.
+    /// Records the timestamp of an applied lock, and the term of its entry. A checkpoint does not have that term.
     ///
     /// This node's own locks age from their proposal, or a client that asks in a tight loop would stop the clock. Any
     /// other lock counts as new, because its leader's clock may be behind this one.
-    pub fn observe(&self, timestamp_ms: u64) {
+    pub fn observe(&self, term: Option<u64>, timestamp_ms: u64) {
         let mut state = self.state.lock();
-        let as_of = state.proposed.get(&timestamp_ms).copied().unwrap_or_else(|| {
+        let proposed_at = term.and_then(|term| state.proposed.get(&(term, timestamp_ms)).copied());
+        let as_of = proposed_at.unwrap_or_else(|| {
             state.proposed.clear();
             self.clock.monotonic()
         });
@@ -156,7 +159,7 @@ mod tests {
     fn started(wall_ms: u64) -> (Arc<FineClock>, LockClock) {
         let clock = Arc::new(FineClock(Mutex::new(Duration::from_millis(wall_ms))));
         let locks = LockClock::new(clock.clone());
-        locks.observe(START_MS);
+        locks.observe(None, START_MS);
         (clock, locks)
     }
 
@@ -169,9 +172,9 @@ mod tests {
             clock.advance(Duration::from_millis(1));
             let first_ms = locks.now_ms();
             for _ in 0..20_000_000 / latency_us {
-                let proposed_ms = locks.propose();
+                let proposed_ms = locks.propose(1);
                 clock.advance(Duration::from_micros(latency_us));
-                locks.observe(proposed_ms);
+                locks.observe(Some(1), proposed_ms);
             }
             assert_eq!(locks.now_ms() - first_ms, expected_ms);
         }
@@ -180,23 +183,26 @@ mod tests {
     #[test]
     fn a_lock_from_a_leader_whose_clock_is_behind_is_still_new() {
         let (clock, locks) = started(START_MS);
-        locks.propose();
+        clock.advance(Duration::from_secs(5));
+        let uncommitted_ms = locks.propose(1);
         clock.advance(Duration::from_secs(3_600));
-        locks.observe(START_MS + 5_000);
-        assert_eq!(locks.now_ms(), START_MS + 5_000);
+        locks.observe(Some(2), uncommitted_ms);
+        assert_eq!(locks.now_ms(), uncommitted_ms);
     }
 
     #[test]
     fn a_new_leader_does_not_repeat_the_last_timestamp() {
         let (clock, old) = started(START_MS);
-        let last_ms = old.propose();
-        old.observe(last_ms);
+        let last_ms = old.propose(1);
+        old.observe(Some(1), last_ms);
         clock.advance(Duration::from_secs(30));
-        let new = LockClock::new(clock);
-        new.observe(last_ms);
-        let next_ms = new.propose();
-        old.observe(next_ms);
-        assert_eq!(old.now_ms(), next_ms);
+        let new = LockClock::new(clock.clone());
+        new.observe(Some(1), last_ms);
+        let next_ms = new.propose(2);
+        let follower = LockClock::new(clock);
+        follower.observe(Some(2), next_ms);
+        follower.learn(old.last().unwrap());
+        assert_eq!(follower.now_ms(), next_ms);
     }
 
     #[test]
@@ -207,11 +213,11 @@ mod tests {
         assert_eq!(idle.now_ms(), START_MS + 2_000);
 
         let (_, locks) = started(START_MS + 2_000);
-        let first = locks.propose();
+        let first = locks.propose(1);
         locks.learn(report);
-        let second = locks.propose();
-        locks.observe(first);
-        locks.observe(second);
+        let second = locks.propose(1);
+        locks.observe(Some(1), first);
+        locks.observe(Some(1), second);
         assert_eq!(locks.now_ms(), first);
     }
 

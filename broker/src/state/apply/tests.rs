@@ -179,7 +179,7 @@ fn permission_and_topic_version_change_together() {
         });
         for counter in first + 1..=first + 100 {
             let properties = [("brokerPermission".to_owned(), permission_at(counter).to_string())].into();
-            apply.apply_change(&Change::SetProperties { properties, now_ms: 1 });
+            apply.apply_change(&Change::SetProperties { properties, now_ms: 1 }, 1);
         }
     });
 }
