@@ -95,7 +95,8 @@ impl Machines {
         let mut shell = Command::from(self.shell(&script));
         let output = shell.env("BLOCK", self.localize(block)).kill_on_drop(true).output();
         let output = timeout(BLOCK_TIMEOUT, output).await.context("timed out")??;
-        ensure!(output.status.success(), "{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+        let [stderr, stdout] = [&output.stderr, &output.stdout].map(|text| String::from_utf8_lossy(text));
+        ensure!(output.status.success(), "{}: {stderr}{stdout}", output.status);
         Ok(())
     }
 }
@@ -123,7 +124,7 @@ fn blocks(page: &str) -> Vec<String> {
 async fn deploy() -> Machines {
     let machines = Machines::new(tokio::task::spawn_blocking(harness::binary::built).await.unwrap().unwrap());
     for block in blocks("deploy") {
-        machines.run(&block).await.unwrap_or_else(|error| panic!("deploy.md:\n{block}\n-> {error}"));
+        machines.run(&block).await.unwrap_or_else(|error| panic!("deploy.md: {error}\n{block}"));
     }
     machines.run("ssh app1 systemctl stop trireme-proxy").await.unwrap();
     machines
@@ -144,7 +145,7 @@ async fn every_command_of_the_manual_works() {
     for page in PAGES {
         for block in blocks(page) {
             if let Err(error) = machines.run(&block).await {
-                failures.push(format!("{page}.md:\n{block}\n-> {error}"));
+                failures.push(format!("{page}.md: {error}\n{block}"));
             }
             // A block that failed may have left a node stopped.
             let recover = "for node in n0 n1 n2; do ssh $node systemctl start trireme-broker; done
@@ -167,7 +168,7 @@ async fn every_drill_for_changing_members_works() {
     let machines = deploy().await;
     let blocks = blocks("members");
     for (number, block) in blocks.iter().enumerate() {
-        machines.run(block).await.unwrap_or_else(|error| panic!("members.md:\n{block}\n-> {error}"));
+        machines.run(block).await.unwrap_or_else(|error| panic!("members.md: {error}\n{block}"));
         let send = format!("trireme admin sendMessage -t TopicTest -p after-block-{number}. | grep SEND_OK");
         eventually(&format!("a send after\n{block}"), WAIT_TIMEOUT, async || machines.run(&send).await.ok())
             .await;
@@ -201,7 +202,7 @@ async fn every_drill_for_backups_works() {
         drill.push(block);
     }
     for block in drill {
-        machines.run(&block).await.unwrap_or_else(|error| panic!("backup.md:\n{block}\n-> {error}"));
+        machines.run(&block).await.unwrap_or_else(|error| panic!("backup.md: {error}\n{block}"));
     }
     eventually("the restored message", WAIT_TIMEOUT, async || machines.run(check).await.ok()).await;
 }

@@ -93,6 +93,8 @@ start_unit() {
     command+=(--set "storePathRootDir=$ROOT$store")
     # No client needs the half minute for which a node that has led would drain.
     command+=(--set drainSecondsMax=1)
+    # If the host's disk is nearly full, nodes would otherwise delete messages, and backups would refuse to share it.
+    command+=(--set cleanFileForciblyEnable=false)
   fi
   (
     flock 9
