@@ -139,6 +139,9 @@ def test_import(new_cluster, pytestconfig, monkeypatch, is_dledger):
         store = cluster.directory / f"{OLD}-n{leader}" / "store"
         assert "a broker is running" in run_import(cluster, store).stderr
         if not is_dledger:
+            # RocketMQ's slave copies the topics on a timer, apart from the log.
+            topics = cluster.directory / f"{OLD}-n1" / "store" / "config" / "topics.json"
+            wait_for("the slave's topics", lambda: topics.exists() and topic_of("pop") in topics.read_text(), TIMEOUT_S)
             leave_timers_and_pops(address)
         send(address, "bulk", DELAY=18)
         load.stop_producers()
