@@ -18,6 +18,9 @@ use crate::{java_options, log, machine, parent_watch, property_file, proxy_file,
 /// How long a server may take to shut down before the process exits anyway. Longer than the server's own
 /// deadlines.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a thread of the blocking pool may be idle before it exits, which returns the allocator's pages that it holds.
+/// Tokio gives these threads work in turn, so with its default of ten seconds, a light load keeps them all alive.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(500);
 
 /// `trireme broker`, `mqbroker`.
 pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
@@ -238,7 +241,10 @@ pub(crate) fn serve(
     }
     let (stop, shutdown) = watch::channel(false);
     parent_watch::install(&platform, &stop);
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .thread_keep_alive(THREAD_KEEP_ALIVE)
+        .enable_all()
+        .build()?;
     let result = runtime.block_on(async {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
