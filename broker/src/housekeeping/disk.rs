@@ -71,7 +71,7 @@ async fn log_replaced(node: &Node, checked_end: Option<CommitlogOffset>) {
             }
         }
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 async fn check_disk(node: &Arc<Node>) -> io::Result<()> {
