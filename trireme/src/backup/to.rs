@@ -12,6 +12,7 @@ use rand::Rng as _;
 use serde_json::json;
 use store::CommitlogOffset;
 use store::LockError;
+use store::archive::PartId;
 use store::backup::{
     Backup, BackupError, BackupWriter, Manifest, SourceStatus, missing_parts, prunable_part_bytes,
 };
@@ -61,7 +62,7 @@ pub(super) struct ToArgs {
     /// Delete the files that no restore to this period needs, such as 14d or 36h
     #[arg(long, value_name = "DURATION", value_parser = admin::parse_duration)]
     keep: Option<Duration>,
-    /// Give up when no node has served the backup for this long; --follow does so only at its start
+    /// Give up when the backup has come no closer to the group for this long; --follow does so only at its start
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     wait: u32,
     /// Show what would be copied and deleted, and change nothing
@@ -174,6 +175,7 @@ fn run_session<'a>(
         copier: Copier::new(waiter, writer, platform.clone()),
         reader: platform.rng.rng("backup").random(),
         served_at: platform.clock.monotonic(),
+        least_missing_bytes: u64::MAX,
         check_at: platform.clock.monotonic() + CHECK_INTERVAL,
         platform,
         progress: Progress::new("copying"),
@@ -240,8 +242,10 @@ struct Session<'a, 'f> {
     copier: Copier<'a>,
     /// Identifies this run to the nodes.
     reader: u64,
-    /// When a node last delivered something.
+    /// When the backup last caught up, or came closer to it than before.
     served_at: Duration,
+    /// The least that the backup has lacked after a failed round.
+    least_missing_bytes: u64,
     check_at: Duration,
     progress: Progress,
     last_notice: String,
@@ -285,12 +289,8 @@ impl Session<'_, '_> {
 
     fn copy_from_any(&mut self, mut offer: Offer) -> anyhow::Result<()> {
         loop {
-            let (addr, before) = (offer.source.addr.clone(), self.copier.copied_bytes);
-            let result = self.copy_from(offer);
-            if self.copier.copied_bytes > before {
-                self.served_at = self.platform.clock.monotonic();
-            }
-            match result {
+            let addr = offer.source.addr.clone();
+            match self.copy_from(offer) {
                 Ok(()) if self.args.follow => {}
                 Err(CopyError::Source(error)) => {
                     self.copier.commit_new_data()?;
@@ -381,10 +381,11 @@ impl Session<'_, '_> {
             self.copier.writer.record_parts(&status.parts, trusted_ms, self.args.horizon_ms(status))?;
         let missing = missing_bytes(self.copier.writer.manifest(), status) + part_bytes(&parts);
         check_shared_disk(&self.platform, self.storage, status, missing)?;
+        let before = self.copier.copied_bytes;
         let is_shown = !self.has_caught_up || missing > BACKLOG_BYTES;
         self.copier
             .catch_up(source, status, &parts, trusted_ms, is_shown.then_some(&mut self.progress))
-            .inspect_err(|_| self.report_held_pruning(status))?;
+            .inspect_err(|_| self.assess_failed_round(status, before))?;
         self.served_at = self.platform.clock.monotonic();
         self.finder.failures.clear();
         if self.args.follow && self.served_at >= self.check_at {
@@ -402,13 +403,23 @@ impl Session<'_, '_> {
         Ok(())
     }
 
-    /// Says once that a part which could not be copied keeps the log from being pruned.
-    fn report_held_pruning(&mut self, status: &SourceStatus) {
+    /// Extends the deadline only if the backup now lacks less than ever. A live group always has new entries to copy, which
+    /// must not hide a part that no node can read.
+    fn assess_failed_round(&mut self, status: &SourceStatus, copied_before: u64) {
+        let parts = missing_parts(&self.storage.disk, &self.storage.dir, &status.parts);
+        let missing = missing_bytes(self.copier.writer.manifest(), status) + part_bytes(&parts);
+        if self.copier.copied_bytes > copied_before && missing < self.least_missing_bytes {
+            (self.served_at, self.least_missing_bytes) = (self.platform.clock.monotonic(), missing);
+        }
+        self.report_held_pruning(status, &parts);
+    }
+
+    /// Says once that one of the missing `parts` keeps the log from being pruned.
+    fn report_held_pruning(&mut self, status: &SourceStatus, parts: &[PartId]) {
         if self.args.keep.is_none() {
             return;
         }
-        let parts = missing_parts(&self.storage.disk, &self.storage.dir, &status.parts);
-        let from = self.copier.first_needed(status, &parts);
+        let from = self.copier.first_needed(status, parts);
         if from.0 < status.log_start && self.held_from.replace(from) != Some(from) {
             self.notify(format!(
                 "--keep cannot prune past commitlog offset {} until the archive file with those messages is copied",

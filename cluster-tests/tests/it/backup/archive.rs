@@ -150,6 +150,18 @@ async fn a_part_that_no_node_has_fails_the_backup_but_the_others_are_copied() {
         OsDisk.remove_file(&dir.join(&lost)).unwrap();
     }
     assert_fails(cluster, "to b --wait 1", "run the command again").await;
+    // Each attempt now finds new entries, which must not extend the deadline.
+    let keep_sending = async {
+        let mut ticks = tokio::time::interval(std::time::Duration::from_millis(300));
+        loop {
+            ticks.tick().await;
+            send(&group, &TestGroup::queues()[0], 1).await;
+        }
+    };
+    tokio::select! {
+        () = assert_fails(cluster, "to b --wait 2", "run the command again") => {}
+        () = keep_sending => {}
+    }
     assert_fails(cluster, "verify b", "have not been copied").await;
     assert!(json(cluster, "list b").await["ageMs"].is_null());
     assert!(parts_in(&cluster.dir().join("b/archive")).is_superset(&parts));
