@@ -58,6 +58,10 @@ pub const FORK_POINTS: &str = "logForkPoints";
 /// The same for the verified consumers, below the feature level of their table.
 pub const STASHED_VERIFICATIONS: &str = "logVerifications";
 
+/// The replicated property with the leader's `messageDelayLevel`, for a restore. It is absent until that has differed from
+/// the default.
+pub const RECORDED_DELAY_LEVELS: &str = "groupDelayLevels";
+
 /// The value of [`RESTORED_AT`], or 0.
 pub fn restored_at_ms(properties: &BTreeMap<String, String>) -> u64 {
     properties.get(RESTORED_AT).and_then(|ms| ms.parse().ok()).unwrap_or(0)
@@ -65,7 +69,7 @@ pub fn restored_at_ms(properties: &BTreeMap<String, String>) -> u64 {
 
 /// Whether a replicated property is the broker's own record, rather than an operator's setting.
 pub fn is_internal(name: &str) -> bool {
-    [safety::PROPERTY, RESTORED_AT, FORK_POINTS, STASHED_VERIFICATIONS].contains(&name)
+    [safety::PROPERTY, RESTORED_AT, FORK_POINTS, STASHED_VERIFICATIONS, RECORDED_DELAY_LEVELS].contains(&name)
 }
 
 pub const ACCESS_MODE: &str = "accessMode";

@@ -3,7 +3,10 @@
 use settings::Reader;
 
 /// RocketMQ's 18 default delay levels.
-const DELAY_LEVELS: &str = "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h";
+/// The units of a delay level in milliseconds, largest first.
+const DELAY_UNITS: [(char, u64); 4] = [('d', 86_400_000), ('h', 3_600_000), ('m', 60_000), ('s', 1_000)];
+/// The default `messageDelayLevel`.
+pub(crate) const DELAY_LEVELS: &str = "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h";
 /// The most that properties, fields and entry framing add to a message body. From RocketMQ's
 /// `MessageExtEncoder`.
 const MESSAGE_OVERHEAD_BYTES: u64 = 64 * 1024;
@@ -96,6 +99,15 @@ const IGNORED: &[&str] = &["flushConsumerOffsetInterval", "waitTimeMillsInSendQu
 const TIMER_DELAY_S_MAX: u64 = 3_155_760_000;
 
 impl Messages {
+    /// `messageDelayLevel` in a canonical form, so that equal levels have equal texts.
+    pub fn delay_levels(&self) -> String {
+        let levels = self.delay_levels_ms.iter().filter_map(|ms| {
+            let (unit, unit_ms) = DELAY_UNITS.into_iter().find(|(_, unit_ms)| ms.is_multiple_of(*unit_ms))?;
+            Some(format!("{}{unit}", ms / unit_ms))
+        });
+        levels.collect::<Vec<_>>().join(" ")
+    }
+
     pub(super) fn read(reader: &mut Reader, segment_bytes: u64) -> Self {
         let body_bytes_max = reader.bounded_integer(
             "maxMessageSize",
@@ -228,12 +240,5 @@ fn read_delay_levels(reader: &mut Reader) -> Vec<u64> {
 fn level_ms(level: &str) -> Option<u64> {
     let unit = level.chars().last()?;
     let number: u64 = level[..level.len() - unit.len_utf8()].parse().ok()?;
-    let unit_ms = match unit {
-        's' => 1_000,
-        'm' => 60 * 1_000,
-        'h' => 3_600 * 1_000,
-        'd' => 24 * 3_600 * 1_000,
-        _ => return None,
-    };
-    number.checked_mul(unit_ms)
+    number.checked_mul(DELAY_UNITS.into_iter().find(|(name, _)| *name == unit)?.1)
 }

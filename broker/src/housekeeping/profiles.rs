@@ -11,6 +11,8 @@ use raft::{NodeId, PeerView, node_name};
 use store::backup::DiskUsage;
 use tracing::{info, warn};
 
+use crate::config::live::RECORDED_DELAY_LEVELS;
+use crate::config::messages::DELAY_LEVELS;
 use crate::config::safety::{self, SafetySettings};
 use crate::node::Node;
 use crate::node::events::peers;
@@ -49,13 +51,20 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     }
 }
 
-/// A standalone node records its settings only so that a restore knows whether it enforced access.
+/// A standalone node records its settings only so that a restore knows its delay levels, and whether it enforced access.
 fn needs_record(node: &Node) -> bool {
     node.config.quorum.is_group
         || !node.group.is_caught_up()
+        || unrecorded_delay_levels(node).is_some()
         || SafetySettings::of(&node.config).enforces_access()
             != SafetySettings::recorded(node.group.tables().properties())
                 .is_some_and(|recorded| recorded.enforces_access())
+}
+
+fn unrecorded_delay_levels(node: &Node) -> Option<String> {
+    let (own, tables) = (node.config.messages.delay_levels(), node.group.tables());
+    (own != tables.properties().get(RECORDED_DELAY_LEVELS).map_or(DELAY_LEVELS, String::as_str))
+        .then_some(own)
 }
 
 pub fn own(node: &Node) -> Profile {
@@ -67,6 +76,7 @@ pub fn own(node: &Node) -> Profile {
     let name_servers = node.config.network.namesrv_addrs.iter().enumerate();
     Profile {
         settings: SafetySettings::of(&node.config),
+        delay_levels: Some(node.config.messages.delay_levels()),
         queue_disk: queue_disk.filter(|disk| !log_disk.as_ref().is_some_and(|log| log.is_same_disk(disk))),
         log_disk,
         log_min: ends.min.0,
@@ -170,11 +180,14 @@ async fn record_settings(node: &Node, term: u64, mut profiles: BTreeMap<NodeId, 
     let files: Vec<_> = voters.iter().filter_map(|id| Some(profiles.remove(id)?.settings)).collect();
     let current = SafetySettings::recorded(node.group.tables().properties());
     let next = SafetySettings::next(current.clone(), &files, voters.len(), node.group.tables().properties());
-    if next == current {
+    let safety =
+        (next != current).then(|| (safety::PROPERTY.to_owned(), serde_json::json!(next).to_string()));
+    let levels = unrecorded_delay_levels(node).map(|levels| (RECORDED_DELAY_LEVELS.to_owned(), levels));
+    let properties: BTreeMap<_, _> = safety.into_iter().chain(levels).collect();
+    if properties.is_empty() {
         return;
     }
-    let settings = serde_json::json!(next).to_string();
-    let properties = [(safety::PROPERTY.to_owned(), settings.clone())].into();
+    let settings = properties.values().map(String::as_str).collect::<Vec<_>>().join(", ");
     let change = Change::SetProperties { properties, now_ms: node.now_ms() };
     match node.group.submit_with(Ticket::in_term(term), vec![change]).await {
         Ok(()) => info!(settings, "recorded the group's safety settings"),
@@ -189,6 +202,18 @@ pub fn clock_alarm(node: &Node) -> Option<String> {
     nearest.has_clock_skew().then(|| {
         let side = if nearest.clock_skew_ms < 0 { "ahead of" } else { "behind" };
         format!("this node's wall clock is more than 10 s {side} the other members'")
+    })
+}
+
+/// An alarm if another voter has other delay levels. Whichever leads applies its own to all pending messages.
+pub fn delay_levels_alarm(node: &Node) -> Option<String> {
+    let (own, profiles) = (node.config.messages.delay_levels(), node.services.profiles.lock());
+    profiles.latest.iter().find_map(|(id, profile)| {
+        let theirs = profile.delay_levels.as_ref().filter(|theirs| **theirs != own)?;
+        Some(format!(
+            "this node has messageDelayLevel={own}, but {} has {theirs}; a change of leader would shift delayed messages",
+            node_name(*id)
+        ))
     })
 }
 

@@ -17,7 +17,7 @@ use super::error::RestoreError;
 use super::survey::{Survey, newest_checkpoint};
 use super::upload::Uploader;
 use crate::config::AccessMode;
-use crate::config::live::{ACCESS_MODE, is_internal};
+use crate::config::live::{ACCESS_MODE, RECORDED_DELAY_LEVELS, is_internal};
 use crate::config::network::GROUP_ADDRESS;
 use crate::config::safety::SafetySettings;
 use crate::config::storage::ARCHIVE_URL;
@@ -76,6 +76,10 @@ pub struct Plan {
     pub changes_after: Vec<ChangeEntry>,
     /// The properties that were set at runtime, and so override the new group's files.
     pub properties: BTreeMap<String, String>,
+    /// The old group's `messageDelayLevel`. `None` means the default, or a release that did not record it.
+    pub delay_levels: Option<String>,
+    /// The old group's `accessMode`, if the restore enforces access control instead.
+    pub replaced_access_mode: Option<String>,
     /// The old group's `groupAddress`, if the restore clears it.
     pub cleared_address: Option<String>,
     /// The time from which open transactions age, instead of from their sends. It also delays retention by topic.
@@ -134,6 +138,7 @@ impl Plan {
                 .entry(ACCESS_MODE.to_owned())
                 .or_insert_with(|| AccessMode::Enforce.name().to_owned());
         }
+        plan.delay_levels = plan.properties.get(RECORDED_DELAY_LEVELS).cloned();
         plan.properties.retain(|name, _| !is_internal(name));
         Ok(plan)
     }
@@ -209,6 +214,8 @@ impl Plan {
             changes_before: survey.changes_before.into(),
             changes_after: survey.changes_after,
             properties: survey.properties,
+            delay_levels: None,
+            replaced_access_mode: None,
             cleared_address: None,
             restored_at_ms: None,
             skipped,
@@ -220,6 +227,22 @@ impl Plan {
             base: base.map(|(copy, checkpoint)| (copy.clone(), checkpoint)),
             segments,
         })
+    }
+
+    /// The `accessMode` that would open the new group whatever its files say, if there is one.
+    pub fn open_access_mode(&self) -> Option<&str> {
+        self.properties
+            .get(ACCESS_MODE)
+            .map(|mode| mode.trim())
+            .filter(|mode| *mode != AccessMode::Enforce.name())
+    }
+
+    /// Keeps the mode at the cut from opening a group whose files enforce access control.
+    pub fn enforce_access(&mut self) {
+        if self.open_access_mode().is_some() {
+            self.replaced_access_mode =
+                self.properties.insert(ACCESS_MODE.to_owned(), AccessMode::Enforce.name().to_owned());
+        }
     }
 
     /// Keeps the new group's routes from leading to the old group.

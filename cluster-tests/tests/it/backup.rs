@@ -3,6 +3,7 @@
 mod archive;
 mod guards;
 pub mod salvage;
+mod settings;
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;

@@ -17,8 +17,17 @@ use crate::node::{Node, standing};
 use crate::state::archive::BucketLink;
 
 /// What a plan lists as checked.
-pub(super) const CHECKS: [&str; 8] =
-    ["access control", "flush mode", "retention", "disk", "name servers", "client address", "clock", "links"];
+pub(super) const CHECKS: [&str; 9] = [
+    "access control",
+    "flush mode",
+    "retention",
+    "delay levels",
+    "disk",
+    "name servers",
+    "client address",
+    "clock",
+    "links",
+];
 /// Disks of the same size differ by this many percentage points.
 const DISK_TOLERANCE_PERCENT: u64 = 2;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -138,6 +147,10 @@ pub async fn check_candidate(node: &Node, candidate: &Candidate) -> Option<Strin
             Err(error) => return Some(error.to_string()),
         };
     let mut problems = weaker_settings(node, &profile.settings);
+    let own_levels = node.config.messages.delay_levels();
+    if let Some(levels) = profile.delay_levels.as_ref().filter(|levels| **levels != own_levels) {
+        problems.push(format!("it has messageDelayLevel={levels}, but the leader has {own_levels}"));
+    }
     problems.extend(disk_problem(node, &profile, &members));
     // A part that no member has must not prevent a replacement.
     if members.values().any(|member| member.lacking_bytes < profile.lacking_bytes) {

@@ -19,6 +19,9 @@ const CLOCK_SKEW_MS_MAX: u64 = 10_000;
 pub struct Profile {
     /// The values in its file.
     pub settings: SafetySettings,
+    /// Its `messageDelayLevel`, unless it is an older build.
+    #[serde(default)]
+    pub delay_levels: Option<String>,
     /// The disk under its log, unless it failed to read its usage.
     pub log_disk: Option<DiskUsage>,
     /// The disk under its queues, if that is another one.

@@ -54,12 +54,18 @@ async fn a_node_joins_only_once_it_passes_the_admission_check() {
     let cluster = start_enforcing("admission").await;
     cluster.add_node(3).await.unwrap();
     cluster.shift_clock(3, 60_000).unwrap();
-    restart_with(&cluster, 3, &format!("{WEAK}\nnamesrvAddr=127.0.0.1:1\nbrokerIP1=127.0.0.9")).await;
+    restart_with(
+        &cluster,
+        3,
+        &format!("{WEAK}\nnamesrvAddr=127.0.0.1:1\nbrokerIP1=127.0.0.9\nmessageDelayLevel=1s"),
+    )
+    .await;
     let add = format!("addMember {}", cluster.member_spec(3));
     let problems = [
         "accessMode=off",
         "flushDiskType=ASYNC_FLUSH",
         "fileReservedTime=1",
+        "messageDelayLevel=1s, but",
         "namesrvAddr",
         "clock differs",
         "brokerIP1",
@@ -71,11 +77,17 @@ async fn a_node_joins_only_once_it_passes_the_admission_check() {
     restart_with(
         &cluster,
         3,
-        &format!("{STRICT}\nbrokerIP1=127.0.0.1\nnamesrvAddr={}", cluster.namesrv_addr()),
+        &format!(
+            "{STRICT}\nbrokerIP1=127.0.0.1\nnamesrvAddr={}\nmessageDelayLevel={}",
+            cluster.namesrv_addr(),
+            protocol::delay::DEFAULT_LEVELS.replace(" 1h", " 60m")
+        ),
     )
     .await;
     admin(&cluster, &format!("{add} --plan"), 0, &["n3 passes the admission check"]).await;
     admin(&cluster, &format!("{add} --wait 60"), 0, &["added n3"]).await;
+    restart_with(&cluster, 3, "messageDelayLevel=1s").await;
+    wait_for_alarm(&cluster, 3, "this node has messageDelayLevel=1s, but").await;
     cluster.finish().await.unwrap();
 }
 

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use admin::progress::{Progress, bytes};
 use anyhow::{anyhow, ensure};
 use broker::BrokerConfig;
+use broker::config::AccessMode;
 use broker::restore::{self, Destination, Found, Outcome, Plan, RestoreError, Target};
 use clap::{ArgGroup, Args};
 use platform::Platform;
@@ -76,6 +77,15 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     if !args.without_uncopied {
         check_archive(&plan, backup.manifest())?;
     }
+    if let Some((path, levels)) = args.config.as_ref().zip(plan.delay_levels.as_ref()) {
+        ensure!(
+            *levels == config.messages.delay_levels(),
+            "{} has other delay levels than the old group, so delayed messages and retries would arrive at the wrong \
+             time; set messageDelayLevel={} on every node",
+            path.display(),
+            levels.escape_debug()
+        );
+    }
     plan.restored_at_ms = Some(platform.clock.wall_ms());
     if !args.keep_group_address {
         plan.clear_group_address();
@@ -92,6 +102,8 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
             "the store already holds a restore of this point, and its archive stays where that put it; to restore again, empty the store"
         );
         plan.properties.remove("archiveUrl"); // the earlier run may have set another
+    } else if config.access.mode == AccessMode::Enforce {
+        plan.enforce_access();
     }
     if let Some(url) = &args.archive_url {
         plan.set_archive_url(

@@ -65,6 +65,7 @@ impl Report<'_> {
             "changesBefore": plan.changes_before,
             "changesAfter": plan.changes_after,
             "properties": plan.properties,
+            "delayLevels": plan.delay_levels,
             "warnings": self.warnings(),
             "queues": plan.queues,
         })
@@ -243,12 +244,7 @@ impl Report<'_> {
                 text::exact_time(future_ms)
             ));
         }
-        if let Some(address) = &plan.cleared_address {
-            warnings.push(format!(
-                "the old group's groupAddress, {}, is cleared; --keep-group-address keeps it",
-                address.escape_debug()
-            ));
-        }
+        warnings.extend(self.settings_warnings());
         if let Some(percent) = self.used_percent.filter(|percent| *percent > FORCED_DELETION_PERCENT) {
             warnings.push(format!(
                 "the disk will be about {percent} % full, and above {FORCED_DELETION_PERCENT} % the group deletes its \
@@ -258,15 +254,43 @@ impl Report<'_> {
         warnings
     }
 
+    fn settings_warnings(&self) -> impl Iterator<Item = String> {
+        let plan = self.plan;
+        let address = plan.cleared_address.as_ref().map(|address| {
+            format!(
+                "the old group's groupAddress, {}, is cleared; --keep-group-address keeps it",
+                address.escape_debug()
+            )
+        });
+        let replaced = plan.replaced_access_mode.as_ref().map(|mode| {
+            format!(
+                "the old group had accessMode={} at the cut, but the new one enforces access control as its file says; \
+                 its users and rules may be incomplete",
+                mode.escape_debug()
+            )
+        });
+        let open = plan.open_access_mode().map(|mode| {
+            format!(
+                "with accessMode={}, the new group admits anyone whatever its files say; to prevent that, restore with \
+                 -c and a file that enforces access control",
+                mode.escape_debug()
+            )
+        });
+        [address, replaced, open].into_iter().flatten()
+    }
+
     fn steps(&self) -> Vec<String> {
         if matches!(self.status, Status::Planned) {
             return vec!["Nothing was written. Run the command without --plan to restore.".to_owned()];
         }
+        let levels = self.plan.delay_levels.as_ref();
+        let levels = levels.map(|levels| format!(" and messageDelayLevel={}", levels.escape_debug()));
         vec![
             "Next steps:".to_owned(),
             format!(
-                "  1. Set mappedFileSizeCommitLog={} on every node of the new group.",
-                self.group.segment_bytes
+                "  1. Set mappedFileSizeCommitLog={}{} on every node of the new group.",
+                self.group.segment_bytes,
+                levels.unwrap_or_default()
             ),
             format!(
                 "  2. If the old {} is still running, give this one name servers of its own.",
