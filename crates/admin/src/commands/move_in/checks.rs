@@ -1,13 +1,14 @@
 //! The checks that precede any change: unsupported topics, differing settings and ordering.
 
-use client::protocol::perm;
 use client::protocol::route::TopicConfig;
+use client::protocol::{names, perm};
 
 use super::concern::Concern;
 use super::consumers::Consumers;
 use super::mover::Mover;
 use super::side::{Side, concurrently};
 use super::step::Step;
+use crate::terminal::shell_quote;
 
 const MESSAGE_TYPE: &str = "message.type";
 /// The attributes that keep a topic from moving, each with its workaround.
@@ -33,6 +34,9 @@ pub(super) const LIMITS: [&str; 3] = ["maxMessageSize", "timerMaxDelaySec", "fil
 /// Features that must not be off on the target.
 pub(super) const FEATURES: [&str; 3] = ["enablePropertyFilter", "timerWheelEnable", "traceTopicEnable"];
 pub(super) const DELAY_LEVELS: &str = "messageDelayLevel";
+const CLEAN_FORCIBLY: &str = "cleanFileForciblyEnable";
+/// The topic attributes that decide how long messages are kept.
+const RETENTION: [&str; 3] = ["retention.time", "retention.bytes", "reserve.time"];
 
 /// The reason why a topic cannot move, if there is one.
 pub(super) fn obstacle(source: &Side, target: &Side, topic: &TopicConfig) -> Option<String> {
@@ -101,7 +105,37 @@ pub(super) fn settings(source: &Side, target: &Side) -> Vec<Concern> {
     if target.is_on("secondName") {
         concerns.push(Concern::new("secondName", "it adds queues to the routes, and so moves keys"));
     }
+    if source.setting(CLEAN_FORCIBLY) == "false" && target.is_on(CLEAN_FORCIBLY) {
+        concerns.push(describe(CLEAN_FORCIBLY));
+    }
+    let has_bucket = |side: &Side| !matches!(side.setting("archiveUrl"), "" | "none");
+    if has_bucket(source) && !has_bucket(target) {
+        concerns.push(Concern::new("archiveUrl", format!("only {} has object storage", source.name)));
+    }
+    concerns.extend(dead_letter_retention(source, target));
     concerns
+}
+
+/// A dead-letter topic is not copied, so the target would create its own with the default retention.
+fn dead_letter_retention<'a>(source: &'a Side, target: &'a Side) -> impl Iterator<Item = Concern> + 'a {
+    source.topics.iter().filter(|(name, _)| name.starts_with(names::DLQ_PREFIX)).filter_map(
+        |(name, topic)| {
+            let existing = target.topics.get(name);
+            let missing = RETENTION.into_iter().filter_map(|key| {
+                let value = topic.attributes.get(key)?;
+                (existing.and_then(|topic| topic.attributes.get(key)) != Some(value))
+                    .then(|| format!("+{key}={value}"))
+            });
+            let changes = missing.collect::<Vec<_>>().join(",");
+            (!changes.is_empty()).then(|| {
+                let [addr, topic, changes] = [&target.addr, name, &changes].map(|text| shell_quote(text));
+                let text = format!(
+                    "its retention is not copied; run updateTopic -b {addr} -t {topic} -r 1 -w 1 -a {changes}"
+                );
+                Concern::new(format!("retention:{name}"), text)
+            })
+        },
+    )
 }
 
 pub(super) fn forbidden_reads(source: &Side) -> Option<Concern> {
@@ -203,4 +237,32 @@ fn sign_of_order(source: &Side, consumers: &Consumers, topic: &TopicConfig) -> O
 /// Accepting this leaves a topic with an [`obstacle`] where it is.
 pub(super) fn left_behind(topic: &str, obstacle: &str) -> Concern {
     Concern::new(format!("skip:{topic}"), format!("it cannot move: {obstacle}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn side(clean_forcibly: &str, archive_url: &str, retention: Option<&str>) -> Side {
+        let mut side = Side { addr: "b:1".to_owned(), ..Side::default() };
+        side.settings.extend([
+            (CLEAN_FORCIBLY.into(), clean_forcibly.into()),
+            ("archiveUrl".into(), archive_url.into()),
+        ]);
+        let attributes =
+            retention.map(|time| ("retention.time".to_owned(), time.to_owned())).into_iter().collect();
+        side.topics.insert("%DLQ%g".to_owned(), TopicConfig { attributes, ..TopicConfig::default() });
+        side
+    }
+
+    #[test]
+    fn a_target_that_keeps_less_is_a_concern() {
+        let (keeping, plain) = (side("false", "s3://a", Some("forever")), side("true", "none", None));
+        let concerns = settings(&keeping, &plain);
+        let names: Vec<_> = concerns.iter().map(|concern| concern.name.as_str()).collect();
+        assert_eq!(names, [CLEAN_FORCIBLY, "archiveUrl", "retention:%DLQ%g"]);
+        assert!(concerns[2].text.contains("+retention.time=forever"));
+        assert_eq!(settings(&keeping, &side("false", "s3://b", Some("forever"))), []);
+        assert_eq!(settings(&plain, &keeping), []);
+    }
 }
