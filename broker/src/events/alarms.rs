@@ -151,6 +151,7 @@ impl Alarms {
         self.add(Kind::Consensus, members_mismatch(node, view));
         // These are expected in the middle of a rolling change.
         self.add(Kind::Configuration, node.live.safety_differences(node.group.tables().properties()));
+        self.add(Kind::Configuration, profiles::delay_levels_alarm(node));
         self.add(Kind::Configuration, own_file::members_alarm(node, view));
         self.add(Kind::Configuration, &node.services.profiles.lock().stray_reason);
         self.add(Kind::Configuration, &node.services.lite.lock().split_alarm);
@@ -180,7 +181,7 @@ impl Alarms {
             self.check_reply(node, namesrv, reply);
         }
         self.add(Kind::Replaced, replies.iter().find_map(|(namesrv, reply)| replaced(node, namesrv, reply)));
-        self.add(Kind::WeakSecurity, node.lost_access_control());
+        self.check_access(node);
         for address in [&node.services.group_address_alarm, &node.services.drain_address_alarm] {
             self.add(Kind::GroupAddress, address.lock().as_ref());
         }
@@ -195,6 +196,23 @@ impl Alarms {
             Kind::BrokerPermission,
             [format!("brokerPermission is {bits}, which turns {rejected} away")],
         );
+    }
+
+    fn check_access(&mut self, node: &Node) {
+        self.add(Kind::WeakSecurity, node.lost_access_control());
+        // A node that is behind may not know the group's mode.
+        if !node.group.is_caught_up() {
+            return;
+        }
+        if let Some(text) = node.missing_access_control() {
+            self.add(Kind::WeakSecurity, [text]);
+        } else if node.is_open_in_secured_cluster() {
+            self.add(
+                Kind::Configuration,
+                ["this group admits anyone, but another one in its cluster enforces access control; enforce it here \
+                  too, or set accessMode=off"],
+            );
+        }
     }
 
     fn check_reply(&mut self, node: &Node, namesrv: &str, reply: &Reply) {

@@ -50,6 +50,7 @@ use remoting::{Client, Connection};
 use sql92::Cache;
 use store::codec;
 
+use crate::config::live::ACCESS_MODE;
 use crate::config::units::HOUR_MS;
 use crate::config::{AccessMode, BrokerConfig, LiveConfig};
 use crate::node::clients::ConnectionId;
@@ -196,6 +197,30 @@ impl Node {
         (self.registrar.was_enforcing() && self.live().access.mode != AccessMode::Enforce).then_some(
             "this group has replaced one that enforced access control, and lacks its users; it rejects sends until it \
              enforces too, or `trireme admin retireGroup` accepts the loss",
+        )
+    }
+
+    /// Whether this group admits anyone, unlike another one of its cluster, although no operator has set `accessMode=off`.
+    pub fn is_open_in_secured_cluster(&self) -> bool {
+        self.registrar.has_enforcing_sibling() && {
+            let live = self.live();
+            match live.access.mode {
+                AccessMode::Off => !live.is_set(ACCESS_MODE),
+                AccessMode::Observe => true,
+                AccessMode::Enforce => false,
+            }
+        }
+    }
+
+    /// Why sends are rejected, if such a group is new and has no `accessMode` at all. One that has messages has clients too,
+    /// so it only raises an alarm.
+    pub fn missing_access_control(&self) -> Option<&'static str> {
+        let is_missing = self.is_open_in_secured_cluster()
+            && !self.live().is_set(ACCESS_MODE)
+            && self.group.queues.last_store_timestamp_ms() == 0;
+        is_missing.then_some(
+            "this group is new and admits anyone, but another one in its cluster enforces access control; it rejects sends \
+             until it enforces too, or has accessMode=off",
         )
     }
 

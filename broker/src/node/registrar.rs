@@ -39,6 +39,8 @@ pub struct Registrar {
     is_refused: AtomicBool,
     /// Whether any of `replies` has `was_enforcing`. Sends read this without the lock.
     was_enforcing: AtomicBool,
+    /// The same for `has_enforcing_sibling`.
+    has_enforcing_sibling: AtomicBool,
     has_registered: AtomicBool,
     /// Whether any of `replies` has `knows_predecessor`. Sends read this without the lock.
     knows_predecessor: AtomicBool,
@@ -56,6 +58,8 @@ pub struct Reply {
     pub former_group_id: Option<String>,
     /// Whether that group enforced access control.
     pub was_enforcing: bool,
+    /// Whether another group of the cluster enforces access control.
+    pub has_enforcing_sibling: bool,
     /// Whether the registration had this group's id, without which the name server cannot tell it from an earlier one.
     pub knows_predecessor: bool,
     /// Whether it fails to save the groups that it knows.
@@ -97,6 +101,7 @@ impl Registrar {
             rivals: Mutex::default(),
             is_refused: AtomicBool::new(false),
             was_enforcing: AtomicBool::new(false),
+            has_enforcing_sibling: AtomicBool::new(false),
             has_registered: AtomicBool::new(false),
             knows_predecessor: AtomicBool::new(false),
         }
@@ -214,6 +219,8 @@ impl Registrar {
         }
         replies.insert(addr.to_owned(), reply);
         self.was_enforcing.store(replies.values().any(|reply| reply.was_enforcing), Ordering::Relaxed);
+        self.has_enforcing_sibling
+            .store(replies.values().any(|reply| reply.has_enforcing_sibling), Ordering::Relaxed);
         self.knows_predecessor
             .store(replies.values().any(|reply| reply.knows_predecessor), Ordering::Release);
     }
@@ -231,6 +238,11 @@ impl Registrar {
     /// Whether this group has replaced one that enforced access control.
     pub fn was_enforcing(&self) -> bool {
         self.was_enforcing.load(Ordering::Relaxed)
+    }
+
+    /// Whether another group of the cluster enforces access control.
+    pub fn has_enforcing_sibling(&self) -> bool {
+        self.has_enforcing_sibling.load(Ordering::Relaxed)
     }
 
     /// The latest replies, by name server.

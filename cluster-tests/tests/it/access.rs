@@ -1,5 +1,6 @@
 //! Access control: users and ACLs at every node, and across a failover.
 
+mod groups;
 mod light;
 mod pushes;
 mod tools;

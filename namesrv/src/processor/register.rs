@@ -102,6 +102,9 @@ pub(super) fn register(shared: &Shared, connection: u64, command: &Command) -> H
             response = response.with(RegisterBroker::ENFORCES_ACCESS, true);
         }
     }
+    if address_field.is_some() && shared.table().has_enforcing_sibling(&group) {
+        response = response.with(RegisterBroker::CLUSTER_ENFORCES_ACCESS, true);
+    }
     if address_field.is_some() && shared.table().was_taken_over(&group, shared.now()) {
         response = response.with(RegisterBroker::TAKEN_OVER, true);
     }

@@ -130,6 +130,14 @@ impl KnownGroups {
         self.owners.get(name).filter(|owner| !owner.has_origin_of(id))
     }
 
+    /// Whether another group in the cluster of `name` enforces access control, or did when it went missing.
+    pub fn has_enforcing_sibling(&self, name: &str) -> bool {
+        let cluster = self.clusters.get(name);
+        self.owners.iter().any(|(other, owner)| {
+            owner.enforces_access && other != name && self.clusters.get(other) == cluster
+        })
+    }
+
     /// The id of the owner of `name`, if the group `id` has run beside it as a copy.
     pub fn original(&self, name: &str, id: u128) -> Option<u128> {
         self.owners.get(name).filter(|owner| owner.copies.contains(&id)).map(|owner| owner.id)

@@ -78,6 +78,11 @@ impl RouteTable {
         self.known.former(name, self.current_id(name)?)
     }
 
+    /// Whether another group in the cluster of `name` enforces access control.
+    pub fn has_enforcing_sibling(&self, name: &str) -> bool {
+        self.known.has_enforcing_sibling(name)
+    }
+
     /// Whether another Raft group had this name a short while ago.
     pub fn was_taken_over(&self, name: &str, now: Duration) -> bool {
         self.known.was_taken_over(name, now)

@@ -179,6 +179,7 @@ async fn submit(
             is_wiped: reply.ext.contains(RegisterBroker::WRITE_PERM_WIPED),
             former_group_id: reply.ext.get(RegisterBroker::FORMER_GROUP_ID).map(str::to_owned),
             was_enforcing: reply.ext.contains(RegisterBroker::ENFORCES_ACCESS),
+            has_enforcing_sibling: reply.ext.contains(RegisterBroker::CLUSTER_ENFORCES_ACCESS),
             knows_predecessor,
             is_unsaved: reply.ext.contains(RegisterBroker::GROUPS_UNSAVED),
             committed_end,

@@ -109,7 +109,11 @@ impl ProposalBuilder {
         if is_full && !meter::may_overdraw(node, send) {
             return Err(disk_full(node));
         }
-        if let Some(remark) = node.unconfirmed_access_control().or_else(|| node.lost_access_control()) {
+        let access_gap = node
+            .unconfirmed_access_control()
+            .or_else(|| node.lost_access_control())
+            .or_else(|| node.missing_access_control());
+        if let Some(remark) = access_gap {
             return Err(Rejection::new(code::SERVICE_NOT_AVAILABLE, remark));
         }
         if node.registrar.has_lost_name() {

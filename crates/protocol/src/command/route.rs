@@ -215,6 +215,8 @@ impl RegisterBroker {
     /// Trireme extension: present if that group enforces access control. In the response: an earlier group of the same
     /// name did.
     pub const ENFORCES_ACCESS: &str = "enforcesAccess";
+    /// Trireme extension, in the response: present if another group of the same cluster enforces access control.
+    pub const CLUSTER_ENFORCES_ACCESS: &str = "clusterEnforcesAccess";
     /// Trireme extension, in the response: the id of an earlier group of the same name, until that one is retired.
     pub const FORMER_GROUP_ID: &str = "formerGroupId";
     /// Trireme extension: the client addresses of that group's members, separated by `;`, if all are known.

@@ -5,6 +5,7 @@ use client::protocol::command::access::{AclInfo, PolicyEntryInfo, PolicyInfo};
 use client::protocol::{Command, RequestCode};
 use serde_json::json;
 
+use super::across_groups;
 use super::users::confirmation;
 use crate::command::AdminCommand;
 use crate::commands::changes;
@@ -151,6 +152,10 @@ impl AdminCommand for DeleteAcl {
     }
 }
 
+fn subject_of(acl: &AclInfo) -> Option<&String> {
+    acl.subject.as_ref()
+}
+
 /// One row per rule.
 fn table(acls: Vec<AclInfo>) -> Report {
     let mut table = Table::new(&[
@@ -195,10 +200,10 @@ impl AdminCommand for GetAcl {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
-        for addr in context.leaders(&self.target).await? {
-            if let Some(acl) = admin.acl_at(&addr, &self.subject).await? {
-                return Ok(table(vec![acl]));
-            }
+        let read_at = async |addr: &str| Ok(admin.acl_at(addr, &self.subject).await?.into_iter().collect());
+        let acls = across_groups::read(context, &self.target, subject_of, read_at).await?;
+        if !acls.is_empty() {
+            return Ok(table(acls));
         }
         if context.is_classic() { Ok(Report::Empty) } else { bail!("{} has no rules", self.subject) }
     }
@@ -224,10 +229,8 @@ impl AdminCommand for ListAcl {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
-        let mut acls = Vec::new();
-        for addr in context.leaders(&self.target).await? {
-            acls.extend(admin.acls_at(&addr, &self.subject, &self.resource).await?);
-        }
+        let read_at = async |addr: &str| Ok(admin.acls_at(addr, &self.subject, &self.resource).await?);
+        let acls = across_groups::read(context, &self.target, subject_of, read_at).await?;
         Ok(if acls.is_empty() && context.is_classic() { Report::Empty } else { table(acls) })
     }
 }

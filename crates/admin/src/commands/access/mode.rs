@@ -53,9 +53,10 @@ impl AdminCommand for AccessMode {
         let Some(mode) = self.mode else { return Ok(Report::Done(status.describe(context.now_ms() as u64))) };
         self.check_selection(context).await?;
         if mode == Mode::Enforce {
+            let (super_users, addr) = &status.super_users;
             ensure!(
-                status.super_users > 0,
-                "there is no super user, so everyone would be locked out; create one with createUser -t Super"
+                *super_users > 0,
+                "there is no super user on {addr}, so everyone would be locked out; create one with createUser -t Super"
             );
             if !self.force {
                 self.check_no_client_is_denied(context).await?;

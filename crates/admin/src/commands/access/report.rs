@@ -119,9 +119,10 @@ fn reveals_role(denial: &Denial, route_query: &Denial) -> bool {
 
 /// The access control state, merged from all nodes.
 pub(super) struct AccessStatus {
-    /// The nodes' modes. There is more than one only during a change.
+    /// The nodes' modes. There is more than one during a change, or if the groups differ.
     pub(super) modes: BTreeSet<String>,
-    pub(super) super_users: u64,
+    /// The lowest number of super users on any node, and that node's address.
+    pub(super) super_users: (u64, String),
     users: u64,
     /// The period that the reports of all nodes cover, unless one of them does not say.
     pub(super) covered: Option<Duration>,
@@ -143,7 +144,7 @@ impl AccessStatus {
         });
         let mut status = Self {
             modes: BTreeSet::new(),
-            super_users: u64::MAX,
+            super_users: (u64::MAX, String::new()),
             users: 0,
             covered: Some(Duration::MAX),
             certificate_expires_at_ms: None,
@@ -154,7 +155,7 @@ impl AccessStatus {
             let access = response.map_err(|error| error.context(format!("failed to query {addr}")))?;
             status.covered = status.covered.min(access.covered_ms.map(Duration::from_millis));
             status.modes.insert(access.mode);
-            status.super_users = status.super_users.min(access.super_users);
+            status.super_users = status.super_users.min((access.super_users, addr));
             status.users = status.users.max(access.users);
             status.certificate_expires_at_ms =
                 status.certificate_expires_at_ms.into_iter().chain(access.certificate_ends_ms).min();
@@ -185,7 +186,7 @@ impl AccessStatus {
             "{}\n{} users, {} of them super users\n{certificates}",
             self.summary(),
             self.users,
-            self.super_users
+            self.super_users.0
         )
     }
 

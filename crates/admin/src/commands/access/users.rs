@@ -9,6 +9,7 @@ use client::protocol::command::usage::UpdateUserAttributes;
 use client::protocol::{Command, RequestCode};
 use serde_json::json;
 
+use super::across_groups;
 use crate::command::AdminCommand;
 use crate::commands::changes;
 use crate::context::{Context, Target};
@@ -174,6 +175,10 @@ async fn user_exists(admin: &client::Admin, nodes: &[String], name: &str) -> any
     Ok(false)
 }
 
+fn name_of(user: &UserInfo) -> Option<&String> {
+    user.username.as_ref()
+}
+
 /// One row per user. The broker includes passwords only if the caller is a super user.
 fn table(users: Vec<UserInfo>) -> Report {
     let mut table = Table::new(&[
@@ -210,10 +215,10 @@ impl AdminCommand for GetUser {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
-        for addr in context.leaders(&self.target).await? {
-            if let Some(user) = admin.user_at(&addr, &self.name).await? {
-                return Ok(table(vec![user]));
-            }
+        let read_at = async |addr: &str| Ok(admin.user_at(addr, &self.name).await?.into_iter().collect());
+        let users = across_groups::read(context, &self.target, name_of, read_at).await?;
+        if !users.is_empty() {
+            return Ok(table(users));
         }
         if context.is_classic() { Ok(Report::Empty) } else { bail!("user {:?} does not exist", self.name) }
     }
@@ -236,13 +241,9 @@ impl AdminCommand for ListUser {
 
     async fn run(self, context: &Context) -> anyhow::Result<Report> {
         let admin = context.admin().await?;
-        for addr in context.leaders(&self.target).await? {
-            let users = admin.users_at(&addr, &self.filter).await?;
-            if !users.is_empty() {
-                return Ok(table(users));
-            }
-        }
-        Ok(if context.is_classic() { Report::Empty } else { table(Vec::new()) })
+        let read_at = async |addr: &str| Ok(admin.users_at(addr, &self.filter).await?);
+        let users = across_groups::read(context, &self.target, name_of, read_at).await?;
+        Ok(if users.is_empty() && context.is_classic() { Report::Empty } else { table(users) })
     }
 }
 

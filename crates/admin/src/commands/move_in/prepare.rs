@@ -43,6 +43,10 @@ pub(super) async fn copy(mover: &Mover<'_>, topics: &BTreeSet<String>) -> anyhow
     if target.is_on(AUTO_CREATE) {
         admin.update_broker_config_at(&target.addr, &format!("{AUTO_CREATE}=false")).await?;
     }
+    // The operator has accepted this difference. Without an explicit mode, a new group would reject sends.
+    if source.is_trireme() && source.enforces_access() && target.setting("accessMode") == "off" {
+        admin.update_broker_config_at(&target.addr, "accessMode=off").await?;
+    }
     Comparison::read(mover, &source, &target).await?.copy(mover, &source, &target).await?;
     let mut missing = Vec::new();
     for name in topics.iter().filter(|name| !target.topics.contains_key(*name)) {
