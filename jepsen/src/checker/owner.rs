@@ -115,13 +115,14 @@ fn check_queue(queue: &str, ops: &[&Op], is_settling: impl Fn(u64) -> bool, verd
     }
 }
 
-/// Whether `op` is a commit of `offset` that was still in flight at `at`. Anyone may commit while a queue has no owner.
+/// Whether `op` is a commit of `offset` that may still have been in flight at `at`. One with an unknown outcome can be
+/// delayed for as long as a partition lasts. Anyone may commit while a queue has no owner.
 fn may_have_stored(op: &Op, offset: u64, at: EventTime) -> bool {
     op.function == Function::OwnerCommit
         && op.outcome != Outcome::Failed
         && op.number == Some(offset)
         && op.invoked < at
-        && op.completed.is_none_or(|completed| completed > at)
+        && (op.outcome == Outcome::Unknown || op.completed.is_none_or(|completed| completed > at))
 }
 
 fn events_of(op: &Op) -> Vec<u64> {
@@ -200,6 +201,20 @@ mod tests {
         assert_valid(&history(4, true));
         assert_only(&history(4, false), &["C10"]);
         assert_only(&history(5, true), &["C10"]);
+    }
+
+    #[test]
+    fn a_commit_with_an_unknown_outcome_may_take_effect_late() {
+        let history = |returned| {
+            let mut script = script();
+            script.unknown_member(4, "m1", Function::OwnerCommit, 4).later(7_000);
+            script.member(2, "m1", Function::Lock, 5_000, true);
+            script.member(2, "m1", Function::OwnerCommit, 7, true).member(2, "m1", Function::Unlock, 0, true);
+            script.member(3, "m2", Function::Lock, 5_000, true);
+            script.member(3, "m2", Function::OwnerQuery, returned, true).history()
+        };
+        assert_valid(&history(4));
+        assert_only(&history(5), &["C10"]);
     }
 
     #[test]

@@ -271,6 +271,17 @@ impl Script {
         self.invoke_member(process, client, function, number).end_member(process, function, succeeds)
     }
 
+    pub(crate) fn unknown_member(
+        &mut self,
+        process: u64,
+        client: &str,
+        function: Function,
+        number: u64,
+    ) -> &mut Self {
+        self.invoke_member(process, client, function, number);
+        self.worker(process, Kind::Info, function, Fields::default())
+    }
+
     pub(crate) fn invoke_member(
         &mut self,
         process: u64,
