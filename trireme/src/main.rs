@@ -1,6 +1,7 @@
 //! The `trireme` binary. It parses the command line and dispatches to the other crates. Only `up`, `ready`,
 //! `backup`, `import`, `migrate`, `conf` and process concerns such as signals and logging live here.
 
+mod allocator;
 mod backup;
 mod cli;
 mod help;
@@ -28,11 +29,6 @@ use platform::Sink;
 use tracing::Level;
 
 use cli::{Cli, Command};
-
-/// The broker allocates on every request, and its throughput is higher with mimalloc than with the system
-/// allocator.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let args = cli::expand_aliases(std::env::args_os());
