@@ -83,8 +83,18 @@ async fn subscribe(client: &GrpcClient, name: &str, set: &str) {
     assert_eq!(sync(client, name, PartialAdd, set, None).await, Code::Ok);
 }
 
+/// Receives one batch. A slow read cuts a batch short, and its leases then block the rest; repeating the attempt id
+/// ends them.
 async fn expect(client: &GrpcClient, name: &str, expected: &[(&str, i32)]) -> Vec<Message> {
-    let messages = collect(client, &simple(name), expected.len()).await;
+    let attempt_id = Some(rand::random::<u64>().to_string());
+    let request = ReceiveMessageRequest { attempt_id, ..simple(name) };
+    let messages = eventually(&format!("{name}: {expected:.100?}"), WAIT_TIMEOUT, async || {
+        let received = client.receive(&request).await;
+        let status = received.status.unwrap();
+        assert!(matches!(status.code(), Code::Ok | Code::MessageNotFound), "{status:?}");
+        (received.messages.len() >= expected.len()).then_some(received.messages)
+    })
+    .await;
     assert!(deliveries(&messages) == expected, "{name}: {:.100?}", deliveries(&messages));
     messages
 }
