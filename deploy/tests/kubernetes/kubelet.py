@@ -166,7 +166,8 @@ class PodWorker:
                 self.is_signaled = True
                 self.container.signal(signal.SIGTERM)
             return
-        if self.container.process.returncode:
+        # Helm deletes a hook that has failed earlier.
+        if self.container.process.returncode and self.reported != ("Failed", False):
             raise self.failure(f"exited with status {self.container.process.returncode} after SIGTERM")
         self.host.remove()
         self.report("Succeeded", is_ready=False)
