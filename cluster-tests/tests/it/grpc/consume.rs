@@ -126,14 +126,19 @@ fn polling(request: ReceiveMessageRequest, ms: i64) -> ReceiveMessageRequest {
     ReceiveMessageRequest { long_polling_timeout: Some(Duration::from_ms(ms)), ..request }
 }
 
+/// The messages of one call, which may be none.
+async fn receive_once(client: &GrpcClient, request: &ReceiveMessageRequest) -> Vec<Message> {
+    let received = client.receive(request).await;
+    let status = received.status.unwrap();
+    assert!(matches!(status.code(), Code::Ok | Code::MessageNotFound), "{status:?}");
+    received.messages
+}
+
 /// Receives until there are `count` messages.
 async fn collect(client: &GrpcClient, request: &ReceiveMessageRequest, count: usize) -> Vec<Message> {
     let mut messages = Vec::new();
     eventually(&format!("{count} messages for {:?}", request.group), WAIT_TIMEOUT, async || {
-        let received = client.receive(request).await;
-        let status = received.status.unwrap();
-        assert!(matches!(status.code(), Code::Ok | Code::MessageNotFound), "{status:?}");
-        messages.extend(received.messages);
+        messages.extend(receive_once(client, request).await);
         (messages.len() >= count).then_some(())
     })
     .await;

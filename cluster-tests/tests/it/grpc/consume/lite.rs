@@ -1,5 +1,7 @@
 //! Lite topics, at a follower. `conformance/grpc` runs the SDKs.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use grpc::messages::LiteSubscriptionAction::{self, CompleteAdd, PartialAdd};
@@ -11,8 +13,8 @@ use harness::{ClusterOptions, GROUP_NAME, WAIT_TIMEOUT, eventually};
 use platform::{Disk, OsDisk};
 
 use super::{
-    LEASE_MS, Stage, assert_ack, assert_empty, change, collect, dead_letter, deliveries, push, simple,
-    terminate,
+    LEASE_MS, Stage, assert_ack, assert_empty, change, collect, dead_letter, deliveries, push, receive_once,
+    simple, terminate,
 };
 use crate::backup;
 use crate::grpc::support::{
@@ -86,13 +88,12 @@ async fn subscribe(client: &GrpcClient, name: &str, set: &str) {
 /// Receives one batch. A slow read cuts a batch short, and its leases then block the rest; repeating the attempt id
 /// ends them.
 async fn expect(client: &GrpcClient, name: &str, expected: &[(&str, i32)]) -> Vec<Message> {
-    let attempt_id = Some(rand::random::<u64>().to_string());
+    static NEXT_ATTEMPT_ID: AtomicU64 = AtomicU64::new(0);
+    let attempt_id = Some(NEXT_ATTEMPT_ID.fetch_add(1, Ordering::Relaxed).to_string());
     let request = ReceiveMessageRequest { attempt_id, ..simple(name) };
     let messages = eventually(&format!("{name}: {expected:.100?}"), WAIT_TIMEOUT, async || {
-        let received = client.receive(&request).await;
-        let status = received.status.unwrap();
-        assert!(matches!(status.code(), Code::Ok | Code::MessageNotFound), "{status:?}");
-        (received.messages.len() >= expected.len()).then_some(received.messages)
+        let messages = receive_once(client, &request).await;
+        (messages.len() >= expected.len()).then_some(messages)
     })
     .await;
     assert!(deliveries(&messages) == expected, "{name}: {:.100?}", deliveries(&messages));
