@@ -190,10 +190,10 @@ impl Group {
     }
 
     fn stopped_with(count: u64, adjust: impl Fn(&mut NodeConfig) + Send + Sync + 'static) -> Self {
-        let _ = tracing_subscriber::fmt()
-            .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
-            .with_test_writer()
-            .try_init();
+        // The output is shown only for a failed test, which may be hard to repeat with `RUST_LOG`.
+        let filter = tracing_subscriber::EnvFilter::try_from_default_env()
+            .unwrap_or_else(|_| "warn,openraft::replication=info".into());
+        let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
         let ports = PortBlock::claim().unwrap();
         let mut members = BTreeMap::new();
         for id in 1..=count {
