@@ -107,16 +107,14 @@ impl Network {
 
     async fn try_probe(&self, peer: &Peer, term: u64) -> ProbeResult {
         let (known, addr) = (self.peer_record(peer.id).incarnation, peer.addr());
-        let connection = match self.platform.net.connect(&addr).await {
-            Ok(connection) => connection,
+        let link = match self.handshake(peer, Lane::Control, addr.clone()).await {
+            Ok(link) => link,
             // If no handshake ever succeeded at this address, the address may simply be wrong.
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && peer.is_verified_at(&addr) => {
+            Err(PeerError::Io(error))
+                if error.kind() == io::ErrorKind::ConnectionRefused && peer.is_verified_at(&addr) =>
+            {
                 return ProbeResult::ConnectionRefused { addr };
             }
-            Err(error) => return ProbeResult::Inconclusive(error.to_string()),
-        };
-        let link = match self.handshake(peer, Lane::Control, addr, connection).await {
-            Ok(link) => link,
             Err(error) => return ProbeResult::Inconclusive(error.to_string()),
         };
         if known.generation > 0 && link.incarnation > known {

@@ -17,7 +17,7 @@ use super::frame::{FrameKind, FrameReader, OutboundFrames};
 use super::messages::{Hello, Lane, PROTOCOL_VERSION};
 use super::peer::Peer;
 use super::state::{Alarm, Network};
-use super::tls::AuthMode;
+use super::tls::{AuthMode, Transport};
 use crate::log::files::Files;
 use crate::membership::fence::Fence;
 use crate::membership::identity::{Incarnation, PeerClaim, PeerRecord, Rollback};
@@ -25,8 +25,9 @@ use crate::state::state_machine::RaftHandle;
 use crate::types::log_point;
 use crate::{NodeId, node_name};
 
-/// Timeout for connecting and completing the handshake.
+/// Timeout for connecting and completing the handshake, per transport.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// A connection that has completed its handshake.
 pub(crate) struct Link {
     pub(crate) reader: FrameReader,
@@ -35,6 +36,13 @@ pub(crate) struct Link {
     pub(crate) addr: String,
     /// The incarnation of the process at the other end.
     pub(crate) incarnation: Incarnation,
+}
+
+/// A new connection, with the handshakes that were exchanged on it.
+pub(super) struct Dialed {
+    pub(super) link: Link,
+    ours: Hello,
+    pub(super) theirs: Hello,
 }
 
 impl Network {
@@ -187,42 +195,18 @@ impl Network {
     }
 
     async fn connect_at(&self, peer: &Peer, lane: Lane, addr: String) -> Result<Link, PeerError> {
-        let attempt = async {
-            let connection = self.platform.net.connect(&addr).await?;
-            self.handshake(peer, lane, addr.clone(), connection).await
-        };
-        timeout(CONNECT_TIMEOUT, attempt)
+        let time_limit = CONNECT_TIMEOUT * self.transports(Some(peer)).len() as u32;
+        timeout(time_limit, self.handshake(peer, lane, addr.clone()))
             .await
-            .unwrap_or(Err(PeerError::ConnectTimeout(CONNECT_TIMEOUT)))
+            .unwrap_or(Err(PeerError::ConnectTimeout(time_limit)))
             .map_err(|source| PeerError::At { addr, source: Box::new(source) })
     }
 
-    /// Performs the handshake on a new connection to the peer at `addr`.
-    pub(crate) async fn handshake(
-        &self,
-        peer: &Peer,
-        lane: Lane,
-        addr: String,
-        connection: Connection,
-    ) -> Result<Link, PeerError> {
-        let result = self.try_handshake(peer, lane, addr, connection).await;
-        // A rejection shows that the peer understands the transport.
-        let is_expected =
-            matches!(&result, Err(PeerError::Rejected(reason)) if self.is_expected_rejection(reason));
-        self.record_handshake_result(peer.id, result.is_ok() || is_expected);
-        result
-    }
-
-    async fn try_handshake(
-        &self,
-        peer: &Peer,
-        lane: Lane,
-        addr: String,
-        connection: Connection,
-    ) -> Result<Link, PeerError> {
-        let ours = self.hello(peer.id, lane);
-        let exchanged = self.exchange_hellos(Some(peer), &ours, addr.clone(), connection).await;
-        let (link, theirs) = exchanged.inspect_err(|error| self.report_rejection(peer, &addr, error))?;
+    /// Connects to the peer at `addr`, and checks and records its handshake.
+    pub(crate) async fn handshake(&self, peer: &Peer, lane: Lane, addr: String) -> Result<Link, PeerError> {
+        let dialed = self.dial(peer.id, lane, &addr).await;
+        let Dialed { link, ours, theirs } =
+            dialed.inspect_err(|error| self.report_rejection(peer, &addr, error))?;
         *peer.rejection.lock() = None;
         if let Some(exclusion) = self.roster().exclusion(theirs.from, &theirs.member.raft) {
             return Err(PeerError::Excluded(exclusion));
@@ -252,23 +236,42 @@ impl Network {
         }
     }
 
-    /// Authenticates, sends `ours`, and returns the compatible handshake of the node that it addresses.
-    /// Nothing is recorded.
-    pub(super) async fn exchange_hellos(
+    /// Connects to node `to` at `addr`, over the first transport that it accepts. Nothing is recorded.
+    ///
+    /// Each call tries all transports itself. If the lanes shared that choice, one lane's result could keep
+    /// another on the wrong transport.
+    pub(super) async fn dial(&self, to: NodeId, lane: Lane, addr: &str) -> Result<Dialed, PeerError> {
+        let mut failure = None;
+        for transport in self.transports(self.peer(to).as_deref()) {
+            let connection = self.platform.net.connect(addr).await?;
+            match self.exchange_hellos(transport, self.hello(to, lane), addr, connection).await {
+                // A wrong secret explains more than another transport's closed connection.
+                Err(error @ PeerError::Auth(_)) => failure = Some(error),
+                Err(error @ (PeerError::Tls(_) | PeerError::NoWelcome(_))) => {
+                    failure = failure.or(Some(error));
+                }
+                result => return result,
+            }
+        }
+        Err(failure.expect("there is at least one transport"))
+    }
+
+    /// Authenticates, sends `ours`, and receives a compatible handshake from the node that it addresses.
+    async fn exchange_hellos(
         &self,
-        peer: Option<&Peer>,
-        ours: &Hello,
-        addr: String,
+        transport: Transport,
+        ours: Hello,
+        addr: &str,
         connection: Connection,
-    ) -> Result<(Link, Hello), PeerError> {
-        let (connection, auth) = self.secure_outbound(peer, connection).await?;
+    ) -> Result<Dialed, PeerError> {
+        let (connection, auth) = self.secure_outbound(transport, connection).await?;
         let Connection { reader, mut writer, .. } = connection;
         let mut reader = FrameReader::new(reader);
         if let (Some(secret), AuthMode::Secret(channel)) = (&self.secret, &auth) {
             let (proof, ids) = ((secret, channel.as_ref()), (self.node, ours.to));
             auth::authenticate_as_caller(&self.platform, proof, ids, &mut reader, &mut *writer).await?;
         }
-        let hello = Bytes::from(codec::encode(ours)?);
+        let hello = Bytes::from(codec::encode(&ours)?);
         OutboundFrames::new(FrameKind::Hello, 0, [hello]).write_to(&mut *writer).await?;
         let welcome = reader.next(&[FrameKind::Welcome, FrameKind::Rejection]).await;
         let frame = welcome.map_err(PeerError::NoWelcome)?;
@@ -276,11 +279,12 @@ impl Network {
             return Err(PeerError::Rejected(String::from_utf8_lossy(&frame.body).into_owned()));
         }
         let theirs: Hello = codec::decode(&frame.body)?;
-        theirs.check(ours)?;
+        theirs.check(&ours)?;
         if theirs.from != ours.to {
             return Err(PeerError::WrongNode(theirs.from));
         }
-        Ok((Link { reader, writer, addr, incarnation: theirs.incarnation }, theirs))
+        let link = Link { reader, writer, addr: addr.to_owned(), incarnation: theirs.incarnation };
+        Ok(Dialed { link, ours, theirs })
     }
 }
 

@@ -4,7 +4,7 @@
 //! or the peer stops responding. Calls that were already sent then fail; none is ever sent twice.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -50,7 +50,6 @@ impl Network {
             member: Mutex::new(None),
             feature_level: AtomicU16::new(0),
             last_contact: AtomicU64::new(0),
-            failed_handshakes: AtomicU32::new(0),
             fenced: AtomicBool::new(false),
             is_disconnected: AtomicBool::new(false),
             last_ack: Mutex::new(None),

@@ -1,6 +1,6 @@
 //! Per-peer state: its address, the contents of its last handshake, and the lanes to it.
 
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -41,8 +41,6 @@ pub(crate) struct Peer {
     pub(super) feature_level: AtomicU16,
     /// The monotonic time of its last valid frame in milliseconds, plus one. 0 means never.
     pub(super) last_contact: AtomicU64,
-    /// The number of consecutive failed handshakes.
-    pub(super) failed_handshakes: AtomicU32,
     /// Whether it was fenced at its last handshake.
     pub(super) fenced: AtomicBool,
     /// Whether the control connection broke and no frame has arrived since.

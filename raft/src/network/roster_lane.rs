@@ -27,7 +27,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 impl Network {
     /// Checks that a compatible node `id` listens at `addr`, and returns its handshake.
     pub(crate) async fn inspect(&self, id: NodeId, addr: &str) -> Result<Hello, PeerError> {
-        let inspecting = async { Ok(self.open_roster_lane(id, addr).await?.1) };
+        let inspecting = async { Ok(self.dial(id, Lane::Roster, addr).await?.theirs) };
         timeout(EXCHANGE_TIMEOUT, inspecting)
             .await
             .unwrap_or(Err(PeerError::ConnectTimeout(EXCHANGE_TIMEOUT)))
@@ -46,7 +46,7 @@ impl Network {
     /// Sends `roster` to a node, and waits until it has been adopted.
     pub(crate) async fn send_roster(&self, id: NodeId, addr: &str, roster: &Roster) -> Result<(), PeerError> {
         let sending = async {
-            let (Link { mut reader, mut writer, .. }, _) = self.open_roster_lane(id, addr).await?;
+            let Link { mut reader, mut writer, .. } = self.dial(id, Lane::Roster, addr).await?.link;
             let body = Bytes::from(codec::encode(roster)?);
             OutboundFrames::new(FrameKind::Call, 1, [body]).write_to(&mut *writer).await?;
             match codec::decode(&reader.next(&[FrameKind::Response]).await?.body)? {
@@ -65,17 +65,11 @@ impl Network {
         request: Bytes,
     ) -> Result<Bytes, PeerError> {
         let probing = async {
-            let (Link { mut reader, mut writer, .. }, _) = self.open_roster_lane(id, addr).await?;
+            let Link { mut reader, mut writer, .. } = self.dial(id, Lane::Roster, addr).await?.link;
             OutboundFrames::new(FrameKind::AppCall, 1, [request]).write_to(&mut *writer).await?;
             Ok(reader.next(&[FrameKind::AppResponse]).await?.body)
         };
         timeout(PROBE_TIMEOUT, probing).await.unwrap_or(Err(PeerError::ConnectTimeout(PROBE_TIMEOUT)))
-    }
-
-    async fn open_roster_lane(&self, id: NodeId, addr: &str) -> Result<(Link, Hello), PeerError> {
-        let connection = self.platform.net.connect(addr).await?;
-        let ours = self.hello(id, Lane::Roster);
-        self.exchange_hellos(self.peer(id).as_deref(), &ours, addr.to_owned(), connection).await
     }
 
     /// The listener's side, after it has accepted the caller's `hello`.

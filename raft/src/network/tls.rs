@@ -1,12 +1,11 @@
 //! TLS between nodes that share a secret, with no certificates to manage.
 //!
 //! Builds below [`TLS_SINCE`] support only plaintext. While the group may still contain one, a node accepts
-//! both transports, and switches to the other one after a failed handshake. From that feature level on, it
+//! both transports, and falls back to the other one if a handshake fails. From that feature level on, it
 //! uses and accepts only TLS. With `peerSecretOptional`, which lets an operator roll out the secret one node
 //! at a time, nodes without the secret are accepted too.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use platform::Connection;
 use store::codec::TLS_SINCE;
@@ -15,11 +14,10 @@ use tls::{ChannelKey, FIRST_BYTE, peek_first_byte};
 use super::error::PeerError;
 use super::peer::Peer;
 use super::state::Network;
-use crate::NodeId;
 
 /// The transport for an outbound connection.
 #[derive(Clone, Copy)]
-enum Transport {
+pub(super) enum Transport {
     Tls,
     /// For builds without TLS.
     Plain,
@@ -46,9 +44,11 @@ pub(super) enum AcceptError {
 }
 
 impl Network {
-    /// Picks the transport for the next handshake: the most likely one first, and the next one after each
-    /// failure.
-    fn transport(&self, peer: Option<&Peer>) -> Transport {
+    /// The transports that an outbound connection may use, the most likely one first.
+    pub(super) fn transports(&self, peer: Option<&Peer>) -> Vec<Transport> {
+        if self.tls.is_none() {
+            return vec![Transport::Plain];
+        }
         let mut candidates = vec![Transport::Tls];
         if self.level.group() < TLS_SINCE {
             let is_old = peer.is_some_and(|peer| (1..TLS_SINCE).contains(&peer.feature_level()));
@@ -57,24 +57,22 @@ impl Network {
         if self.secret_is_optional {
             candidates.push(Transport::Unauthenticated);
         }
-        let failures = peer.map_or(0, |peer| peer.failed_handshakes.load(Ordering::Relaxed));
-        candidates[failures as usize % candidates.len()]
+        candidates
     }
 
-    /// Sets up the transport on an outbound connection, and returns how to authenticate on it.
+    /// Sets up `transport` on an outbound connection, and returns how to authenticate on it.
     ///
     /// # Errors
     /// If the TLS handshake fails.
     pub(super) async fn secure_outbound(
         &self,
-        peer: Option<&Peer>,
+        transport: Transport,
         connection: Connection,
     ) -> Result<(Connection, AuthMode), PeerError> {
-        let Some(tls) = &self.tls else { return Ok((connection, AuthMode::Secret(None))) };
-        match self.transport(peer) {
-            Transport::Plain => Ok((connection, AuthMode::Secret(None))),
-            Transport::Unauthenticated => Ok((connection, AuthMode::Skip)),
-            Transport::Tls => {
+        match (transport, &self.tls) {
+            (Transport::Plain, _) | (_, None) => Ok((connection, AuthMode::Secret(None))),
+            (Transport::Unauthenticated, _) => Ok((connection, AuthMode::Skip)),
+            (Transport::Tls, Some(tls)) => {
                 let (connection, key) = tls.connect(connection).await.map_err(PeerError::Tls)?;
                 Ok((connection, AuthMode::Secret(Some(key))))
             }
@@ -104,16 +102,6 @@ impl Network {
         if self.tls.is_some() && self.level.group() < TLS_SINCE {
             self.level.reached(TLS_SINCE).await;
             self.reconnect_all();
-        }
-    }
-
-    /// Records whether a handshake succeeded, which determines the next transport to try.
-    pub(super) fn record_handshake_result(&self, id: NodeId, succeeded: bool) {
-        let Some(peer) = self.peer(id) else { return };
-        if succeeded {
-            peer.failed_handshakes.store(0, Ordering::Relaxed);
-        } else {
-            peer.failed_handshakes.fetch_add(1, Ordering::Relaxed);
         }
     }
 }

@@ -142,3 +142,27 @@ async fn a_running_group_gets_a_secret_node_by_node() {
         }
     }
 }
+
+/// Regression test: each replication attempt failed over TLS, and a link probe then used the fallback and reset
+/// the choice of transport.
+#[tokio::test]
+async fn a_follower_without_the_secret_catches_up_during_the_rollout() {
+    let mut group = Group::start_with(3, |config| {
+        config.peer_secret = (config.node_id != 3).then(|| raft::PeerSecret::new("three banks of oars"));
+        config.peer_secret_is_optional = config.node_id != 3;
+    });
+    group.command("with it").await;
+    group.settle().await;
+    group.crash(3).await;
+    group.command("without it").await;
+    let leader = group.leader().await;
+    // By then, the replication backoff is longer than the poll interval.
+    wait_for("node 3 to be unreachable", || {
+        let view = group.view(leader);
+        let is_unreachable = view.peers.iter().any(|peer| peer.id == 3 && peer.unreachable.is_some());
+        if is_unreachable { Ok(()) } else { Err(view) }
+    })
+    .await;
+    group.start_node(3);
+    assert_eq!(group.settle().await.commands.len(), 2);
+}
