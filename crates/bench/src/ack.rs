@@ -56,6 +56,10 @@ impl PendingAcks {
         self.by_opaque.values().map(|(request, _)| request)
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.by_opaque.is_empty()
+    }
+
     pub fn take(&mut self, opaque: i32) -> Option<Vec<Received>> {
         self.by_opaque.remove(&opaque).map(|(_, messages)| messages)
     }

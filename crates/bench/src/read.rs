@@ -22,6 +22,8 @@ use crate::target::Target;
 const HOLD_MS: u64 = 5_000;
 /// A broker that responds to no pull for this long is considered dead.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a reader waits for its last acknowledgments after the run.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay between connection attempts.
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 /// The `sysFlag` bit of a pull that carries its own subscription.
@@ -170,7 +172,7 @@ impl Reader {
             input.reserve(256 * 1024);
             match timeout(RESPONSE_TIMEOUT.min(remaining), reader.read_buf(&mut input)).await {
                 Ok(read) => anyhow::ensure!(read? > 0, "the connection was closed"),
-                Err(_) if remaining < RESPONSE_TIMEOUT => return Ok(()),
+                Err(_) if remaining < RESPONSE_TIMEOUT => break,
                 Err(_) => anyhow::bail!("no response from {addr} for {RESPONSE_TIMEOUT:?}"),
             }
             while let Some(response) = frame::decode(&mut input)? {
@@ -188,6 +190,21 @@ impl Reader {
                 }
             }
         }
+        // An acknowledgment that arrived after the group's deletion would bring its offsets back.
+        let drain = async {
+            while !self.pending.is_empty() {
+                writer.write_all(&std::mem::take(&mut out)).await?;
+                writer.flush().await?;
+                anyhow::ensure!(reader.read_buf(&mut input).await? > 0, "the connection was closed");
+                while let Some(response) = frame::decode(&mut input)? {
+                    if response.is_response() {
+                        self.pending.take(response.opaque);
+                    }
+                }
+            }
+            Ok(())
+        };
+        let _ = timeout(DRAIN_TIMEOUT, drain).await; // a failure after the run is not part of its result
         Ok(())
     }
 
