@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use platform::PortBlock;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-use crate::{TRIREME, check, free_port};
+use crate::{TRIREME, check};
 
 const QUEUE_FILE: &str = "consumequeue/Orders/0/00000000000000000000";
 const INDEX_FILE: &str = "index/20260101120000000";
@@ -40,7 +41,9 @@ fn snapshot(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 /// Starts a standalone broker in `dir` and stops it once it is serving. Returns its error output if it fails
 /// to start.
 fn start(dir: &Path, settings: &[&str]) -> Option<String> {
-    let port = format!("listenPort={}", free_port());
+    let ports = PortBlock::claim().unwrap();
+    // The VIP port is two below.
+    let port = format!("listenPort={}", ports.port(3));
     let fixed =
         [&port, "httpPort=0", "grpcServerPort=0", "bindAddress=127.0.0.1", "mappedFileSizeCommitLog=8388608"];
     let mut child = Command::new(TRIREME)

@@ -28,6 +28,8 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use platform::PortBlock;
+
 const TRIREME: &str = env!("CARGO_BIN_EXE_trireme");
 
 fn run(program: &Path, args: &[&str]) -> Output {
@@ -218,20 +220,16 @@ fn up_names_the_port_that_is_taken_and_starts_nothing() {
     assert!(!data.join("up.json").exists() && !data.join("n0").exists());
 }
 
-/// A free port whose VIP port, two below, is also free.
-fn free_port() -> u16 {
-    let port = || TcpListener::bind(("127.0.0.1", 0)).unwrap().local_addr().unwrap().port();
-    std::iter::repeat_with(port).find(|port| TcpListener::bind(("127.0.0.1", port - 2)).is_ok()).unwrap()
-}
-
 /// An orchestrator that starts nodes one at a time waits for the first to be ready, yet a new group needs all
 /// of them.
 #[test]
 fn a_node_is_ready_when_only_the_others_are_missing() {
     let dir = tempfile::tempdir().unwrap();
-    let (listen, http, peers) = (free_port(), free_port(), [free_port(), free_port(), free_port()]);
+    let ports = PortBlock::claim().unwrap();
+    // The VIP port is two below the client port.
+    let (listen, http, peers) = (ports.port(3), ports.port(5), [6, 7, 8].map(|index| ports.port(index)));
     let members = (0..3).map(|n| format!("n{n}-127.0.0.1:{}", peers[n])).collect::<Vec<_>>().join(";");
-    let conf = dir.path().join("broker.conf");
+    let (conf, log) = (dir.path().join("broker.conf"), dir.path().join("broker.log"));
     let text = format!(
         "brokerName=g\nenableDLegerCommitLog=true\ndLegerGroup=g\ndLegerSelfId=n0\ndLegerPeers={members}\nlistenPort={listen}\n\
          httpPort={http}\ngrpcServerPort=0\nbrokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nstorePathRootDir={}\n",
@@ -243,11 +241,12 @@ fn a_node_is_ready_when_only_the_others_are_missing() {
         .env("TRIREME_PARENT", std::process::id().to_string())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
-        .stderr(Stdio::null())
+        .stderr(std::fs::File::create(&log).unwrap())
         .spawn()
         .unwrap();
-    let first_line = BufReader::new(child.stdout.take().unwrap()).lines().next().unwrap().unwrap();
-    assert!(first_line.contains("boot success"), "{first_line}");
+    let mut first_line = String::new();
+    BufReader::new(child.stdout.take().unwrap()).read_line(&mut first_line).unwrap();
+    assert!(first_line.contains("boot success"), "{first_line}{}", std::fs::read_to_string(&log).unwrap());
     let deadline = Instant::now() + Duration::from_secs(60);
     let mut response = String::new();
     while !(response.contains(" 200 ") && response.contains("start the others")) {
