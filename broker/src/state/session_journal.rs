@@ -5,10 +5,12 @@
 //! place of the run id.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use raft::{Receipt, Reply};
+use tokio::time::Instant;
 
 use super::applied_changes::ChangeId;
 use super::applied_sends::SendRange;
@@ -18,6 +20,8 @@ pub const SESSION_BIT: u64 = 1 << 63;
 /// The oldest records are dropped beyond this size, which holds about 400,000 messages or 50,000 single
 /// sends.
 const BYTES_MAX: usize = 8 << 20;
+/// Records are also dropped at this age, which is far beyond the timeouts of clients.
+const AGE_MAX: Duration = Duration::from_secs(5 * 60);
 
 /// A bounded record of the sends and changes that proxy sessions have stored.
 #[derive(Default)]
@@ -35,6 +39,7 @@ struct State {
 struct Record {
     session: u64,
     log_index: u64,
+    applied_at: Instant,
     stored: Stored,
 }
 
@@ -86,23 +91,22 @@ impl SessionJournal {
         (term, log_index): (u64, u64),
         offsets: Vec<(u64, u64)>,
     ) {
-        self.push(Record {
-            session: range.run_id,
-            log_index,
-            stored: Stored::Sends { range, term, offsets },
-        });
+        self.push(range.run_id, log_index, Stored::Sends { range, term, offsets });
     }
 
     pub(super) fn record_change(&self, id: ChangeId, log_index: u64, values: &[Bytes]) {
         let stored = Stored::Change { sequence: id.sequence, values: values.to_vec() };
-        self.push(Record { session: id.run_id, log_index, stored });
+        self.push(id.run_id, log_index, stored);
     }
 
-    fn push(&self, record: Record) {
+    fn push(&self, session: u64, log_index: u64, stored: Stored) {
+        let now = Instant::now();
+        let record = Record { session, log_index, applied_at: now, stored };
+        let is_expired = |record: &Record| now - record.applied_at > AGE_MAX;
         let mut state = self.lock();
         state.bytes += record.bytes();
         state.records.push_back(record);
-        while state.bytes > BYTES_MAX
+        while (state.bytes > BYTES_MAX || state.records.front().is_some_and(is_expired))
             && let Some(oldest) = state.records.pop_front()
         {
             state.bytes -= oldest.bytes();
@@ -159,6 +163,18 @@ mod tests {
         assert_eq!(sends, [(2, vec![(1, 10), (2, 20)]), (4, vec![(3, 30)])]);
         assert_eq!(writes.changes[&5], [Bytes::from_static(b"done")]);
         assert!(writes.is_complete);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn drops_old_records_before_it_is_full() {
+        let journal = SessionJournal::default();
+        for log_index in 1..=4 {
+            journal.record_sends(SendRange::new(7, log_index, vec![1]), (1, log_index), vec![(0, 0)]);
+            tokio::time::advance(AGE_MAX / 2).await;
+        }
+        let writes = journal.writes(7, 0);
+        assert_eq!(writes.sends.into_keys().collect::<Vec<_>>(), [2, 3, 4]);
+        assert!(!writes.is_complete && journal.writes(7, 1).is_complete);
     }
 
     #[test]
