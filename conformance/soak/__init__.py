@@ -1,1 +1,1 @@
-"""The soak: every feature at once, through an upgrade and an hour of faults."""
+"""The soak: every feature at once, through an upgrade and two hours of faults."""

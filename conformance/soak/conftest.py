@@ -10,7 +10,7 @@ TABLES = {
 
 
 def pytest_addoption(parser):
-    parser.addoption("--minutes", type=float, default=60)
+    parser.addoption("--minutes", type=float, default=120)
     parser.addoption("--seed", type=int, default=0)
 
 

@@ -38,7 +38,7 @@ class RecordingSimpleConsumer(SimpleConsumer):
 
 
 class ForgetfulPushConsumer(PushConsumer):
-    """A push consumer that does not keep an hour's bodies."""
+    """A push consumer that does not keep the bodies of a whole run."""
 
     def _settle(self, delivery: Delivery) -> None:
         self.deliveries.clear()
