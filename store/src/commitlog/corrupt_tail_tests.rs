@@ -33,7 +33,7 @@ fn recover(disk: &SimDisk) -> (u64, bool) {
 fn corrupt_entry_above_the_durable_mark_fences() {
     let (disk, entry) = with_unmarked_entry();
     for at in entry {
-        let disk = disk.crash(0);
+        let disk = disk.lose_unsynced();
         disk.corrupt(&segment_path(0), at as usize);
         assert_eq!(recover(&disk), (3, true), "byte {at}");
     }
@@ -50,11 +50,11 @@ fn first_entry_of_a_segment_fences_only_if_it_is_corrupt() {
     }
     assert_eq!(stored(&log, 2).0, 4096);
     for at in [0, 20, 60, 3_000] {
-        let disk = disk.crash(0);
+        let disk = disk.lose_unsynced();
         disk.corrupt(&segment_path(4096), at);
         assert_eq!(recover(&disk), (1, true), "byte {at}");
     }
-    let torn = disk.crash(0);
+    let torn = disk.lose_unsynced();
     overwrite(&torn, 4096, 512, &[0; 512]);
     assert_eq!(recover(&torn), (1, false));
 }
@@ -64,7 +64,7 @@ fn corrupt_filler_above_the_durable_mark_fences() {
     let (disk, entry) = with_unmarked_entry();
     let filler = [layout::FILLER_MAGIC, 4096 - entry.end as u32].map(u32::to_be_bytes).concat();
     for at in 0..filler.len() {
-        let disk = disk.crash(0);
+        let disk = disk.lose_unsynced();
         overwrite(&disk, 0, entry.end, &filler);
         disk.corrupt(&segment_path(0), entry.end as usize + at);
         assert_eq!(recover(&disk), (4, true), "byte {at}");
@@ -75,13 +75,13 @@ fn corrupt_filler_above_the_durable_mark_fences() {
 fn garbled_header_or_filler_above_the_durable_mark_fences() {
     let (disk, entry) = with_unmarked_entry();
     for junk in [&[0x5a; 24][..], &[0x5a; 536], &[0; 8]] {
-        let disk = disk.crash(0);
+        let disk = disk.lose_unsynced();
         overwrite(&disk, 0, entry.start, junk);
         assert_eq!(recover(&disk), (3, true), "{} bytes", junk.len());
     }
     let (disk, _) = with_batches(&[&[&[7; 3_000]], &[&[7; 3_000]]]);
     for (base, at) in [(0, 3_048), (4_096, 0)] {
-        let disk = disk.crash(0);
+        let disk = disk.lose_unsynced();
         overwrite(&disk, base, at, &[0x5a; 48]);
         assert_eq!(recover(&disk), (1, true), "at {}", base + at);
     }
@@ -94,18 +94,18 @@ fn bytes_past_the_end_of_a_closed_log_do_not_fence() {
     let disk = disk.kill(0);
     reopen_with_peers(&disk).unwrap().0.close().unwrap();
     overwrite(&disk, 0, entry.end, &[0x5a; 100]);
-    assert_eq!(recover(&disk.crash(0)), (4, false));
+    assert_eq!(recover(&disk.lose_unsynced()), (4, false));
 }
 
 /// Its first sector is missing, so the log ends in zeros. The next entry then ends inside the rest.
 #[test]
 fn remains_of_a_torn_entry_do_not_fence_later() {
     let (disk, entry) = with_unmarked_entry();
-    let disk = disk.crash(0);
+    let disk = disk.lose_unsynced();
     overwrite(&disk, 0, entry.start, &[0; 24]);
     let (mut log, _) = reopen_with_peers(&disk).unwrap();
     fill(&mut log, 3, 1);
-    assert_eq!(recover(&disk.crash(0)), (4, false));
+    assert_eq!(recover(&disk.lose_unsynced()), (4, false));
 }
 
 /// A fence would keep two nodes from electing a leader after a power loss that the third did not survive.
@@ -114,7 +114,7 @@ fn torn_entry_does_not_fence() {
     let (disk, entry) = with_unmarked_entry();
     let bounds = [entry.start, 512, 1_024, 1_536, entry.end];
     for missing in 1..16 {
-        let disk = disk.crash(0);
+        let disk = disk.lose_unsynced();
         for sector in (0..4).filter(|sector| missing & 1 << sector != 0) {
             overwrite(&disk, 0, bounds[sector], &vec![0; (bounds[sector + 1] - bounds[sector]) as usize]);
         }
@@ -128,7 +128,7 @@ fn payload_of_a_truncated_entry_does_not_fence() {
     let (mut log, _) = reopen_with_peers(&disk).unwrap();
     log.truncate_after(Some(3)).unwrap();
     fill(&mut log, 3, 1);
-    assert_eq!(recover(&disk.crash(0)), (4, false));
+    assert_eq!(recover(&disk.lose_unsynced()), (4, false));
 }
 
 /// Returns the disk of a log with one batch for each list of payloads, and the offsets of its last entry.
@@ -155,7 +155,7 @@ fn zeros_of_its_own_do_not_make_a_corrupt_entry_look_torn() {
     for (first, payload) in [(352, &[0; 1_100][..]), (352, &ends_in_zeros), (424, &[])] {
         let (disk, entry) = with_batches(&[&[&vec![1; first]], &[payload]]);
         for at in entry {
-            let disk = disk.crash(0);
+            let disk = disk.lose_unsynced();
             disk.corrupt(&segment_path(0), at as usize);
             // Below the mark, recovery keeps an entry that it can identify, and fetches it later.
             let (last, is_fenced) = recover(&disk);
@@ -167,7 +167,19 @@ fn zeros_of_its_own_do_not_make_a_corrupt_entry_look_torn() {
 #[test]
 fn zeros_in_an_earlier_batch_do_not_make_a_tear_look_corrupt() {
     let (disk, entry) = with_batches(&[&[&[0; 1_100]], &[&[7; 1_100]]]);
-    let disk = disk.crash(0);
+    let disk = disk.lose_unsynced();
     overwrite(&disk, 0, entry.start.next_multiple_of(512), &[0; 512]);
     assert_eq!(recover(&disk), (1, false));
+}
+
+#[test]
+fn zeroed_sector_in_the_last_batch_is_no_tear_after_a_kill() {
+    let (disk, entry) = with_unmarked_entry();
+    for (start, end) in [(entry.start, 512), (512, 1_024), (1_536, entry.end), (entry.start, entry.end)] {
+        let disk = disk.kill(0);
+        overwrite(&disk, 0, start, &vec![0; (end - start) as usize]);
+        // Recovery keeps an entry that it can identify, and fetches it later.
+        let (last, is_fenced) = recover(&disk);
+        assert!(last == 4 || is_fenced, "{start}..{end}");
+    }
 }

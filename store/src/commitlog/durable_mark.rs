@@ -1,12 +1,11 @@
 //! Durable marks, which record how far the log was durable so that recovery can tell corruption from a torn
 //! write.
 //!
-//! Each segment file ends in a trailer with two sectors that are written alternately. Before the flusher
-//! syncs a segment, it writes the end of the *previous* sync there. One sync thus makes both the new entries
-//! and the mark durable, and each acknowledged batch is covered by the next sync. If no further batch
-//! arrives, the flusher syncs once more for the mark alone. A bad entry below the mark cannot be a torn
-//! write, so recovery treats it as a hole. Above the mark there is at most the last batch, where a bad entry
-//! is judged by its bytes ([`super::corrupt_tail`]).
+//! Each segment file ends in a trailer with two sectors that are written alternately. The flusher writes the
+//! durable end there after each sync, before it acknowledges the batch. That mark survives a crash of the process,
+//! and the next batch's sync makes it durable. If no further batch arrives, the flusher syncs once more for the mark
+//! alone. A bad entry below the mark cannot be a torn write, so recovery treats it as a hole. Only a power loss can
+//! leave an acknowledged batch above the mark, where a bad entry is judged by its bytes ([`super::corrupt_tail`]).
 //!
 //! Marks are local to a node, so they cannot be stored among the entries, which are identical on every node.
 //! The mark with the highest sequence number wins, in whichever segment it is, because a truncation moves the

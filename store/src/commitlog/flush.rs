@@ -69,7 +69,7 @@ impl Flusher {
             has_blank_sector: false,
             end: 0,
             sidecars: Vec::new(),
-            unmarked: None,
+            marked: None,
             completed: Vec::new(),
         };
         if worker_mode == WorkerMode::Inline {
@@ -170,7 +170,7 @@ impl FlushWorker {
 impl Work<FlushJob> for FlushWorker {
     fn idle_timeout(&mut self) -> Option<Duration> {
         match self.sync_deadline {
-            None if self.flush.unmarked.is_some() => Some(MARK_SYNC_DELAY),
+            None if self.flush.marked.is_some() => Some(MARK_SYNC_DELAY),
             None => None,
             Some(due) => Some(due.saturating_sub(self.flush.clock.monotonic())),
         }
@@ -206,8 +206,8 @@ pub(super) struct FlushState {
     has_blank_sector: bool,
     end: u64,
     sidecars: Vec<(u64, Vec<u8>)>,
-    /// The segment synced last, until a durable mark covers that sync.
-    unmarked: Option<Arc<Segment>>,
+    /// The segment with the mark for the last sync, until that mark is durable.
+    marked: Option<Arc<Segment>>,
     /// Finished jobs whose callbacks have not run yet.
     completed: Vec<FlushJob>,
 }
@@ -246,18 +246,23 @@ impl FlushState {
     }
 
     fn sync(&mut self) {
-        if let Some(tail) = self.dirty.last() {
-            self.unmarked = Some(Arc::clone(tail));
-            self.write_mark(&Arc::clone(tail));
+        let dirty = std::mem::take(&mut self.dirty);
+        if dirty.first().zip(self.marked.as_ref()).is_some_and(|(first, marked)| !Arc::ptr_eq(first, marked))
+        {
+            self.sync_mark();
         }
-        for segment in std::mem::take(&mut self.dirty) {
-            self.sync_segment(&segment);
+        for segment in &dirty {
+            self.sync_segment(segment);
         }
         let sidecars = std::mem::take(&mut self.sidecars);
         if self.shared.failure().is_some() {
             return;
         }
         self.shared.flushed.store(self.end, Ordering::Release);
+        if let Some(tail) = dirty.last() {
+            self.write_mark(tail);
+            self.marked = Some(Arc::clone(tail));
+        }
         // Without a mark, recovery would take any damage to such an entry for a tear.
         if std::mem::take(&mut self.has_blank_sector) {
             self.sync_mark();
@@ -270,10 +275,9 @@ impl FlushState {
         }
     }
 
-    /// Makes the mark for the last sync durable when no further append comes along to carry it.
+    /// Makes the mark for the last sync durable when no further append to its segment carries it.
     fn sync_mark(&mut self) {
-        if let Some(segment) = self.unmarked.take() {
-            self.write_mark(&segment);
+        if let Some(segment) = self.marked.take() {
             self.sync_segment(&segment);
         }
     }

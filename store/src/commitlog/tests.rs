@@ -168,6 +168,8 @@ fn torn_last_entry_is_truncated() {
     for kept in 0..entry.1.len() {
         let disk = written(SYNC, 3);
         overwrite(&disk, 0, entry.0 + kept as u64, &vec![0; entry.1.len() - kept]);
+        // An interrupted write gets no durable mark.
+        overwrite(&disk, 0, 4096, &[0; 1024]);
         for disk in [disk.kill(0), disk.crash(0)] {
             let (mut log, recovery, _) =
                 reopen(&disk, SYNC).unwrap_or_else(|error| panic!("{kept}: {error}"));
@@ -218,8 +220,8 @@ fn entry_after_a_torn_one_is_not_resurrected() {
     log.flush_barrier(done);
     results.recv().unwrap().unwrap();
     drop(log);
+    let disk = disk.lose_unsynced();
     overwrite(&disk, 0, torn + 70, b"torn");
-    let disk = disk.crash(0);
     let (mut log, recovery, _) = reopen(&disk, ASYNC).unwrap();
     assert_eq!(recovery.last, Some(LogPoint { term: 1, log_index: 1 }));
     // A new leader writes an entry of the same size with a lower term than the one it replaces.

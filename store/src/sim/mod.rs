@@ -152,6 +152,14 @@ impl SimDisk {
         Self::restarted(&old, names, inodes)
     }
 
+    /// Returns the disk after a power loss that no unsynced write to a file has survived.
+    #[must_use]
+    pub fn lose_unsynced(&self) -> Self {
+        let disk = self.kill(0);
+        disk.lock_state().inodes.values_mut().for_each(Inode::lose_pending);
+        disk.crash(0)
+    }
+
     /// Returns the disk as it is after the process was killed. Nothing is lost, except that a write
     /// interrupted by [`SimDisk::cut_power_after`] may leave only a prefix.
     ///
