@@ -84,6 +84,7 @@ pub(crate) fn run(args: &SalvageArgs) -> anyhow::Result<ExitCode> {
         "bytes": plan.bytes(),
         "gaps": plan.gaps(),
         "messagesFromDamagedEntries": plan.loose_messages(),
+        "doubtfulMessages": plan.doubtful_messages().iter().map(|(topic, id)| json!({"topic": topic, "msgId": id})).collect::<Vec<_>>(),
         "warnings": warnings,
     });
     text::print(args.json, &json, &lines(&plan, &warnings, (!args.plan).then_some(&config.storage.root)));
@@ -108,6 +109,12 @@ fn warnings(plan: &SalvagePlan, used_percent: Option<u64>) -> Vec<String> {
         warnings.push(format!(
             "messages from damaged entries: {}; only their bodies have checksums",
             plan.loose_messages()
+        ));
+    }
+    let doubtful = plan.doubtful_messages().len();
+    if doubtful > 0 {
+        warnings.push(format!(
+            "doubtful messages: {doubtful}; some may have an altered topic, queue or property, and --json lists them"
         ));
     }
     warnings.extend(plan.archive_url().map(|url| {

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use platform::Platform;
+use protocol::message::{self, properties};
 use raft::RestoreMark;
 use rand::Rng;
 use store::archive::{PartDir, PartId};
@@ -132,6 +133,16 @@ impl SalvagePlan {
     /// The number of messages that are taken from damaged entries.
     pub fn loose_messages(&self) -> u64 {
         self.log.loose_messages(self.start()..u64::MAX)
+    }
+
+    /// The topic and the id of each message that may have an altered topic, queue or property.
+    pub fn doubtful_messages(&self) -> Vec<(String, String)> {
+        let views = self.log.doubtful_units(self.start()).filter_map(|unit| message::parse(unit).ok());
+        views
+            .map(|view| {
+                (view.topic.to_owned(), view.property(properties::UNIQ_KEY).unwrap_or_default().to_owned())
+            })
+            .collect()
     }
 
     /// The group's directory in object storage, which the new group takes over.

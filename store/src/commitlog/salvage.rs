@@ -11,6 +11,7 @@ use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use platform::{Disk, DiskLock};
 
 use super::entry::StoredEntry;
@@ -48,6 +49,8 @@ pub struct SalvagedLog {
     stretches: Vec<Stretch>,
     /// The messages that were found in the gaps between the stretches.
     loose: Vec<StoredEntry>,
+    /// Those of them that share an entry with an alteration that could not be located, by commitlog offset.
+    doubtful: Vec<(u64, Bytes)>,
 }
 
 impl StoppedLogs {
@@ -119,15 +122,16 @@ impl StoppedLogs {
         let stretches = stretches(&runs, segment_bytes);
         let starts = [0].into_iter().chain(stretches.iter().map(|stretch| stretch.offsets.end));
         let ends = stretches.iter().map(|stretch| stretch.offsets.start).chain([u64::MAX]);
-        let mut loose = Vec::new();
+        let (mut loose, mut doubtful) = (Vec::new(), Vec::new());
         for gap in starts.zip(ends).map(|(start, end)| start..end) {
             let mut units = LooseUnits::default();
             for (file, runs) in copies.iter().flat_map(|copy| &copy.files) {
                 units.search(file, runs, &gap).map_err(|error| in_file(file, &error))?;
             }
+            doubtful.extend(units.verify());
             loose.extend(units.into_entries(segment_bytes));
         }
-        Ok(Some(SalvagedLog { runs, stretches, loose }))
+        Ok(Some(SalvagedLog { runs, stretches, loose, doubtful }))
     }
 }
 
@@ -172,6 +176,11 @@ impl SalvagedLog {
     pub fn loose_messages(&self, offsets: Range<u64>) -> u64 {
         let loose = self.loose.iter().filter(|entry| offsets.contains(&entry.header.offset.0));
         loose.map(|entry| u64::from(entry.header.unit_count)).sum()
+    }
+
+    /// The units from `start` on whose bodies are intact, but whose other fields may be altered.
+    pub fn doubtful_units(&self, start: u64) -> impl Iterator<Item = &[u8]> {
+        self.doubtful.iter().filter(move |(offset, _)| start <= *offset).map(|(_, unit)| &unit[..])
     }
 
     /// The entries that start within `offsets`, in order. Those outside the stretches only carry the intact messages of

@@ -112,11 +112,15 @@ fn messages(entries: &[StoredEntry]) -> Vec<(u64, Vec<u8>)> {
     entries.iter().flat_map(of_entry).collect()
 }
 
-fn salvage(disk: &SimDisk, nodes: &[&str]) -> (Vec<Stretch>, Vec<StoredEntry>) {
+fn scan(disk: &SimDisk, nodes: &[&str]) -> SalvagedLog {
     let (disk, dirs): (Arc<dyn Disk>, Vec<_>) =
         (Arc::new(disk.clone()), nodes.iter().map(PathBuf::from).collect());
     let logs = StoppedLogs::open(&disk, &dirs).unwrap();
-    let log = logs.scan(SEGMENT_BYTES, &mut |_| ControlFlow::Continue(())).unwrap().unwrap();
+    logs.scan(SEGMENT_BYTES, &mut |_| ControlFlow::Continue(())).unwrap().unwrap()
+}
+
+fn salvage(disk: &SimDisk, nodes: &[&str]) -> (Vec<Stretch>, Vec<StoredEntry>) {
+    let log = scan(disk, nodes);
     (log.stretches().to_vec(), log.entries(0..u64::MAX).map(Result::unwrap).collect())
 }
 
@@ -226,17 +230,49 @@ fn a_log_that_is_discarded_as_unrepairable_can_still_be_salvaged() {
     }
 }
 
+/// Writes one entry of three messages to every node. Returns it, and the position of a digit in each message's properties.
+fn write_payments(disk: &SimDisk) -> (Vec<StoredEntry>, Vec<usize>) {
+    let mut logs = NODES.map(|node| open_node(disk, node).unwrap());
+    let payments = [b"a", b"b", b"c"].map(|body| unit("T", 0, body, "amount\u{1}100\u{2}", 0));
+    logs[0].append(draft(units(0, 1, payments.to_vec())), ignore()).unwrap();
+    let written = logs[0].reader().entries(0..1, 1).unwrap();
+    logs[1..].iter_mut().for_each(|log| follow(log, &written));
+    logs.into_iter().for_each(|log| log.close().unwrap());
+    let digits = messages(&written).iter().map(|(offset, unit)| *offset as usize + unit.len() - 4).collect();
+    (written, digits)
+}
+
+fn alter(disk: &SimDisk, node: &str, positions: &[usize]) {
+    let segment = Path::new(node).join("commitlog/commitlog/00000000000000000000");
+    positions.iter().for_each(|at| disk.corrupt(&segment, *at));
+}
+
+fn doubtful_count(disk: &SimDisk, nodes: &[&str]) -> usize {
+    scan(disk, nodes).doubtful_units(0).count()
+}
+
 #[test]
-fn one_altered_byte_is_corrected_but_a_message_that_may_have_more_is_not_salvaged() {
+fn one_altered_byte_is_corrected_and_more_cost_no_other_message() {
     let disk = SimDisk::new();
-    let mut log = open_node(&disk, "/n0").unwrap();
-    log.append(draft(units(0, 1, vec![unit("T", 0, b"pay", "amount\u{1}100\u{2}", 0)])), ignore()).unwrap();
-    let written = log.reader().entries(0..1, 1).unwrap();
-    log.close().unwrap();
-    let digit = ENTRY_HEADER_BYTES + written[0].header.payload_bytes as usize - 4;
-    let segment = Path::new("/n0/commitlog/commitlog/00000000000000000000");
-    disk.corrupt(segment, digit);
+    let (written, digits) = write_payments(&disk);
+    alter(&disk, "/n0", &[digits[1]]);
     assert_eq!(messages(&salvage(&disk, &["/n0"]).1), messages(&written));
-    disk.corrupt(segment, digit + 1);
-    assert_eq!(salvage(&disk, &["/n0"]), (Vec::new(), Vec::new()));
+    assert_eq!(doubtful_count(&disk, &["/n0"]), 0);
+    alter(&disk, "/n0", &[digits[1] + 1]);
+    let (salvaged, written) = (messages(&salvage(&disk, &["/n0"]).1), messages(&written));
+    assert_eq!([&salvaged[0], &salvaged[2]], [&written[0], &written[2]]);
+    assert_eq!(doubtful_count(&disk, &["/n0"]), 3);
+}
+
+#[test]
+fn the_checksum_chooses_among_the_copies_of_each_message() {
+    let disk = SimDisk::new();
+    let (written, digits) = write_payments(&disk);
+    // The intact copy of each message is outvoted.
+    for (intact, node) in NODES.iter().enumerate() {
+        let altered = digits.iter().enumerate().filter(|(index, _)| *index != intact);
+        alter(&disk, node, &altered.flat_map(|(_, digit)| [*digit, digit + 1]).collect::<Vec<_>>());
+    }
+    assert_eq!(messages(&salvage(&disk, &NODES).1), messages(&written));
+    assert_eq!(doubtful_count(&disk, &NODES), 0);
 }

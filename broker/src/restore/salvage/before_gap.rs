@@ -26,9 +26,17 @@ pub fn prepend<S>(
 ) -> Result<(), RestoreError> {
     let dir = &store.config.storage.commitlog;
     let tables = Tables::read(&base.sections).map_err(io_at(before.dir))?;
+    let ends: BTreeMap<_, _> = base
+        .seal
+        .queue_ends
+        .iter()
+        .map(|(topic, id, end)| ((topic.as_str(), *id as i32), *end as i64))
+        .collect();
+    // A message beyond its queue's end has an altered topic, queue or offset.
     let is_kept = |view: &MessageView<'_>| {
+        let end = ends.get(&(view.topic, view.queue_id)).copied().unwrap_or(0);
         !PENDING_TOPICS.contains(&view.topic)
-            && view.queue_offset >= tables.queue_start(view.topic, view.queue_id)
+            && (tables.queue_start(view.topic, view.queue_id)..end).contains(&view.queue_offset)
     };
     let (mut payloads, mut counts) = (Vec::new(), BTreeMap::<_, u64>::new());
     units::for_each_entry(store, before, |_, _, mut messages| {

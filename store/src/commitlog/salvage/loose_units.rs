@@ -1,7 +1,8 @@
 //! Loose units: the intact messages of entries that are damaged in every copy.
 //!
-//! A unit names its own offset and has a checksum of its body, but none of its topic and properties. It is therefore used
-//! only if the damage to its entry can be seen somewhere else, or is a single byte, which the entry's checksum locates.
+//! A unit names its own offset and has a checksum of its body, but none of its topic and properties. If the damage to
+//! an entry shows nowhere, the entry's checksum is used to choose among the nodes' copies of each unit, and to correct a
+//! single byte. Where that fails, the units are still kept, but reported as doubtful.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,7 +10,7 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
-use protocol::message;
+use protocol::{message, names};
 
 use super::super::corrupt_tail::has_blank_sector;
 use super::super::entry::{StoredEntry, verify_crc};
@@ -22,10 +23,18 @@ use crate::CommitlogOffset;
 
 /// Loose units are grouped into entries of about this size.
 const ENTRY_BYTES: usize = 256 << 10;
+/// Limit on the combinations of copies that are tried for one entry.
+const COMBINATIONS_MAX: usize = 1_024;
+/// No topic has more queues.
+const QUEUES_MAX: i32 = 65_536;
 
-/// Units that do not overlap, by commitlog offset.
 #[derive(Default)]
-pub(super) struct LooseUnits(BTreeMap<u64, Bytes>);
+pub(super) struct LooseUnits {
+    /// The copies of units that do not overlap, by commitlog offset.
+    copies: BTreeMap<u64, Vec<Bytes>>,
+    /// The copies of entries that hide their damage, by commitlog offset.
+    suspects: BTreeMap<u64, Vec<StoredEntry>>,
+}
 
 impl LooseUnits {
     /// Searches the part of `gap` that is in `file`, apart from its intact `runs`, which belong to another history.
@@ -59,7 +68,10 @@ impl LooseUnits {
         if let Some(header) = header_naming(offset, head).filter(|header| header.end().0 <= offsets.end) {
             let entry = StoredEntry { header, bytes: file.read(offset..header.end().0)? };
             if hides_its_damage(&entry) {
-                self.add_corrected(&entry);
+                for (offset, unit) in units_of(&entry) {
+                    self.add(offset, unit);
+                }
+                self.suspects.entry(offset).or_default().push(entry);
                 return Ok(header.end().0);
             }
         }
@@ -74,27 +86,56 @@ impl LooseUnits {
     }
 
     fn add(&mut self, offset: u64, unit: Bytes) {
-        let before = self.0.range(..offset + unit.len() as u64).next_back();
-        if before.is_none_or(|(start, known)| start + known.len() as u64 <= offset) {
-            self.0.insert(offset, unit);
+        match self.copies.range_mut(..offset + unit.len() as u64).next_back() {
+            Some((start, copies)) if *start == offset && copies[0].len() == unit.len() => copies.push(unit),
+            Some((start, copies)) if offset < start + copies[0].len() as u64 => {}
+            _ => drop(self.copies.insert(offset, vec![unit])),
         }
     }
 
-    /// Adds the units of an entry if changing one byte restores its checksum, and keeps those of its bodies.
-    fn add_corrected(&mut self, entry: &StoredEntry) {
-        let Some(bytes) = correct_one_byte(&entry.bytes) else { return };
-        let entry = StoredEntry { header: entry.header, bytes: bytes.into() };
-        let Some(units) = entry.units().ok().filter(|_| hides_its_damage(&entry)) else { return };
-        let mut offset = entry.header.offset.0 + ENTRY_HEADER_BYTES as u64;
-        for unit in message::walk(&units).flatten() {
-            self.add(offset, units.slice_ref(unit));
-            offset += unit.len() as u64;
+    /// Settles the units of the entries that hide their damage. Returns those that may be altered, by commitlog offset.
+    pub(super) fn verify(&mut self) -> Vec<(u64, Bytes)> {
+        let mut doubtful = Vec::new();
+        for suspects in std::mem::take(&mut self.suspects).into_values() {
+            let combined = suspects.iter().find_map(|entry| self.combine(entry));
+            let verified = combined.or_else(|| suspects.iter().find_map(correct_one_byte));
+            for (offset, unit) in units_of(verified.as_ref().unwrap_or(&suspects[0])) {
+                match self.copies.get_mut(&offset).filter(|copies| copies[0].len() == unit.len()) {
+                    Some(copies) if verified.is_some() => *copies = vec![unit],
+                    Some(copies) => doubtful.push((offset, most_common(copies))),
+                    None => {}
+                }
+            }
         }
+        doubtful
+    }
+
+    /// Returns `entry` with the copies of its units that match its checksum, if there are such copies.
+    fn combine(&self, entry: &StoredEntry) -> Option<StoredEntry> {
+        let choices = units_of(entry).into_iter().filter_map(|(offset, unit)| {
+            let copies = self.copies.get(&offset)?.iter().filter(|copy| copy.len() == unit.len());
+            let mut distinct: Vec<_> = copies.collect();
+            distinct.sort();
+            distinct.dedup();
+            (distinct.len() > 1).then_some(((offset - entry.header.offset.0) as usize, distinct))
+        });
+        let (choices, mut bytes): (Vec<_>, _) = (choices.collect(), entry.bytes.to_vec());
+        let count = choices.iter().fold(1_usize, |count, (_, copies)| count.saturating_mul(copies.len()));
+        (0..count.min(COMBINATIONS_MAX)).find(|combination| {
+            choices.iter().fold(*combination, |rest, (at, copies)| {
+                let copy = copies[rest % copies.len()];
+                bytes[*at..at + copy.len()].copy_from_slice(copy);
+                rest / copies.len()
+            });
+            verify_crc(&bytes).is_ok()
+        })?;
+        Some(StoredEntry { header: entry.header, bytes: bytes.into() })
     }
 
     /// Groups the units into entries without an index, a term or a checksum. Each has the offset of its first unit.
     pub(super) fn into_entries(self, segment_bytes: u64) -> Vec<StoredEntry> {
-        let (mut units, mut entries) = (self.0.into_iter().peekable(), Vec::new());
+        let units = self.copies.into_iter().map(|(offset, copies)| (offset, most_common(&copies)));
+        let (mut units, mut entries) = (units.peekable(), Vec::new());
         while let Some((offset, first)) = units.next() {
             let (mut payload, mut unit_count) = (first.to_vec(), 1);
             while payload.len() < ENTRY_BYTES
@@ -120,23 +161,40 @@ impl LooseUnits {
     }
 }
 
+/// The earliest of the copies that occur most often.
+fn most_common(copies: &[Bytes]) -> Bytes {
+    let count = |copy: &&Bytes| copies.iter().filter(|other| other == copy).count();
+    copies.iter().rev().max_by_key(count).cloned().unwrap_or_default()
+}
+
+/// The units of an entry, by commitlog offset, as far as they can be found.
+fn units_of(entry: &StoredEntry) -> Vec<(u64, Bytes)> {
+    let (units, mut end) =
+        (entry.units().unwrap_or_default(), entry.header.offset.0 + ENTRY_HEADER_BYTES as u64);
+    let locate = |unit: &[u8]| {
+        end += unit.len() as u64;
+        (end - unit.len() as u64, units.slice_ref(unit))
+    };
+    message::walk(&units).map_while(Result::ok).map(locate).collect()
+}
+
 /// Returns the entry with the one byte changed that explains its wrong checksum, if there is such a byte.
 ///
 /// CRC-32C is linear, so the difference between the two checksums is the checksum of the error alone. Running that backward
 /// leaves only the altered bits once it reaches their byte.
-fn correct_one_byte(entry: &[u8]) -> Option<Vec<u8>> {
+fn correct_one_byte(entry: &StoredEntry) -> Option<StoredEntry> {
     const POLYNOMIAL: u32 = 0x82F6_3B78;
-    let Err(EntryError::Crc { computed, stored }) = verify_crc(entry) else { return None };
+    let Err(EntryError::Crc { computed, stored }) = verify_crc(&entry.bytes) else { return None };
     let mut error = computed ^ stored;
-    let position = (CHECKED_AT..entry.len()).rev().find(|_| {
+    let position = (CHECKED_AT..entry.bytes.len()).rev().find(|_| {
         for _ in 0..u8::BITS {
             error = if error >> 31 == 0 { error << 1 } else { (error ^ POLYNOMIAL) << 1 | 1 };
         }
         u8::try_from(error).is_ok()
     })?;
-    let mut corrected = entry.to_vec();
-    corrected[position] ^= error as u8;
-    Some(corrected)
+    let mut bytes = entry.bytes.to_vec();
+    bytes[position] ^= error as u8;
+    Some(StoredEntry { header: entry.header, bytes: bytes.into() }).filter(hides_its_damage)
 }
 
 /// A zeroed sector leaves NULs, and other garbage is rarely UTF-8.
@@ -144,6 +202,8 @@ fn looks_intact(unit: &[u8], offset: u64) -> bool {
     message::parse(unit).is_ok_and(|view| {
         view.physical_offset == offset as i64
             && view.verify_body().is_ok()
+            && (0..QUEUES_MAX).contains(&view.queue_id)
+            && !matches!(names::validate_topic(view.topic), Err(names::NameError::IllegalCharacter(_)))
             && matches!(view.properties, Cow::Borrowed(properties) if !properties.contains('\0'))
     })
 }
