@@ -292,6 +292,7 @@ fn open_store(
         throttle: Throttle::default(),
         notices: Mutex::default(),
         pop_claims: QueueClaims::new(Arc::clone(&pops)),
+        retrying_consumers: Mutex::default(),
         pop_waiters: pops,
         parked_receives,
         forwarded_polls: tokio::sync::Semaphore::new(FORWARDED_POLLS_MAX),

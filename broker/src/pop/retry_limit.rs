@@ -3,10 +3,11 @@
 //!
 //! That client acknowledges a message unprocessed if its retry count is above `maxReconsumeTimes`, and after a failure
 //! if the count has reached it and the message is over four hours old. So the first kind becomes a dead letter here, and
-//! the second is shown with one retry less, which makes the client report the failure. A pop does not carry the limit,
-//! so the leader asks for it whenever there are retries to deliver. Other consumers report none, and are unaffected.
+//! the second is shown with one retry less or, with a limit of 0, as younger, which makes the client report the failure.
+//! A pop does not carry the limit, so the leader asks for it. Other consumers report none, and are unaffected.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
@@ -33,6 +34,8 @@ const DEFAULT_LIMIT: i32 = 16;
 const CLIENT_TIMEOUT_MS: u32 = 1_000;
 /// The client's four hours, less a margin for its clock and for the time that it takes to process the message.
 const DROPPABLE_AGE_MS: i64 = 3 * 3_600_000;
+/// How long a client that allows retries gets old messages without being asked again.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Removes or rewrites the messages that the sender of `request` could drop.
 ///
@@ -44,11 +47,19 @@ pub async fn enforce(
     params: &PopParams,
     mut popped: PopResult,
 ) -> Result<PopResult, PopError> {
-    let is_retry = |unit: &Bytes| message::parse(unit).is_ok_and(|view| view.reconsume_times > 0);
-    if request.language != Language::Java || params.is_order || !popped.messages.iter().any(is_retry) {
+    if request.language != Language::Java || params.is_order {
         return Ok(popped);
     }
-    let Some(limit) = query_limit(node, request, &params.group).await else { return Ok(popped) };
+    let droppable_before_ms = (node.now_ms() as i64).saturating_sub(DROPPABLE_AGE_MS);
+    let views = || popped.messages.iter().filter_map(|unit| message::parse(unit).ok());
+    let limit = if views().any(|view| view.reconsume_times > 0) {
+        query_limit(node, request, &params.group).await
+    } else if views().any(|view| view.born_timestamp_ms < droppable_before_ms) {
+        allows_no_retry(node, request, &params.group).await.then_some(0)
+    } else {
+        None
+    };
+    let Some(limit) = limit else { return Ok(popped) };
     // A pop never mixes retries with new messages.
     let origin = popped.parts.0.keys().next().map_or(Origin::Topic, |(origin, _)| *origin);
     // A dead letter has used up its attempts already, and must not be dead-lettered again for that.
@@ -56,7 +67,7 @@ pub async fn enforce(
     let mut letters = Vec::new();
     for unit in std::mem::take(&mut popped.messages) {
         let view = message::parse(&unit).map_err(|error| PopError::Read(error.to_string()))?;
-        let is_old = (node.now_ms() as i64).saturating_sub(view.born_timestamp_ms) > DROPPABLE_AGE_MS;
+        let is_old = view.born_timestamp_ms < droppable_before_ms;
         if view.reconsume_times > limit && !reads_letters {
             if let Some(part) = popped.parts.0.get_mut(&(origin, view.queue_id)) {
                 part.offsets.retain(|offset| *offset != view.queue_offset);
@@ -67,7 +78,7 @@ pub async fn enforce(
             let ticket = Ticket { term: request.term, ..Ticket::default() };
             letters.push(dead_letter(node, ticket, queue, held, Some(view.reconsume_times)));
         } else if view.reconsume_times > limit || (view.reconsume_times == limit && is_old) {
-            let rewritten = with_retry_count(&view, (limit - 1).max(0));
+            let rewritten = disguise(&view, limit, droppable_before_ms);
             popped.messages.push(rewritten.map_err(|error| PopError::Read(error.to_string()))?);
         } else {
             popped.messages.push(unit.clone());
@@ -84,6 +95,21 @@ pub async fn enforce(
     } else {
         Ok(PopResult { mapped_bytes: 0, ..popped })
     }
+}
+
+/// Whether the limit is 0. Any other is remembered, so that a backlog does not cost a round trip for each pop.
+async fn allows_no_retry(node: &Node, request: &Request, group: &str) -> bool {
+    let (consumer, now) = ((group.to_owned(), request.origin.client()), node.monotonic());
+    if node.services.retrying_consumers.lock().get(&consumer).is_some_and(|until| now < *until) {
+        return false;
+    }
+    if query_limit(node, request, group).await == Some(0) {
+        return true;
+    }
+    let mut retrying = node.services.retrying_consumers.lock();
+    retrying.retain(|_, until| now < *until);
+    retrying.insert(consumer, now + RECHECK_INTERVAL);
+    false
 }
 
 /// Asks a Java member of `group` for its limit. After a reconnection, the sender of `request` may not be a member yet.
@@ -109,12 +135,14 @@ async fn query_limit(node: &Node, request: &Request, group: &str) -> Option<i32>
     }
 }
 
-fn with_retry_count(view: &MessageView<'_>, reconsume_times: i32) -> Result<Bytes, UnitError> {
-    let mut unit = BytesMut::new();
-    message::encode_unit(
-        &UnitFields { reconsume_times, ..UnitFields::copy_of(view, &view.properties) },
-        &mut unit,
-    )?;
+/// The message as a client with this limit must see it to report a failure. A negative count would make the client throw.
+fn disguise(view: &MessageView<'_>, limit: i32, droppable_before_ms: i64) -> Result<Bytes, UnitError> {
+    let (mut fields, mut unit) = (UnitFields::copy_of(view, &view.properties), BytesMut::new());
+    fields.reconsume_times = (limit - 1).max(0);
+    if limit == 0 {
+        fields.born_timestamp_ms = fields.born_timestamp_ms.max(droppable_before_ms);
+    }
+    message::encode_unit(&fields, &mut unit)?;
     message::seal_unit(&mut unit, view.queue_offset, view.physical_offset, view.store_timestamp_ms);
     Ok(unit.freeze())
 }

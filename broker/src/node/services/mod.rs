@@ -27,8 +27,11 @@ pub mod term_claims;
 pub mod timer;
 pub mod verified_consumers;
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use store::CommitlogOffset;
@@ -97,6 +100,8 @@ pub struct Services {
     pub large_pops: Arc<tokio::sync::Semaphore>,
     /// The queues that a pop is reading.
     pub pop_claims: QueueClaims,
+    /// Until when each consumer, by group and address, is known to allow retries; see `pop/retry_limit.rs`.
+    pub retrying_consumers: Mutex<BTreeMap<(String, SocketAddr), Duration>>,
     /// Pops that are waiting for a message.
     pub pop_waiters: Arc<PopWaiters>,
     /// The receives and pops that wait at this node, whatever its role, for their queue to get a message.
@@ -135,7 +140,7 @@ pub struct Services {
     /// Set once this node has discarded its partial log, and must start again to copy the whole one.
     pub is_refilling: AtomicBool,
     /// `dLegerPeers` as this node's file has it now, if that was read again.
-    pub members_in_file: Mutex<Option<std::collections::BTreeMap<raft::NodeId, String>>>,
+    pub members_in_file: Mutex<Option<BTreeMap<raft::NodeId, String>>>,
     /// Set while this node remains leader despite being unfit, because no peer can take over.
     pub keeps_leadership: AtomicBool,
     /// Monotonic time of the last client request other than a heartbeat, or 0 before the first one.

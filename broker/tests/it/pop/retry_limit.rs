@@ -69,3 +69,18 @@ async fn only_the_consumers_own_limit_ends_the_retries() {
     assert_eq!(producer.max_offset("%DLQ%G", 0).await, 1);
     node.stop().await;
 }
+
+#[tokio::test]
+async fn without_retries_an_old_message_looks_too_young_to_drop() {
+    let (node, producer) = start_with_pop("").await;
+    producer.create_topic("T", 1, 6).await;
+    for (limit, is_disguised) in [(1, false), (0, true)] {
+        producer.ok(send("T", 0, "", "old").with("g", 0)).await;
+        let java = join(&node, &format!(r#""maxReconsumeTimes":"{limit}""#)).await;
+        let response = java.call(from_java(request(&pop_header("T", 60_000, 100)))).await;
+        let view = protocol::message::parse(&response.body).unwrap();
+        let age_hours = (view.store_timestamp_ms - view.born_timestamp_ms) / 3_600_000;
+        assert_eq!((view.reconsume_times, age_hours < 4), (0, is_disguised));
+    }
+    node.stop().await;
+}
