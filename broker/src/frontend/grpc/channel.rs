@@ -183,13 +183,14 @@ impl Messaging for Channel {
         })
     }
 
-    fn receive(self: Arc<Self>, metadata: Metadata, request: ReceiveMessageRequest) -> Outcome<Delivery> {
+    fn receive(self: Arc<Self>, metadata: Metadata, mut request: ReceiveMessageRequest) -> Outcome<Delivery> {
         Box::pin(async move {
             let topic = request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref());
             let caller = self.caller(metadata, request.group.iter().chain(topic))?;
             let _open = Arc::clone(&self.long_calls);
-            self.members.record_receive(&caller, &request)?;
             route::share_subscription(&caller, names::group(request.group.as_ref())?, names::topic(topic)?);
+            self.members.update_filter(&caller, &mut request);
+            self.members.record_receive(&caller, &request)?;
             let subscribed_at = self.members.subscribed_at(&caller, &request);
             let client_type = self.members.client_type(&caller);
             let is_direct = self.is_direct.load(Ordering::Relaxed);

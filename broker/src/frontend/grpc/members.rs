@@ -9,7 +9,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use grpc::Link;
-use grpc::messages::{ClientType, Code, HeartbeatRequest, ReceiveMessageRequest, Status};
+use grpc::messages::{
+    ClientType, Code, FilterExpression, HeartbeatRequest, PubSub, ReceiveMessageRequest, Settings, Status,
+};
 use parking_lot::Mutex;
 use protocol::command::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
 use protocol::subscription::SubscriptionData;
@@ -79,6 +81,15 @@ pub struct Member {
     unlisted: Mutex<Unlisted>,
     /// Notified when the client's calls have revealed a topic or a filter.
     pub changed: Notify,
+    /// By topic, for a push consumer whose SDK keeps its first filter.
+    filters: Mutex<BTreeMap<String, Filters>>,
+}
+
+struct Filters {
+    /// From the first receive.
+    first: Option<FilterExpression>,
+    /// From the latest settings.
+    listed: Option<FilterExpression>,
 }
 
 /// What a client's calls reveal. Producers list only the topics that they were started with. Consumers report a
@@ -130,6 +141,7 @@ impl Members {
             _token: Arc::clone(&self.token),
             unlisted: Mutex::new(unlisted),
             changed: Notify::new(),
+            filters: Mutex::default(),
         });
         let mut joined = self.joined.lock();
         let by_id = joined.as_mut().ok_or_else(|| status::of_local_error(LocalError::Closed))?;
@@ -166,6 +178,20 @@ impl Members {
             if topics.len() < UNLISTED_TOPICS_MAX && topics.insert(topic.to_owned()) {
                 member.changed.notify_one();
             }
+        }
+    }
+
+    /// Gives a receive that still has its first filter the one from the consumer's latest settings.
+    pub fn update_filter(&self, caller: &Caller, request: &mut ReceiveMessageRequest) {
+        let topic = request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref());
+        let Some((topic, filter)) = topic.zip(request.filter_expression.as_mut()) else { return };
+        let listed = self.find(caller).iter().rev().find_map(|member| {
+            let mut filters = member.filters.lock();
+            let Filters { first, listed } = filters.get_mut(&topic.name)?;
+            listed.clone().filter(|_| first.get_or_insert_with(|| filter.clone()) == filter)
+        });
+        if let Some(listed) = listed {
+            *filter = listed;
         }
     }
 
@@ -321,6 +347,21 @@ impl Members {
 impl Member {
     pub fn record_type(&self, client_type: ClientType) {
         self.unlisted.lock().client_type.get_or_insert(client_type);
+    }
+
+    /// Keeps the filters in `settings` for [`Members::update_filter`].
+    pub fn record_filters(&self, settings: &Settings) {
+        let Some(PubSub::Subscription(subscription)) = &settings.pub_sub else { return };
+        if settings.client_type() != ClientType::PushConsumer || !self.caller.sdk().keeps_first_filter {
+            return;
+        }
+        let mut filters = self.filters.lock();
+        let mut earlier = std::mem::take(&mut *filters);
+        filters.extend(subscription.subscriptions.iter().filter_map(|entry| {
+            let topic = entry.topic.as_ref()?.name.clone();
+            let first = earlier.remove(&topic).and_then(|filters| filters.first);
+            Some((topic, Filters { first, listed: entry.expression.clone() }))
+        }));
     }
 
     pub fn connection(&self) -> &Arc<LocalConnection> {

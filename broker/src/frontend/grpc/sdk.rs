@@ -50,6 +50,8 @@ pub struct Sdk {
     pub repeats_attempt_id: bool,
     /// It cannot start if a route has a dead endpoint, and its sends carry the id of the queue that it chose.
     pub takes_stand_ins: bool,
+    /// A push consumer's receives keep their first filter. Only its settings, every five minutes, show a new one.
+    pub keeps_first_filter: bool,
 }
 
 /// What an SDK is assumed to do unless the table says otherwise.
@@ -70,6 +72,7 @@ const BASE: Sdk = Sdk {
     splits_lite_names: false,
     repeats_attempt_id: false,
     takes_stand_ins: false,
+    keeps_first_filter: false,
 };
 
 impl Sdk {
@@ -93,6 +96,7 @@ impl Sdk {
                 repeats_attempt_id: true,
                 takes_fifo_batches: version() >= Some([5, 0, 8]),
                 rejects_priority: version() < Some([5, 2, 0]),
+                keeps_first_filter: true,
                 takes_stand_ins: true,
                 ..BASE
             },
@@ -101,6 +105,7 @@ impl Sdk {
                 address_lists: AddressLists::Any,
                 brackets_ipv6: true,
                 takes_fifo_batches: true,
+                keeps_first_filter: true,
                 can_move: true,
                 ..BASE
             },

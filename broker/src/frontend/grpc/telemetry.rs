@@ -140,6 +140,7 @@ impl Session {
         namespace::check_settings(caller, &settings)?;
         let mut heartbeat = settings::to_heartbeat(&caller.metadata.client_id, &settings)?;
         self.member.record_type(settings.client_type());
+        self.member.record_filters(&settings);
         match self.client.take() {
             // SDKs repeat their settings. The subscriptions keep their versions.
             Some(client) if client.settings.pub_sub == settings.pub_sub => heartbeat = client.heartbeat,

@@ -1,13 +1,15 @@
 //! Consumers that widen their filter while a long poll with the old one is waiting.
 
-use grpc::messages::{Code, FilterExpression, FilterType, ReceiveMessageRequest};
+use grpc::messages::{
+    ClientType, Code, Command, FilterExpression, FilterType, PubSub, ReceiveMessageRequest, TelemetryCommand,
+};
 use harness::raw_client::Queue;
 use harness::{ClusterOptions, WAIT_TIMEOUT};
 use protocol::command::pull::sys_flag;
 
 use super::{Stage, assert_ack, assert_empty, collect, deliveries, polling, push, simple};
 use crate::fixture::REQUEST_TIMEOUT;
-use crate::grpc::support::{GrpcClient, assert_code, message_with};
+use crate::grpc::support::{GrpcClient, assert_code, consumer_settings, message_with};
 
 #[tokio::test]
 async fn a_waiting_poll_skips_nothing_that_a_new_filter_matches() {
@@ -22,6 +24,7 @@ async fn a_waiting_poll_skips_nothing_that_a_new_filter_matches() {
             ["TAGS = 'a'", "TAGS IN ('a', 'b')"]
         ),
         a_push_consumer_keeps_its_filter(&stage, "kept"),
+        only_the_settings_show_a_java_push_consumers_new_filter(&stage, "listed"),
         a_simple_consumer_widens_its_filter(&stage, "simple"),
         a_remoting_consumer_widens_its_filter(&stage, "remoting"),
     );
@@ -76,6 +79,33 @@ async fn a_push_consumer_keeps_its_filter(stage: &Stage, name: &str) {
     send_during(stage, &client, name, &request).await;
     assert_eq!(deliveries(&collect(&client, &request, 1).await), [("a", 1)]);
     assert_empty(&client, push(name), 100).await;
+}
+
+async fn only_the_settings_show_a_java_push_consumers_new_filter(stage: &Stage, name: &str) {
+    let (client, request) = (stage.prepare(name, &[]).await, filtered(push(name), FilterType::Tag, "a"));
+    let settings = |tags| {
+        let mut settings = consumer_settings(ClientType::PushConsumer, name, name);
+        let Some(PubSub::Subscription(subscription)) = &mut settings.pub_sub else { unreachable!() };
+        subscription.subscriptions[0].expression =
+            filtered(push(name), FilterType::Tag, tags).filter_expression;
+        settings
+    };
+    let mut stream = client.telemetry(settings("a")).await;
+    stream.next().await.unwrap();
+    send_tagged(&client, name, &["b", "a"]).await;
+    assert_eq!(deliveries(&collect(&client, &request, 1).await), [("a", 1)]);
+
+    let command = TelemetryCommand { status: None, command: Some(Command::Settings(settings("a || b"))) };
+    stream.sender.send(&command).await.unwrap();
+    stream.next().await.unwrap();
+    send_tagged(&client, name, &["c", "b"]).await;
+    assert_eq!(deliveries(&collect(&client, &request, 1).await), [("b", 1)]);
+    // A receive with another filter is newer than the settings.
+    send_tagged(&client, name, &["b", "c"]).await;
+    assert_eq!(
+        deliveries(&collect(&client, &filtered(push(name), FilterType::Tag, "c"), 1).await),
+        [("c", 1)]
+    );
 }
 
 async fn a_simple_consumer_widens_its_filter(stage: &Stage, name: &str) {
