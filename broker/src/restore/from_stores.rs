@@ -28,6 +28,9 @@ use crate::config::BrokerConfig;
 use crate::config::live::is_internal;
 use crate::state::archive::{ChangeArchive, ExpireMessages};
 
+/// A stored message without a body, a topic or properties.
+const UNIT_BYTES_MIN: u64 = 91;
+
 /// A salvage that has not been carried out yet.
 pub struct SalvagePlan {
     /// The log directories. Errors that concern all of them name the first.
@@ -163,6 +166,8 @@ impl SalvagePlan {
         let earlier = self.base.iter().flat_map(|base| &base.seal.queue_ends);
         let messages =
             earlier.fold(self.survey.message_count(), |count, (_, _, end)| count.saturating_sub(*end));
+        // The count comes from queue offsets, which a damaged entry may have altered.
+        let messages = messages.min(self.bytes() / UNIT_BYTES_MIN + self.loose_messages());
         SpaceNeeded {
             log_bytes: self.bytes().next_multiple_of(self.segment_bytes)
                 + SPARE_SEGMENTS * self.segment_bytes,

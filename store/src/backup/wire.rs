@@ -53,6 +53,8 @@ pub struct SourceStatus {
     /// The parts of the archive, as of `last_index` or later.
     #[serde(default)]
     pub parts: Vec<PartId>,
+    /// Whether the log holds passwords. Absent from older builds.
+    pub has_users: Option<bool>,
 }
 
 /// A file system, described by what is the same in every container of its machine.

@@ -49,7 +49,7 @@ pub struct SalvagedLog {
     stretches: Vec<Stretch>,
     /// The messages that were found in the gaps between the stretches.
     loose: Vec<StoredEntry>,
-    /// Those of them that share an entry with an alteration that could not be located, by commitlog offset.
+    /// Those of them that their entry's checksum has not confirmed, by commitlog offset.
     doubtful: Vec<(u64, Bytes)>,
 }
 

@@ -276,3 +276,16 @@ fn the_checksum_chooses_among_the_copies_of_each_message() {
     assert_eq!(messages(&salvage(&disk, &NODES).1), messages(&written));
     assert_eq!(doubtful_count(&disk, &NODES), 0);
 }
+
+#[test]
+fn the_checksum_also_chooses_if_each_store_has_visible_damage() {
+    let disk = SimDisk::new();
+    let (written, digits) = write_payments(&disk);
+    let magic = |index: usize| messages(&written)[index].0 as usize + 4;
+    alter(&disk, "/n0", &[digits[0], digits[0] + 1, magic(2)]);
+    alter(&disk, "/n1", &[magic(1), magic(1) + 1]);
+    for nodes in [["/n0", "/n1"], ["/n1", "/n0"]] {
+        assert_eq!(messages(&salvage(&disk, &nodes).1), messages(&written));
+    }
+    assert_eq!((doubtful_count(&disk, &["/n0", "/n1"]), doubtful_count(&disk, &["/n0"])), (0, 2));
+}

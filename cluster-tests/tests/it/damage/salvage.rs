@@ -36,13 +36,17 @@ async fn assert_served(group: &TestGroup, queue: &Queue, expected: &[String]) {
 
 /// Zeroes bytes of a store's log. `place` gets the position of the entry that has `value`, and that of the value.
 fn zero(store: &Path, value: &str, place: fn(usize, usize) -> std::ops::Range<usize>) {
+    fill(store, value, place, 0);
+}
+
+fn fill(store: &Path, value: &str, place: fn(usize, usize) -> std::ops::Range<usize>, byte: u8) {
     for path in OsDisk.list(&store.join("commitlog/commitlog/commitlog")).unwrap() {
         let file = OsDisk.open(&path, OpenMode::ReadWrite).unwrap();
         let mut bytes = vec![0; file.len().unwrap() as usize];
         file.read_exact_at(&mut bytes, 0).unwrap();
         if let Some(at) = bytes.windows(value.len()).position(|window| window == value.as_bytes()) {
             let range = place(bytes[..at].windows(4).rposition(|window| window == b"TRIe").unwrap(), at);
-            return file.write_all_at(&[IoSlice::new(&vec![0; range.len()])], range.start as u64).unwrap();
+            return file.write_all_at(&[IoSlice::new(&vec![byte; range.len()])], range.start as u64).unwrap();
         }
     }
     panic!("{} lacks {value}", store.display());
@@ -169,6 +173,21 @@ async fn only_the_messages_that_are_damaged_everywhere_are_lost() {
     let mut served = served.await;
     served.retain(|value| *value != sent[0]); // it may start in that sector
     assert_eq!(served, labels((1..100).filter(|number| ![20, 95].contains(number))));
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_altered_queue_offset_costs_no_message() {
+    let group = TestGroup::start_with(options("salvage-offset")).await;
+    let (cluster, queue, sent) = (&group.cluster, &TestGroup::queues()[0], labels(0..5));
+    send(&group, queue, &sent, 10).await;
+    cluster.wait_until_idle().await;
+    let survivor = take_stores(cluster).await.remove(0);
+    let queue_offset = |entry, _| entry + HEADER_BYTES + 20..entry + HEADER_BYTES + 22;
+    fill(&survivor, &sent[4], queue_offset, 0x70);
+    let report = replace_group(cluster, &[survivor]).await;
+    assert_eq!(report["doubtfulMessages"].as_array().unwrap().len(), 1, "{report}");
+    assert_served(&group, queue, &sent).await;
     group.cluster.finish().await.unwrap();
 }
 

@@ -1,18 +1,17 @@
 //! Loose units: the intact messages of entries that are damaged in every copy.
 //!
-//! A unit names its own offset and has a checksum of its body, but none of its topic and properties. If the damage to
-//! an entry shows nowhere, the entry's checksum is used to choose among the nodes' copies of each unit, and to correct a
-//! single byte. Where that fails, the units are still kept, but reported as doubtful.
+//! A unit names its own offset and has a checksum of its body, but none of its topic and properties. The checksum of its
+//! entry is therefore used to choose among the nodes' copies of each unit, and to correct a single byte. Where that fails,
+//! the units are still kept, but reported as doubtful.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
 use protocol::{message, names};
 
-use super::super::corrupt_tail::has_blank_sector;
 use super::super::entry::{StoredEntry, verify_crc};
 use super::super::layout::{
     CHECKED_AT, ENTRY_HEADER_BYTES, EntryError, EntryHeader, EntryKind, entry_bytes_for,
@@ -32,8 +31,8 @@ const QUEUES_MAX: i32 = 65_536;
 pub(super) struct LooseUnits {
     /// The copies of units that do not overlap, by commitlog offset.
     copies: BTreeMap<u64, Vec<Bytes>>,
-    /// The copies of entries that hide their damage, by commitlog offset.
-    suspects: BTreeMap<u64, Vec<StoredEntry>>,
+    /// The copies of damaged entries whose headers are left, by commitlog offset.
+    entries: BTreeMap<u64, Vec<StoredEntry>>,
 }
 
 impl LooseUnits {
@@ -66,14 +65,8 @@ impl LooseUnits {
     fn visit(&mut self, file: &LogFile, offsets: Range<u64>, head: &[u8]) -> io::Result<u64> {
         let offset = offsets.start;
         if let Some(header) = header_naming(offset, head).filter(|header| header.end().0 <= offsets.end) {
-            let entry = StoredEntry { header, bytes: file.read(offset..header.end().0)? };
-            if hides_its_damage(&entry) {
-                for (offset, unit) in units_of(&entry) {
-                    self.add(offset, unit);
-                }
-                self.suspects.entry(offset).or_default().push(entry);
-                return Ok(header.end().0);
-            }
+            let bytes = file.read(offset..header.end().0)?;
+            self.entries.entry(offset).or_default().push(StoredEntry { header, bytes });
         }
         let end = message::unit_size(head).map(|bytes| offset + bytes as u64);
         let Some(end) = end.ok().filter(|end| *end <= offsets.end) else { return Ok(offset + 1) };
@@ -93,31 +86,34 @@ impl LooseUnits {
         }
     }
 
-    /// Settles the units of the entries that hide their damage. Returns those that may be altered, by commitlog offset.
+    /// Settles the units of the entries that can be pieced together. Returns the others, by commitlog offset.
     pub(super) fn verify(&mut self) -> Vec<(u64, Bytes)> {
-        let mut doubtful = Vec::new();
-        for suspects in std::mem::take(&mut self.suspects).into_values() {
-            let combined = suspects.iter().find_map(|entry| self.combine(entry));
-            let verified = combined.or_else(|| suspects.iter().find_map(correct_one_byte));
-            for (offset, unit) in units_of(verified.as_ref().unwrap_or(&suspects[0])) {
-                match self.copies.get_mut(&offset).filter(|copies| copies[0].len() == unit.len()) {
-                    Some(copies) if verified.is_some() => *copies = vec![unit],
-                    Some(copies) => doubtful.push((offset, most_common(copies))),
-                    None => {}
+        let mut verified = BTreeSet::new();
+        for copies in std::mem::take(&mut self.entries).into_values() {
+            let combined = copies.iter().find_map(|entry| self.combine(entry));
+            let entry = combined.or_else(|| copies.iter().find_map(correct_one_byte));
+            for (offset, unit) in entry.iter().flat_map(units_of) {
+                self.add(offset, unit.clone());
+                if let Some(copies) = self.copies.get_mut(&offset).filter(|copies| copies.contains(&unit)) {
+                    *copies = vec![unit];
+                    verified.insert(offset);
                 }
             }
         }
-        doubtful
+        let doubtful = self.copies.iter().filter(|(offset, _)| !verified.contains(offset));
+        doubtful.map(|(offset, copies)| (*offset, most_common(copies))).collect()
     }
 
     /// Returns `entry` with the copies of its units that match its checksum, if there are such copies.
     fn combine(&self, entry: &StoredEntry) -> Option<StoredEntry> {
-        let choices = units_of(entry).into_iter().filter_map(|(offset, unit)| {
-            let copies = self.copies.get(&offset)?.iter().filter(|copy| copy.len() == unit.len());
-            let mut distinct: Vec<_> = copies.collect();
+        let (start, end) = (entry.header.offset.0, entry.header.end().0);
+        let units =
+            self.copies.range(start..end).filter(|(offset, copies)| *offset + copies[0].len() as u64 <= end);
+        let choices = units.map(|(offset, copies)| {
+            let mut distinct: Vec<_> = copies.iter().collect();
             distinct.sort();
             distinct.dedup();
-            (distinct.len() > 1).then_some(((offset - entry.header.offset.0) as usize, distinct))
+            ((offset - start) as usize, distinct)
         });
         let (choices, mut bytes): (Vec<_>, _) = (choices.collect(), entry.bytes.to_vec());
         let count = choices.iter().fold(1_usize, |count, (_, copies)| count.saturating_mul(copies.len()));
@@ -194,7 +190,12 @@ fn correct_one_byte(entry: &StoredEntry) -> Option<StoredEntry> {
     })?;
     let mut bytes = entry.bytes.to_vec();
     bytes[position] ^= error as u8;
-    Some(StoredEntry { header: entry.header, bytes: bytes.into() }).filter(hides_its_damage)
+    // In a large entry, other damage may also look like one byte.
+    Some(StoredEntry { header: entry.header, bytes: bytes.into() }).filter(|entry| {
+        let units = units_of(entry);
+        units.len() == entry.header.unit_count as usize
+            && units.iter().all(|(offset, unit)| looks_intact(unit, *offset))
+    })
 }
 
 /// A zeroed sector leaves NULs, and other garbage is rarely UTF-8.
@@ -206,17 +207,4 @@ fn looks_intact(unit: &[u8], offset: u64) -> bool {
             && !matches!(names::validate_topic(view.topic), Err(names::NameError::IllegalCharacter(_)))
             && matches!(view.properties, Cow::Borrowed(properties) if !properties.contains('\0'))
     })
-}
-
-/// Whether every part of a corrupt entry looks intact, so that any of its messages may be the altered one.
-fn hides_its_damage(entry: &StoredEntry) -> bool {
-    let (Ok(units), Ok(_)) = (entry.units(), entry.effects()) else { return false };
-    let mut offset = entry.header.offset.0 + ENTRY_HEADER_BYTES as u64;
-    !has_blank_sector([&entry.bytes[..]], entry.header.offset.0)
-        && message::walk(&units).all(|unit| {
-            unit.is_ok_and(|unit| {
-                offset += unit.len() as u64;
-                looks_intact(unit, offset - unit.len() as u64)
-            })
-        })
 }
