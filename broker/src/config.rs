@@ -130,7 +130,7 @@ impl BrokerConfig {
     }
 
     /// Whether the operator set `name`, rather than leaving it at its default.
-    pub(crate) fn is_set(&self, name: &str) -> bool {
+    pub fn is_set(&self, name: &str) -> bool {
         self.effective.iter().any(|entry| entry.name == name && entry.place.is_some())
     }
 

@@ -1,7 +1,8 @@
 //! The handler table, which maps each request code to its handler.
 //!
 //! A row also specifies which node serves the request, the permissions it requires, and how it is retried if
-//! the leader fails while it is in flight. The permissions follow RocketMQ 5.5.
+//! the leader fails while it is in flight. The permissions follow RocketMQ 5.5. They also decide whether a caller without
+//! credentials must be in `adminNetworks`, unless the row says otherwise.
 //!
 //! To support a new request, write its handler in the `requests.rs` of its feature and add a row here.
 
@@ -9,9 +10,11 @@ use bytes::Bytes;
 use protocol::code::dry_run;
 use protocol::{Command, RequestCode as code};
 
+use crate::access::networks::Need;
 use crate::access::permissions::Resource::{Cluster, Group, Groups, Topic, Topics};
 use crate::access::permissions::{Permission, RequiredPermissions};
 use crate::frontend::{combined_port, http};
+use crate::node::Node;
 use crate::request::{BatchHandler, HandlerFn, HandlerSpec, RetryPolicy, ServedBy, success};
 use crate::state::Action::{Create, Delete, Get, List, Pub, Sub, Update};
 use crate::{
@@ -44,6 +47,7 @@ macro_rules! async_handler {
 const fn any_node(permissions: RequiredPermissions, handler: HandlerFn) -> HandlerSpec {
     HandlerSpec {
         served_by: ServedBy::AnyNode,
+        need: Need::of(permissions),
         permissions,
         reads_disk: false,
         needs_whole_log: false,
@@ -66,6 +70,16 @@ const fn leader_only(
 /// Requests that are handled in batches. The handler takes care of failover, so the row has no retry policy.
 const fn batched(permissions: RequiredPermissions, handler: BatchHandler) -> HandlerSpec {
     leader_only(RetryPolicy::Never, permissions, HandlerFn::Batch(handler))
+}
+
+/// Marks a request that only operators make, although its permissions are an application's.
+const fn for_admins(spec: HandlerSpec) -> HandlerSpec {
+    HandlerSpec { need: Need::Admin, ..spec }
+}
+
+/// Marks an operator's request that applications may make if `is_harmless`.
+const fn for_admins_unless(is_harmless: fn(&Node, &Command) -> bool, spec: HandlerSpec) -> HandlerSpec {
+    HandlerSpec { need: Need::AdminUnless(is_harmless), ..spec }
 }
 
 /// Marks a handler that may read cold data from disk.
@@ -129,11 +143,11 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
             &[Permission(Group, &[Sub])],
             async_handler!(retry::requests::send_back),
         ),
-        code::RESEND_DEAD_LETTERS => leader_only(
+        code::RESEND_DEAD_LETTERS => for_admins(leader_only(
             Never,
             &[Permission(Topic, &[Sub, Get]), Permission(Group, &[Sub])],
             async_handler!(retry::requests::resend_letters),
-        ),
+        )),
         code::PLAN_DEAD_LETTERS => {
             leader_only(Idempotent, GET_TOPIC, async_handler!(retry::requests::plan_letters))
         }
@@ -266,15 +280,21 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::UNLOCK_BATCH_MQ => {
             replayable(leader_only(Never, CONSUME, async_handler!(locks::requests::unlock)))
         }
-        code::UPDATE_AND_CREATE_TOPIC => leader_only(
-            RETRY_CHANGE,
-            &[Permission(Topic, &[Create])],
-            async_handler!(topics::requests::update_topic),
+        code::UPDATE_AND_CREATE_TOPIC => for_admins_unless(
+            topics::requests::changes_no_topic,
+            leader_only(
+                RETRY_CHANGE,
+                &[Permission(Topic, &[Create])],
+                async_handler!(topics::requests::update_topic),
+            ),
         ),
-        code::UPDATE_AND_CREATE_TOPIC_LIST => leader_only(
-            RETRY_CHANGE,
-            &[Permission(Topic, &[Create])],
-            async_handler!(topics::requests::update_topic_list),
+        code::UPDATE_AND_CREATE_TOPIC_LIST => for_admins_unless(
+            topics::requests::changes_no_topic,
+            leader_only(
+                RETRY_CHANGE,
+                &[Permission(Topic, &[Create])],
+                async_handler!(topics::requests::update_topic_list),
+            ),
         ),
         code::DELETE_TOPIC_IN_BROKER => leader_only(
             RETRY_CHANGE,
@@ -307,15 +327,21 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::QUERY_TOPIC_CONSUME_BY_WHO => {
             any_node(GET_TOPIC, sync_handler!(topics::requests::topic_consumed_by))
         }
-        code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => leader_only(
-            RETRY_CHANGE,
-            &[Permission(Group, &[Create])],
-            async_handler!(topics::requests::update_group),
+        code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => for_admins_unless(
+            topics::requests::changes_no_group,
+            leader_only(
+                RETRY_CHANGE,
+                &[Permission(Group, &[Create])],
+                async_handler!(topics::requests::update_group),
+            ),
         ),
-        code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST => leader_only(
-            RETRY_CHANGE,
-            &[Permission(Group, &[Create])],
-            async_handler!(topics::requests::update_group_list),
+        code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST => for_admins_unless(
+            topics::requests::changes_no_group,
+            leader_only(
+                RETRY_CHANGE,
+                &[Permission(Group, &[Create])],
+                async_handler!(topics::requests::update_group_list),
+            ),
         ),
         code::DELETE_SUBSCRIPTIONGROUP => leader_only(
             RETRY_CHANGE,
@@ -364,9 +390,10 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::GET_CONSUMER_RUNNING_INFO => {
             any_node(GET_GROUP, async_handler!(clients::requests::running_info))
         }
-        code::CONSUME_MESSAGE_DIRECTLY => {
-            at_most_once(reads_disk(any_node(CONSUME, async_handler!(clients::requests::consume_directly))))
-        }
+        code::CONSUME_MESSAGE_DIRECTLY => for_admins(at_most_once(reads_disk(any_node(
+            CONSUME,
+            async_handler!(clients::requests::consume_directly),
+        )))),
         code::INVOKE_BROKER_TO_GET_CONSUMER_STATUS => {
             any_node(GET_TOPIC_AND_GROUP, async_handler!(clients::requests::consumer_status))
         }
@@ -408,10 +435,10 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
             leader_only(RETRY_CHANGE, UPDATE_CLUSTER, async_handler!(access::requests::delete_user))
         }
         code::AUTH_GET_USER => {
-            leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::get_user))
+            for_admins(leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::get_user)))
         }
         code::AUTH_LIST_USER => {
-            leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::list_users))
+            for_admins(leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::list_users)))
         }
         code::AUTH_CREATE_ACL | code::AUTH_UPDATE_ACL => {
             leader_only(RETRY_CHANGE, UPDATE_CLUSTER, async_handler!(access::requests::set_acl))
@@ -419,9 +446,11 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
         code::AUTH_DELETE_ACL => {
             leader_only(RETRY_CHANGE, UPDATE_CLUSTER, async_handler!(access::requests::delete_acl))
         }
-        code::AUTH_GET_ACL => leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::get_acl)),
+        code::AUTH_GET_ACL => {
+            for_admins(leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::get_acl)))
+        }
         code::AUTH_LIST_ACL => {
-            leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::list_acls))
+            for_admins(leader_only(Idempotent, GET_CLUSTER, sync_handler!(access::requests::list_acls)))
         }
         // A listing needs only a user, because it leaves out the rows that the user may not see.
         code::GET_USAGE => listing(GET_CLUSTER, sync_handler!(usage::requests::usage)),
@@ -438,17 +467,23 @@ pub fn spec_for(request_code: i32) -> Option<HandlerSpec> {
             UPDATE_TOPIC_AND_GROUP,
             async_handler!(catalog::requests::reset_queue_offsets),
         )),
-        code::CREATE_NEW_TOPIC => leader_only(
-            RETRY_CHANGE,
-            &[Permission(Topic, &[Create])],
-            async_handler!(topics::requests::create_new_topic),
+        code::CREATE_NEW_TOPIC => for_admins_unless(
+            |_, _| true,
+            leader_only(
+                RETRY_CHANGE,
+                &[Permission(Topic, &[Create])],
+                async_handler!(topics::requests::create_new_topic),
+            ),
         ),
         code::ORDER_TOPIC => leader_only(Idempotent, PRODUCE, async_handler!(send::order::order_topic)),
         // For gRPC calls that only read the tables.
         code::CHECK_PRODUCE_ACCESS => any_node(PRODUCE, PERMITTED),
         code::CHECK_CONSUME_ACCESS => any_node(CONSUME, PERMITTED),
         code::CHECK_ROUTE_ACCESS => any_node(&[Permission(Topic, &[Pub, Sub])], PERMITTED),
-        code::RELAY_HTTP_GET => any_node(GET_CLUSTER, async_handler!(http::relay::get)),
+        code::RELAY_HTTP_GET => for_admins_unless(
+            http::relay::is_for_clients,
+            any_node(GET_CLUSTER, async_handler!(http::relay::get)),
+        ),
         code::GET_NODE_SHARE => any_node(GET_CLUSTER, sync_handler!(catalog::requests::node_share)),
         other => HandlerSpec { retry: Idempotent, ..spec_for(dry_run::change(other)?)? },
     })

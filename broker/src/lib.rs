@@ -54,5 +54,5 @@ pub use housekeeping::drain::DRAINED_WITHIN;
 pub use housekeeping::shortage::SHORT_PERCENT;
 pub use node::local_time::time_zone;
 pub use open::RunError;
-pub use open::foreign::{ForeignStore, check_not_rocketmq, check_store, resolve as resolve_dir};
+pub use open::foreign::{ForeignStore, check_not_rocketmq, check_store, has_run, resolve as resolve_dir};
 pub use run::{run, run_here};

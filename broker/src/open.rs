@@ -34,6 +34,7 @@ use crate::node::registrar::Registrar;
 use crate::node::reserve::Reserve;
 use crate::node::routes::Routes;
 use crate::node::second_name::SecondName;
+use crate::node::services::access::addresses::Addresses;
 use crate::node::services::archiver::Archiver;
 use crate::node::services::backups::Backups;
 use crate::node::services::decisions::Decisions;
@@ -225,6 +226,11 @@ fn open_store(
     }
     foreign::check_store(&**disk, &storage.root, &storage.commitlog)?;
     disk.create_dir_all(&storage.root).map_err(store_error(&storage.root))?;
+    disk.create_dir_all(&storage.commitlog).map_err(store_error(&storage.commitlog))?;
+    // A volume may belong to another account, and admit this one through its group.
+    if let Err(error) = disk.make_private(&storage.commitlog) {
+        tracing::warn!(%error, "failed to restrict the log directory; other accounts may be able to read it");
+    }
     let lock = disk.lock(&storage.root.join(LOCK_FILE)).map_err(store_error(&storage.root))?;
     let Some(lock) = lock else {
         return Err(RunError::InUse { path: storage.root.display().to_string() });
@@ -335,6 +341,7 @@ fn open_store(
         tls_client: tls_client.clone(),
         user_changes: tokio::sync::Mutex::default(),
         resends: tokio::sync::Mutex::default(),
+        addresses: Addresses::default(),
         denials: Mutex::default(),
         profiles: Mutex::default(),
         is_refilling: false.into(),

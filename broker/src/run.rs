@@ -14,7 +14,7 @@ use tracing::{error, info, warn};
 use web::host::Mount;
 use web::views::ElectionCause;
 
-use crate::access::bootstrap_user;
+use crate::access::{bootstrap_user, networks};
 use crate::archive;
 use crate::clients;
 use crate::config::BrokerConfig;
@@ -118,10 +118,7 @@ async fn run_until_shutdown(
     let mut tasks = JoinSet::new();
     tasks.spawn(platform::in_current_group(wake::wake_pulls(Arc::clone(&node), woken)));
     tasks.spawn(platform::in_current_group(wake::expire_pulls(Arc::clone(&node), stopping.clone())));
-    tasks.spawn(platform::in_current_group(access_changes::protect_log_directory(
-        Arc::clone(&node),
-        access.clone(),
-    )));
+    tasks.spawn(platform::in_current_group(networks::resolve_members(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(access_changes::reauthorize_clients(Arc::clone(&node), access)));
     tasks.spawn(platform::in_current_group(bootstrap_user::run(Arc::clone(&node), stopping.clone())));
     tasks.spawn(platform::in_current_group(queue_flush::write_out(Arc::clone(&node), stopping.clone())));

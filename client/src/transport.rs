@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 use std::fmt::Display;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use platform::{Clock, Platform};
+use protocol::proof::{CHALLENGE, RegisterSecret};
 use protocol::signature::Credentials;
 use protocol::{Command, ResponseCode};
 use remoting::{CallError, Handler};
@@ -23,6 +24,8 @@ pub(crate) struct Transport {
     clock: Arc<dyn Clock>,
     /// If set, every request is signed.
     credentials: Option<Credentials>,
+    /// If set, a name server's challenge is answered.
+    pub(crate) register_secret: OnceLock<RegisterSecret>,
     /// The time of the last response from each address, on the monotonic clock.
     last_response: Mutex<HashMap<String, Duration>>,
 }
@@ -43,6 +46,7 @@ impl Transport {
             remoting: remoting::Client::new(platform, settings, handler),
             clock,
             credentials,
+            register_secret: OnceLock::new(),
             last_response: Mutex::default(),
         }
     }
@@ -61,9 +65,19 @@ impl Transport {
         request: Command,
         timeout: Duration,
     ) -> Result<Command, ClientError> {
+        let request = self.signed(request);
+        let Some(secret) = self.register_secret.get() else { return self.send(addr, request, timeout).await };
+        let response = self.send(addr, request.clone(), timeout).await?;
+        match response.ext.get(CHALLENGE) {
+            Some(challenge) => self.send(addr, secret.prove(request, challenge), timeout).await,
+            None => Ok(response),
+        }
+    }
+
+    async fn send(&self, addr: &str, request: Command, timeout: Duration) -> Result<Command, ClientError> {
         let name = request_name(request.code);
         let sent_at = self.clock.monotonic();
-        match self.remoting.call(addr, self.signed(request), timeout).await {
+        match self.remoting.call(addr, request, timeout).await {
             Ok(response) => {
                 self.record_response(addr);
                 Ok(response)

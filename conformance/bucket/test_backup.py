@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import subprocess
+from unittest import mock
 
 from harness.sdks import go, jvm
 from suite.binary import ROOT
@@ -128,6 +129,18 @@ def test_following_survives_an_outage_a_second_writer_a_kill_and_a_lost_object(c
     backup(cluster, "restore", "--into", wipe(cluster))
     cluster.heal()
     assert_gets_all(consume(cluster, go.SDKS[0], cluster.leader().grpc), 50)
+
+
+def test_passwords_reach_a_bucket_only_with_a_key_or_a_flag(cluster, seaweed):
+    start(cluster, nodes=1)
+    backup(cluster, "to")
+    cluster.change("createUser", "-u", "root", "-p", "secret", "-t", "Super")
+    tools = cluster.directory / "conf/tools.yml"
+    tools.parent.mkdir(exist_ok=True)
+    tools.write_text("accessKey: root\nsecretKey: secret\n")
+    with mock.patch.dict(os.environ, ROCKETMQ_HOME=str(cluster.directory)):
+        backup(cluster, "to", fails_with="clear text")
+        backup(cluster, "to", "--unencrypted")
 
 
 def test_following_reports_each_outage_and_fails_if_stopped_during_one(cluster, gateway):

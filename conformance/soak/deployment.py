@@ -21,6 +21,7 @@ CLUSTER, GROUPS = "Soak", ("broker-a", "broker-b")
 # Small files, so that the log rolls over several times per minute.
 STORE = {"mappedFileSizeCommitLog": 1 << 20, "mappedFileSizeConsumeQueue": 20_000, "maxMessageSize": 64 << 10}
 REGISTER_SECRET = "secret-of-the-name-servers"
+NETWORKS = {"clientNetworks": f"{SUBNET}.0/24"}
 HEALTH_TIMEOUT_S = 240
 
 
@@ -105,7 +106,7 @@ class Deployment:
 
     def serve(self, name: str, role: str, properties: Mapping[str, object]) -> None:
         """Starts a server on the hub."""
-        self.spawn(name, [self.binary, role, "-c", self.cluster.write_properties(name, properties)])
+        self.spawn(name, [self.binary, role, "-c", self.cluster.write_properties(name, {**NETWORKS, **properties})])
 
     def start_namesrv(self, name: str, port: int) -> None:
         """Starts a name server without waiting for it."""
@@ -115,7 +116,7 @@ class Deployment:
     def broker_properties(self, group: Group) -> dict[str, object]:
         """What a group's nodes share with a node that is restored from its backup."""
         return {"brokerClusterName": CLUSTER, "brokerName": group.name, "registerSecret": REGISTER_SECRET,
-                "accessMode": "enforce", "autoCreateTopicEnable": "false", **STORE, **self.server_tls, **self.client_tls}
+                "accessMode": "enforce", "autoCreateTopicEnable": "false", **STORE, **NETWORKS, **self.server_tls, **self.client_tls}
 
     def add_node(self, group: Group) -> Node:
         """Sets up a machine for a node with a new name."""

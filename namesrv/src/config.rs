@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use protocol::proof::RegisterSecret;
-use settings::{EffectiveValue, Notice, Properties, Reader, SettingErrors, Vocabulary};
+use settings::{EffectiveValue, Networks, Notice, Properties, Reader, SettingErrors, Vocabulary};
 use tls::{ServerSettings, TrustedProxies};
 
 /// The configuration of a name server.
@@ -19,7 +19,7 @@ pub struct Config {
     /// Whether either was set explicitly. If not, the name server starts without HTTP when that port is in
     /// use.
     pub http_is_required: bool,
-    /// `httpNames` (extension): the host names under which the HTTP API accepts changes. Default none.
+    /// `httpNames` (extension): the host names of the HTTP API. Default none.
     pub http_names: Vec<String>,
     /// `kvConfigPath`: the KV config file. Default `$HOME/namesrv/kvConfig.json`.
     pub kv_config_path: PathBuf,
@@ -27,9 +27,11 @@ pub struct Config {
     pub scan_interval: Duration,
     /// `serverChannelMaxIdleTimeSeconds`: idle connections are closed after this long. Default 120 s.
     pub idle_close: Duration,
-    /// `registerSecret`, or the first line of `registerSecretFile` (extensions): the secret that brokers must
-    /// authenticate with. Without it, anyone who can reach the port can register as a leader.
+    /// `registerSecret`, or the first line of `registerSecretFile` (extensions): the secret with which brokers and
+    /// tools prove that they may register and make changes.
     pub register_secret: Option<RegisterSecret>,
+    /// `clientNetworks` and `adminNetworks` (extensions).
+    pub networks: Networks,
     /// TLS settings for its ports.
     pub tls: ServerSettings,
     /// `trustedProxies`: the addresses from which `listen` accepts a PROXY header. Default none.
@@ -152,6 +154,7 @@ impl Config {
         let scan_ms = reader.integer("scanNotActiveBrokerInterval", 5_000, 1..=3_600_000, "ms");
         let idle_s = reader.integer("serverChannelMaxIdleTimeSeconds", 120, 1..=86_400, "s");
         let register_secret = reader.secret("registerSecret", "registerSecretFile").map(RegisterSecret::new);
+        let networks = Networks::read(&mut reader);
         let tls = ServerSettings::read(&mut reader);
         let trusted_proxies = TrustedProxies::read(&mut reader);
         let mut switches = Switches::default();
@@ -171,12 +174,19 @@ impl Config {
             scan_interval: Duration::from_millis(scan_ms),
             idle_close: Duration::from_secs(idle_s),
             register_secret,
+            networks,
             tls,
             trusted_proxies,
             switches,
             effective: values.effective,
         };
         Ok((config, values.notices))
+    }
+
+    /// The file with the broker groups that this name server has seen. Name servers on one machine, including
+    /// RocketMQ's, share the default KV config, which only an operator may rewrite.
+    pub fn known_groups_path(&self) -> PathBuf {
+        self.kv_config_path.with_extension(format!("groups-{}.json", self.listen.port()))
     }
 }
 

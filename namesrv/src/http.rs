@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
@@ -16,6 +15,7 @@ use platform::watch;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use web::AddressGuard;
 use web::metrics::{Families, Format};
 
 use crate::config::Config;
@@ -44,14 +44,18 @@ impl HttpServer {
             io::Error::new(error.kind(), format!("cannot listen on {addr} for HTTP: {error}"))
         })?;
         let local = listener.local_addr();
-        let router = Router::new()
+        let guard = AddressGuard {
+            server: "name server",
+            networks: config.networks.clone(),
+            names: config.http_names.clone(),
+        };
+        let router = guard
+            .protect(web::log_filter::routes().route("/metrics", get(metrics)))
             .route("/healthz", get(|| async { "ok\n" }))
             // Nodes can only register with a name server that is reachable, so this must not wait for them.
             .route("/readyz", get(|| async { "ok\n" }))
             .route("/groups", get(groups))
-            .route("/metrics", get(metrics))
             .route("/groups/{name}/leader", get(leader))
-            .merge(web::log_filter::loopback_routes(Arc::new(config.http_names.clone())))
             .fallback(|| async {
                 not_found("not found; try /groups, /groups/<name>/leader, /metrics, /healthz or /readyz")
             })

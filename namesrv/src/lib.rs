@@ -66,13 +66,11 @@ impl Namesrv {
     /// See [`StartError`]. Nothing is left running.
     pub async fn start(config: &Config, platform: &Platform) -> Result<Self, StartError> {
         let kv = KvConfig::open(platform.disk.clone(), &config.kv_config_path)?;
-        // Name servers on one machine, including RocketMQ's, share the default KV config. Only an operator may rewrite it.
-        let known_path =
-            config.kv_config_path.with_extension(format!("groups-{}.json", config.listen.port()));
         let shared = Arc::new(Shared::new(
             config,
             kv,
-            KvConfig::open(platform.disk.clone(), &known_path).map_err(StartError::KnownGroups)?,
+            KvConfig::open(platform.disk.clone(), &config.known_groups_path())
+                .map_err(StartError::KnownGroups)?,
             platform,
         ));
         let (stop, stopped) = watch::channel(false);

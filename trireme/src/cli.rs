@@ -91,6 +91,15 @@ Examples:
         #[arg(value_name = "NAME")]
         name: Option<String>,
     },
+    /// Create files with random secrets, for peerSecretFile and registerSecretFile
+    #[command(help_template = with_examples("\
+Examples:
+  trireme secret peer-secret register-secret"))]
+    Secret {
+        /// The files to create, readable only by their owner. One that exists is kept
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+    },
     /// Print the version
     Version,
 }
@@ -259,7 +268,8 @@ Examples:
   trireme proxy -n 10.0.0.1:9876
   # at the edge of a cluster, with a fixed port for the group
   trireme proxy -n 10.0.0.1:9876 --bind 0.0.0.0 \\
-    --advertise mq.example.com --group broker-a=10911"))]
+    --advertise mq.example.com --group broker-a=10911 \\
+    --set clientNetworks=10.20.0.0/16"))]
 #[command(after_help = "\
 Each option sets the property named in parentheses. SIGTERM and Ctrl-C shut down cleanly.")]
 pub(crate) struct ProxyArgs {
@@ -306,7 +316,7 @@ Examples:
   # one node of a group, configured like RocketMQ's fast-try
   trireme broker -c conf/dledger/broker-n0.conf
   # validate a file and print the effective configuration
-  trireme broker -c conf/broker-a-n0.conf -p"))]
+  trireme broker -c conf/broker.conf -p"))]
 #[command(
     after_help = "An unknown property is a warning; an invalid value is an error. SIGTERM and Ctrl-C shut down cleanly. \
      Set TRIREME_LOG=debug for more logging, and TRIREME_LOG_FORMAT=json for JSON lines."

@@ -16,10 +16,19 @@ pub(crate) fn raise_file_limit() {
     }
 }
 
+/// Makes the files that this process and its children create readable only by their owner.
+pub(crate) fn create_private_files() {
+    rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
+}
+
+pub(crate) fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
 /// Reads the host name, home directory, local address and `NAMESRV_ADDR`.
 pub(crate) fn detect() -> Machine {
     Machine {
-        host_name: rustix::system::uname().nodename().to_string_lossy().into_owned(),
+        host_name: host_name(),
         home: home(),
         local_ip: local_ip(),
         namesrv_addr: std::env::var("NAMESRV_ADDR").ok().filter(|addrs| !addrs.trim().is_empty()),

@@ -4,6 +4,7 @@
 mod allocator;
 mod backup;
 mod cli;
+mod exposure;
 mod help;
 mod import;
 mod java_options;
@@ -18,6 +19,7 @@ mod proxy_file;
 mod ready;
 mod salvage;
 mod samples;
+mod secret;
 mod serve;
 mod up;
 mod volume;
@@ -80,6 +82,7 @@ fn run(command: &Command) -> anyhow::Result<ExitCode> {
         Command::Salvage(args) => salvage::run(args),
         Command::Migrate(args) => migrate::run(args),
         Command::Conf { name } => samples::run(name.as_deref()),
+        Command::Secret { files } => secret::run(files),
         Command::Version => {
             Sink::stdout().line(&format!("trireme {}", cli::VERSION));
             Ok(ExitCode::SUCCESS)

@@ -12,7 +12,7 @@ use platform::Platform;
 use settings::{Endpoint, Entry, Notice, Place, Properties};
 
 use crate::cli::BrokerArgs;
-use crate::{java_options, log, machine, proxy_file, serve};
+use crate::{exposure, java_options, log, machine, proxy_file, serve};
 
 /// How long the brokers may take to start. A Compose file starts them at the same time.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -63,8 +63,10 @@ pub(crate) fn run(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
         remoting_port: port("remotingListenPort", 8080)?,
         cluster: member("rocketMQClusterName"),
     };
-    let (properties, mut notices) = translate(&platform, &args, &file)?;
+    let (mut properties, mut notices) = translate(&platform, &args, &file)?;
+    exposure::apply_default(&mut properties, &[]);
     let (mut config, others) = proxy::Config::read(properties, &machine::home())?;
+    exposure::check_proxy(&config).context("pass each line as --set KEY=VALUE")?;
     notices.extend(settings::summarize(&others));
     config.started_line = Some("Trireme: rocketmq-proxy startup successfully");
     log::init()?;

@@ -13,7 +13,7 @@ use settings::{Notice, Place, Properties};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::{BrokerArgs, NamesrvArgs, ProxyArgs};
-use crate::{java_options, log, machine, parent_watch, property_file, proxy_file, volume};
+use crate::{exposure, java_options, log, machine, parent_watch, property_file, proxy_file, volume};
 
 /// How long a server may take to shut down before the process exits anyway. Longer than the server's own
 /// deadlines.
@@ -43,12 +43,15 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
     if args.enable_proxy && properties.get("remotingListenPort").is_none() {
         properties.set("remotingListenPort", "8080", Place::CommandLine);
     }
+    let has_default =
+        exposure::apply_default(&mut properties, &["enableDLegerCommitLog", "enableDLedgerCommitLog"]);
     let config = broker::BrokerConfig::read(properties, &machine::detect())?;
     if let Some(path) = &args.config {
         check_any_key_known(&file_keys, &config.notices)
             .with_context(|| format!("{} is not a broker configuration", path.display()))?;
     }
     notices.extend(settings::summarize(&config.notices));
+    let marker = exposure::check_node(&*platform.disk, &config, has_default);
     if args.print_all || args.print_important {
         print_notices(&notices);
         if let Err(error) =
@@ -58,14 +61,18 @@ pub(crate) fn broker(args: &BrokerArgs) -> anyhow::Result<ExitCode> {
         }
         print!("{}", if args.print_all { config.listing() } else { config.important_listing() });
         check_certificates(&config, &platform).context("cannot set up TLS")?;
-        return Ok(ExitCode::SUCCESS);
+        return marker.map(|_| ExitCode::SUCCESS);
     }
     log::init()?;
     log_notices(&notices);
     for warning in args.ignored_warnings() {
         tracing::warn!("{warning}");
     }
+    machine::create_private_files();
     volume::check_node(&*platform.disk, &config)?;
+    // Another program's store gets the more useful error, and no marker.
+    broker::check_store(&*platform.disk, &config.storage.root, &config.storage.commitlog)?;
+    marker?.write(&*platform.disk);
     let shutdown_timeout = if config.failover.drain_on_stop {
         broker::DRAINED_WITHIN + SHUTDOWN_TIMEOUT
     } else {
@@ -95,7 +102,11 @@ pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
     apply_overrides(&mut properties, &args.set)?;
     let mut notices = java_options::merge(&*platform.disk, &mut properties, &machine::home())?;
     notices.extend(empty_file.map(|path| Notice::Warning(format!("{} sets no properties", path.display()))));
-    let (config, file_notices) = namesrv::Config::read(properties, &machine::home().display().to_string())?;
+    exposure::apply_default(&mut properties, &["registerSecret", "registerSecretFile"]);
+    let (mut config, file_notices) =
+        namesrv::Config::read(properties, &machine::home().display().to_string())?;
+    config.http_names.push(machine::host_name());
+    let marker = exposure::check_namesrv(&*platform.disk, &config)?;
     notices.extend(settings::summarize(&file_notices));
     if args.print_all {
         print_notices(&notices);
@@ -111,11 +122,13 @@ pub(crate) fn namesrv(args: &NamesrvArgs) -> anyhow::Result<ExitCode> {
     for arg in &args.rest {
         tracing::warn!("ignoring the argument {arg}");
     }
+    machine::create_private_files();
     // Only a warning: routes are kept in memory, so most clusters never write this file.
     let kv_dir = config.kv_config_path.parent().unwrap_or(&config.kv_config_path);
     if let Err(error) = volume::check_writable(&*platform.disk, kv_dir, "kvConfigPath") {
         tracing::warn!("updateKvConfig, updateOrderConf and wipeWritePerm will fail: {error}");
     }
+    marker.write(&*platform.disk);
     serve(platform, SHUTDOWN_TIMEOUT, async |platform, mut shutdown| {
         let stop = async move {
             // An error means that the sender was dropped, which is also a reason to stop.
@@ -148,7 +161,9 @@ pub(crate) fn proxy(args: &ProxyArgs) -> anyhow::Result<ExitCode> {
     if let Ok(addrs) = std::env::var("NAMESRV_ADDR") {
         properties.set_fallback("namesrvAddr", &addrs, Place::Environment("NAMESRV_ADDR"));
     }
-    let (config, notices) = proxy::Config::read(properties, &machine::home())?;
+    let (mut config, notices) = proxy::Config::read(properties, &machine::home())?;
+    config.http_names.push(machine::host_name());
+    exposure::check_proxy(&config)?;
     let notices = settings::summarize(&notices);
     if args.print_all {
         print_notices(&notices);

@@ -9,13 +9,15 @@ use protocol::command::send::SendRequest;
 use protocol::reason::Reason;
 use protocol::signature::{ACCESS_KEY, Key};
 use protocol::{Command, RequestCode};
+use settings::Standing;
 
 use super::authorize::{authorize, authorize_request, enabled_user};
 use super::namespace;
+use super::networks::{self, Need};
 use super::permissions::RequiredPermissions;
 use super::report::{self, Caller};
 use super::resources::{light_queues_of, requested_access};
-use crate::config::AccessMode;
+use crate::config::{Access, AccessMode};
 use crate::node::Node;
 use crate::node::rpc::{Origin, PermissionGuard, RawRequest, Rejection, ResponseSink};
 use crate::node::services::access::denied::{AccessDenied, ResourceAccess};
@@ -56,6 +58,8 @@ impl Deref for Request {
 pub struct Gate {
     /// The key, user, code and topic of the last send. Most sends repeat them, so only their signature needs checking.
     last_send: Option<(Key, Arc<User>, i32, String)>,
+    /// Whether the caller's address has passed for a client's.
+    is_client: bool,
 }
 
 impl Gate {
@@ -64,7 +68,7 @@ impl Gate {
     pub fn admit(
         &mut self,
         node: &Arc<Node>,
-        permissions: RequiredPermissions,
+        (need, permissions): (Need, RequiredPermissions),
         request: RawRequest,
         mut sink: ResponseSink,
     ) -> Option<(Request, ResponseSink)> {
@@ -75,7 +79,7 @@ impl Gate {
         if self.repeats_last_send(&request) {
             return Some((Request(request), sink));
         }
-        match check(node, permissions, &request) {
+        match self.check(node, need, permissions, &request) {
             Ok(user) if is_long_poll(request.code) => {
                 sink = sink.with_guard(guard(node, permissions, &request, user));
             }
@@ -95,6 +99,42 @@ impl Gate {
         Some((Request(request), sink))
     }
 
+    /// Returns the authorized user, or `None` if the request may proceed without one.
+    fn check(
+        &mut self,
+        node: &Node,
+        need: Need,
+        permissions: RequiredPermissions,
+        request: &RawRequest,
+    ) -> Result<Option<Arc<User>>, Rejection> {
+        let (access, ip) = (&node.live().access, request.origin.client().ip());
+        if access.mode == AccessMode::Enforce {
+            return check_user(node, access, permissions, request);
+        }
+        let is_client = self.is_client || networks::allows(node, ip, Standing::Client);
+        // A stranger must not learn from the refusal whether a topic exists.
+        let standing = match need {
+            Need::AdminUnless(_) if !is_client => Standing::Client,
+            need => need.standing(node, request),
+        };
+        let is_relayed = || request.origin.connection().is_some_and(|connection| connection.is_relayed());
+        if is_client
+            && (standing == Standing::Client || (!is_relayed() && networks::allows(node, ip, standing)))
+        {
+            if !std::mem::replace(&mut self.is_client, true) || standing == Standing::Admin {
+                report::record_served(node, request, standing);
+            }
+            let is_off = access.mode == AccessMode::Off;
+            return if is_off { Ok(None) } else { check_user(node, access, permissions, request) };
+        }
+        let user = authorize_request(node, access, permissions, request);
+        user.and_then(|user| user.ok_or(AccessDenied::NoUser)).map(Some).map_err(|denied| {
+            let denied = networks::refusal(node, ip, standing, &denied);
+            report::record(node, &Caller::of(request), vec![(None, denied.clone())]);
+            denied.into()
+        })
+    }
+
     fn repeats_last_send(&mut self, request: &RawRequest) -> bool {
         self.last_send.as_mut().is_some_and(|(key, user, code, topic)| {
             (request.code, SendRequest::topic_of(request)) == (*code, Some(topic.as_str()))
@@ -105,22 +145,19 @@ impl Gate {
     }
 }
 
-/// Applies the access mode. Returns the authorized user, or `None` if the request may proceed without one.
-fn check(
+/// Checks the request's user, and reports a denial. Only `enforce` rejects it.
+fn check_user(
     node: &Node,
+    access: &Access,
     permissions: RequiredPermissions,
     request: &RawRequest,
 ) -> Result<Option<Arc<User>>, Rejection> {
-    let live = node.live();
-    if live.access.mode == AccessMode::Off {
-        return Ok(None);
-    }
-    match authorize_request(node, &live.access, permissions, request) {
+    match authorize_request(node, access, permissions, request) {
         Ok(user) => Ok(user),
         Err(denied) => {
             let denials = collect_denials(node, permissions, request, &denied);
             report::record(node, &Caller::of(request), denials);
-            if live.access.mode == AccessMode::Enforce { Err(denied.into()) } else { Ok(None) }
+            if access.mode == AccessMode::Enforce { Err(denied.into()) } else { Ok(None) }
         }
     }
 }
@@ -179,7 +216,8 @@ fn guard(
         let access = &node.live().access;
         let is_unchanged =
             |user: Arc<User>| enabled_user(&node, &user.name).is_ok_and(|now| Arc::ptr_eq(&now, &user));
-        if access.mode == AccessMode::Enforce && !user.is_some_and(is_unchanged) {
+        if networks::needs_credentials(&node, request.origin.client().ip()) && !user.is_some_and(is_unchanged)
+        {
             authorize_request(&node, access, permissions, &request)?;
         }
         Ok(())

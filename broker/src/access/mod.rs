@@ -8,6 +8,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `gate.rs` | the only source of the authorized requests that handlers take |
+//! | `networks.rs` | access by address |
 //! | `permissions.rs`, `resources.rs` | the resources that a request accesses |
 //! | `authorize.rs` | authentication and authorization |
 //! | `policy.rs` | rule evaluation |
@@ -23,6 +24,7 @@ pub mod authorize;
 pub mod bootstrap_user;
 pub mod gate;
 pub mod namespace;
+pub mod networks;
 pub mod permissions;
 pub mod policy;
 pub mod push;
@@ -56,8 +58,8 @@ pub fn permit_message(
     actions: &'static [Action],
     unit: &[u8],
 ) -> Result<(), Rejection> {
-    let access = &node.live().access;
-    if access.mode == AccessMode::Off || !access.checks_rules(request.code) {
+    let mode = networks::mode_for(node, request);
+    if mode == AccessMode::Off || !node.live().access.checks_rules(request.code) {
         return Ok(());
     }
     let view = message::parse(unit).map_err(|_| AccessDenied::Malformed)?;
@@ -66,12 +68,12 @@ pub fn permit_message(
         authorize(&user, &requested, caller.from.ip()).inspect_err(|denied| {
             // In `observe` mode, requests with a bad signature get this far. They must not lead to a
             // suggested rule for that user.
-            if access.mode == AccessMode::Enforce || authenticate(node, request).is_ok() {
+            if mode == AccessMode::Enforce || authenticate(node, request).is_ok() {
                 report::record(node, &caller, vec![(Some(requested.clone()), denied.clone())]);
             }
         })
     });
-    if access.mode == AccessMode::Enforce { Ok(decision?) } else { Ok(()) }
+    if mode == AccessMode::Enforce { Ok(decision?) } else { Ok(()) }
 }
 
 /// The topic whose rules protect a stored message.

@@ -3,12 +3,13 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use protocol::signature::ACCESS_KEY;
+use settings::Standing;
 use tracing::warn;
-use web::views::{Access, Denial};
+use web::views::{Access, Anonymous, Denial};
 
 use crate::access::authorize::{authorize, enabled_user, printable};
 use crate::config::AccessMode;
@@ -79,8 +80,17 @@ pub fn record(node: &Node, caller: &Caller<'_>, denials: Vec<(Option<ResourceAcc
     }
 }
 
+/// Notes the address of a request that passed because of it, unless the request names a user.
+pub fn record_served(node: &Node, request: &RawRequest, standing: Standing) {
+    let name = request.call.as_ref().and_then(|call| call.signature.as_ref()).map(grpc::Signature::user);
+    if enabled_user(node, name.or(request.ext.get(ACCESS_KEY)).unwrap_or_default()).is_err() {
+        node.services.addresses.record(request.origin.client().ip(), standing, node.now_ms());
+    }
+}
+
 /// Removes all rows.
 pub fn clear(node: &Node) {
+    node.services.addresses.anonymous.lock().clear();
     let mut log = node.services.denials.lock();
     log.rows.clear();
     log.recording_since = log.recording_since.map(|_| node.monotonic());
@@ -139,6 +149,12 @@ fn client_id(node: &Node, connection: Option<ConnectionId>) -> Option<String> {
 /// The body of `GET /access`.
 pub fn view(node: &Node) -> Access {
     let denials = denials(node);
+    let row = |(ip, (standing, last_ms)): (&IpAddr, &(Standing, u64))| Anonymous {
+        addr: ip.to_string(),
+        is_admin: *standing == Standing::Admin,
+        last_ms: *last_ms,
+    };
+    let anonymous = node.services.addresses.anonymous.lock().iter().map(row).collect();
     let (users, super_users) = {
         let tables = node.group.tables();
         (tables.users().count(), tables.users().filter(|user| user.is_super && user.is_enabled).count())
@@ -153,5 +169,6 @@ pub fn view(node: &Node) -> Access {
         covered_ms: Some(update_coverage(node).as_millis() as u64),
         certificate_ends_ms: node.services.tls_server.not_after_ms(),
         denials,
+        anonymous,
     }
 }

@@ -96,6 +96,7 @@ pub async fn status(node: &Node) -> Result<SourceStatus, ServeError> {
     let parts = node.group.tables().archive().parts().iter().copied().collect();
     Ok(SourceStatus {
         parts,
+        has_users: Some(node.group.tables().users().next().is_some()),
         node: node_name(node.group.node_id()),
         is_leader: view.is_leader(),
         group: node.config.quorum.group.clone(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use protocol::names;
 
 use crate::access::authorize::{authenticate, authorize};
+use crate::access::networks;
 use crate::config::AccessMode;
 use crate::node::Node;
 use crate::node::services::access::denied::{AccessDenied, ResourceAccess};
@@ -29,7 +30,7 @@ impl Viewer {
     /// Fails if the group enforces access control and the request has no valid signature.
     pub fn of(node: &Node, request: &Request) -> Result<Self, AccessDenied> {
         let access = &node.live().access;
-        let user = match access.mode {
+        let user = match networks::mode_for(node, request) {
             _ if !access.checks_rules(request.code) => None,
             AccessMode::Off => None,
             AccessMode::Observe => authenticate(node, request).ok(),

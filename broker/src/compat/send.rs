@@ -11,6 +11,7 @@ use protocol::command::send::SendRequest;
 use raft::ProposeError;
 use store::codec::EFFECTS_SINCE;
 
+use crate::access::networks::Need;
 use crate::compat::send_search;
 use crate::node::Node;
 use crate::request::execute::execute;
@@ -26,6 +27,7 @@ use crate::topics::create;
 /// Treats a send as an ordinary leader-only request. It has already been authorized under its own row.
 const SPEC: HandlerSpec = HandlerSpec {
     served_by: ServedBy::Leader,
+    need: Need::Client,
     permissions: &[],
     reads_disk: false,
     needs_whole_log: false,

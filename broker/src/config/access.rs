@@ -1,7 +1,7 @@
 //! Authentication and authorization settings.
 
 use serde::{Deserialize, Serialize};
-use settings::Reader;
+use settings::{Networks, Reader};
 
 use super::Quorum;
 
@@ -9,9 +9,9 @@ use super::Quorum;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessMode {
-    /// Requests are not checked.
+    /// Requests from the listed networks are not checked.
     Off,
-    /// Unauthorized requests are served, and recorded.
+    /// Unauthorized requests from the listed networks are served, and recorded.
     Observe,
     /// Unauthorized requests are rejected.
     Enforce,
@@ -36,9 +36,9 @@ impl AccessMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HttpAccess {
-    /// Local clients, and also remote ones unless `accessMode` is `enforce`.
+    /// Local admins, and also remote ones unless `accessMode` is `enforce`.
     Auto,
-    /// Local clients.
+    /// Local admins.
     Loopback,
     /// No one else. Use this for a node behind a reverse proxy on the same machine.
     Users,
@@ -70,6 +70,8 @@ pub struct Access {
     /// `accessMode` (extension): `off`, `observe` or `enforce`. Default `off`, or `enforce` with
     /// `authenticationEnabled`.
     pub mode: AccessMode,
+    /// `clientNetworks` and `adminNetworks` (extensions): who needs no credentials, unless the mode is `enforce`.
+    pub networks: Networks,
     /// `httpAccess` (extension): `auto`, `loopback` or `users`. Default `auto`.
     pub http: HttpAccess,
     /// Whether users' rules are checked. With `authenticationEnabled` alone a valid signature is enough, as
@@ -125,6 +127,7 @@ impl Access {
         }
         Self {
             mode,
+            networks: Networks::read(reader),
             http: reader.one_of("httpAccess", &HttpAccess::Auto, &HttpAccess::NAMES),
             checks_permissions: authorization || !authentication,
             authentication_whitelist: read_codes(reader, "authenticationWhitelist"),

@@ -41,6 +41,8 @@ pub struct Quorum {
     pub checks_certificates: bool,
     /// Whether anyone who can reach the peer port is trusted as a member.
     pub is_open: bool,
+    /// Whether the peer port would trust other machines although nobody asked for that.
+    pub lacks_secret: bool,
     /// `preferredLeaderId`: the node that should be the leader whenever possible. Default none.
     pub preferred_leader: Option<u64>,
     /// `holdFeatureLevel` (extension): while this node leads, the group does not raise its feature level, so
@@ -80,7 +82,8 @@ impl Quorum {
         reader.note_no_effect("enableBatchPush");
         let timing = read_timing(reader);
         let peer_secret = reader.secret("peerSecret", "peerSecretFile").map(PeerSecret::new);
-        let is_optional = reader.bool("peerSecretOptional", false) && peer_secret.is_some();
+        let allows_open_port = reader.bool("peerSecretOptional", false);
+        let is_optional = allows_open_port && peer_secret.is_some();
         let checks_certificates =
             reader.one_of("peerTls", &false, &[("secret", false), ("certificates", true)]);
         if checks_certificates && peer_secret.is_none() {
@@ -131,6 +134,7 @@ impl Quorum {
                  the secret",
             );
         }
+        quorum.lacks_secret = peer_secret.is_none() && !allows_open_port && quorum.has_remote_peer();
         quorum.peer_secret = peer_secret;
         quorum.peer_secret_is_optional = is_optional;
         quorum.checks_certificates = checks_certificates;
@@ -138,6 +142,12 @@ impl Quorum {
         quorum.joins_group = joins_group;
         quorum.copy_bytes_per_second = copy_bytes_per_second;
         quorum
+    }
+
+    /// Whether `dLegerPeers` has an address beyond loopback, which may be this node's own.
+    pub fn has_remote_peer(&self) -> bool {
+        let is_remote = |endpoint| literal_ip(&endpoint).is_none_or(|ip| !ip.is_loopback());
+        self.members.values().filter_map(|addr| Endpoint::parse(addr)).any(is_remote)
     }
 
     /// Listens only on `bind_address` if that is where the peers call this node. Otherwise they use another interface or
@@ -167,6 +177,7 @@ impl Quorum {
             peer_secret_is_optional: false,
             checks_certificates: false,
             is_open: false,
+            lacks_secret: false,
             preferred_leader: preferred.and_then(node_id),
             hold_feature_level: false,
             joins_group: false,

@@ -169,7 +169,7 @@ impl Authorizer<'_> {
             sink.send(response);
             return None;
         };
-        let (request, sink) = self.gate.admit(self.node, spec.permissions, request, sink)?;
+        let (request, sink) = self.gate.admit(self.node, (spec.need, spec.permissions), request, sink)?;
         self.connection.set_probation(false);
         Some((spec, request, sink))
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use protocol::Command;
 use remoting::{Connection, Handler, Responder};
 
+use crate::access::networks::needs_credentials;
 use crate::clients;
-use crate::config::AccessMode;
 use crate::frontend::dispatch::{DefaultExecutor, dispatch};
 use crate::housekeeping::pause_detector;
 use crate::node::Node;
@@ -44,7 +44,7 @@ impl Handler for RemotingService {
     }
 
     fn on_open(&self, connection: &Arc<Connection>) {
-        connection.set_probation(self.node.live().access.mode == AccessMode::Enforce);
+        connection.set_probation(needs_credentials(&self.node, connection.peer().ip()));
         self.node.lock_connections().insert(connection.id(), Arc::clone(connection));
     }
 

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use protocol::Command;
-use protocol::command::session::{CLOSE_SESSION, OPEN_SESSION, RESOLVE_REQUESTS, WATCH_LEADER};
+use protocol::command::session::{
+    CLOSE_SESSION, MAY_ADMINISTER, OPEN_SESSION, RESOLVE_REQUESTS, WATCH_LEADER,
+};
 use remoting::{Connection, Handler, Responder};
 
 use crate::events::refusal;
@@ -50,6 +52,9 @@ impl Handler for SessionService {
         let proxy_requests =
             requests.extract_if(.., |(request, _)| matches!(request.code, WATCH_LEADER | OPEN_SESSION));
         for (mut request, responder) in proxy_requests {
+            if request.ext.bool(MAY_ADMINISTER) != Some(true) {
+                connection.set_relayed();
+            }
             // Anyone may send these, and they wait.
             request.body = bytes::Bytes::new();
             let (node, connection) = (Arc::clone(&self.remoting.node), Arc::clone(connection));

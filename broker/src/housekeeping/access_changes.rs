@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platform::watch;
-use tracing::warn;
 
 use crate::access::report;
 use crate::clients::heartbeat;
@@ -29,22 +28,8 @@ pub async fn reauthorize_clients(node: Arc<Node>, mut access: watch::Receiver<u6
                 pull::finish(&node, held);
             }
             node.services.pop_waiters.cancel_all();
-            heartbeat::evict_revoked(&node);
         }
+        heartbeat::evict_revoked(&node);
         tokio::time::sleep(DEBOUNCE_INTERVAL).await;
-    }
-}
-
-/// Makes the log directory private to this OS user once the log contains passwords.
-pub async fn protect_log_directory(node: Arc<Node>, mut access: watch::Receiver<u64>) {
-    while node.group.tables().users().next().is_none() {
-        if access.changed().await.is_err() {
-            return;
-        }
-    }
-    let dir = &node.config.storage.commitlog;
-    if let Err(error) = node.platform.disk.make_private(dir) {
-        warn!(dir = %dir.display(), %error, "failed to restrict the log directory; other users of this machine may be able to read \
-             passwords in it");
     }
 }

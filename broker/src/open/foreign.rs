@@ -61,6 +61,11 @@ pub enum ForeignStore {
     },
 }
 
+/// Whether a node has run on the store in `root`. None has on one that was just restored or imported.
+pub fn has_run(disk: &dyn Disk, root: &Path) -> bool {
+    first_existing(disk, root, &EVENT_FILES).is_some()
+}
+
 /// Checks that a node may use `root` as its store and `log` as its log directory. Writes nothing.
 ///
 /// # Errors

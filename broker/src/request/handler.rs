@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use protocol::Command;
 use remoting::Reply;
 
+use crate::access::networks::Need;
 use crate::access::permissions::RequiredPermissions;
 use crate::node::Node;
 use crate::request::{HandlerResult, Request, ResponseSink};
@@ -103,7 +104,9 @@ pub struct BatchHandler {
 #[expect(clippy::struct_excessive_bools, reason = "each is a column of the handler table")]
 pub struct HandlerSpec {
     pub served_by: ServedBy,
-    /// The permissions that the caller must have.
+    /// The standing with which the caller's address is enough.
+    pub need: Need,
+    /// The permissions that the caller must have otherwise.
     pub permissions: RequiredPermissions,
     /// Whether the handler may read cold data. If so, it runs on the reader pool instead of blocking its
     /// connection.

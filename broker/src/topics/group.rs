@@ -1,5 +1,6 @@
 //! Admin operations on subscription groups.
 
+use protocol::Command;
 use protocol::RequestCode;
 use protocol::command::admin::{SubscriptionGroupConfig, UpdateGroupForbidden};
 use protocol::names::{self, NameError};
@@ -58,27 +59,7 @@ pub async fn update(
     groups: Vec<SubscriptionGroupConfig>,
 ) -> Result<(), GroupError> {
     groups.iter().try_for_each(validate)?;
-    let groups = groups.into_iter().map(|requested| {
-        // The keys have the form `+name` or `-name`.
-        let signed = requested.attributes.iter().map(|(name, value)| format!("{name}={value}"));
-        let signed = signed.collect::<Vec<_>>().join(",");
-        let group = GroupConfig::from(requested);
-        let existing = node.group.tables().group(&group.name).cloned();
-        let follows_topic_order = follows_topic_order(request, existing.as_ref());
-        let before = existing.map(|existing| existing.attributes);
-        let signed = node.services.recent_removals.drop_repeats(
-            &group.name,
-            &signed,
-            before.as_ref(),
-            node.monotonic(),
-        );
-        let attributes = attributes::apply_changes(&signed, GROUP_ATTRIBUTES, before.as_ref())?;
-        let mut group = GroupConfig { attributes, ..group };
-        if let Some(follows) = follows_topic_order {
-            group.set_follows_topic_order(follows);
-        }
-        Ok::<_, AttributeError>(group)
-    });
+    let groups = groups.into_iter().map(|requested| build_config(node, request, requested));
     let groups = groups.collect::<Result<Vec<_>, _>>()?;
     if groups.iter().any(|group| group.lite_parent().is_some())
         && node.group.views.borrow().group_feature_level < LIGHT_QUEUES_SINCE
@@ -91,9 +72,38 @@ pub async fn update(
     Ok(put(node, request.ticket(), groups, false).await?)
 }
 
+/// Whether [`update`] would leave every existing group as it is.
+pub fn is_absent_or_same(node: &Node, request: &Command, requested: SubscriptionGroupConfig) -> bool {
+    let existing = node.group.tables().group(&requested.group_name).cloned();
+    existing
+        .is_none_or(|existing| build_config(node, request, requested).is_ok_and(|group| group == existing))
+}
+
+fn build_config(
+    node: &Node,
+    request: &Command,
+    requested: SubscriptionGroupConfig,
+) -> Result<GroupConfig, AttributeError> {
+    // The keys have the form `+name` or `-name`.
+    let signed = requested.attributes.iter().map(|(name, value)| format!("{name}={value}"));
+    let signed = signed.collect::<Vec<_>>().join(",");
+    let group = GroupConfig::from(requested);
+    let existing = node.group.tables().group(&group.name).cloned();
+    let follows_topic_order = follows_topic_order(request, existing.as_ref());
+    let before = existing.map(|existing| existing.attributes);
+    let signed =
+        node.services.recent_removals.drop_repeats(&group.name, &signed, before.as_ref(), node.monotonic());
+    let attributes = attributes::apply_changes(&signed, GROUP_ATTRIBUTES, before.as_ref())?;
+    let mut group = GroupConfig { attributes, ..group };
+    if let Some(follows) = follows_topic_order {
+        group.set_follows_topic_order(follows);
+    }
+    Ok(group)
+}
+
 /// Decides [`GroupConfig::follows_topic_order`] after an update. A list of groups is usually an export, which cannot
 /// express it, so it leaves existing groups as they are, and returns `None` for new ones.
-fn follows_topic_order(request: &Request, existing: Option<&GroupConfig>) -> Option<bool> {
+fn follows_topic_order(request: &Command, existing: Option<&GroupConfig>) -> Option<bool> {
     let existing = existing.map(GroupConfig::follows_topic_order);
     if request.code == RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST {
         return existing;

@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
-use protocol::ResponseCode as code;
+use protocol::code::dry_run;
 use protocol::command::admin::{
     CreateGroups, CreateTopic, CreateTopics, DeleteGroup, DeleteGroups, DeleteTopics, GetTopicConfig,
     GroupForbidden, GroupList, GroupRequest, SubscriptionGroupConfig, SubscriptionGroupWrapper,
     TopicConfigWrapper, TopicRequest, UpdateGroupForbidden,
 };
 use protocol::route::{TopicConfig as TopicJson, TopicList};
+use protocol::{Command, RequestCode, ResponseCode as code};
 
 use crate::node::Node;
 use crate::request::{HandlerResult, Request, RequestError, Response, success};
@@ -39,6 +40,29 @@ pub async fn update_topic_list(node: Arc<Node>, request: Arc<Request>) -> Handle
     let topics = CreateTopics::read(&request.body)?.topic_config_list;
     topic::update(&node, &request, topics.into_iter().map(topic::to_create_request).collect()).await?;
     Ok(success(&request).into())
+}
+
+/// Whether a request for topics only creates those that are absent. An invalid one changes nothing.
+pub fn changes_no_topic(node: &Node, request: &Command) -> bool {
+    let topics =
+        if dry_run::change(request.code).unwrap_or(request.code) == RequestCode::UPDATE_AND_CREATE_TOPIC {
+            CreateTopic::read(request).into_iter().collect()
+        } else {
+            let lists = CreateTopics::read(&request.body).into_iter();
+            lists.flat_map(|list| list.topic_config_list).map(topic::to_create_request).collect::<Vec<_>>()
+        };
+    topics.into_iter().all(|requested| topic::is_absent_or_same(node, requested))
+}
+
+/// Like [`changes_no_topic`], for consumer groups.
+pub fn changes_no_group(node: &Node, request: &Command) -> bool {
+    let code = dry_run::change(request.code).unwrap_or(request.code);
+    let groups = if code == RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP {
+        SubscriptionGroupConfig::read(&request.body).into_iter().collect()
+    } else {
+        CreateGroups::read(&request.body).map(|list| list.group_config_list).unwrap_or_default()
+    };
+    groups.into_iter().all(|requested| group::is_absent_or_same(node, request, requested))
 }
 
 impl From<TopicError> for RequestError {

@@ -103,6 +103,14 @@ pub async fn update(node: &Node, request: &Request, requested: Vec<CreateTopic>)
     Ok(put(node, request, topics, false).await?)
 }
 
+/// Whether [`update`] would leave every existing topic as it is.
+pub fn is_absent_or_same(node: &Node, requested: CreateTopic) -> bool {
+    let existing = node.group.tables().topic(&requested.topic).cloned();
+    existing.is_none_or(|existing| {
+        build_config(node, requested, Some(&existing)).is_ok_and(|topic| topic == existing)
+    })
+}
+
 /// Creates a topic, and never changes an existing one.
 ///
 /// # Errors

@@ -10,6 +10,7 @@ use store::CommitlogOffset;
 
 use super::record::Record;
 use crate::access::authorize::{authenticate, authorize};
+use crate::access::networks;
 use crate::clients;
 use crate::config::AccessMode;
 use crate::lookup::{RecordLocation, precedes_deletion};
@@ -48,7 +49,8 @@ impl Inquiry {
         let subject =
             header.subject().map_err(|error| Rejection::new(code::INVALID_PARAMETER, error.to_string()))?;
         let access = &node.live().access;
-        let is_enforced = access.mode == AccessMode::Enforce && access.checks_rules(request.code);
+        let is_enforced =
+            networks::mode_for(node, request) == AccessMode::Enforce && access.checks_rules(request.code);
         let user = is_enforced.then(|| authenticate(node, request)).transpose()?;
         let name = |name: Option<String>| Some(name?.trim().to_owned()).filter(|name| !name.is_empty());
         let applied_end = node.group.applied_end();

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use protocol::json::JsonError;
+use protocol::proof::RegisterSecret;
 use protocol::route::ClusterInfo;
 use protocol::signature::Credentials;
 use protocol::{Command, Header, names};
@@ -98,6 +99,15 @@ impl Admin {
     /// end in `_at` work.
     pub fn new(config: ClientConfig, credentials: Option<Credentials>) -> Self {
         Self { detours: None, core: ClientCore::detached(config, credentials) }
+    }
+
+    /// Proves the name servers' `registerSecret` when they ask for it. Only the first secret counts.
+    #[must_use]
+    pub fn with_register_secret(self, secret: Option<RegisterSecret>) -> Self {
+        if let Some(secret) = secret {
+            self.core.transport.register_secret.get_or_init(|| secret);
+        }
+        self
     }
 
     /// The configured name servers.

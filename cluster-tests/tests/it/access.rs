@@ -2,6 +2,7 @@
 
 mod groups;
 mod light;
+mod networks;
 mod pushes;
 mod tools;
 
@@ -211,7 +212,7 @@ pub(crate) async fn start_guarded(options: ClusterOptions, mode: &str) -> (TestG
     root.create_user_at(&addr, &user("app", "pw", "Normal")).await.unwrap();
     root.set_acl_at(&addr, &allowed(&[&format!("Topic:{TOPIC}"), "Group:app"])).await.unwrap();
     root.update_broker_config_at(&addr, &format!("accessMode={mode}\n")).await.unwrap();
-    for node in 0..cluster.size() {
+    for node in (0..cluster.size()).filter(|_| mode != "off") {
         eventually("the mode", WAIT_TIMEOUT, async || {
             (report(cluster, node).await.mode == mode).then_some(())
         })

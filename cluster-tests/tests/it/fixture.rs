@@ -7,7 +7,7 @@ use harness::raw_client::{PulledMessage, Queue, RawClient};
 use harness::{Cluster, ClusterOptions, ClusterView, WAIT_TIMEOUT, eventually, seed};
 use jepsen::scripted::{ScriptedRun, Senders, Sends};
 use parking_lot::Mutex;
-use platform::{RngSource, SeededRng};
+use platform::{Platform, RngSource, SeededRng};
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -88,7 +88,7 @@ impl TestGroup {
         let seed = seed::pick();
         let rng = Mutex::new(SeededRng(seed).rng("followers"));
         let cluster = Cluster::start(options).await.unwrap();
-        let client = RawClient::new(GROUP);
+        let client = RawClient::with_platform(Platform { net: cluster.net(), ..Platform::os() }, GROUP);
         let run = ScriptedRun::new(&cluster, client.clone(), Self::queues(), seed).unwrap();
         let group = Self { cluster, client, run, rng, _permit: permit };
         group.create_topic().await;

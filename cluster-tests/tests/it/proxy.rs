@@ -192,8 +192,10 @@ async fn a_node_that_trusts_the_proxy_sees_the_clients_address() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn the_address_from_a_load_balancer_reaches_the_node() {
-    let group = TestGroup::start_with(single("proxy-balancer").with("trustedProxies", "127.0.0.0/8")).await;
+    let options = single("proxy-balancer").with("trustedProxies", "127.0.0.0/8");
+    let group = TestGroup::start_with(options.with("clientNetworks", "192.0.2.7")).await;
     let options = ClientProxyOptions::default().with("trustedProxies", "127.0.0.0/8");
+    let options = options.with("clientNetworks", "192.0.2.7");
     let proxy = group.cluster.start_proxy(options).await.unwrap();
     let mut socket = Socket::connect(&proxy.broker_addr()).await;
     socket.connection.writer.write_all(b"PROXY TCP4 192.0.2.7 192.0.2.1 4097 10911\r\n").await.unwrap();

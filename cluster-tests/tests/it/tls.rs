@@ -58,7 +58,8 @@ pub(crate) fn addr_of_n0(dir: &Path, node: &str) -> String {
 #[ignore = "slow"]
 async fn a_port_that_requires_a_certificate_takes_only_those_of_its_authority() {
     let (trusted, other) = (Authority::new(), Authority::new());
-    let options = ClusterOptions::new("tls-clients")
+    trusted.sign();
+    let options = enforcing("tls-clients", &trusted)
         .with("tls.server.need.client.auth", "require")
         .with("tls.server.authClient", true)
         .with("tls.server.trustCertPath", trusted.path("ca.pem").display());
@@ -126,6 +127,14 @@ async fn nodes_and_clients_speak_tls_and_new_certificates_disturb_nobody() {
     group.cluster.finish().await.unwrap();
 }
 
+/// The tests' own connections then present the authority's certificate.
+fn enforcing(name: &str, authority: &Authority) -> ClusterOptions {
+    ClusterOptions::new(name)
+        .with("tls.server.mode", "enforcing")
+        .with("tls.client.certPath", authority.path("cert.pem").display())
+        .with("tls.client.keyPath", authority.path("key.pem").display())
+}
+
 fn tls_client(identity: Option<tls::Identity>) -> RawClient {
     let (platform, settings) = (Platform::os(), tls::ClientSettings { trust: None, identity });
     let net = tls::wrap_client(platform.net.clone(), &settings, &platform).unwrap();
@@ -178,7 +187,7 @@ async fn client_certificates_are_required_and_waived_in_a_rolling_restart() {
         "tls.server.need.client.auth=require\ntls.server.authClient=true\ntls.server.trustCertPath={}",
         authority.path("ca.pem").display()
     );
-    let group = TestGroup::start("certificates-rolling").await;
+    let group = TestGroup::start_with(enforcing("certificates-rolling", &authority)).await;
     let (cluster, last) = (&group.cluster, group.cluster.wait_until_idle().await);
     let [first, second] = group.followers(last);
     for id in [first, second] {

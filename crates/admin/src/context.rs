@@ -13,7 +13,7 @@ use crate::classic;
 use crate::relay::RelayNet;
 use crate::report::Report;
 use crate::terminal;
-use crate::tools::Tools;
+use crate::tools::{self, Tools};
 
 /// The name server address when neither `-n` nor `NAMESRV_ADDR` is given.
 pub(crate) const NAMESRV_DEFAULT: &str = "127.0.0.1:9876";
@@ -80,7 +80,7 @@ impl Context {
             Some(credentials) => Admin::start_as(config, credentials.clone()).await?,
             None => Admin::start(config).await?,
         };
-        Ok(admin.with_group_addresses())
+        Ok(admin.with_group_addresses().with_register_secret(tools::register_secret()?))
     }
 
     /// The settings for starting a producer or a consumer.

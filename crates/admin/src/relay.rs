@@ -53,6 +53,10 @@ impl RelayNet {
 }
 
 impl Net for RelayNet {
+    fn authorization(&self, method: &str, path: &str) -> Option<String> {
+        self.direct.authorization(method, path)
+    }
+
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         self.direct.listen(addr)
     }

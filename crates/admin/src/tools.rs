@@ -1,11 +1,18 @@
 //! `tools.yml`: the operator's credentials and TLS settings, in the file that RocketMQ's tools use.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
+use client::protocol::proof::RegisterSecret;
+use client::protocol::signature::HttpProof;
 use client::{ClientConfig, Credentials, Tls, TlsIdentity};
-use platform::{Disk, Platform};
+use futures_util::future::BoxFuture;
+use platform::{Connection, Disk, Listener, Net, Platform};
+use settings::{Place, Properties, Reader, Vocabulary};
 
 use crate::file;
 use crate::yaml::Yaml;
@@ -44,14 +51,59 @@ impl Tools {
         Ok(Self::default())
     }
 
-    /// The operating system's platform, whose outgoing connections use TLS if the file asks for it.
+    /// The operating system's platform, whose outgoing connections use TLS if the file asks for it, and whose HTTP
+    /// requests are signed if it names a user.
     ///
     /// # Errors
     /// If a certificate or key that the file names cannot be used.
     pub fn platform(&self) -> anyhow::Result<Platform> {
-        let Some(tls) = &self.tls else { return Ok(Platform::os()) };
-        Ok(ClientConfig::new("").with_tls(tls)?.platform)
+        let mut platform = match &self.tls {
+            Some(tls) => ClientConfig::new("").with_tls(tls)?.platform,
+            None => Platform::os(),
+        };
+        if let Some(user) = self.user.clone() {
+            platform.net = Arc::new(SigningNet { platform: platform.clone(), user });
+        }
+        Ok(platform)
     }
+}
+
+struct SigningNet {
+    platform: Platform,
+    user: Credentials,
+}
+
+impl Net for SigningNet {
+    fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+        self.platform.net.listen(addr)
+    }
+
+    fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Connection>> {
+        self.platform.net.connect(addr)
+    }
+
+    fn authorization(&self, method: &str, path: &str) -> Option<String> {
+        Some(HttpProof::new(&self.user, method, path, self.platform.clock.wall_ms()).to_string())
+    }
+}
+
+/// The name servers' `registerSecret`, from the file that `TRIREME_REGISTER_SECRET_FILE` names.
+pub(crate) fn register_secret() -> anyhow::Result<Option<RegisterSecret>> {
+    const VARIABLE: &str = "TRIREME_REGISTER_SECRET_FILE";
+    let mut properties = Properties::new();
+    properties.set(
+        "registerSecretFile",
+        &std::env::var(VARIABLE).unwrap_or_default(),
+        Place::Environment(VARIABLE),
+    );
+    let mut reader = Reader::new(
+        properties,
+        Vocabulary { aliases: &[], without_effect: &[], security: &[] },
+        Path::new(""),
+    );
+    let secret = reader.secret("registerSecret", "registerSecretFile");
+    reader.finish()?;
+    Ok(secret.map(RegisterSecret::new))
 }
 
 fn read(text: &[u8]) -> anyhow::Result<Tools> {

@@ -227,6 +227,7 @@ impl Context {
     fn new_admin(&self) -> Admin {
         let net = Arc::new(VisitorNet { host: Arc::clone(&self.shared.host), from: self.visitor.addr });
         Admin::new(self.client_config(net), self.credentials())
+            .with_register_secret(self.host().register_secret())
     }
 
     fn client_config(&self, net: Arc<dyn Net>) -> ClientConfig {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -129,6 +130,7 @@ pub struct Cluster {
     dir: PathBuf,
     binary: PathBuf,
     options: ClusterOptions,
+    net: Arc<dyn Net>,
     ports: PortBlock,
     spare_ports: SyncMutex<SparePorts>,
     namesrv: Member,
@@ -216,6 +218,7 @@ impl Cluster {
         Ok(Self {
             dir,
             binary,
+            net: config::net_for(&options.properties)?,
             options,
             ports,
             spare_ports: SyncMutex::default(),
@@ -445,11 +448,16 @@ impl Cluster {
         crashed.map(|(id, member)| (id, member.state().exit_status.clone().unwrap_or_default())).collect()
     }
 
+    /// The network on which the nodes are reached, with TLS if the cluster's options enforce it.
+    pub fn net(&self) -> Arc<dyn Net> {
+        Arc::clone(&self.net)
+    }
+
     /// The current status of every member.
     pub async fn view(&self) -> ClusterView {
         let nodes = self.members().into_iter().map(|id| (id, &self.nodes[id]));
         let mut view = ClusterView::fetch(
-            &platform::TokioNet,
+            &*self.net,
             nodes.map(|(id, member)| (id, member.poll_state(), self.http_addr(id))),
         )
         .await;

@@ -50,6 +50,16 @@ pub trait Net: Send + Sync + 'static {
 
     /// Connects to `addr` (`host:port`), resolving the host name. There is no built-in timeout.
     fn connect<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Connection>>;
+
+    /// The IP addresses of `addr` (`host:port`). By default, only a literal address has one.
+    fn resolve<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        Box::pin(std::future::ready(Ok(addr.parse().into_iter().collect())))
+    }
+
+    /// The `Authorization` header for an HTTP request over this network, if its user has credentials.
+    fn authorization(&self, _method: &str, _path: &str) -> Option<String> {
+        None
+    }
 }
 
 /// TCP through tokio, with `TCP_NODELAY`.
@@ -85,6 +95,10 @@ impl Net for ResettingNet {
 }
 
 impl Net for TokioNet {
+    fn resolve<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        Box::pin(async move { Ok(tokio::net::lookup_host(addr).await?.collect()) })
+    }
+
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move { listen(addr, false) })
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use settings::{
-    EffectiveValue, Endpoint, HOST_AND_PORT, Notice, Properties, Reader, SettingErrors, Vocabulary,
+    EffectiveValue, Endpoint, HOST_AND_PORT, Networks, Notice, Properties, Reader, SettingErrors, Vocabulary,
 };
 use tls::{ClientAuth, ClientSettings, Mode, ServerSettings, TrustedProxies};
 
@@ -28,7 +28,7 @@ pub struct Config {
     pub namesrv_port: Option<u16>,
     /// `httpPort`: the port for `/readyz` and `/metrics`. Default 9878; `None` if set to 0.
     pub http_port: Option<u16>,
-    /// `httpNames`: the host names under which the HTTP API accepts changes. Default none.
+    /// `httpNames`: the host names of the HTTP API. Default none.
     pub http_names: Vec<String>,
     /// `advertiseHost`: the host in routes. Default: the address at which the client reached the proxy.
     pub advertise_host: Option<String>,
@@ -49,6 +49,8 @@ pub struct Config {
     /// `trustedProxies`: load balancers in front of this proxy, from which it accepts a PROXY protocol
     /// header.
     pub trusted_proxies: TrustedProxies,
+    /// `clientNetworks` and `adminNetworks`: the callers that the proxy relays for. It cannot verify credentials.
+    pub networks: Networks,
     /// TLS settings for client connections.
     pub tls: ServerSettings,
     /// TLS settings for connections to nodes and name servers; `None` for plaintext.
@@ -114,6 +116,7 @@ impl Config {
                 "s",
             )),
             trusted_proxies: TrustedProxies::read(&mut reader),
+            networks: Networks::read(&mut reader),
             tls: ServerSettings::read(&mut reader),
             upstream_tls: ClientSettings::read(&mut reader),
             started_line: None,
@@ -139,17 +142,13 @@ impl Config {
 
     /// Every client reaches the nodes with the proxy's certificate. The defaults admit anyone, so a proxy that
     /// other machines can reach must be told whom to admit.
-    fn check_admission(&self, reader: &mut Reader) {
-        let remedy = if !reader.is_set("tls.server.need.client.auth") {
-            "set tls.server.need.client.auth=require and tls.server.mode=enforcing, or allow that with \
-             tls.server.need.client.auth=none"
-        } else if self.tls.client_auth == ClientAuth::Require && !reader.is_set("tls.server.mode") {
-            "set tls.server.mode=enforcing, or allow that for plaintext clients with tls.server.mode=permissive"
-        } else {
-            return;
-        };
-        let reason = format!("any client could reach the nodes with the proxy's certificate: {remedy}");
-        reader.reject(&["tls.client.certPath"], reason);
+    fn check_admission(reader: &mut Reader) {
+        if !reader.is_set("tls.server.need.client.auth") {
+            let reason = "any client could reach the nodes with the proxy's certificate: set \
+                 tls.server.need.client.auth=require and tls.server.mode=enforcing, or allow that with \
+                 tls.server.need.client.auth=none";
+            reader.reject(&["tls.client.certPath"], reason);
+        }
     }
 
     fn check_grpc_tls(&self, reader: &mut Reader) {
@@ -176,7 +175,7 @@ impl Config {
         if self.terminates_grpc_tls {
             self.check_grpc_tls(reader);
         } else if self.has_client_certificate() && !self.bind.is_loopback() {
-            self.check_admission(reader);
+            Self::check_admission(reader);
         }
         let is_served =
             |name: &String| self.group_port_range.is_some() || self.group_ports.contains_key(name);
@@ -281,7 +280,7 @@ pub(crate) mod tests {
             ("tls.server.mode=enforcing", false),
             ("tls.server.need.client.auth=require", false),
             ("tls.server.need.client.auth=require\ntls.server.mode=enforcing", true),
-            ("tls.server.need.client.auth=require\ntls.server.mode=permissive", true),
+            ("tls.server.need.client.auth=require\ntls.server.mode=permissive", false),
             ("tls.server.need.client.auth=none", true),
         ] {
             let config = read(&format!("{base}\nbindAddress=0.0.0.0\n{admission}"));

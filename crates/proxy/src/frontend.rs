@@ -7,7 +7,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use parking_lot::{Mutex, MutexGuard};
 use protocol::{Command, RequestCode};
 use remoting::{Connection, Handler, Responder};
+use settings::Standing;
 
+use crate::gate::refuse;
 use crate::group::Group;
 use crate::link;
 use crate::memory::ResponseMemory;
@@ -76,6 +78,12 @@ impl Handler for Frontend {
                 return;
             }
         }
+        if let Some(refusal) = self.upstream.gate.refusal(connection.peer(), Standing::Client) {
+            for (request, responder) in requests {
+                responder.send(refuse(&request, &refusal));
+            }
+            return;
+        }
         let relay = connection
             .attachment::<Weak<Relay>>()
             .map_or_else(|| Some(self.start(connection)), Weak::upgrade);
@@ -85,7 +93,8 @@ impl Handler for Frontend {
     }
 
     fn on_open(&self, connection: &Arc<Connection>) {
-        connection.set_probation(self.group.enforces_access.load(Ordering::Relaxed));
+        let is_stranger = !self.upstream.gate.networks.allows(connection.peer().ip(), Standing::Client);
+        connection.set_probation(is_stranger || self.group.enforces_access.load(Ordering::Relaxed));
     }
 
     fn on_close(&self, connection: &Arc<Connection>) {

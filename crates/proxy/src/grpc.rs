@@ -9,8 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::BytesMut;
+use h2::Reason;
+use h2::frame::{GoAway, Settings, StreamId};
 use platform::{Connection, Listener};
 use remoting::LogLimit;
+use settings::Standing;
+use tokio::io::AsyncWriteExt;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
@@ -38,6 +43,8 @@ pub(crate) struct PassThrough {
     pub group: Arc<Group>,
     pub upstream: Arc<Upstream>,
     pub tls: Arc<GrpcTls>,
+    /// For refusing a client without asking a node.
+    pub own_tls: Arc<tls::Server>,
     /// Whether plaintext connections are rejected.
     pub requires_tls: bool,
     pub idle_timeout: Duration,
@@ -78,6 +85,10 @@ impl PassThrough {
             return;
         };
         let uses_tls = first_byte == tls::FIRST_BYTE;
+        if let Some(refusal) = self.upstream.gate.refusal(client.peer, Standing::Client) {
+            let _ = timeout(NODE_TIMEOUT, self.refuse(client, uses_tls, &refusal)).await; // closed either way
+            return;
+        }
         if self.requires_tls && !uses_tls {
             let client = client.peer;
             return self
@@ -99,6 +110,19 @@ impl PassThrough {
             self.warn(&format!("{addr} is down or behind; closing its gRPC clients so that they move"));
         };
         splice(client, node, self.idle_timeout, leave).await;
+    }
+
+    /// Sends empty `SETTINGS` and a `GOAWAY` with the reason, which gRPC libraries put into their error.
+    async fn refuse(&self, client: Connection, uses_tls: bool, reason: &str) -> Option<()> {
+        let mut client = if uses_tls { self.own_tls.accept_h2(client).await? } else { client };
+        let mut frames = BytesMut::new();
+        Settings::default().encode(&mut frames);
+        GoAway::with_debug_data(StreamId::ZERO, Reason::REFUSED_STREAM, reason.to_owned().into())
+            .encode(&mut frames);
+        client.writer.write_all(&frames).await.ok()?;
+        client.writer.flush().await.ok()?;
+        // Closing with unread input would reset the connection, and could discard the frames.
+        tokio::io::copy(&mut client.reader, &mut tokio::io::sink()).await.ok().map(drop)
     }
 
     /// Connects to the best node that accepts. `client` is the peer and the local address of the client's

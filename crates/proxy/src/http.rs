@@ -10,6 +10,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::get;
 use platform::watch;
+use web::AddressGuard;
 use web::metrics::{Families, Format};
 
 use crate::directory::Directory;
@@ -22,11 +23,11 @@ struct Context {
 }
 
 pub(crate) fn router(directory: Arc<Directory>, is_stopping: watch::Receiver<bool>) -> Router {
-    Router::new()
+    let config = &directory.config;
+    AddressGuard { server: "proxy", networks: config.networks.clone(), names: config.http_names.clone() }
+        .protect(web::log_filter::routes().route("/metrics", get(metrics)))
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
-        .route("/metrics", get(metrics))
-        .merge(web::log_filter::loopback_routes(Arc::new(directory.config.http_names.clone())))
         .fallback(|| async { (StatusCode::NOT_FOUND, "not found; try /healthz, /readyz or /metrics\n") })
         .with_state(Context { directory, is_stopping })
 }

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `namesrv.rs` | answers route requests with the proxy's own address |
 //! | `directory.rs`, `ports.rs`, `accept.rs` | discovers broker groups, and opens a port for each |
+//! | `gate.rs` | admits callers by their address |
 //! | `group.rs` | tracks the leader of one group |
 //! | `frontend.rs`, `relay.rs`, `open_request.rs`, `memory.rs` | relays one client connection, and keeps its open requests |
 //! | `link.rs`, `upstream.rs` | connects it to the leader, and moves it to the next one |
@@ -17,6 +18,7 @@ mod accept;
 mod config;
 mod directory;
 mod frontend;
+mod gate;
 mod group;
 mod grpc;
 mod grpc_calls;
@@ -106,7 +108,7 @@ async fn run_until_shutdown(
         servers.push(Server::start(&*directory.net, addr, handler, directory.server_config.clone()).await?);
     }
     let mut tasks = JoinSet::new();
-    serve_grpc(&directory, &*grpc_net, &grpc_tls, &mut tasks).await?;
+    serve_grpc(&directory, &*grpc_net, &grpc_tls, &tls, &mut tasks).await?;
     // HTTP keeps responding during the shutdown, so that probes can observe it.
     let (_keep_serving, http_shutdown) = watch::channel(false);
     if let Some(port) = http_port {
@@ -152,6 +154,7 @@ async fn serve_grpc(
     directory: &Directory,
     net: &dyn Net,
     tls: &Arc<GrpcTls>,
+    own_tls: &Arc<tls::Server>,
     tasks: &mut JoinSet<()>,
 ) -> io::Result<()> {
     let config = &directory.config;
@@ -164,6 +167,7 @@ async fn serve_grpc(
             group: Arc::clone(group),
             upstream: Arc::clone(&directory.upstream),
             tls: Arc::clone(tls),
+            own_tls: Arc::clone(own_tls),
             requires_tls: config.tls.mode == tls::Mode::Enforcing,
             idle_timeout: config.idle_close,
             log_limit: LogLimit::default(),

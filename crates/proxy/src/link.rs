@@ -12,10 +12,12 @@ use std::time::Duration;
 use bytes::BytesMut;
 use platform::watch;
 use protocol::command::session::{
-    CLOSE_SESSION, OPEN_SESSION, OpenRequest, OpenResponse, RESOLVE_REQUESTS, ResolveRequest,
+    CLOSE_SESSION, MAY_ADMINISTER, OPEN_SESSION, OpenRequest, OpenResponse, RESOLVE_REQUESTS, ResolveRequest,
+    WATCH_LEADER,
 };
 use protocol::{Command, FieldError, FrameError, ResponseCode, frame};
 use remoting::{CallError, Connection, Handler, Responder};
+use settings::Standing;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::warn;
@@ -181,12 +183,17 @@ async fn establish(
     let handler = Arc::new(UpstreamHandler { relay: Arc::clone(relay), closed: Notify::new() });
     let on_behalf_of = leader.trusts_proxy.then_some(&*relay.client);
     let connection = upstream.connect(&leader.addr, on_behalf_of, handler.clone()).await?;
+    let may_administer =
+        on_behalf_of.is_some_and(|client| upstream.gate.networks.allows(client.peer().ip(), Standing::Admin));
+    let request = |code| Command::request_of_broker(code).with(MAY_ADMINISTER, may_administer);
     let mut session = None;
     if leader.term.is_some() {
         let header = OpenRequest { previous: previous.map(|previous| previous.session) };
-        let response =
-            call(&connection.0, Command::request_of_broker(OPEN_SESSION).with_header(&header)).await?;
+        let response = call(&connection.0, request(OPEN_SESSION).with_header(&header)).await?;
         session = Some(OpenResponse::read(&response)?);
+    } else if leader.is_detour {
+        // A follower opens no session, so this tells it that the connection is relayed.
+        call(&connection.0, request(WATCH_LEADER)).await?;
     }
     match previous.filter(|_| session.is_some()) {
         Some(previous) => resolve(relay, &connection.0, previous).await?,

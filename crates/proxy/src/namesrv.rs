@@ -4,13 +4,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use protocol::code::namesrv::{Kind, kind};
 use protocol::command::route::{LEADER_BROKER_ID, MISSING_GROUPS_FIELD};
 use protocol::{Command, JsonError, RequestCode as code, ResponseCode, json, names};
 use remoting::{Connection, Handler, Responder};
 use serde_json::{Map, Value, json};
-use settings::Endpoint;
+use settings::{Endpoint, Standing};
 
 use crate::directory::Directory;
+use crate::gate::refuse;
 use crate::upstream::{NamesrvError, Upstream};
 
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +37,16 @@ impl Handler for NamesrvFrontend {
     }
 
     fn on_request(&self, connection: &Arc<Connection>, request: Command, responder: Responder) {
+        let standing = match kind(request.code) {
+            Some(Kind::Routes) => None,
+            Some(Kind::Read) => Some(Standing::Client),
+            Some(Kind::Registration | Kind::Change) | None => Some(Standing::Admin),
+        };
+        if let Some(refusal) =
+            standing.and_then(|standing| self.0.upstream.gate.refusal(connection.peer(), standing))
+        {
+            return responder.send(refuse(&request, &refusal));
+        }
         let directory = Arc::clone(&self.0);
         let host =
             directory.config.advertise_host.clone().unwrap_or_else(|| connection.local().ip().to_string());
@@ -49,22 +61,12 @@ impl Handler for NamesrvFrontend {
 
 async fn handle(directory: &Directory, request: &Command, host: &str) -> Result<Command, RelayError> {
     let upstream = &directory.upstream;
-    match request.code {
+    match kind(request.code) {
         // A name server ties a registration to its connection, which all clients of the proxy share.
-        code::REGISTER_BROKER
-        | code::UNREGISTER_BROKER
-        | code::BROKER_HEARTBEAT
-        | code::QUERY_DATA_VERSION => Err(RelayError::Registration),
+        Some(Kind::Registration) => Err(RelayError::Registration),
         // Tools send these to every name server they know, and they know only the proxy. The first failure is
         // reported.
-        code::PUT_KV_CONFIG
-        | code::DELETE_KV_CONFIG
-        | code::WIPE_WRITE_PERM_OF_BROKER
-        | code::ADD_WRITE_PERM_OF_BROKER
-        | code::RETIRE_BROKER_GROUP
-        | code::DELETE_TOPIC_IN_NAMESRV
-        | code::REGISTER_TOPIC_IN_NAMESRV
-        | code::UPDATE_NAMESRV_CONFIG => {
+        Some(Kind::Change) => {
             let responses = upstream.call_all(request).await.into_iter().map(|(_, response)| response);
             let worst = responses.min_by_key(|response| {
                 response.as_ref().is_ok_and(|response| response.code == ResponseCode::SUCCESS)

@@ -14,6 +14,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
 use crate::config::Config;
+use crate::gate::Gate;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Leaves a client with the default 3 s timeout enough time to try a second name server.
@@ -29,6 +30,8 @@ pub(crate) struct Upstream {
     namesrv_addrs: Vec<String>,
     /// Index of the name server that responded most recently.
     preferred: AtomicUsize,
+    /// Decides whose requests are passed on.
+    pub gate: Gate,
     /// Rate limit for logging failed connections.
     pub log_limit: LogLimit,
 }
@@ -59,6 +62,7 @@ impl Upstream {
             responses: Arc::new(SharedLimits::new(usize::MAX, config.buffered_bytes_max)),
             namesrv_addrs: config.namesrv_addrs.clone(),
             preferred: AtomicUsize::new(0),
+            gate: Gate::new(config.networks.clone()),
             log_limit: LogLimit::default(),
         })
     }

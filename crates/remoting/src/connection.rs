@@ -42,6 +42,7 @@ pub struct Connection {
     /// Milliseconds from `opened` to the last write that made progress.
     last_write_ms: AtomicU64,
     is_displaced: AtomicBool,
+    is_relayed: AtomicBool,
     attachment: OnceLock<Box<dyn Any + Send + Sync>>,
     /// See [`LocalConnection::on_eviction`](crate::LocalConnection::on_eviction).
     pub(crate) on_eviction: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -69,6 +70,7 @@ impl Connection {
             opened: Instant::now(),
             last_write_ms: AtomicU64::new(0),
             is_displaced: AtomicBool::new(false),
+            is_relayed: AtomicBool::new(false),
             attachment: OnceLock::new(),
             on_eviction: OnceLock::new(),
         }
@@ -117,6 +119,16 @@ impl Connection {
         if self.is_on_probation() != is_on {
             self.budget.is_on_probation.store(is_on, Ordering::Relaxed);
         }
+    }
+
+    /// Notes that the peer relays the requests of a client that it does not vouch for.
+    pub fn set_relayed(&self) {
+        self.is_relayed.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Self::set_relayed`] was called.
+    pub fn is_relayed(&self) -> bool {
+        self.is_relayed.load(Ordering::Relaxed)
     }
 
     pub(crate) fn is_on_probation(&self) -> bool {

@@ -9,6 +9,7 @@
 mod encoding;
 mod endpoint;
 mod nearest;
+mod networks;
 mod notice;
 mod path;
 mod place;
@@ -19,6 +20,7 @@ mod summary;
 mod syntax;
 
 pub use endpoint::{Endpoint, HOST_AND_PORT, is_host_name};
+pub use networks::{ADMIN_NETWORKS, CLIENT_NETWORKS, Networks, Standing, parse_range};
 pub use notice::{Notice, SettingError, SettingErrors};
 pub use place::Place;
 pub use properties::{Entry, InvalidPair, Properties};

@@ -116,6 +116,13 @@ impl ServerSettings {
                  tls.server.trustCertPath",
             );
         }
+        if client_auth == ClientAuth::Require && mode != Mode::Enforcing {
+            reader.reject(
+                &["tls.server.need.client.auth", "tls.server.mode"],
+                "a plaintext client would need no certificate; set tls.server.mode=enforcing or, while some clients \
+                 have none, tls.server.need.client.auth=optional",
+            );
+        }
         Self { mode, identity, client_auth, trust }
     }
 }
@@ -133,9 +140,49 @@ impl ClientSettings {
         if is_verified && trust.is_none() {
             reader.reject(&["tls.client.authServer"], "requires tls.client.trustCertPath");
         }
-        if is_enabled && !is_verified && trust.is_some() {
+        // RocketMQ's samples set the path and turn verification off, so only a switch that was left out is an error.
+        let lacks_switch = !reader.is_set("tls.client.authServer")
+            || (is_verified && !is_enabled && !reader.is_set("tls.enable"));
+        if trust.is_some() && lacks_switch {
+            let reason = "no server would be verified; set tls.enable=true and tls.client.authServer=true";
+            reader.reject(&["tls.client.trustCertPath"], reason);
+        } else if is_enabled && !is_verified && trust.is_some() {
             reader.warn("server certificates are not verified, because tls.client.trustCertPath needs tls.client.authServer=true");
         }
         is_enabled.then_some(Self { trust: trust.filter(|_| is_verified), identity })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use settings::{Properties, Vocabulary};
+
+    use super::*;
+
+    #[test]
+    fn a_setting_that_would_protect_nothing_is_an_error() {
+        let require =
+            "tls.server.need.client.auth=require tls.server.authClient=true tls.server.trustCertPath=/ca";
+        let trust = "tls.client.trustCertPath=/ca";
+        for (setting, more, is_valid) in [
+            (require, "", false),
+            (require, "tls.server.mode=permissive", false),
+            (require, "tls.server.mode=enforcing", true),
+            (trust, "", false),
+            (trust, "tls.enable=true", false),
+            (trust, "tls.client.authServer=true", false),
+            (trust, "tls.enable=true tls.client.authServer=true", true),
+            (trust, "tls.enable=true tls.client.authServer=false", true),
+            (trust, "tls.enable=false tls.client.authServer=true", true),
+        ] {
+            let properties =
+                Properties::parse(format!("{setting} {more}").replace(' ', "\n").as_bytes(), "").unwrap();
+            let vocabulary = Vocabulary { aliases: &[], without_effect: &[], security: &[] };
+            let mut reader = Reader::new(properties, vocabulary, Path::new("/"));
+            drop((ServerSettings::read(&mut reader), ClientSettings::read(&mut reader)));
+            assert_eq!(reader.finish().is_ok(), is_valid, "{setting} {more}");
+        }
     }
 }

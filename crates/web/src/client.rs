@@ -171,11 +171,13 @@ async fn exchange(
     bytes_max: usize,
 ) -> Result<HttpResponse, TransportError> {
     let mut request = Request::builder()
-        .method(method)
+        .method(&method)
         .uri(path)
         .header(header::HOST, addr)
         .header(header::CONNECTION, "close");
-    if let Some(authorization) = authorization {
+    if let Some(authorization) =
+        authorization.map(str::to_owned).or_else(|| net.authorization(method.as_str(), path))
+    {
         request = request.header(header::AUTHORIZATION, authorization);
     }
     let request = request.body(Empty::<Bytes>::new())?;

@@ -20,10 +20,16 @@ pub type AllowedHosts = Arc<Vec<String>>;
 /// Middleware that rejects cross-site requests other than a link being followed. Install it with
 /// `axum::middleware::from_fn_with_state`.
 pub async fn reject_cross_site(State(names): State<AllowedHosts>, request: Request, next: Next) -> Response {
-    match cross_site_reason(request.method(), request.headers(), &names) {
+    match refuse_cross_site(&request, &names) {
         None => next.run(request).await,
-        Some(reason) => crate::json(StatusCode::FORBIDDEN, &json!({"error": reason})),
+        Some(refusal) => refusal,
     }
+}
+
+/// The refusal of a request that looks cross-site.
+pub fn refuse_cross_site(request: &Request, names: &[String]) -> Option<Response> {
+    let reason = cross_site_reason(request.method(), request.headers(), names)?;
+    Some(crate::json(StatusCode::FORBIDDEN, &json!({"error": reason})))
 }
 
 /// Returns why a request looks cross-site, or `None` if it does not.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use platform::{Connection, Net};
+use protocol::proof::RegisterSecret;
 
 use crate::views::{Access, Event, Sample, Status};
 
@@ -98,6 +99,9 @@ pub trait Host: Send + Sync + 'static {
     /// # Errors
     /// If the node is shutting down, or too many connections are waiting.
     fn connect(&self, from: SocketAddr) -> io::Result<Connection>;
+
+    /// The node's `registerSecret`, for the changes at the name servers that follow one that the node has accepted.
+    fn register_secret(&self) -> Option<RegisterSecret>;
 
     /// The network for reaching the other nodes' HTTP ports and the name servers, with TLS where they need it.
     fn net(&self) -> Arc<dyn Net>;

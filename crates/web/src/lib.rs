@@ -2,6 +2,7 @@
 //! of `platform::Net`, JSON responses, metrics, the log filter's endpoint, and a cross-site request guard. It
 //! also has the client side: a small HTTP client, and the status documents ("views") as types.
 
+mod address_guard;
 pub mod client;
 mod connection;
 mod guard;
@@ -23,8 +24,9 @@ use axum::serve::IncomingStream;
 use platform::watch;
 use serde::Serialize;
 
+pub use address_guard::AddressGuard;
 use connection::{Connections, LimitedConnection};
-pub use guard::{AllowedHosts, reject_cross_site};
+pub use guard::{AllowedHosts, refuse_cross_site, reject_cross_site};
 
 /// The delay after a failed accept. If file descriptors have run out, an immediate retry would fail too.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);

@@ -8,20 +8,16 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use axum::Router;
+use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{ConnectInfo, Query};
 use axum::http::StatusCode;
-use axum::middleware;
 use axum::response::Response;
-use axum::routing::{get, post};
+use axum::routing::get;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-
-use crate::Caller;
-use crate::guard::{AllowedHosts, reject_cross_site};
 
 /// The endpoint's path on every kind of server.
 pub const PATH: &str = "/log/filter";
@@ -176,23 +172,9 @@ pub async fn change(
     }
 }
 
-/// The routes for a server that has no users, and therefore accepts changes only from its own host.
-pub fn loopback_routes<S: Clone + Send + Sync + 'static>(names: AllowedHosts) -> Router<S> {
-    async fn change_from_loopback(
-        ConnectInfo(caller): ConnectInfo<Caller>,
-        query: Result<Query<Change>, QueryRejection>,
-    ) -> Response {
-        if !caller.addr.ip().to_canonical().is_loopback() {
-            let error = "refused: this server has no users, so it accepts changes only from its own host; run \
-                 the command there, against 127.0.0.1";
-            return crate::json(StatusCode::FORBIDDEN, &json!({"error": error}));
-        }
-        change(None, query, |_| {}).await
-    }
-    Router::new()
-        .route(PATH, post(change_from_loopback))
-        .route_layer(middleware::from_fn_with_state(names, reject_cross_site))
-        .route(PATH, get(|| read(None)))
+/// The routes for a server that is not a node. They need [`crate::AddressGuard`].
+pub fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
+    Router::new().route(PATH, get(|| read(None)).post(|query| change(None, query, |_| {})))
 }
 
 fn not_installed() -> Response {

@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::client::{self, HttpError, HttpResponse};
-pub use access::{Access, Denial};
+pub use access::{Access, Anonymous, Denial};
 pub use change::{Change, ChangeStage};
 pub use election::{Election, ElectionCause};
 pub use events::{Event, Events, Failover};

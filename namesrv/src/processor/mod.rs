@@ -33,6 +33,9 @@ impl Processor {
 
 impl Handler for Processor {
     fn on_request(&self, connection: &Arc<Connection>, request: Command, responder: Responder) {
+        if let Some(refusal) = self.shared.gate.check(connection, &request) {
+            return responder.send(refusal);
+        }
         let (shared, connection) = (self.shared.clone(), connection.id());
         match request.code {
             request::PUT_KV_CONFIG
@@ -77,10 +80,6 @@ fn handle(shared: &Shared, connection: u64, request: &Command) -> Command {
 }
 
 fn dispatch(shared: &Shared, connection: u64, command: &Command) -> HandlerResult {
-    if let Some(rejection) = shared.auth.as_ref().and_then(|proofs| proofs.check(connection, command)) {
-        register::log_auth_failure(shared, command);
-        return Ok(rejection);
-    }
     match command.code {
         request::REGISTER_BROKER => register::register(shared, connection, command),
         request::UNREGISTER_BROKER => Ok(register::unregister(shared, command)),

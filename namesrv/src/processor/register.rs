@@ -205,24 +205,6 @@ fn log(registered: &RegisterOutcome, group: &str, broker_id: i64, addr: &str) {
     }
 }
 
-/// Logs a failed authentication, with the name and address that the peer claims.
-pub(super) fn log_auth_failure(shared: &Shared, command: &Command) {
-    // The first request on a connection has no MAC because it fetches the challenge, so it is not a failure.
-    if command.ext.contains(protocol::proof::PROOF)
-        && let Some(suppressed) = shared.rejection_log.admit()
-    {
-        let field = |name| command.ext.get(name).unwrap_or_default();
-        let (group, addr) = (field("brokerName"), field("brokerAddr"));
-        tracing::warn!(
-            code = command.code,
-            group,
-            addr,
-            suppressed,
-            "rejected a request that is not authenticated with registerSecret"
-        );
-    }
-}
-
 /// Rejects names that would break clients that parse the route JSON by hand.
 fn check_name(field: &str, name: &str) -> Result<(), RequestError> {
     if name.is_empty() || name.chars().any(char::is_control) {

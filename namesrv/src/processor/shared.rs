@@ -10,7 +10,7 @@ use platform::{Clock, Platform};
 use protocol::{Command, RequestCode};
 use remoting::{Connection, LogLimit};
 
-use super::auth::BrokerAuth;
+use super::auth::Gate;
 use crate::config::{Config, LiveConfig};
 use crate::kv_config::{KvConfig, KvError, WRITE_PERM_WIPED};
 use crate::route_table::{Owner, RemovedBroker, RouteTable};
@@ -31,8 +31,7 @@ pub(crate) struct Shared {
     connections: Mutex<HashMap<u64, Arc<Connection>>>,
     /// Rate limit for logging rejected registrations, which a peer can send in any number.
     pub rejection_log: LogLimit,
-    /// `None` if no register secret is configured.
-    pub(super) auth: Option<BrokerAuth>,
+    pub(super) gate: Gate,
 }
 
 impl Shared {
@@ -42,7 +41,6 @@ impl Shared {
             [KNOWN_GROUPS, GROUP_IDS].map(|name| known_groups.list(name).unwrap_or_default());
         let owners = ids.into_iter().filter_map(|(name, text)| Some((name, Owner::parse(&text)?)));
         let table = RwLock::new(RouteTable::new(wiped).expecting(clusters, owners.collect()));
-        let auth = config.register_secret.clone().map(|secret| BrokerAuth::new(secret, platform));
         Self {
             table,
             kv,
@@ -52,7 +50,7 @@ impl Shared {
             clock: platform.clock.clone(),
             connections: Mutex::default(),
             rejection_log: LogLimit::default(),
-            auth,
+            gate: Gate::new(config, platform),
         }
     }
 

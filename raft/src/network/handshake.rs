@@ -248,6 +248,8 @@ impl Network {
         for transport in self.transports(self.peer(to).as_deref()) {
             let connection = self.platform.net.connect(addr).await?;
             match self.exchange_hellos(transport, self.hello(to, lane), addr, connection).await {
+                // Only a node that has a secret speaks TLS, so the two secrets differ.
+                Err(error @ PeerError::Auth(_)) if matches!(transport, Transport::Tls) => return Err(error),
                 // A wrong secret explains more than another transport's closed connection.
                 Err(error @ PeerError::Auth(_)) => failure = Some(error),
                 Err(error @ (PeerError::Tls(_) | PeerError::NoWelcome(_))) => {

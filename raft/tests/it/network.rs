@@ -166,3 +166,22 @@ async fn a_follower_without_the_secret_catches_up_during_the_rollout() {
     group.start_node(3);
     assert_eq!(group.settle().await.commands.len(), 2);
 }
+
+#[tokio::test]
+async fn nodes_with_different_secrets_do_not_fall_back_to_none() {
+    let group = Group::start_with(2, |config| {
+        config.peer_secret =
+            Some(raft::PeerSecret::new(format!("{} banks of oars, at least", config.node_id)));
+        config.peer_secret_is_optional = true;
+    });
+    wait_for("the secrets to differ", || {
+        let view = group.view(1);
+        let differs = |reason: &String| reason.contains("secret");
+        if view.peers.iter().any(|peer| peer.unreachable.as_ref().is_some_and(differs)) {
+            Ok(())
+        } else {
+            Err(view)
+        }
+    })
+    .await;
+}

@@ -27,6 +27,11 @@ const SHARED_PERCENT_MAX: u64 = 80;
 /// Why copying has stopped.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CopyError {
+    #[error(
+        "the backup would put the group's passwords into the bucket in clear text; pass --key-file with a new URL, or \
+         --unencrypted"
+    )]
+    Unencrypted,
     /// Another node may do better.
     #[error(transparent)]
     Source(#[from] SourceError),

@@ -43,7 +43,7 @@ const BACKLOG_BYTES: u64 = 256 << 20;
     after_help = "Copies what DIR lacks of the group's committed log, from a follower if possible. A directory is \
     created if missing, and made private. The command can be \
     interrupted at any time and continues where it stopped. It needs a super user in tools.yml; if the group has no \
-    users, run it on a node with -a 127.0.0.1:PORT.\n\nExit status: 0 once DIR has everything that was acknowledged \
+    users, run it on a node, or on a machine in their adminNetworks.\n\nExit status: 0 once DIR has everything that was acknowledged \
     before the command started, or when --follow is stopped with SIGTERM or Ctrl-C after it has caught up and saved its work; or else 1."
 )]
 #[command(help_template = with_examples("\
@@ -71,11 +71,21 @@ pub(super) struct ToArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
+    /// Write to a bucket without a key, although that exposes the users' passwords to whoever can read it.
+    #[arg(long, env = "TRIREME_BACKUP_UNENCRYPTED")]
+    unencrypted: bool,
     #[command(flatten)]
     nodes: GroupArgs,
 }
 
 impl ToArgs {
+    /// A directory is made private, but a bucket cannot be.
+    fn check_encryption(&self, storage: &Storage, status: &SourceStatus) -> Result<(), CopyError> {
+        let is_exposed =
+            storage.local_dir().is_none() && !self.storage.has_key() && status.has_users != Some(false);
+        if is_exposed && !self.unencrypted { Err(CopyError::Unencrypted) } else { Ok(()) }
+    }
+
     /// The earliest time that must stay restorable. It goes by the node's clock, like the times in the backup.
     fn horizon_ms(&self, status: &SourceStatus) -> Option<u64> {
         trusted_ms(status)?.checked_sub(u64::try_from(self.keep?.as_millis()).ok()?)
@@ -157,6 +167,7 @@ fn run_session<'a>(
             chosen => break chosen?,
         }
     };
+    args.check_encryption(storage, &offer.status)?;
     if args.plan {
         let manifest =
             Backup::check_destination(&*storage.disk, &storage.dir, &offer.group).map_err(advise)?;
@@ -336,6 +347,7 @@ impl Session<'_, '_> {
         let (chosen_at, mut is_checked) = (self.platform.clock.monotonic(), false);
         loop {
             let (status, _) = self.copier.waiter.wait(source.status())??;
+            self.args.check_encryption(self.storage, &status)?;
             if let Some(index) = first_lost(self.copier.writer.manifest(), &status) {
                 if status.first_index > offer.status.first_index {
                     return Err(

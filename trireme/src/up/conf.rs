@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use settings::Endpoint;
+use settings::{ADMIN_NETWORKS, CLIENT_NETWORKS, Endpoint};
 use tls::{ClientAuth, ClientSettings, Identity, Mode, ServerSettings};
 
 /// Smaller than RocketMQ's 1 GiB: each node allocates two of them in full, and this is often a laptop.
@@ -71,6 +71,24 @@ pub(crate) fn broker(
 /// The lines that put the proxy at `address` into a node's routes. Its connections come from `source`.
 pub(crate) fn behind_proxy(address: &Endpoint, source: IpAddr) -> String {
     format!("groupAddress = {address}\ntrustedProxies = {source}\n")
+}
+
+/// The lists of every process: this machine, which they need for each other, and what `--set` or else `default` names.
+pub(crate) fn networks(set: &[String], default: Option<&str>) -> String {
+    let lists = [CLIENT_NETWORKS, ADMIN_NETWORKS]
+        .map(|key| (key, value_of(set, key).or(default).unwrap_or_default()));
+    lists.map(|(key, list)| format!("{key} = local;{}\n", escape(list))).concat()
+}
+
+/// The last value of `key` among the `--set` pairs.
+pub(crate) fn value_of<'a>(set: &'a [String], key: &str) -> Option<&'a str> {
+    let pairs = set.iter().filter_map(|pair| pair.split_once('='));
+    pairs.filter(|(name, _)| name.trim() == key).map(|(_, value)| value.trim()).next_back()
+}
+
+/// The line that makes the nodes authenticate each other.
+pub(crate) fn peer_secret(path: &Path) -> String {
+    format!("peerSecretFile = {}\n", escape(&path.display().to_string()))
 }
 
 /// The line that gives a node its gRPC port, or turns gRPC off.
@@ -146,7 +164,7 @@ pub(crate) fn proxy_tls(server: &ServerSettings, upstream: Option<&ClientSetting
 pub(crate) fn with_set(mut conf: String, set: &[String]) -> String {
     for pair in set {
         let (key, value) = pair.split_once('=').expect("the caller validated the pairs");
-        if key.trim() == GRPC_PORT {
+        if [GRPC_PORT, CLIENT_NETWORKS, ADMIN_NETWORKS].contains(&key.trim()) {
             continue;
         }
         let key: String = key.trim().chars().fold(String::new(), |mut key, c| {

@@ -30,7 +30,8 @@ use broker::ForeignStore;
 use platform::{Disk, DiskLock, OpenMode, Platform};
 
 use crate::cli::UpArgs;
-use crate::volume;
+use crate::exposure::{self, Marker};
+use crate::{machine, secret, volume};
 use demo::Demo;
 use plan::Plan;
 use signals::StopSignals;
@@ -45,6 +46,7 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
     let exe = std::env::current_exe().context("cannot find the path of this executable")?;
     let dir = std::path::absolute(&args.dir)
         .with_context(|| format!("{} is not a directory", args.dir.display()))?;
+    machine::create_private_files();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         // Process 1 of a container drops the signals that it has no handler for, so install them first.
@@ -77,6 +79,7 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
         for notice in settings::summarize(&notices) {
             console::line(&format!("note: {notice}"));
         }
+        check_exposure(disk, args, &plan)?;
         ports::check(&*platform.net, &plan).await?;
         for note in grpc::assign(&*platform.net, &mut plan, args.port_offset).await {
             console::line(&format!("note: {note}"));
@@ -91,6 +94,25 @@ pub(crate) fn run(args: &UpArgs) -> anyhow::Result<ExitCode> {
         plan.demo_url = demo.as_ref().map(|demo| demo.url.clone());
         Supervisor::new(platform.clone(), plan, !args.no_restart, control).run(stop).await
     })
+}
+
+/// Fails if the group has served other machines, and would now refuse them. A new one only gets a note.
+fn check_exposure(disk: &dyn Disk, args: &UpArgs, plan: &Plan) -> anyhow::Result<()> {
+    let is_decided = plan.enforces_access || conf::value_of(&args.set, settings::CLIENT_NETWORKS).is_some();
+    let may_be_remote =
+        exposure::default_networks().is_none() || exposure::is_elsewhere(&plan.hosts.for_clients());
+    if plan.hosts.bind.is_loopback() || is_decided || !may_be_remote {
+        return Ok(());
+    }
+    if plan.nodes.iter().any(|node| broker::has_run(disk, &node.store))
+        && !Marker::within(&plan.dir).exists(disk)
+    {
+        bail!("{}\nPass each line as --set KEY=VALUE.", exposure::refusal("group"));
+    }
+    console::line(
+        "note: other machines are refused; to admit them, pass --set clientNetworks=10.0.0.0/16 with your network",
+    );
+    Ok(())
 }
 
 /// The size of the segments that the nodes already have. A crash may have left one of them short.
@@ -143,6 +165,12 @@ fn prepare(disk: &dyn Disk, plan: &Plan) -> anyhow::Result<()> {
     let dirs = ["conf", "logs"].map(|name| plan.dir.join(name));
     for dir in dirs.iter().chain(plan.nodes.iter().map(|node| &node.store)) {
         disk.create_dir_all(dir).with_context(|| format!("cannot create the directory {}", dir.display()))?;
+    }
+    // The files may hold secrets, and an earlier version left them readable.
+    disk.make_private(&dirs[0]).with_context(|| format!("cannot restrict {}", dirs[0].display()))?;
+    Marker::within(&plan.dir).write(disk);
+    if plan.needs_peer_secret {
+        secret::create(disk, &plan.dir.join(plan::PEER_SECRET))?;
     }
     for process in plan.processes() {
         let result = files::replace(disk, &process.conf, &process.conf_text);

@@ -11,6 +11,7 @@ use settings::{Endpoint, Notice, Properties};
 use super::addresses::Hosts;
 use super::conf;
 use crate::cli::UpArgs;
+use crate::exposure;
 use crate::volume::SegmentSize;
 use crate::{java_options, machine};
 
@@ -47,6 +48,9 @@ pub(crate) struct Process {
     /// Every address that it listens on, with its purpose.
     pub listeners: Vec<(&'static str, SocketAddr)>,
 }
+
+/// The generated `peerSecret`, within the directory.
+pub(crate) const PEER_SECRET: &str = "conf/peer-secret";
 
 /// One broker node.
 #[derive(Clone, Debug)]
@@ -127,6 +131,10 @@ pub(crate) struct Plan {
     pub proxy: Option<Proxy>,
     /// The port for gRPC clients.
     pub grpc_port: GrpcPort,
+    /// Whether the nodes need the file [`PEER_SECRET`], because their peer ports are not on loopback.
+    pub needs_peer_secret: bool,
+    /// Whether the nodes start with `accessMode=enforce`.
+    pub enforces_access: bool,
     /// Whether the nodes serve their consoles.
     pub has_consoles: bool,
     /// Whether the nodes start with an `accessMode` other than `off`.
@@ -151,7 +159,8 @@ impl Plan {
         node_count: u16,
     ) -> anyhow::Result<(Self, Vec<Notice>)> {
         let hosts = Hosts::new(args, || machine::detect().local_ip)?;
-        let layout = Layout { args, dir, exe, hosts: &hosts, node_count };
+        let networks = conf::networks(&args.set, exposure::default_networks().as_deref());
+        let layout = Layout { args, dir, exe, hosts: &hosts, node_count, networks };
         let (namesrv_addr, namesrv_http) = (layout.local(NAMESRV_PORT), layout.local(NAMESRV_HTTP_PORT));
         let (_, config) = layout.node(0, false)?;
         let direct_reason = direct_mode_reason(&config, &args.set).filter(|_| !args.direct);
@@ -180,6 +189,8 @@ impl Plan {
                 Some(_) if config.network.is_grpc_port_default => GrpcPort::Default,
                 Some(addr) => GrpcPort::Fixed(addr.port()),
             },
+            needs_peer_secret: config.quorum.lacks_secret,
+            enforces_access: config.access.mode == AccessMode::Enforce,
             has_consoles: config.console.mode != ConsoleMode::Off,
             has_access_control: config.access.mode != AccessMode::Off,
             demo_addr: (!args.no_demo).then(|| SocketAddr::new(args.demo_host, DEMO_PORT + args.port_offset)),
@@ -239,6 +250,8 @@ struct Layout<'a> {
     exe: &'a Path,
     hosts: &'a Hosts,
     node_count: u16,
+    /// The lines that every process has.
+    networks: String,
 }
 
 impl Layout<'_> {
@@ -275,7 +288,7 @@ impl Layout<'_> {
             name: "namesrv".to_owned(),
             command: command(self.exe, "namesrv", &conf),
             conf,
-            conf_text: conf::namesrv(addr, http, &self.dir.join("namesrv")),
+            conf_text: conf::namesrv(addr, http, &self.dir.join("namesrv")) + &self.networks,
             log: self.dir.join("logs/namesrv.log"),
             listeners: vec![("name server", addr), ("name server, HTTP", http)],
         }
@@ -295,6 +308,7 @@ impl Layout<'_> {
             (0..self.node_count).map(|index| format!("n{index}-{}", self.peer(index))).collect();
         let mut base_conf =
             conf::broker(&id, hosts.bind, &registered, http, &store, namesrv, &peers.join(";"));
+        base_conf.push_str(&self.networks);
         // Only this machine can connect, and it can make the same changes with `trireme admin`.
         base_conf.extend(hosts.bind.is_loopback().then_some(conf::WRITABLE_CONSOLE));
         let proxy_source = has_proxy.then(|| machine::source_address(hosts.local));
@@ -302,6 +316,10 @@ impl Layout<'_> {
         let config = parse_config(&base_conf, &args.set, hosts.local)?;
         if let Some(source) = proxy_source {
             check_proxy_is_trusted(&config, source)?;
+        }
+        // The file is only created later, so it must stay out of `config`.
+        if config.quorum.lacks_secret {
+            base_conf.push_str(&conf::peer_secret(&dir.join(PEER_SECRET)));
         }
         let mut listeners =
             vec![("clients", self.bound(port)), ("VIP channel", self.bound(port - HTTP_PORT_OFFSET))];
@@ -343,6 +361,7 @@ impl Layout<'_> {
             command: command(self.exe, "proxy", &conf),
             conf,
             conf_text: conf::proxy(self.hosts.bind, remoting, http, self.local(NAMESRV_PORT), routes, group)
+                + &self.networks
                 + &conf::proxy_tls(&config.tls, client_tls(config).as_ref()),
             log: self.dir.join("logs/proxy.log"),
             listeners,
@@ -615,7 +634,9 @@ mod tests {
             (&["--host", "10.0.0.7"], ConsoleMode::Read),
         ] {
             let (plan, notices) = plan(args, 1).unwrap();
-            let properties = Properties::parse(plan.nodes[0].process.conf_text.as_bytes(), "f").unwrap();
+            // The secret's file is only written at the start.
+            let text = plan.nodes[0].process.conf_text.replace("peerSecretFile", "peerSecret");
+            let properties = Properties::parse(text.as_bytes(), "f").unwrap();
             let config = BrokerConfig::read(properties, &Machine::loopback("/")).unwrap();
             assert_eq!((config.console.mode, notices), (mode, vec![]), "{args:?}");
             assert_eq!(plan.demo_addr, Some(SocketAddr::from(([127, 0, 0, 1], 30_907))));

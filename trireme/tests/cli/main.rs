@@ -178,14 +178,18 @@ fn every_sample_is_accepted() {
         ("broker", "broker-a-n2.conf", "dLegerSelfId=n2\n"),
         ("broker", "dledger/broker-n2.conf", "listenPort=30931\n"),
     ] {
-        let output = run(Path::new(TRIREME), &[command, "-p", "-c", conf.join(name).to_str().unwrap()]);
+        let path = conf.join(name);
+        let mut args = vec![command, "-p", "-c", path.to_str().unwrap()];
+        // A sample cannot supply a group's networks or its secret.
+        if name.starts_with("broker-a") {
+            assert_eq!(run(Path::new(TRIREME), &args).status.code(), Some(1), "{name}");
+            args.extend(["--set=clientNetworks=10.0.0.0/16", "--set=peerSecret=three banks of oars"]);
+        }
+        let output = run(Path::new(TRIREME), &args);
         let (stdout, stderr) =
             (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         assert!(output.status.success() && stdout.contains(line), "{name}: {stdout}{stderr}");
-        // Our own samples warn only about `peerSecret`, which a sample cannot supply.
-        let is_ours = !name.starts_with("dledger");
-        let has_other_warnings = stderr.lines().any(|line| !line.contains("peerSecret"));
-        assert!(has_other_warnings != is_ours, "{name}: {stderr}");
+        assert_eq!(stderr.is_empty(), !name.starts_with("dledger"), "{name}: {stderr}");
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::stream::{BoxStream, StreamExt};
 use grpc::messages::{
     AckMessageRequest, AckMessageResponse, ChangeInvisibleDurationRequest, ChangeInvisibleDurationResponse,
-    EndTransactionRequest, ForwardMessageToDeadLetterQueueRequest, HeartbeatRequest,
+    Code, EndTransactionRequest, ForwardMessageToDeadLetterQueueRequest, HeartbeatRequest,
     NotifyClientTerminationRequest, QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest,
     QueryRouteResponse, RecallMessageRequest, RecallMessageResponse, ReceiveMessageRequest, Resource,
     SendMessageRequest, SendMessageResponse, Status, SyncLiteSubscriptionRequest, TelemetryCommand,
@@ -14,6 +14,7 @@ use grpc::messages::{
 use grpc::{Delivery, Link, Messaging, Metadata, Outcome, TelemetryStream};
 use platform::watch;
 use remoting::LocalConnection;
+use settings::Standing;
 
 use super::caller::Caller;
 use super::departures::Departures;
@@ -23,8 +24,11 @@ use super::renewal::{CloseCause, Renewals};
 use super::sdk::Sdk;
 use super::{ack, lite_subscriptions, names, namespace, receive, route, send, telemetry, transaction};
 use crate::access::authorize::authenticate_call;
+use crate::access::networks::{self, needs_credentials};
+use crate::access::report;
 use crate::config::AccessMode;
 use crate::node::Node;
+use crate::node::services::access::denied::AccessDenied;
 
 /// The state of one connection.
 pub struct Channel {
@@ -81,12 +85,29 @@ impl Channel {
         !self.connection.connection().is_open()
     }
 
+    /// Refuses an unsigned call from outside the lists before it is looked at. The gate decides about all others.
+    fn refuse_stranger(&self, metadata: &Metadata) -> Result<(), Status> {
+        let (node, from) = (&self.node, self.link.peer());
+        if metadata.signature.is_some()
+            || node.live().access.mode == AccessMode::Enforce
+            || networks::allows(node, from.ip(), Standing::Client)
+        {
+            return Ok(());
+        }
+        let denied = networks::refusal(node, from.ip(), Standing::Client, &AccessDenied::NoUser);
+        let caller =
+            report::Caller { user: "", from, connection: None, client_id: Some(&metadata.client_id) };
+        report::record(node, &caller, vec![(None, denied.clone())]);
+        Err(Status::new(Code::Unauthorized, denied.to_string()))
+    }
+
     /// Identifies the caller of a call that names `resources`.
     fn caller<'a>(
         &self,
         metadata: Metadata,
         resources: impl IntoIterator<Item = &'a Resource>,
     ) -> Result<Caller, Status> {
+        self.refuse_stranger(&metadata)?;
         if Arc::strong_count(&self.long_calls) > 1 && !metadata.is_forwarded {
             self.is_direct.store(true, Ordering::Relaxed);
         }
@@ -102,7 +123,7 @@ impl Channel {
 
 impl Messaging for Channel {
     fn is_stranger(&self, metadata: &Metadata) -> bool {
-        self.node.live().access.mode == AccessMode::Enforce
+        needs_credentials(&self.node, self.link.peer().ip())
             && authenticate_call(&self.node, metadata).is_err()
     }
 
@@ -188,7 +209,8 @@ impl Messaging for Channel {
             let topic = request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref());
             let caller = self.caller(metadata, request.group.iter().chain(topic))?;
             let _open = Arc::clone(&self.long_calls);
-            route::share_subscription(&caller, names::group(request.group.as_ref())?, names::topic(topic)?);
+            let topic = names::topic(topic)?;
+            route::share_subscription(&caller, names::group(request.group.as_ref())?, topic);
             self.members.update_filter(&caller, &mut request);
             self.members.record_receive(&caller, &request)?;
             let subscribed_at = self.members.subscribed_at(&caller, &request);

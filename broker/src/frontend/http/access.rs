@@ -1,4 +1,4 @@
-//! The `/access` endpoints, and authorization for endpoints that change state.
+//! The `/access` endpoints, and the authorization of HTTP requests.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,13 +6,15 @@ use std::sync::Arc;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use protocol::signature::{Credentials, HttpProof};
 use serde_json::json;
+use settings::Standing;
 use tracing::info;
 use web::views::Access;
 
 use crate::access::authorize::{authorize, enabled_user, printable};
+use crate::access::networks;
 use crate::access::report::{self, Caller};
 use crate::config::{AccessMode, HttpAccess};
 use crate::node::Node;
@@ -39,7 +41,7 @@ pub async fn clear(State(node): State<Arc<Node>>) -> Response {
     web::json(StatusCode::OK, &json!({"node": raft::node_name(node.group.node_id())}))
 }
 
-/// Why a state change was refused.
+/// Why a request was refused.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ChangeError {
     #[error(
@@ -51,36 +53,101 @@ pub(super) enum ChangeError {
     Denied(AccessDenied),
 }
 
-/// Middleware that authorizes a state change according to `httpAccess`, and writes it to the audit log.
-pub async fn require_permission(
+/// The reads that need more than a client's standing: they name users, or read the whole log.
+const ADMIN_READS: [&str; 2] = ["/access", "/debug/digest"];
+
+/// The middleware of every route that does not opt out. It writes each change to the audit log.
+pub async fn guard(
     State(node): State<Arc<Node>>,
-    ConnectInfo(caller): ConnectInfo<web::Caller>,
+    ConnectInfo(from): ConnectInfo<web::Caller>,
     request: Request,
     next: Next,
 ) -> Response {
-    let (name, user) = authenticate(&node, caller, &request);
-    let caller = Caller { user: &name, from: caller.addr, connection: None, client_id: None };
-    run_if_allowed(&node, mode_of(&node, caller.from), &caller, user, request, next).await
+    let ((name, mut user), path) = (authenticate(&node, from, &request), request.uri().path());
+    let caller = Caller { user: &name, from: from.addr, connection: None, client_id: None };
+    let decision = if request.method().is_safe() {
+        let standing = if ADMIN_READS.contains(&path) { Standing::Admin } else { Standing::Client };
+        authorize_read(&node, standing, &caller, user).map_err(ChangeError::Denied)
+    } else {
+        let mut mode = node.live().access.mode;
+        // A new member receives every message and password, so a group that has users admits only a super user. A node
+        // that is behind may not know the users yet.
+        if path == "/members" {
+            if !node.group.is_caught_up() || node.group.tables().users().next().is_some() {
+                mode = AccessMode::Enforce;
+            }
+            user = user.and_then(|user| {
+                if user.is_super { Ok(user) } else { Err(AccessDenied::NotSuperUser(user.name.clone())) }
+            });
+        }
+        let mode = mode_for(node.live().access.http, mode, is_loopback(from.addr));
+        authorize_change(&node, mode, &caller, user, &request.uri().to_string())
+    };
+    match decision {
+        Ok(()) => next.run(request).await,
+        Err(error) => error.into_response(),
+    }
 }
 
-/// Like [`require_permission`], for a change of members. A new member receives every message and password, so a
-/// group that has users admits only a super user, whatever its access mode.
-pub async fn require_permission_for_members(
+/// The console's middleware. A stranger gets as far as the sign-in page, if there is one.
+pub async fn admit_visitor(
     State(node): State<Arc<Node>>,
-    ConnectInfo(caller): ConnectInfo<web::Caller>,
+    ConnectInfo(from): ConnectInfo<web::Caller>,
     request: Request,
     next: Next,
 ) -> Response {
-    // A node that is behind may not know the users yet.
-    let may_have_users = !node.group.is_caught_up() || node.group.tables().users().next().is_some();
-    let group_mode = if may_have_users { AccessMode::Enforce } else { node.live().access.mode };
-    let mode = mode_for(node.live().access.http, group_mode, is_loopback(caller.addr));
-    let (name, user) = authenticate(&node, caller, &request);
-    let user = user.and_then(|user| {
-        if user.is_super { Ok(user) } else { Err(AccessDenied::NotSuperUser(user.name.clone())) }
+    let ip = from.addr.ip();
+    if node.live().access.mode != AccessMode::Off || networks::allows(&node, ip, Standing::Client) {
+        return next.run(request).await;
+    }
+    ChangeError::Denied(networks::refusal(&node, ip, Standing::Client, &AccessDenied::NoUser)).into_response()
+}
+
+impl IntoResponse for ChangeError {
+    fn into_response(self) -> Response {
+        let (status, advice) = match self {
+            Self::Behind(_) => (StatusCode::SERVICE_UNAVAILABLE, ""),
+            Self::Denied(AccessDenied::Address { .. }) => (StatusCode::FORBIDDEN, ""),
+            Self::Denied(_) => (
+                StatusCode::FORBIDDEN,
+                " This endpoint requires a user: use `curl -u`, or tools.yml for `trireme admin`",
+            ),
+        };
+        web::json(status, &json!({"error": format!("{self}{advice}")}))
+    }
+}
+
+/// The lists admit monitoring in every mode. What only admins may read follows the mode, as a change does.
+fn authorize_read(
+    node: &Node,
+    standing: Standing,
+    caller: &Caller<'_>,
+    user: Result<Arc<User>, AccessDenied>,
+) -> Result<(), AccessDenied> {
+    let ip = caller.from.ip();
+    let may_use_address = standing == Standing::Client || mode_of(node, caller.from) != AccessMode::Enforce;
+    // The console and `RELAY_HTTP_GET` read from the members on behalf of callers that they have checked.
+    let is_member =
+        networks::is_member(node, ip) && (standing == Standing::Client || !is_loopback(caller.from));
+    if is_member || (may_use_address && networks::allows(node, ip, standing)) {
+        if user.is_err() && !is_member {
+            node.services.addresses.record(ip, standing, node.now_ms());
+        }
+        return Ok(());
+    }
+    let checks_rules = node.live().access.checks_permissions;
+    let decision = user.and_then(|user| {
+        if checks_rules { authorize(&user, &on_cluster(node, &[Action::Get]), ip) } else { Ok(()) }
     });
-    let caller = Caller { user: &name, from: caller.addr, connection: None, client_id: None };
-    run_if_allowed(&node, mode, &caller, user, request, next).await
+    decision.map_err(|denied| {
+        let denied = if may_use_address { networks::refusal(node, ip, standing, &denied) } else { denied };
+        report::record(node, caller, vec![(None, denied.clone())]);
+        denied
+    })
+}
+
+fn on_cluster(node: &Node, actions: &'static [Action]) -> ResourceAccess {
+    ResourceAccess { actions, kind: ResourceKind::Cluster, name: Some(node.config.identity.cluster.clone()) }
 }
 
 /// Returns the user name that a request claims, and that user if the request proves it.
@@ -109,29 +176,6 @@ pub(super) fn authenticate(
     (proof.map(|proof| proof.access_key).unwrap_or_default(), user)
 }
 
-async fn run_if_allowed(
-    node: &Node,
-    mode: AccessMode,
-    caller: &Caller<'_>,
-    user: Result<Arc<User>, AccessDenied>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let path = request.uri().to_string();
-    match authorize_change(node, mode, caller, user, &path) {
-        Ok(()) => next.run(request).await,
-        Err(error @ ChangeError::Behind(_)) => {
-            web::json(StatusCode::SERVICE_UNAVAILABLE, &json!({"error": error.to_string()}))
-        }
-        Err(error @ ChangeError::Denied(_)) => {
-            let error = format!(
-                "{error} This endpoint requires a user: use `curl -u`, or tools.yml for `trireme admin`"
-            );
-            web::json(StatusCode::FORBIDDEN, &json!({"error": error}))
-        }
-    }
-}
-
 /// Authorizes `POST path` under `mode`, and writes it to the audit log. `user` is the outcome of
 /// authenticating the caller.
 pub(super) fn authorize_change(
@@ -141,6 +185,14 @@ pub(super) fn authorize_change(
     user: Result<Arc<User>, AccessDenied>,
     path: &str,
 ) -> Result<(), ChangeError> {
+    let (ip, access) = (caller.from.ip(), on_cluster(node, &[Action::Update]));
+    let (is_admin, decision) =
+        (networks::allows(node, ip, Standing::Admin), user.and_then(|user| authorize(&user, &access, ip)));
+    if let (Err(denied), false) = (&decision, is_admin || mode == AccessMode::Enforce) {
+        let denied = networks::refusal(node, ip, Standing::Admin, denied);
+        report::record(node, caller, vec![(None, denied.clone())]);
+        return Err(ChangeError::Denied(denied));
+    }
     // A lagging node may have missed a switch to enforcement, or a user being disabled. The exception is a
     // group with an unauthenticated peer port, which cannot enforce.
     if !is_loopback(caller.from)
@@ -149,14 +201,14 @@ pub(super) fn authorize_change(
     {
         return Err(ChangeError::Behind(reason));
     }
-    let cluster = Some(node.config.identity.cluster.clone());
-    let access = ResourceAccess { actions: &[Action::Update], kind: ResourceKind::Cluster, name: cluster };
-    let decision = user.and_then(|user| authorize(&user, &access, caller.from.ip()));
     if let (Err(denied), AccessMode::Observe | AccessMode::Enforce) = (&decision, mode) {
         report::record(node, caller, vec![(Some(access), denied.clone())]);
         if mode == AccessMode::Enforce {
             return Err(ChangeError::Denied(denied.clone()));
         }
+    }
+    if decision.is_err() {
+        node.services.addresses.record(ip, Standing::Admin, node.now_ms());
     }
     let user = decision.is_ok().then_some(caller.user);
     info!(target: "audit", user, client = %caller.from, request = printable(path), "asked for a change");

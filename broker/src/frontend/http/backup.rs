@@ -11,12 +11,14 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use serde_json::json;
+use settings::Standing;
 use tracing::info;
 
-use super::access::{authenticate, is_loopback};
+use super::access::{authenticate, mode_of};
+use crate::access::networks;
 use crate::access::report::{self, Caller};
 use crate::admin::backup::{self, Chunk, ServeError};
-use crate::config::HttpAccess;
+use crate::config::AccessMode;
 use crate::node::Node;
 use crate::node::services::access::denied::AccessDenied;
 
@@ -27,8 +29,8 @@ pub struct Admitted {
     addr: SocketAddr,
 }
 
-/// Middleware that admits a super user, or the node's own machine if the group has no users. The access mode
-/// does not relax this.
+/// Middleware that admits a super user, or an admin's address if the group has no users. The access mode does not relax
+/// this.
 pub async fn require_super_user(
     State(node): State<Arc<Node>>,
     ConnectInfo(caller): ConnectInfo<web::Caller>,
@@ -56,18 +58,17 @@ pub async fn require_super_user(
         format!(
             "refused: {denied} A backup requires a super user; put its accessKey and secretKey in tools.yml"
         )
-    } else if admits_without_users(node.live().access.http, caller.addr) {
-        return admit(request, None).await;
+    } else if !networks::allows(&node, caller.addr.ip(), Standing::Admin) {
+        format!(
+            "refused: {}",
+            networks::refusal(&node, caller.addr.ip(), Standing::Admin, &AccessDenied::NoUser)
+        )
+    } else if mode_of(&node, caller.addr) == AccessMode::Enforce {
+        "refused: httpAccess requires a user, and the group has none; create a super user".to_owned()
     } else {
-        "refused: the group has no users, so only the node's own machine may read a backup, with -a \
-         127.0.0.1:PORT and unless httpAccess is users; otherwise create a super user"
-            .to_owned()
+        return admit(request, None).await;
     };
     web::json(StatusCode::FORBIDDEN, &json!({"error": refusal}))
-}
-
-fn admits_without_users(access: HttpAccess, from: SocketAddr) -> bool {
-    is_loopback(from) && !matches!(access, HttpAccess::Users)
 }
 
 impl IntoResponse for ServeError {
@@ -177,20 +178,4 @@ pub async fn checkpoint(
 ) -> Result<Response, ServeError> {
     backup::check(&node, reader.group.as_deref())?;
     Ok(reader.send(&node, &from, backup::checkpoint(&node, query.index, query.at).await?))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn without_users_only_the_nodes_own_machine_is_admitted() {
-        let admits = |access| {
-            ["127.0.0.1:1", "[::ffff:127.0.0.1]:1", "192.0.2.1:1"]
-                .map(|from| admits_without_users(access, from.parse().unwrap()))
-        };
-        assert_eq!(admits(HttpAccess::Auto), [true, true, false]);
-        assert_eq!(admits(HttpAccess::Loopback), [true, true, false]);
-        assert_eq!(admits(HttpAccess::Users), [false; 3]);
-    }
 }

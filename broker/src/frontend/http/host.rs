@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use platform::{Connection, Listener, Net};
+use protocol::proof::RegisterSecret;
 use protocol::signature::{Credentials, HttpProof};
 use tls::{ClientSettings, TlsError};
 use tokio::sync::mpsc;
@@ -139,6 +140,10 @@ impl Host for NodeHost {
             io::Error::new(io::ErrorKind::ConnectionRefused, reason)
         })?;
         Ok(end(client, local, from))
+    }
+
+    fn register_secret(&self) -> Option<RegisterSecret> {
+        self.node.config.network.register_secret.clone()
     }
 
     fn net(&self) -> Arc<dyn Net> {

@@ -2,7 +2,7 @@
 //!
 //! `GET /leader` is linearizable: the node confirms leadership with a quorum after the request arrives.
 //! `/members` is answered by the leader. Every other endpoint reports the node's local state. To add an endpoint,
-//! write its handler in one of these modules and register it in [`serve`].
+//! write its handler in one of these modules and register it in [`serve`], where it is guarded unless it is listed as open.
 
 mod access;
 mod archive;
@@ -22,10 +22,12 @@ use std::io;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::middleware;
+use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
 use platform::watch;
+use settings::Endpoint;
 
+use crate::config::BrokerConfig;
 use crate::node::Node;
 
 /// Serves the API and the `console`'s routes on `listener` until `shutdown` becomes true.
@@ -38,47 +40,49 @@ pub async fn serve(
     console: Router,
     shutdown: watch::Receiver<bool>,
 ) -> io::Result<()> {
-    let mut names = vec![node.config.network.advertised_host.clone(), node.config.host_name().to_owned()];
-    names.extend_from_slice(&node.config.identity.http_names);
-    let names: web::AllowedHosts = Arc::new(names);
-    let origin_guard = middleware::from_fn_with_state(names, web::reject_cross_site);
-    let authorize = middleware::from_fn_with_state(Arc::clone(&node), access::require_permission);
-    let authorize_members =
-        middleware::from_fn_with_state(Arc::clone(&node), access::require_permission_for_members);
-    let mutations = Router::new()
-        .route("/leader/transfer", post(leader::transfer))
-        .route("/drain", post(leader::drain))
-        .route("/group/found", post(leader::bootstrap))
-        .route("/archive/abandon", post(archive::abandon))
-        .route("/access/clear", post(access::clear))
-        .route(web::log_filter::PATH, post(log_filter::change))
-        .route_layer(authorize)
-        .route("/members", post(members::change).route_layer(authorize_members))
-        .route_layer(origin_guard.clone());
+    let open = Router::new()
+        .route("/healthz", get(health::healthz))
+        .route("/readyz", get(health::readyz))
+        .route("/leader", get(leader::leader))
+        .route("/is-leader", get(health::is_leader));
     let backups = Router::new()
         .route("/backup", get(backup::status))
         .route("/backup/log", get(backup::log))
         .route("/backup/checkpoint", get(backup::checkpoint))
         .route("/backup/part", get(backup::part))
-        .route_layer(middleware::from_fn_with_state(Arc::clone(&node), backup::require_super_user))
-        .route_layer(origin_guard.clone());
+        .route_layer(from_fn_with_state(Arc::clone(&node), backup::require_super_user));
+    let console = console.route_layer(from_fn_with_state(Arc::clone(&node), access::admit_visitor));
+    let names = Arc::new(host_names(&node.config));
     let router = Router::new()
         .route("/", get(index::index))
-        .route("/leader", get(leader::leader))
         .route("/access", get(access::access))
-        .route("/status", get(status::status))
-        .route("/members", get(members::list))
-        .route("/healthz", get(health::healthz))
-        .route("/readyz", get(health::readyz))
-        .route("/is-leader", get(health::is_leader))
-        .route("/events", get(diagnostics::events))
-        .route("/rates", get(diagnostics::rates))
-        .route("/metrics", get(diagnostics::metrics))
+        .route("/access/clear", post(access::clear))
+        .route("/archive/abandon", post(archive::abandon))
         .route("/debug/digest", get(diagnostics::debug_digest))
-        .route(web::log_filter::PATH, get(log_filter::read))
-        .merge(mutations)
+        .route("/drain", post(leader::drain))
+        .route("/events", get(diagnostics::events))
+        .route("/group/found", post(leader::bootstrap))
+        .route("/leader/transfer", post(leader::transfer))
+        .route(web::log_filter::PATH, get(log_filter::read).post(log_filter::change))
+        .route("/members", get(members::list).post(members::change))
+        .route("/metrics", get(diagnostics::metrics))
+        .route("/rates", get(diagnostics::rates))
+        .route("/status", get(status::status))
+        .route_layer(from_fn_with_state(Arc::clone(&node), access::guard))
+        // The routes from here on have guards of their own.
         .merge(backups)
-        .with_state(node)
-        .merge(console.route_layer(origin_guard));
+        .with_state(Arc::clone(&node))
+        .merge(console)
+        .route_layer(from_fn_with_state(names, web::reject_cross_site))
+        .merge(open.with_state(node));
     web::serve(listener, router, shutdown).await
+}
+
+/// The names under which this node is reached.
+fn host_names(config: &BrokerConfig) -> Vec<String> {
+    let peer = config.quorum.members.get(&config.quorum.node_id).and_then(|addr| Endpoint::parse(addr));
+    let own = [config.network.advertised_host.clone(), config.host_name().to_owned()];
+    let mut names = [&own[..], &config.identity.http_names].concat();
+    names.extend(peer.map(|peer| peer.host).filter(|host| !names.contains(host)));
+    names
 }

@@ -3,17 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::ResponseCode as code;
+use protocol::{Command, ResponseCode as code};
 
 use super::host::ConsoleNet;
 use super::status::{build_status, of_peer};
 use crate::node::Node;
 use crate::request::{HandlerResult, Request, RequestError, success};
 
-/// These show the same to every caller. Others may trust this node's address.
+/// Others may trust this node's address with more than the caller may have.
 const PATHS: [&str; 7] = ["/status", "/leader", "/members", "/events", "/rates", "/metrics", "/access"];
 /// Less than the tools wait, so that they learn the cause.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2_100);
+
+/// Whether a client could get the path itself.
+pub fn is_for_clients(_: &Node, request: &Command) -> bool {
+    !request.ext.get("path").is_some_and(|path| path.starts_with("/access"))
+}
 
 /// Gets `path` from the member at `httpAddr`. Without that field, it returns the `/status` of the member named `node`, or
 /// else this node's.

@@ -36,6 +36,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use store::CommitlogOffset;
 
+use self::access::addresses::Addresses;
 use self::access::denial_log::DenialLog;
 use self::archiver::Archiver;
 use self::backups::Backups;
@@ -189,6 +190,8 @@ pub struct Services {
     pub user_changes: tokio::sync::Mutex<()>,
     /// Serializes resends of dead letters, so that each one sees the copies that the previous one made.
     pub resends: tokio::sync::Mutex<()>,
+    /// The addresses that need no credentials.
+    pub addresses: Addresses,
     /// Denied requests, for the access report.
     pub denials: Mutex<DenialLog>,
 }

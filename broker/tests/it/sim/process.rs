@@ -85,7 +85,7 @@ impl Brokers {
             (1..=NODE_COUNT.max(id)).map(|id| format!("n{}-{}", id - 1, peer_addr(id))).collect();
         let text = format!(
             "brokerClusterName=C\nbrokerName=broker-a\nbrokerIP1={ip}\nbindAddress={ip}\nlistenPort={PORT}\n\
-             httpPort=0\ntls.server.mode=disabled\nstorePathRootDir=/store\ncleanFileForciblyEnable=false\n\
+             adminNetworks=0.0.0.0/0\nhttpPort=0\ntls.server.mode=disabled\nstorePathRootDir=/store\ncleanFileForciblyEnable=false\n\
              enableDLegerCommitLog=true\ndLegerSelfId=n{self_id}\ndLegerPeers={peers}\njoinGroup={is_spare}\n\
              transactionTimeOut=700\ntransactionCheckInterval=500\ntransactionCheckMax=100000\n{extra}",
             extra = self.properties,

@@ -59,7 +59,7 @@ impl Browser {
         Self::from_ip(remote_ip(), http_addr)
     }
 
-    fn from_ip(ip: IpAddr, http_addr: &str) -> Self {
+    pub fn from_ip(ip: IpAddr, http_addr: &str) -> Self {
         Self { net: Arc::new(SourceNet(ip)), addr: http_addr.to_owned(), cookies: Mutex::default() }
     }
 

@@ -88,6 +88,10 @@ async fn a_visitor_has_the_permissions_of_their_user() {
     for mode in ["observe", "enforce"] {
         group.set_mode(mode).await;
         site.assert_hidden_from(&viewer).await;
+        for url in ["why?key=order1".to_owned(), format!("why?key=order1&topic={}", super::TOPIC)] {
+            root.get(&url).await.assert(200, super::UNIQUE_KEY);
+            assert!(!viewer.get(&url).await.contains(super::UNIQUE_KEY), "{mode}: {url}");
+        }
         assert_eq!(viewer.submit(&viewer.get("nodes/n1").await.form("do/drain")).await.status, 403, "{mode}");
     }
     site.assert_hidden_from(&stranger).await;

@@ -143,8 +143,16 @@ fn nodes_with(name: &str, identity: &Identity) -> ClusterOptions {
         .with("tls.server.keyPath", identity.key.display())
 }
 
-fn proxy_that_requires(app: &Identity) -> ClientProxyOptions {
+fn proxy_with(app: &Identity) -> ClientProxyOptions {
     ClientProxyOptions::default()
+        .with("tls.enable", true)
+        .with("tls.client.certPath", app.certificate.display())
+        .with("tls.client.keyPath", app.key.display())
+}
+
+fn proxy_that_requires(app: &Identity) -> ClientProxyOptions {
+    proxy_with(app)
+        .with("tls.server.mode", "enforcing")
         .with("tls.server.need.client.auth", "require")
         .with("tls.server.authClient", true)
         .with("tls.server.trustCertPath", app.certificate.display())
@@ -152,6 +160,9 @@ fn proxy_that_requires(app: &Identity) -> ClientProxyOptions {
 
 fn nodes_that_require(name: &str, node: &Identity, app: &Identity) -> ClusterOptions {
     nodes_with(name, node)
+        .with("tls.client.certPath", app.certificate.display())
+        .with("tls.client.keyPath", app.key.display())
+        .with("tls.server.mode", "enforcing")
         .with("tls.server.need.client.auth", "require")
         .with("tls.server.authClient", true)
         .with("tls.server.trustCertPath", app.certificate.display())
@@ -171,11 +182,18 @@ async fn check_required_certificates(binary: Option<PathBuf>) {
     test.connect_to_leader(&*tls_net(Some(&node), Some(&app))).await;
     test.group.cluster.finish().await.unwrap();
 
-    let terminating = ClientProxyOptions::default().with("grpcTerminateTls", true);
-    for (nodes, proxy, remedy) in [
-        (ClusterOptions::new("grpc-proxy-unchecked"), proxy_that_requires(&app), "set grpcTerminateTls=true"),
-        (nodes_that_require("grpc-proxy-bypass", &node, &app), terminating, "remove grpcTerminateTls"),
-    ] {
+    let mut cases = vec![(
+        ClusterOptions::new("grpc-proxy-unchecked"),
+        proxy_that_requires(&app),
+        "set grpcTerminateTls=true",
+    )];
+    // Only the last release requires certificates beside plaintext, over which a proxy without one finds its nodes.
+    cases.extend(binary.is_some().then(|| {
+        let nodes =
+            nodes_that_require("grpc-proxy-bypass", &node, &app).with("tls.server.mode", "permissive");
+        (nodes, ClientProxyOptions::default().with("grpcTerminateTls", true), "remove grpcTerminateTls")
+    }));
+    for (nodes, proxy, remedy) in cases {
         let test = start(nodes, proxy).await;
         test.wait_for_metric("nodes", 3).await;
         assert!(timeout(WAIT_TIMEOUT, tls_net(None, None).connect(&test.addr)).await.unwrap().is_err());
@@ -202,7 +220,6 @@ async fn a_proxy_that_terminates_tls_checks_certificates_and_refuses_open_calls(
     let [node, proxy, app] = ["node", "proxy", "app"].map(|name| self_signed(dir.path(), name).unwrap());
     let options = proxy_that_requires(&app)
         .with("grpcTerminateTls", true)
-        .with("tls.enable", true)
         .with("tls.server.certPath", proxy.certificate.display())
         .with("tls.server.keyPath", proxy.key.display());
     let test = Proxied::start(nodes_with("grpc-proxy-terminates", &node), options).await;
@@ -218,8 +235,12 @@ async fn a_proxy_that_terminates_tls_checks_certificates_and_refuses_open_calls(
 
 #[tokio::test]
 async fn a_connection_outlasts_a_change_of_leader_but_not_its_node() {
-    let nodes = ClusterOptions::new("grpc-proxy").with("trustedProxies", "127.0.0.1");
-    let test = Proxied::start(nodes, ClientProxyOptions::default().with("trustedProxies", "127.0.0.1")).await;
+    let clients = "local;192.0.2.7";
+    let nodes =
+        ClusterOptions::new("grpc-proxy").with("trustedProxies", "127.0.0.1").with("clientNetworks", clients);
+    let proxy =
+        ClientProxyOptions::default().with("trustedProxies", "127.0.0.1").with("clientNetworks", clients);
+    let test = Proxied::start(nodes, proxy).await;
     let (group, cluster) = (&test.group, &test.group.cluster);
     test.check_addresses().await;
     test.wait_for_metric("connections", 0).await;
@@ -260,4 +281,19 @@ async fn a_connection_outlasts_a_change_of_leader_but_not_its_node() {
     cluster.heal().await.unwrap();
     test.connect_to_leader(&TokioNet).await;
     test.group.verify().await;
+}
+
+#[tokio::test]
+async fn a_stranger_learns_why_the_proxy_refuses_it() {
+    let proxy = ClientProxyOptions::default().with("trustedProxies", "127.0.0.1");
+    let test = Proxied::start(ClusterOptions::new("grpc-proxy-stranger"), proxy).await;
+    let secure = tls::wrap_client(Arc::new(Balancer), &ClientSettings::default(), &Platform::os()).unwrap();
+    for net in [&Balancer, &*secure] {
+        let (mut connection, mut frames) = (net.connect(&test.addr).await.unwrap(), Vec::new());
+        connection.writer.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
+        // TLS reports the end without a notification as an error.
+        let _ = timeout(WAIT_TIMEOUT, connection.reader.read_to_end(&mut frames)).await.unwrap();
+        assert!(String::from_utf8_lossy(&frames).contains("192.0.2.7 is not in this proxy's clientNetworks"));
+    }
+    test.group.cluster.finish().await.unwrap();
 }

@@ -104,7 +104,8 @@ impl GrpcClient {
     pub async fn telemetry(&self, settings: Settings) -> Telemetry {
         let (sender, commands) = in_time("Telemetry", self.raw.bidirectional("Telemetry")).await.unwrap();
         let command = TelemetryCommand { status: None, command: Some(Command::Settings(settings)) };
-        sender.send(&command).await.unwrap();
+        // A refusal may end the call first.
+        let _ = sender.send(&command).await;
         Telemetry { sender, commands }
     }
 }

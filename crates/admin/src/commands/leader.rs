@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::client::protocol::signature::HttpProof;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use platform::Net;
 use serde_json::json;
@@ -318,14 +317,7 @@ pub(super) async fn post(
     path: &str,
     timeout: Duration,
 ) -> Result<HttpResponse, HttpError> {
-    let net = context.config().platform.net;
-    match context.credentials() {
-        None => client::post(&*net, addr, path, timeout).await,
-        Some(user) => {
-            let signature = HttpProof::new(&user, "POST", path, context.now_ms() as u64).to_string();
-            client::post_authorized(&*net, addr, path, &signature, timeout).await
-        }
-    }
+    client::post(&*context.config().platform.net, addr, path, timeout).await
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
 //! A `trireme proxy` process between clients and a cluster.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use platform::{Disk, OsDisk, PortBlock, TokioNet};
+use platform::{Disk, Net, OsDisk, PortBlock};
 use rustix::process::Signal;
 
 use super::config::{GROUP_NAME, own_host, properties_text};
@@ -59,6 +60,7 @@ pub struct ClientProxy {
     binary: PathBuf,
     host: String,
     ports: PortBlock,
+    net: Arc<dyn Net>,
     groups: Vec<String>,
 }
 
@@ -88,6 +90,7 @@ impl Cluster {
             binary: binary.unwrap_or_else(|| self.binary.clone()),
             host: own_host(self.hosts.as_ref()),
             ports: PortBlock::claim()?,
+            net: super::config::net_for(&properties)?,
             groups,
         };
         let group_ports: Vec<String> =
@@ -95,6 +98,7 @@ impl Cluster {
         let defaults = [
             ("namesrvAddr", self.namesrv_addr()),
             ("bindAddress", proxy.host.clone()),
+            ("clientNetworks", "local".to_owned()),
             ("listenPort", proxy.ports.port(NAMESRV_PORT).to_string()),
             ("httpPort", proxy.ports.port(HTTP_PORT).to_string()),
             ("groupPorts", group_ports.join(";")),
@@ -206,7 +210,7 @@ impl ClientProxy {
     /// # Errors
     /// If there is no response, or its status is not 200.
     pub async fn get(&self, path: &str) -> Result<String> {
-        let response = web::client::get(&TokioNet, &self.http_addr(), path, HTTP_TIMEOUT).await?;
+        let response = web::client::get(&*self.net, &self.http_addr(), path, HTTP_TIMEOUT).await?;
         let body = String::from_utf8_lossy(&response.body).into_owned();
         ensure!(response.is_ok(), "GET {path}: {} {body}", response.status);
         Ok(body)

@@ -3,8 +3,9 @@
 use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use platform::{BLOCK_PORTS, PortBlock};
+use platform::{BLOCK_PORTS, Net, Platform, PortBlock, TokioNet};
 
 use crate::hosts::Hosts;
 use crate::rig::StoreDisk;
@@ -14,6 +15,8 @@ use crate::view::node_name;
 pub const CLUSTER_NAME: &str = "RaftCluster";
 /// The `brokerName` of every test cluster.
 pub const GROUP_NAME: &str = "RaftNode00";
+/// Who may use a cluster whose nodes are in network namespaces. No other machine has a route to them.
+const NAMESPACE_NETWORK: &str = "local;198.18.0.0/15";
 
 /// The configuration of a [`Cluster`](super::Cluster).
 #[derive(Clone, Debug)]
@@ -117,6 +120,18 @@ pub(super) fn link_port(nodes: usize, from: usize, to: usize) -> u16 {
     FIRST_LINK_PORT + (from * nodes + to) as u16
 }
 
+/// The network on which a server with these properties is reached: TLS if it enforces that, with its own client certificate.
+pub(super) fn net_for(properties: &[(String, String)]) -> Result<Arc<dyn Net>, tls::TlsError> {
+    let value = |name: &str| properties.iter().rfind(|(key, _)| key == name).map(|(_, value)| value.as_str());
+    if value("tls.server.mode") != Some("enforcing") {
+        return Ok(Arc::new(TokioNet));
+    }
+    let files = value("tls.client.certPath").zip(value("tls.client.keyPath"));
+    let identity =
+        files.map(|(certificate, key)| tls::Identity { certificate: certificate.into(), key: key.into() });
+    tls::wrap_client(Arc::new(TokioNet), &tls::ClientSettings { trust: None, identity }, &Platform::os())
+}
+
 /// The IP address of a node.
 pub(super) fn host(hosts: Option<&Hosts>, id: usize) -> String {
     hosts.map_or_else(|| "127.0.0.1".to_owned(), |hosts| hosts.addr(id))
@@ -135,12 +150,14 @@ pub(super) fn properties_text(properties: &[(String, String)]) -> String {
 }
 
 pub(super) fn namesrv_properties(dir: &Path, ports: &PortBlock, hosts: Option<&Hosts>) -> String {
-    properties_text(&[
-        ("bindAddress".to_owned(), own_host(hosts)),
-        ("listenPort".to_owned(), ports.port(NAMESRV_PORT).to_string()),
-        ("httpPort".to_owned(), ports.port(NAMESRV_HTTP_PORT).to_string()),
-        ("kvConfigPath".to_owned(), dir.join("namesrv").join("kvConfig.json").display().to_string()),
-    ])
+    let access = hosts.map(|_| format!("adminNetworks = {NAMESPACE_NETWORK}\n"));
+    access.unwrap_or_default()
+        + &properties_text(&[
+            ("bindAddress".to_owned(), own_host(hosts)),
+            ("listenPort".to_owned(), ports.port(NAMESRV_PORT).to_string()),
+            ("httpPort".to_owned(), ports.port(NAMESRV_HTTP_PORT).to_string()),
+            ("kvConfigPath".to_owned(), dir.join("namesrv").join("kvConfig.json").display().to_string()),
+        ])
 }
 
 /// Ports for the machines that are added after the start.
@@ -225,7 +242,14 @@ pub(super) fn node_properties(
         ("mappedFileSizeCommitLog", (64 << 20).to_string()),
     ];
     let join = node.joins.then(|| ("joinGroup", "true".to_owned()));
-    let defaults = defaults.into_iter().chain(join).map(|(name, value)| (name.to_owned(), value));
+    let access = [
+        ("clientNetworks", NAMESPACE_NETWORK),
+        ("adminNetworks", NAMESPACE_NETWORK),
+        ("peerSecret", "three banks of oars"),
+    ];
+    let access = access.into_iter().filter(|_| hosts.is_some()).map(|(name, value)| (name, value.to_owned()));
+    let defaults =
+        defaults.into_iter().chain(access).chain(join).map(|(name, value)| (name.to_owned(), value));
     properties_text(&defaults.chain(options.properties.iter().cloned()).collect::<Vec<_>>())
 }
 

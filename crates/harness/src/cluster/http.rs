@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use platform::{Net, TokioNet};
+use platform::Net;
 use protocol::signature::HttpProof;
 use serde_json::Value;
 use web::client;
@@ -55,7 +55,7 @@ impl Cluster {
     /// # Errors
     /// If the request fails, or the response is not a status.
     pub async fn status(&self, id: usize) -> Result<Status, ViewError> {
-        Status::fetch(&TokioNet, &self.http_addr(id), REQUEST_TIMEOUT).await
+        Status::fetch(&*self.net, &self.http_addr(id), REQUEST_TIMEOUT).await
     }
 
     /// The leader according to a node.
@@ -63,7 +63,7 @@ impl Cluster {
     /// # Errors
     /// If the request fails, or no quorum confirms the leader.
     pub async fn query_leader(&self, id: usize, consistency: Consistency) -> Result<Leader, ViewError> {
-        Leader::fetch(&TokioNet, &self.http_addr(id), consistency, REQUEST_TIMEOUT).await
+        Leader::fetch(&*self.net, &self.http_addr(id), consistency, REQUEST_TIMEOUT).await
     }
 
     /// Transfers leadership, as an operator would.
@@ -80,7 +80,7 @@ impl Cluster {
     /// If the node rejects the request.
     pub async fn drain(&self, id: usize, drains: bool) -> Result<()> {
         let path = if drains { "/drain" } else { "/drain?off=true" };
-        let response = client::post(&TokioNet, &self.http_addr(id), path, REQUEST_TIMEOUT).await?;
+        let response = client::post(&*self.net, &self.http_addr(id), path, REQUEST_TIMEOUT).await?;
         ensure!(response.is_ok(), "drain of {}: {} {}", node_name(id), response.status, response.json());
         Ok(())
     }
@@ -91,7 +91,7 @@ impl Cluster {
     /// If the node does not have that range.
     pub async fn digest(&self, id: usize, from: u64, upto: u64) -> Result<Value> {
         let path = format!("/debug/digest?from={from}&upto={upto}");
-        let response = client::get(&TokioNet, &self.http_addr(id), &path, Duration::from_secs(30)).await?;
+        let response = client::get(&*self.net, &self.http_addr(id), &path, Duration::from_secs(30)).await?;
         ensure!(response.is_ok(), "digest of {}: {} {}", node_name(id), response.status, response.json());
         Ok(response.json())
     }

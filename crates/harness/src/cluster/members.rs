@@ -110,6 +110,17 @@ impl Cluster {
         self.start_node(id).await
     }
 
+    /// Like [`Self::restart_with`], for the name server.
+    ///
+    /// # Errors
+    /// If it cannot be killed or started.
+    pub async fn restart_namesrv_with(&self, lines: &str) -> Result<()> {
+        self.kill_namesrv().await?;
+        let path = &self.namesrv.config;
+        files::write(path, &format!("{}{lines}\n", files::read(path)?))?;
+        self.start_namesrv().await
+    }
+
     /// `host:port` where the node listens for its peers.
     pub fn raft_addr(&self, id: usize) -> String {
         self.node_addr(id, Port::Raft)

@@ -1,6 +1,7 @@
 //! Request and response codes by name, as of release 5.3.3. Source: Java's `RequestCode` and `ResponseCode`.
 
 pub mod dry_run;
+pub mod namesrv;
 pub mod request;
 pub mod response;
 mod table;

@@ -29,6 +29,10 @@ pub const GENERATED_NAMES: &str = "generatedNames";
 /// A field beside [`WatchResponse`]: whether TLS clients need a certificate. Absent from older builds.
 pub const REQUIRES_CERTIFICATE: &str = "requiresCertificate";
 
+/// A field beside [`OpenRequest`] or [`WatchRequest`]: the connection has the client's address, and the proxy lets that
+/// client administer. After either request without it, the connection is never an admin's by its address.
+pub const MAY_ADMINISTER: &str = "mayAdminister";
+
 /// A node holds a [`WATCH_LEADER`] request for at most this long.
 pub const WATCH_HOLD_MS: u64 = 500;
 

@@ -3,17 +3,12 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use settings::Reader;
 
 /// The addresses from which a PROXY header is accepted. Empty by default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TrustedProxies(Vec<Cidr>);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Cidr {
-    ip: IpAddr,
-    prefix_bits: u32,
-}
+pub struct TrustedProxies(Vec<IpNet>);
 
 impl TrustedProxies {
     /// Reads `trustedProxies`.
@@ -25,44 +20,19 @@ impl TrustedProxies {
     /// Parses addresses and CIDR ranges, separated by `;` or `,`.
     pub fn parse(text: &str) -> Option<Self> {
         let items = text.split([';', ',']).map(str::trim).filter(|item| !item.is_empty());
-        items.map(Cidr::parse).collect::<Option<_>>().map(Self)
+        items.map(settings::parse_range).collect::<Option<_>>().map(Self)
     }
 
     /// Whether `ip` is listed.
     pub fn contains(&self, ip: IpAddr) -> bool {
-        self.0.iter().any(|range| range.contains(ip.to_canonical()))
+        self.0.iter().any(|range| range.contains(&ip.to_canonical()))
     }
 }
 
 impl fmt::Display for TrustedProxies {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ranges: Vec<_> =
-            self.0.iter().map(|range| format!("{}/{}", range.ip, range.prefix_bits)).collect();
+        let ranges: Vec<_> = self.0.iter().map(ToString::to_string).collect();
         f.write_str(&ranges.join(";"))
-    }
-}
-
-impl Cidr {
-    fn parse(text: &str) -> Option<Self> {
-        let (ip, prefix) = text.split_once('/').map_or((text, None), |(ip, prefix)| (ip, Some(prefix)));
-        let ip: IpAddr = ip.parse().ok()?;
-        let width: u32 = if ip.is_ipv4() { 32 } else { 128 };
-        let prefix_bits =
-            prefix.map_or(Some(width), |bits| bits.parse().ok().filter(|bits| *bits <= width))?;
-        // Peers with an IPv4-mapped address appear as IPv4.
-        if ip.to_canonical() != ip {
-            return Some(Self { ip: ip.to_canonical(), prefix_bits: prefix_bits.checked_sub(96)? });
-        }
-        Some(Self { ip, prefix_bits })
-    }
-
-    fn contains(&self, ip: IpAddr) -> bool {
-        let common_bits = match (self.ip, ip) {
-            (IpAddr::V4(ours), IpAddr::V4(theirs)) => (ours.to_bits() ^ theirs.to_bits()).leading_zeros(),
-            (IpAddr::V6(ours), IpAddr::V6(theirs)) => (ours.to_bits() ^ theirs.to_bits()).leading_zeros(),
-            _ => return false,
-        };
-        common_bits >= self.prefix_bits
     }
 }
 

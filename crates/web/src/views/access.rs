@@ -31,6 +31,20 @@ pub struct Access {
     pub certificate_ends_ms: Option<u64>,
     /// The 2,000 most recent denials.
     pub denials: Vec<Denial>,
+    /// The addresses that were served without credentials.
+    pub anonymous: Vec<Anonymous>,
+}
+
+/// An address that was served without credentials.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Anonymous {
+    /// The IP address.
+    pub addr: String,
+    /// Whether it did something that needs `adminNetworks`.
+    pub is_admin: bool,
+    /// The time of its last request, in milliseconds since the epoch.
+    pub last_ms: u64,
 }
 
 /// A kind of request that was denied to one client, or would have been.

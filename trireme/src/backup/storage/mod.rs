@@ -67,6 +67,10 @@ pub(super) fn parse_url(text: &str) -> anyhow::Result<Location> {
 }
 
 impl StorageArgs {
+    pub fn has_key(&self) -> bool {
+        self.key_file.is_some()
+    }
+
     /// Fails if the place cannot be read, or the key does not fit. Writes nothing.
     pub fn open(&self) -> anyhow::Result<Storage> {
         let key = self.key_file.as_deref().map(Key::read).transpose()?;

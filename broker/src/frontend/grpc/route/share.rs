@@ -14,7 +14,7 @@ use tracing::debug;
 use super::groups::{own_addresses, without_own_addresses};
 use super::name_server;
 use crate::access::authorize::authenticate_call;
-use crate::config::AccessMode;
+use crate::access::networks::needs_credentials;
 use crate::frontend::grpc::caller::Caller;
 use crate::frontend::grpc::receive::notification;
 use crate::node::services::route_cache::GroupRoute;
@@ -26,7 +26,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Shares the subscription of a receiving consumer in the background, if that is due.
 pub fn share_subscription(caller: &Caller, group: &str, topic: &str) {
     let (node, user) = (&caller.node, caller.user());
-    let is_stranger = user.is_none() && node.live().access.mode == AccessMode::Enforce;
+    let is_stranger = user.is_none() && needs_credentials(node, caller.connection.connection().peer().ip());
     if is_stranger || node.group.tables().topic(topic).is_none() {
         return;
     }
@@ -84,6 +84,9 @@ async fn inform(caller: &Caller, subscription: &Subscription, other: &GroupRoute
     let response = node.client.call(addr, request, RESPONSE_TIMEOUT).await;
     let response =
         response.inspect_err(|error| debug!(addr, %error, "failed to share a subscription")).ok()?;
-    matches!(response.code, ResponseCode::SUCCESS | ResponseCode::NO_PERMISSION)
+    // The consumer may be admitted where this node is not, and a restart of the other group can change that.
+    let is_final =
+        !response.remark.as_deref().is_some_and(|remark| remark.contains(settings::CLIENT_NETWORKS));
+    (is_final && matches!(response.code, ResponseCode::SUCCESS | ResponseCode::NO_PERMISSION))
         .then(|| other.queues.broker_name.clone())
 }

@@ -43,7 +43,8 @@ impl DenialLog {
         if self.logged.is_empty() || now.saturating_sub(self.logged_since) >= LOG_INTERVAL {
             (self.logged, self.logged_since) = (BTreeSet::new(), now);
         }
-        self.logged.len() < LOG_LINES_MAX && self.logged.insert((user.to_owned(), reason(denied)))
+        let who = if let AccessDenied::Address { text, .. } = denied { text } else { user };
+        self.logged.len() < LOG_LINES_MAX && self.logged.insert((who.to_owned(), reason(denied)))
     }
 
     /// Makes room for another row.
@@ -59,6 +60,7 @@ impl DenialLog {
 fn reason(denied: &AccessDenied) -> &'static str {
     match denied {
         AccessDenied::NoUser => "no user",
+        AccessDenied::Address { .. } => "address",
         AccessDenied::UnknownUser(_) => "unknown",
         AccessDenied::DisabledUser(_) => "disabled",
         AccessDenied::BadSignature | AccessDenied::ClockSkew { .. } | AccessDenied::CleartextPassword => {

@@ -73,6 +73,9 @@ pub enum AccessDenied {
     CleartextPassword,
     #[error("User:{0} is not a super user.")]
     NotSuperUser(String),
+    /// The text names the remedy. `is_client` says that the caller may still do what applications do.
+    #[error("{text}.")]
+    Address { text: String, is_client: bool },
     #[error("authorization context is empty.")]
     NoResource,
     #[error("parse authorization context error.")]
@@ -83,7 +86,12 @@ pub enum AccessDenied {
 
 impl From<AccessDenied> for Rejection {
     fn from(denied: AccessDenied) -> Self {
-        let is_by_rules = matches!(denied, AccessDenied::Rules { .. } | AccessDenied::NotSuperUser(_));
+        let is_by_rules = matches!(
+            denied,
+            AccessDenied::Rules { .. }
+                | AccessDenied::NotSuperUser(_)
+                | AccessDenied::Address { is_client: true, .. }
+        );
         let reason = if is_by_rules { Reason::DeniedByRules } else { Reason::Unauthenticated };
         Self::new(code::NO_PERMISSION, denied.to_string()).because(reason)
     }

@@ -1,4 +1,5 @@
 //! State of access control.
 
+pub mod addresses;
 pub mod denial_log;
 pub mod denied;

@@ -78,19 +78,25 @@ impl AdminCommand for AccessReport {
                 json!(denial.reason),
             ]);
         }
-        let heading = Report::Done(status.summary());
+        let mut anonymous = Table::new(&[("addr", "Address"), ("needs", "Needs"), ("last", "Last")]);
+        for (addr, (is_admin, last_ms)) in &status.anonymous {
+            let list = if *is_admin { settings::ADMIN_NETWORKS } else { settings::CLIENT_NETWORKS };
+            anonymous.push(vec![json!(addr), json!(list), json!(time::format(*last_ms as i64))]);
+        }
         let summary = json!({
             "modes": status.modes,
             "refused": status.denied(),
             "clients": status.clients.len(),
             "denials": table.to_value(),
+            "withoutCredentials": anonymous.to_value(),
         });
-        let report = if status.denials.is_empty() {
-            heading
-        } else {
-            Report::Sections(vec![("", heading), ("", Report::Table(table))])
-        };
-        Ok(Report::WithJson(Box::new(report), summary))
+        let mut sections = vec![("", Report::Done(status.summary()))];
+        sections.extend((!status.denials.is_empty()).then_some(("", Report::Table(table))));
+        sections.extend(
+            (!status.anonymous.is_empty())
+                .then_some(("Served without credentials", Report::Table(anonymous))),
+        );
+        Ok(Report::WithJson(Box::new(Report::Sections(sections)), summary))
     }
 }
 
@@ -130,6 +136,8 @@ pub(super) struct AccessStatus {
     certificate_expires_at_ms: Option<u64>,
     clients: BTreeSet<String>,
     pub(super) denials: Vec<Denial>,
+    /// By address that was served without credentials: whether it administered, and when it was last seen.
+    anonymous: BTreeMap<String, (bool, u64)>,
 }
 
 impl AccessStatus {
@@ -150,6 +158,7 @@ impl AccessStatus {
             certificate_expires_at_ms: None,
             clients: BTreeSet::new(),
             denials: Vec::new(),
+            anonymous: BTreeMap::new(),
         };
         for (addr, _, response) in responses.await {
             let access = response.map_err(|error| error.context(format!("failed to query {addr}")))?;
@@ -160,6 +169,10 @@ impl AccessStatus {
             status.certificate_expires_at_ms =
                 status.certificate_expires_at_ms.into_iter().chain(access.certificate_ends_ms).min();
             status.clients.extend(access.clients);
+            for caller in access.anonymous.into_iter().filter(|caller| caller.last_ms >= since_ms) {
+                let (is_admin, last_ms) = status.anonymous.entry(caller.addr).or_default();
+                (*is_admin, *last_ms) = (*is_admin || caller.is_admin, caller.last_ms.max(*last_ms));
+            }
             status.denials.extend(access.denials.into_iter().filter(|denial| denial.last_ms >= since_ms));
         }
         status.denials = Denial::merge(status.denials);

@@ -23,14 +23,15 @@ pub async fn page(cx: &Context) -> Result<Page, PageError> {
     let (lang, param) = (cx.lang, |name| cx.param(name).map(str::to_owned));
     let request =
         WhyRequest { id: param("id"), key: param("key"), topic: param("topic"), group: param("group") };
-    if request.key.is_some() && cx.user().is_none() {
-        // Even a hit reveals a key. With a user, the broker leaves out what they may not read.
+    // Even a hit reveals a key.
+    if request.key.is_some() && (cx.user().is_none() || request.topic.is_some()) {
         cx.may_read(request.topic.as_deref().unwrap_or_default())?;
     }
     let mut status = StatusCode::OK;
     let result = match request.subject() {
         Ok(_) => {
-            let response = cx.admin().why_at(NODE, &request).await?;
+            let mut response = cx.admin().why_at(NODE, &request).await?;
+            response.messages.retain(|message| request.key.is_none() || cx.may_read(&message.topic).is_ok());
             results(cx, &request, &response, &Extras::collect(cx, &response).await)
         }
         Err(_) if request.id.is_none() && request.key.is_none() => introduction(cx),
