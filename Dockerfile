@@ -20,9 +20,11 @@ LABEL org.opencontainers.image.title="Trireme" \
 COPY --from=staged /system /
 # Group 0 can write the data directory, for platforms that assign an arbitrary user id.
 COPY --from=staged --chown=3000:0 /data /var/lib
+# Development setups admit the container's network, and the address from which Docker Desktop forwards published ports.
 ENV PATH=/usr/bin \
     HOME=/var/lib/trireme \
-    TRIREME_ADVERTISE=127.0.0.1
+    TRIREME_ADVERTISE=127.0.0.1 \
+    TRIREME_NETWORKS="local;subnet;192.168.65.1"
 # Numeric, so that Kubernetes can verify runAsNonRoot. RocketMQ's image uses the same id.
 USER 3000:3000
 WORKDIR /var/lib/trireme

@@ -66,7 +66,8 @@ class ChartTest(unittest.TestCase):
         self.assertIn("trireme-broker-a.defaults.svc.cluster.local:8081", notes)
         self.assertIn("upgrade hold", notes)
         self.wait_for_pods(namespace, 5)
-        self.assertEqual(sorted(namespace.all("persistentvolumeclaims")), [f"data-trireme-broker-a-{index}" for index in range(3)])
+        self.assertEqual(sorted(namespace.all("persistentvolumeclaims")),
+                         [f"data-trireme-{name}-{index}" for name, count in (("broker-a", 3), ("namesrv", 2)) for index in range(count)])
         self.assertEqual(self.segment_mib(namespace), 1024)
 
         def machines(namespace, component):
@@ -91,7 +92,7 @@ class ChartTest(unittest.TestCase):
         for rule in ("required", "preferred"):
             single.deploy({"antiAffinity": rule, "broker": {"nodeSelector": {"kubernetes.io/hostname": MACHINES[0]}}}, release=rule)
         wait_for("all relaxed nodes to be scheduled", lambda: machines(single, "preferred-trireme-broker") == [MACHINES[0]] * 3, TIMEOUT_S)
-        self.assertEqual(machines(single, "required-trireme-broker"), [MACHINES[0], "pending", "pending"])
+        wait_for("one strict node", lambda: machines(single, "required-trireme-broker") == [MACHINES[0], "pending", "pending"], TIMEOUT_S)
 
     def test_five_replicas_need_five_machines_and_share_one_disruption_budget(self):
         namespace = self.namespace("five")
@@ -159,7 +160,10 @@ class ChartTest(unittest.TestCase):
             ({"proxy": {"enabled": True, "advertiseHost": "mq", "firstGrpcPort": 10911}}, "proxy.firstGrpcPort"),
             ({"broker": {"properties": {"grpcServerPort": 9000}}}, "must be 8081"),
             ({"tls": {"mode": "enforcing"}}, "tls.secretName"),
-            ({"backup": {"enabled": True}}, "auth.enabled"),
+            ({"backup": {"enabled": True, "url": "s3://bucket"}}, "backup.keySecret"),
+            ({"proxy": {"enabled": True, "advertiseHost": "mq", "service": {"type": "LoadBalancer"}}}, "proxy.clientNetworks"),
+            ({"proxy": {"enabled": True, "advertiseHost": "mq", "service": {"type": "NodePort"}},
+              "auth": {"enabled": True, "mode": "observe"}}, "proxy.clientNetworks"),
             ({"backup": {"url": "s3://key:secret@bucket"}}, "url"),
             ({"broker": {"updateStrategy": {"rollingUpdate": {"maxUnavailable": 2}}}}, "maxUnavailable"),
         ]:
@@ -194,10 +198,12 @@ class ChartTest(unittest.TestCase):
             self.assertEqual(namespace.get("statefulsets", "trireme-broker-a")["spec"]["updateStrategy"], strategy or default)
 
     def test_the_values_of_the_first_chart_can_be_reused(self):
-        run("helm", "template", CHART, "--values", values_file({"backup": None, "upgradeCheck": None, "broker": {"updateStrategy": None}}))
+        run("helm", "template", CHART, "--values", values_file({"backup": None, "upgradeCheck": None, "networkPolicy": None,
+                                                                "broker": {"updateStrategy": None}}))
 
     def test_name_servers_can_get_volumes_later(self):
         namespace = self.namespace("forgetful")
+        namespace.deploy({"nameServer": {"storage": {"size": "none"}}})
         self.assertIn("wipeWritePerm", namespace.deploy({}))
         self.wait_for_pods(namespace, 5)
         namespace.kubectl("delete", "statefulset", "trireme-namesrv", "--cascade=orphan")
@@ -205,6 +211,26 @@ class ChartTest(unittest.TestCase):
         for name in ("trireme-namesrv-0", "trireme-namesrv-1"):
             namespace.kubectl("delete", "pod", name, "--force")
             wait_for(f"a volume in {name}", lambda name=name: f"data-{name}" in str(namespace.get("pods", name)["spec"]), TIMEOUT_S)
+
+    def test_a_policy_admits_the_namespace_and_is_never_added_unasked(self):
+        namespace, shop = self.namespace("policy"), {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "shop"}}}
+
+        def rules():
+            return {name: policy["spec"]["ingress"] for name, policy in namespace.all("networkpolicies").items()}
+
+        for _ in ("install", "upgrade"):
+            namespace.deploy({})
+            self.assertEqual(rules(), {"trireme": [{"from": [{"podSelector": {}}]}]})
+        namespace.deploy({"networkPolicy": {"enabled": False}})
+        self.assertEqual(rules(), {})
+        with self.assertRaisesRegex(RuntimeError, "networkPolicy.from"):
+            namespace.deploy({"antiAffinity": "preferred"})
+        proxy = {"enabled": True, "advertiseHost": "mq", "clientNetworks": ["10.20.0.0/16"], "service": {"type": "LoadBalancer"}}
+        namespace.deploy({"networkPolicy": {"enabled": True, "from": [shop]}, "proxy": proxy})
+        self.assertEqual(rules()["trireme"], [{"from": [{"podSelector": {}}, shop]}])
+        self.assertEqual({port["port"] for port in rules()["trireme-proxy"][0]["ports"]}, {9876, 10909, 10911, 8081})
+        self.assertIn("clientNetworks = 10.20.0.0/16\n", namespace.get("configmaps", "trireme-proxy")["data"]["proxy.conf"])
+        self.assertEqual(namespace.get("services", "trireme-proxy")["spec"]["externalTrafficPolicy"], "Local")
 
     def test_a_build_number_is_a_valid_image_tag(self):
         self.assertIn('"trireme:20261226"', run("helm", "template", CHART, "--values", values_file({"image": {"tag": 20261226}})))
@@ -237,7 +263,8 @@ class ChartTest(unittest.TestCase):
         directory = scratch("properties")
         (directory / "secret").write_text("three banks of oars")
         (directory / "broker.conf").write_text(namespace.get("configmaps", "trireme-a")["data"]["broker-1.conf"])
-        listing = run(trireme(), "broker", "-c", directory / "broker.conf", "-p",
+        (directory / "admin.json").write_text('{"username": "admin", "password": "oars"}')
+        listing = run(trireme(), "broker", "-c", directory / "broker.conf", "-p", f"--set=initAuthenticationUserFile={directory}/admin.json",
                       *(f"--set={name}SecretFile={directory}/secret" for name in ("peer", "register")))
         effective = dict(line.split("=", 1) for line in listing.splitlines() if "=" in line)
         expected = {"busyBytesPerCore": "134217728", "traceOn": "false", "fileReservedTime": "0", "deleteWhen": "04",

@@ -236,7 +236,14 @@ class PodTest(unittest.TestCase):
             self.assertIn("new", self.admin("getBrokerConfig", "-b", f"{pod.host.address}:10911", "-k", "regionId"))
             self.assertIn("+08:00", self.http(pod.host.address, "/events?limit=1"))
             self.assertTrue([json.loads(line) for line in pod.container.logs().splitlines()])
-        self.http(f"trireme-broker-a.update.svc.{DOMAIN}", "/access/clear", "POST")
+        # Any other pod is a client, but no admin.
+        with self.assertRaisesRegex(OSError, "403"):
+            self.http(f"trireme-broker-a.update.svc.{DOMAIN}", "/access/clear", "POST")
+        self.admin("updateTopic", "-c", "DefaultCluster", "-t", "doomed")
+        delete = ["deleteTopic", "-c", "DefaultCluster", "-t", "doomed"]
+        with self.assertRaisesRegex(RuntimeError, "adminNetworks"):
+            run(trireme(), "admin", *delete, "-n", f"trireme-namesrv.update.svc.{DOMAIN}:9876")
+        self.admin(*delete)
 
         # The Service has put the gRPC client on one of the nodes.
         grpc = self.start_grpc_load(f"trireme-broker-a.update.svc.{DOMAIN}:8081")

@@ -16,6 +16,7 @@ from support.tools import ROOT, VERSION, run, scratch, trireme
 
 NODES = ["n0", "n1", "n2"]
 TIMEOUT_S = 90
+DATA = "/var/lib/trireme"
 # A service that uses any other key would not be run faithfully.
 KNOWN_KEYS = {"build", "cap_drop", "command", "depends_on", "entrypoint", "environment", "healthcheck", "image", "networks", "ports",
               "pull_policy", "read_only", "restart", "security_opt", "stop_grace_period", "volumes"}
@@ -37,11 +38,17 @@ class Project:
 
     def __init__(self):
         self.services = read_services()
+        secrets = self.services.pop("secrets")
         self.image = build_image()
         self.network = Network(isolated=True)
-        self.volumes = {volume["source"]: new_volume(self.image, volume["target"])
+        self.volumes = {volume["source"]: new_volume(self.image, DATA)
                         for service in self.services.values() for volume in service.get("volumes", [])}
         self.containers = {}
+        self.run_once(self.network.add_host(), secrets["command"], self.mounts(secrets))
+
+    def mounts(self, service):
+        return [Mount(self.volumes[volume["source"]].source, volume["target"], volume.get("read_only", False))
+                for volume in service.get("volumes", [])]
 
     def start(self, name):
         service = self.services[name]
@@ -50,8 +57,7 @@ class Project:
         for port in service.get("ports", []):
             self.network.forward(port["host_ip"], int(port["published"]), [(host.address, port["target"])])
         args = (service["entrypoint"] or self.image.entrypoint) + service["command"]
-        mounts = [self.volumes[volume["source"]] for volume in service.get("volumes", [])]
-        self.containers[name] = Container(self.image, host, args, environment=service["environment"], mounts=mounts)
+        self.containers[name] = Container(self.image, host, args, environment=service["environment"], mounts=self.mounts(service))
 
     def back_up(self):
         """Like `docker compose run --rm backup`; returns the volume."""
@@ -92,7 +98,7 @@ class Project:
             self.network.forward(port["host_ip"], int(port["published"]), [])
 
     def mqadmin(self, *args):
-        return self.containers["namesrv"].output_of("mqadmin", *args)
+        return next(self.containers[name] for name in NODES if name in self.containers).output_of("mqadmin", *args)
 
     def leader(self):
         return wait_for("a leader", lambda: [name for name in NODES if name in self.containers and self.is_leader(name)], TIMEOUT_S)[0]
@@ -120,7 +126,10 @@ class Compose(unittest.TestCase):
 
     def test_variables_open_the_proxy_to_other_machines(self):
         proxy = read_services(TRIREME_BIND="0.0.0.0", TRIREME_ADVERTISE="mq.test", TRIREME_IMAGE="mine:1",
-                              TRIREME_GRPC_PORT="18081")["proxy"]
+                              TRIREME_GRPC_PORT="18081", TRIREME_CLIENTS="10.0.0.0/16")["proxy"]
+        self.assertIn("10.0.0.0/16", run(trireme(), *proxy["command"], "-p", env=proxy["environment"]))
+        with self.assertRaisesRegex(RuntimeError, "TRIREME_CLIENTS"):
+            run(trireme(), *read_services(TRIREME_BIND="0.0.0.0")["proxy"]["command"], "-p", env=proxy["environment"])
         self.assertIn(("18081", 8081), [(port["published"], port["target"]) for port in proxy["ports"]])
         self.assertEqual(({port["host_ip"] for port in proxy["ports"]}, proxy["image"]), ({"0.0.0.0"}, "mine:1"))
         self.assertIn("--advertise=mq.test", proxy["command"])
@@ -138,7 +147,7 @@ class Compose(unittest.TestCase):
         project.wait_until_healthy()
         return project
 
-    def test_the_host_administers_the_group_through_the_proxy(self):
+    def test_the_host_is_a_client_and_only_the_nodes_administer(self):
         def admin(*args):
             return run(trireme(), "admin", *args, "-n", "127.0.0.1:9876")
 
@@ -149,6 +158,13 @@ class Compose(unittest.TestCase):
         self.assertIn(project.leader(), admin("leader"))
         self.assertIn("broker-a", admin("clusterList"))
         run(trireme(), "bench", "-n", "127.0.0.1:9876", "--rate=100", "--duration=1", "--warmup=0")
+        delete = ["deleteTopic", "-c", "DefaultCluster", "-t", "FromTheHost"]
+        with self.assertRaisesRegex(RuntimeError, "adminNetworks"):
+            admin(*delete)
+        with self.assertRaisesRegex(RuntimeError, "clientNetworks"):
+            project.network.add_host(is_outside=True).run(trireme(), "admin", "printMsg", "-t", "FromTheHost", "-n", "namesrv:9876")
+        project.mqadmin(*delete)
+        self.assertNotIn("FromTheHost", admin("topicList"))
 
         follower = next(name for name in NODES if name != project.leader())
         project.kill(follower)

@@ -54,7 +54,8 @@ class HaproxyTest(unittest.TestCase):
     def start_node(self, name):
         balancer = self.hosts["balancer"].address
         properties = {"namesrvAddr": f"{self.hosts['namesrv'].address}:9876", "mappedFileSizeCommitLog": 16 << 20,
-                      "groupAddress": f"{balancer}:10911", "trustedProxies": balancer}
+                      "groupAddress": f"{balancer}:10911", "trustedProxies": balancer, "clientNetworks": "subnet",
+                      "peerSecret": "three banks of oars"}
         self.start(name, "broker", "-c", "/etc/broker.conf", *(f"--set={key}={value}" for key, value in properties.items()),
                    mounts=[Mount(self.sample(f"broker-a-{name}.conf"), "/etc/broker.conf", read_only=True)])
 

@@ -16,7 +16,7 @@ from support.grpc_load import GrpcLoad
 from support.image import build_image
 from support.load import StockLoad, violations
 from support.network import Network
-from support.tools import ROOT, scratch
+from support.tools import ROOT, scratch, trireme
 
 MANUAL = (ROOT / "docs/docker.md").read_text()
 DATA = "/var/lib/trireme"
@@ -151,6 +151,38 @@ class Image(unittest.TestCase):
         client = self.docker_run("trireme", "admin", "sendMessage", "-n", "trireme:9876", "-t", "TopicTest", "-p", "from-a-neighbor")
         self.assertEqual(client.wait(TIMEOUT_S), 0, client.logs())
         self.assertIn("SEND_OK", client.logs())
+
+    def test_another_machine_gets_nothing_but_routes_until_it_is_listed(self):
+        stranger = self.network.add_host(is_outside=True)
+
+        def start(*settings):
+            container = self.docker_run("-e", "TRIREME_ADVERTISE=trireme", "trireme", *SMALL_SEGMENTS, *settings)
+            self.network.set_record("trireme", [container.host.address])
+            self.run_manual_steps(container)
+            return container
+
+        def admin(*args):
+            return stranger.run(trireme(), "admin", *args, "-n", "trireme:9876", "-t", "TopicTest")
+
+        container = start()
+        self.assertIn("trireme:30901", admin("topicRoute"))
+        with self.assertRaisesRegex(RuntimeError, f"{stranger.address} is not in this proxy's clientNetworks"):
+            admin("sendMessage", "-p", "refused")
+        container.stop(GRACE_S)
+        start("--set", f"clientNetworks={stranger.address}")
+        self.assertIn("SEND_OK", admin("sendMessage", "-p", "admitted"))
+        with self.assertRaisesRegex(RuntimeError, "adminNetworks"):
+            admin("deleteTopic", "-c", "RaftCluster")
+
+    def test_a_standalone_broker_admits_its_neighbors_as_admins(self):
+        namesrv = self.docker_run("trireme", "namesrv")
+        address = f"{namesrv.host.address}:9876"
+        broker = self.docker_run("trireme", "broker", "-n", address, *SMALL_SEGMENTS[1:])
+        broker.output_of("trireme", "ready", "--wait", str(TIMEOUT_S))
+        command = [trireme(), "admin", "deleteTopic", "-n", address, "-c", "DefaultCluster", "-t", "TopicTest"]
+        self.network.add_host().run(*command)
+        with self.assertRaisesRegex(RuntimeError, "Networks"):
+            self.network.add_host(is_outside=True).run(*command)
 
     def test_a_volume_that_root_owns_is_reported_with_the_remedy(self):
         self.volume = Mount(scratch("bind-mount"), DATA)

@@ -79,9 +79,10 @@ nameServer:
   # Choose it at install. A change restarts all nodes and proxies, and some route lookups fail until the first node is back.
   replicas: 2
   # A name server stores the groups that it has seen, and the effects of wipeWritePerm, updateKvConfig and
-  # updateOrderConf. Without a size, it loses them when its pod is replaced, so set one, such as 1Gi, for production.
-  # To add it later, see "Name server volumes" in docs/kubernetes.md.
+  # updateOrderConf.
   storage:
+    # Defaults to 1Gi, unless the release already runs without volumes. With `none`, a replaced pod forgets all that.
+    # To add volumes later, see "Name server volumes" in docs/kubernetes.md.
     size: ""
     className: ""
   properties: {}
@@ -103,6 +104,9 @@ proxy:
   replicas: 2
   # Required: the name or IP address at which those clients reach the proxy's Service.
   advertiseHost: ""
+  # The addresses and CIDR ranges that the proxies serve. By default they serve whoever reaches them, so a Service other
+  # than ClusterIP needs this or enforced users.
+  clientNetworks: []
   # Clients use advertiseHost and this port as their namesrvAddr.
   nameServerPort: 9876
   # The port of the first group; each further group's is 10 higher. The VIP channel uses the port two below each.
@@ -127,7 +131,7 @@ proxy:
   podLabels: {}
   podAnnotations: {}
 
-# A pod for each group that keeps a backup current, in S3 or on a volume that outlives the release. Needs auth.enabled.
+# A pod for each group that keeps a backup current, in S3 or on a volume that outlives the release.
 backup:
   enabled: false
   # How far back a restore can go.
@@ -140,6 +144,8 @@ backup:
   s3Secret: ""
   # Encrypts the backups: a Secret whose key `backup.key` is the output of `openssl rand -hex 32`.
   keySecret: ""
+  # Allows `url` without a key, which puts the users' passwords into the bucket in clear text.
+  unencrypted: false
   storage:
     # Room for the traffic of `keep` plus fileReservedTime.
     size: 100Gi
@@ -160,12 +166,20 @@ upgradeCheck:
   enabled: true
   waitSeconds: 120
 
-# A Secret to use instead of the generated one; required with `helm template` and Argo CD. Its keys are peer-secret
-# and register-secret, admin.json with `auth`, and tools.yml with `auth` or enforced TLS.
+# Pods that can reach the nodes use them without credentials, unless `auth` is enforced. The policy admits only the
+# release's namespace, and needs a network plugin that enforces policies.
+networkPolicy:
+  # On for a new release. One that has no policy yet must set true or false before it can be upgraded.
+  enabled: null
+  # More peers, such as `- namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}`. Remember Prometheus.
+  from: []
+
+# A Secret to use instead of the generated one; required with `helm template` and Argo CD. Its keys are peer-secret,
+# register-secret, admin.json and tools.yml.
 existingSecret: ""
 
 auth:
-  # Creates the super user `admin`, and checks every request.
+  # Checks the credentials of every request. The super user `admin` exists either way.
   enabled: false
   # "enforce" rejects unauthorized requests, and "observe" only reports them.
   mode: enforce

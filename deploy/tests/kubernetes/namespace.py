@@ -10,7 +10,7 @@ from .control_plane import START_TIMEOUT_S, ControlPlane, Object
 
 CHART = ROOT / "deploy/helm/trireme"
 API_GROUPS = {"deployments": "apis/apps/v1", "statefulsets": "apis/apps/v1", "endpointslices": "apis/discovery.k8s.io/v1",
-              "poddisruptionbudgets": "apis/policy/v1"}
+              "poddisruptionbudgets": "apis/policy/v1", "networkpolicies": "apis/networking.k8s.io/v1"}
 
 
 def values_file(values: Object) -> pathlib.Path:

@@ -18,12 +18,12 @@ HOST_NUMBERS = itertools.count(2)
 
 
 class Host:
-    """A network namespace with an address that no other host has had."""
+    """A network namespace with an address that no other host has had. One that `is_outside` is not in the others' subnet."""
 
-    def __init__(self) -> None:
-        number = next(HOST_NUMBERS)
+    def __init__(self, is_outside: bool) -> None:
+        number, (network, prefix_bits) = next(HOST_NUMBERS), ("10.99", 32) if is_outside else ("10.88", 16)
         self.name = f"host{number}"
-        self.address = f"10.88.{number // 256}.{number % 256}"
+        self.address = f"{network}.{number // 256}.{number % 256}"
         self.namespace = pathlib.Path("/run/netns") / self.name
         run("ip", "-batch", "-", stdin=f"""
             netns add {self.name}
@@ -33,9 +33,13 @@ class Host:
             route add {self.address} dev {self.name}""")
         run("ip", "-netns", self.name, "-batch", "-", stdin=f"""
             link set lo up
-            address add {self.address}/32 dev eth0
+            address add {self.address}/{prefix_bits} dev eth0 noprefixroute
             link set eth0 up
             route add default via {GATEWAY} dev eth0 onlink""")
+
+    def run(self, *command: object) -> str:
+        """Runs a program on this host; raises RuntimeError."""
+        return run("ip", "netns", "exec", self.name, *command)
 
     def remove(self) -> None:
         """Unplugs the host. Packets to its address are then dropped without an error."""
@@ -83,9 +87,9 @@ class Network:
         run("nft", "flush", "ruleset")
         run("ip", "link", "delete", "void")
 
-    def add_host(self) -> Host:
+    def add_host(self, is_outside: bool = False) -> Host:
         """Adds a host with a new address."""
-        host = Host()
+        host = Host(is_outside)
         self.hosts.append(host)
         return host
 

@@ -13,6 +13,8 @@ COMMAND_TIMEOUT_S = 300
 # `deploy/tests/run` sets it for the processes that it has put in private namespaces.
 ISOLATED_VARIABLE = "DEPLOY_TESTS_ISOLATED"
 
+# The binary of the last release.
+RELEASED_VARIABLE = "TRIREME_RELEASED"
 # Command, and the Debian package that has it.
 DEBIAN_TOOLS = {
     "buildah": "buildah", "crun": "crun", "dnsmasq": "dnsmasq-base", "dpkg-shlibdeps": "dpkg-dev", "haproxy": "haproxy",

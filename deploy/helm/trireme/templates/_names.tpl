@@ -95,3 +95,26 @@ labels:
   {{- toYaml . | nindent 2 }}
   {{- end }}
 {{- end -}}
+
+{{/* The ports of the proxies' Service by name, as YAML. Takes the root. */}}
+{{- define "trireme.proxyPorts" -}}
+{{- $settings := .Values.proxy }}
+{{- $ports := dict "namesrv" (int64 $settings.nameServerPort) }}
+{{- range $index := until (len .Values.groups) }}
+{{- $port := add $settings.firstGroupPort (mul 10 $index) }}
+{{- $_ := set $ports (printf "group-%d" $index) $port }}
+{{- $_ := set $ports (printf "group-%d-vip" $index) (sub $port 2) }}
+{{- end }}
+{{- if ne (values $ports | uniq | len) (len $ports) }}
+{{- fail (printf "proxy.nameServerPort is %v, which one of the groups also uses; see proxy.firstGroupPort" $settings.nameServerPort) }}
+{{- end }}
+{{- if $settings.firstGrpcPort }}
+{{- range $index := until (len .Values.groups) }}
+{{- $_ := set $ports (printf "group-%d-grpc" $index) (add $settings.firstGrpcPort (mul 10 $index)) }}
+{{- end }}
+{{- if ne (values $ports | uniq | len) (len $ports) }}
+{{- fail (printf "proxy.firstGrpcPort is %v, which gives a group a port that the proxy already uses" $settings.firstGrpcPort) }}
+{{- end }}
+{{- end }}
+{{- toYaml $ports }}
+{{- end -}}

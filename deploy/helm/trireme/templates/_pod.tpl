@@ -102,11 +102,9 @@ timeoutSeconds: 5
 {{- end }}
 {{- if eq .component "broker" }}
 - {key: peer-secret, path: peer-secret}
-{{- if $values.auth.enabled }}
 - {key: admin.json, path: admin.json}
 {{- end }}
-{{- end }}
-{{- if and (has .component (list "broker" "backup" "test")) (or $values.auth.enabled $isEnforcing) }}
+{{- if has .component (list "broker" "backup" "test") }}
 - {key: {{ and $isEnforcing (not $values.existingSecret) | ternary "tools-tls.yml" "tools.yml" }}, path: conf/tools.yml}
 {{- end }}
 {{- end -}}

@@ -2,10 +2,10 @@
 
 {{/*
 Renders the chart's own properties (`own`) and the user's (`extra`) as a property file. The user's may not include the
-chart's, nor any that matches the regular expression `reserved`.
+chart's, nor any that matches the regular expression `reserved`, but may replace the lists. `clients` narrows the first.
 */}}
 {{- define "trireme.propertyFile" -}}
-{{- $properties := deepCopy .own -}}
+{{- $properties := merge (deepCopy .own) (include "trireme.networks" .clients | fromYaml) -}}
 {{- range $key, $value := .extra -}}
   {{- if kindIs "invalid" $value -}}
     {{/* A null removes a property. */}}
@@ -31,6 +31,15 @@ chart's, nor any that matches the regular expression `reserved`.
 {{- $text := kindIs "string" $value | ternary $value (toJson $value) -}}
 {{ $key }} = {{ $text | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" }}
 {{ end -}}
+{{- end -}}
+
+{{/*
+The lists of a server, as YAML. The NetworkPolicy decides who is a client, because the addresses of pods say nothing. Only
+`kubectl exec` and `port-forward` come from 127.0.0.1, whereas a service mesh uses the pod's other addresses.
+*/}}
+{{- define "trireme.networks" -}}
+clientNetworks: {{ . | default (list "0.0.0.0/0" "::/0") | join ";" | quote }}
+adminNetworks: "127.0.0.1;::1"
 {{- end -}}
 
 {{/* The TLS properties of a server, as YAML. With `isClient`, also those for its connections to other servers. */}}
@@ -85,10 +94,11 @@ not part of the checksum, so that a change of members restarts no pod.
   "storePathRootDir" "/var/lib/trireme/store"
   "peerSecretFile" "/etc/trireme/secrets/peer-secret"
   "registerSecretFile" "/etc/trireme/secrets/register-secret"
+  "initAuthenticationUserFile" "/etc/trireme/secrets/admin.json"
 -}}
 {{- $own = merge $own (include "trireme.tlsProperties" (dict "root" .root "isClient" true) | fromYaml) -}}
 {{- if $values.auth.enabled -}}
-{{- $own = merge $own (dict "accessMode" $values.auth.mode "initAuthenticationUserFile" "/etc/trireme/secrets/admin.json") -}}
+{{- $_ := set $own "accessMode" $values.auth.mode -}}
 {{- end -}}
 {{- $extra := deepCopy ($values.broker.properties | default dict) -}}
 {{- range $key, $value := .group.properties }}{{ $_ := set $extra $key $value }}{{ end -}}
@@ -131,5 +141,5 @@ not part of the checksum, so that a change of members restarts no pod.
   "grpcPorts" (join ";" $grpcPorts)
 -}}
 {{- $own = merge $own (include "trireme.tlsProperties" (dict "root" .root "isClient" true) | fromYaml) -}}
-{{- include "trireme.propertyFile" (dict "own" $own "extra" $proxy.properties "reserved" "") -}}
+{{- include "trireme.propertyFile" (dict "own" $own "extra" $proxy.properties "reserved" "" "clients" $proxy.clientNetworks) -}}
 {{- end -}}

@@ -63,3 +63,11 @@ resources:
   requests:
     storage: {{ .size }}
 {{- end -}}
+
+{{/* The size of a name server's volume, or nothing. A StatefulSet cannot get volumes later. Takes the root. */}}
+{{- define "trireme.nameServerSize" -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "trireme.name" (dict "root" . "component" "namesrv")) -}}
+{{- $isWithout := and $running (not (dig "spec" "volumeClaimTemplates" list $running)) -}}
+{{- $size := .Values.nameServer.storage.size | default (not $isWithout | ternary "1Gi" "none") -}}
+{{- if ne $size "none" }}{{ $size }}{{ end -}}
+{{- end -}}

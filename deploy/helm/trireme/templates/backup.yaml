@@ -1,7 +1,7 @@
 {{- $settings := .Values.backup | default dict }}
 {{- if $settings.enabled }}
-{{- if not .Values.auth.enabled }}
-{{- fail "backup.enabled needs auth.enabled, because only a super user may take a backup; auth.mode=observe rejects no client" }}
+{{- if and $settings.url (not $settings.keySecret) (not $settings.unencrypted) }}
+{{- fail "the backup would put the users' passwords into the bucket in clear text; set backup.keySecret with a new backup.directory, or backup.unencrypted" }}
 {{- end }}
 {{- range $group := .Values.groups }}
 {{- $name := printf "%s-backup" (include "trireme.name" (dict "root" $ "group" $group)) }}
@@ -42,7 +42,7 @@ spec:
       containers:
         - {{ include "trireme.container" $component | indent 10 | trim }}
             {{- include "trireme.adminEnv" $ | nindent 12 }}
-          args: [backup, to, {{ quote $destination }}, --follow, --keep={{ $settings.keep }}, -g, {{ quote $group.name }}]
+          args: [backup, to, {{ quote $destination }}, --follow, --keep={{ $settings.keep }}, -g, {{ quote $group.name }}{{ if $settings.unencrypted }}, --unencrypted{{ end }}]
           volumeMounts:
             {{- include "trireme.volumeMounts" $component | trim | nindent 12 }}
             - {name: data, mountPath: /var/lib/trireme}

@@ -79,6 +79,7 @@ spec:
       containers:
         - {{ include "trireme.container" $component | indent 10 | trim }}
             {{- include "trireme.adminEnv" $ | nindent 12 }}
+            - {name: TRIREME_REGISTER_SECRET_FILE, value: /etc/trireme/secrets/register-secret}
             - name: POD_NAME
               valueFrom:
                 fieldRef: {apiVersion: v1, fieldPath: metadata.name}

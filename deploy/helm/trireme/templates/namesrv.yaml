@@ -67,7 +67,8 @@ spec:
             - {name: data, mountPath: /var/lib/trireme}
       volumes:
         {{- include "trireme.volumes" $component | trim | nindent 8 }}
-  {{- if not $settings.storage.size }}
+  {{- $size := include "trireme.nameServerSize" . }}
+  {{- if not $size }}
         - name: data
           emptyDir: {}
   {{- else }}
@@ -77,5 +78,5 @@ spec:
       metadata:
         name: data
       spec:
-        {{- include "trireme.claimSpec" $settings.storage | nindent 8 }}
+        {{- include "trireme.claimSpec" (dict "size" $size "className" $settings.storage.className) | nindent 8 }}
   {{- end }}

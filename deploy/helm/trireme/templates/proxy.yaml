@@ -2,23 +2,7 @@
 {{- $settings := .Values.proxy }}
 {{- $component := dict "root" . "component" "proxy" "settings" $settings }}
 {{- $_ := set $component "config" (include "trireme.proxyProperties" $component) }}
-{{- $ports := dict "namesrv" (int64 $settings.nameServerPort) }}
-{{- range $index := until (len .Values.groups) }}
-{{- $port := add $settings.firstGroupPort (mul 10 $index) }}
-{{- $_ := set $ports (printf "group-%d" $index) $port }}
-{{- $_ := set $ports (printf "group-%d-vip" $index) (sub $port 2) }}
-{{- end }}
-{{- if ne (values $ports | uniq | len) (len $ports) }}
-{{- fail (printf "proxy.nameServerPort is %v, which one of the groups also uses; see proxy.firstGroupPort" $settings.nameServerPort) }}
-{{- end }}
-{{- if $settings.firstGrpcPort }}
-{{- range $index := until (len .Values.groups) }}
-{{- $_ := set $ports (printf "group-%d-grpc" $index) (add $settings.firstGrpcPort (mul 10 $index)) }}
-{{- end }}
-{{- if ne (values $ports | uniq | len) (len $ports) }}
-{{- fail (printf "proxy.firstGrpcPort is %v, which gives a group a port that the proxy already uses" $settings.firstGrpcPort) }}
-{{- end }}
-{{- end }}
+{{- $ports := include "trireme.proxyPorts" . | fromYaml }}
 {{- include "trireme.configAndBudget" $component }}
 ---
 # Routes name the proxy's own ports, so the Service must not translate them.
@@ -32,6 +16,10 @@ metadata:
   {{- end }}
 spec:
   type: {{ $settings.service.type }}
+  {{- if and (ne $settings.service.type "ClusterIP") $settings.clientNetworks }}
+  # Otherwise the proxies would see the addresses of the cluster's machines.
+  externalTrafficPolicy: Local
+  {{- end }}
   {{- with $settings.service.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}
@@ -40,11 +28,11 @@ spec:
   ports:
     {{- range $name, $port := $ports }}
     - name: {{ $name }}
-      port: {{ $port }}
+      port: {{ int $port }}
       targetPort: {{ $name }}
       appProtocol: tcp
       {{- if eq $settings.service.type "NodePort" }}
-      nodePort: {{ $port }}
+      nodePort: {{ int $port }}
       {{- end }}
     {{- end }}
 ---
@@ -70,7 +58,7 @@ spec:
           args: [proxy, -c, /etc/trireme/config/proxy.conf]
           ports:
             {{- range $name, $port := $ports }}
-            - {name: {{ $name }}, containerPort: {{ $port }}}
+            - {name: {{ $name }}, containerPort: {{ int $port }}}
             {{- end }}
             - {name: http, containerPort: 9878}
           # /readyz fails while any group has no leader. It gates only the start, so that one group's outage does not
