@@ -86,9 +86,9 @@ pub struct Member {
 }
 
 struct Filters {
-    /// From the first receive.
+    /// From the first receive, or from the settings that were replaced before it.
     first: Option<FilterExpression>,
-    /// From the latest settings.
+    /// From the latest settings, unless the first receive may be newer.
     listed: Option<FilterExpression>,
 }
 
@@ -188,7 +188,10 @@ impl Members {
         let listed = self.find(caller).iter().rev().find_map(|member| {
             let mut filters = member.filters.lock();
             let Filters { first, listed } = filters.get_mut(&topic.name)?;
-            listed.clone().filter(|_| first.get_or_insert_with(|| filter.clone()) == filter)
+            if first.is_none() {
+                (*first, *listed) = (Some(filter.clone()), None);
+            }
+            listed.clone().filter(|_| first.as_ref() == Some(filter))
         });
         if let Some(listed) = listed {
             *filter = listed;
@@ -359,7 +362,9 @@ impl Member {
         let mut earlier = std::mem::take(&mut *filters);
         filters.extend(subscription.subscriptions.iter().filter_map(|entry| {
             let topic = entry.topic.as_ref()?.name.clone();
-            let first = earlier.remove(&topic).and_then(|filters| filters.first);
+            let first = earlier.remove(&topic).and_then(|Filters { first, listed }| {
+                first.or(listed.filter(|listed| Some(listed) != entry.expression.as_ref()))
+            });
             Some((topic, Filters { first, listed: entry.expression.clone() }))
         }));
     }

@@ -90,7 +90,8 @@ async fn only_the_settings_show_a_java_push_consumers_new_filter(stage: &Stage, 
             filtered(push(name), FilterType::Tag, tags).filter_expression;
         settings
     };
-    let mut stream = client.telemetry(settings("a")).await;
+    // The application subscribed again before its first receive.
+    let mut stream = client.telemetry(settings("b")).await;
     stream.next().await.unwrap();
     send_tagged(&client, name, &["b", "a"]).await;
     assert_eq!(deliveries(&collect(&client, &request, 1).await), [("a", 1)]);
