@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use platform::Net;
+use platform::{Net, Platform};
 use protocol::signature::HttpProof;
 use serde_json::Value;
 use web::client;
@@ -71,7 +71,8 @@ impl Cluster {
     /// # Errors
     /// If the leader rejects the request.
     pub async fn transfer_leader(&self, from: usize, to: usize) -> Result<()> {
-        transfer_leadership(&RawClient::new("harness"), &self.http_addr(from), &node_name(to)).await
+        let caller = RawClient::with_platform(Platform { net: self.net(), ..Platform::os() }, "harness");
+        transfer_leadership(&caller, &self.http_addr(from), &node_name(to)).await
     }
 
     /// Starts or cancels the draining of a node.
