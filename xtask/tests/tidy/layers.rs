@@ -17,7 +17,7 @@ pub const LAYERS: &[(&str, &[&str])] = &[
     ("raft", &["platform", "simulator", "store", "tls"]),
     ("crates/remoting", &["platform", "protocol"]),
     ("crates/grpc", &["platform", "protocol", "remoting"]),
-    ("crates/web", &["platform"]),
+    ("crates/web", &["platform", "protocol", "settings"]),
     ("namesrv", &["platform", "protocol", "remoting", "settings", "tls", "web"]),
     (
         "broker",
@@ -39,7 +39,7 @@ pub const LAYERS: &[(&str, &[&str])] = &[
     ("crates/proxy", &["platform", "protocol", "remoting", "settings", "tls", "web"]),
     ("client", &["platform", "protocol", "remoting", "tls"]),
     ("client/alias", &["protocol", "trireme_client"]),
-    ("crates/admin", &["client", "platform", "protocol", "web"]),
+    ("crates/admin", &["client", "platform", "protocol", "settings", "web"]),
     ("crates/console", &["admin", "client", "platform", "protocol", "web"]),
     ("crates/harness", &["platform", "protocol", "remoting", "tls", "web"]),
     ("crates/bench", &["admin", "harness", "platform", "protocol"]),
