@@ -3,13 +3,14 @@
 //! The call's headers accompany each request, and the pipeline authenticates them once it has admitted the request.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use grpc::Metadata;
 use grpc::messages::{Code, Status};
 use platform::watch;
-use protocol::signature::ACCESS_KEY;
+use protocol::signature::{ACCESS_KEY, Credentials};
 use protocol::{Command, ResponseCode};
-use remoting::{LocalConnection, Reply};
+use remoting::{CallError, LocalConnection, Reply};
 
 use super::sdk::Sdk;
 use super::status;
@@ -101,6 +102,18 @@ impl Caller {
                 Err(status::of_response(&response))
             }
         }
+    }
+
+    /// Sends `request` to a node of another broker group, as the caller's user. It must have been authorized here.
+    ///
+    /// # Errors
+    /// Fails if there is no response.
+    pub async fn call_other_group(&self, addr: &str, mut request: Command) -> Result<Command, CallError> {
+        const TIMEOUT: Duration = Duration::from_secs(3);
+        if let Ok(user) = authenticate_call(&self.node, &self.metadata) {
+            request = Credentials::new(user.name.as_str(), user.password.0.as_str()).sign(request);
+        }
+        self.node.client.call(addr, request, TIMEOUT).await
     }
 
     /// Waits until this node is caught up, and checks the permissions of `code`, which is one of the

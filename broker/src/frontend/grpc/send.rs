@@ -1,21 +1,23 @@
 //! `SendMessage` and `RecallMessage`.
 
+use std::fmt::Display;
+
 use bytes::BytesMut;
 use grpc::messages::{
     Code, Message, MessageType, RecallMessageRequest, RecallMessageResponse, SendMessageRequest,
     SendMessageResponse, SendResultEntry, Status,
 };
-use protocol::command::recall::RecallMessage;
+use protocol::command::recall::{RecallHandle, RecallMessage};
 use protocol::command::send::{RECALL_HANDLE, SendRequest};
 use protocol::message::batch::{self, BatchItem};
 use protocol::message::{java_hash_code, sys_flag};
 use protocol::names::AUTO_CREATE_TOPIC;
-use protocol::{Command, RequestCode, perm};
+use protocol::{Command, RequestCode, ResponseCode, perm};
 
 use super::caller::Caller;
 use super::members::Members;
 use super::outgoing::{self, Context, Outgoing};
-use super::route::STAND_IN_QUEUES_START;
+use super::route::{STAND_IN_QUEUES_START, leader_of};
 use super::transaction::TransactionId;
 use super::{names, status, topic_type};
 use crate::node::Node;
@@ -233,15 +235,33 @@ fn entries(node: &Node, messages: Vec<Outgoing>, response: &Command) -> Result<V
 /// Fails if the handle is invalid, or the message has been delivered.
 pub async fn recall(caller: &Caller, request: RecallMessageRequest) -> Result<RecallMessageResponse, Status> {
     let topic = names::topic(request.topic.as_ref())?.to_owned();
+    let group = RecallHandle::decode(&request.recall_handle).map(|handle| handle.broker_name).ok();
     let header = RecallMessage {
         producer_group: None,
-        topic,
+        topic: topic.clone(),
         recall_handle: request.recall_handle,
         broker_name: None,
     };
-    let response = caller.request(Command::request(RequestCode::RECALL_MESSAGE).with_header(&header)).await?;
+    let request = Command::request(RequestCode::RECALL_MESSAGE).with_header(&header);
+    // The SDKs recall at their configured endpoint, whichever group has stored the message.
+    let response = if let Some(group) = group.filter(|group| group != caller.node.group.name()) {
+        caller.authorize(RequestCode::CHECK_PRODUCE_ACCESS, &topic, None).await?;
+        recall_at(caller, &topic, &group, request).await?
+    } else {
+        caller.request(request).await?
+    };
     let message_id = response.ext.get("msgId").unwrap_or_default().to_owned();
     Ok(RecallMessageResponse { status: Some(Status::ok()), message_id })
+}
+
+async fn recall_at(caller: &Caller, topic: &str, group: &str, request: Command) -> Result<Command, Status> {
+    let failed = |reason: &dyn Display| {
+        Status::new(Code::InternalServerError, format!("cannot recall at broker group {group}: {reason}"))
+    };
+    let addr = leader_of(&caller.node, topic, group).await;
+    let addr = addr.ok_or_else(|| failed(&"the topic's route has no leader for it"))?;
+    let response = caller.call_other_group(&addr, request).await.map_err(|error| failed(&error))?;
+    if response.code == ResponseCode::SUCCESS { Ok(response) } else { Err(status::of_response(&response)) }
 }
 
 #[cfg(test)]

@@ -80,7 +80,7 @@ fn fifo(topic: &str, body: &'static str, message_group: &str) -> Message {
     message_with(topic, body, |system| system.message_group = Some(message_group.to_owned()))
 }
 
-fn delayed(topic: &str, body: &'static str, delay_ms: i64) -> Message {
+pub(super) fn delayed(topic: &str, body: &'static str, delay_ms: i64) -> Message {
     let due = Timestamp::from_ms(OsClock::new().wall_ms() as i64 + delay_ms);
     message_with(topic, body, |system| system.delivery_timestamp = Some(due))
 }

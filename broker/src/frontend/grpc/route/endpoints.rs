@@ -81,7 +81,7 @@ impl Client {
 
     /// Whether the caller reached `own` through a mapped port, a load balancer or another name. One address of a
     /// member is enough to show that it can reach the members. The rest may be down, or belong to other groups.
-    fn is_indirect(&self, own: &GrpcGroup) -> bool {
+    pub fn is_indirect(&self, own: &GrpcGroup) -> bool {
         !self.configured.is_empty() && !self.configured.iter().any(|addr| contains(&own.members, addr))
     }
 

@@ -63,7 +63,14 @@ pub async fn find(
             Some(TopicGroup { name: group.queues.broker_name.clone(), endpoints, topic, is_stand_in: false })
         })
         .collect();
-    let addresses: Vec<_> = others.iter().map(|group| &group.grpc).collect();
+    // Java asks for its assignment where the topic is, even if it was configured with a group that lacks the topic.
+    let mut all = BTreeMap::new();
+    if matches!(listing, Listing::Assignment) && client.is_indirect(&own) {
+        all = name_server::lookup(node, names::SELF_TEST_TOPIC).await.groups;
+        all.retain(|name, (group, _)| name != node.group.name() && !group.is_assumed);
+    }
+    let addresses: Vec<_> =
+        others.iter().chain(all.values().map(|(group, _)| group)).map(|group| &group.grpc).collect();
     if let Some((topic, endpoints)) = local.zip(client.own_group(&own, &addresses)) {
         groups.push(TopicGroup { name: node.group.name().to_owned(), endpoints, topic, is_stand_in: false });
     }

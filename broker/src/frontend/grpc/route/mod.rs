@@ -16,6 +16,7 @@ use protocol::RequestCode;
 
 use self::endpoints::Client;
 use self::groups::{Listing, TopicGroup};
+pub use self::name_server::leader_of;
 pub use self::share::share_subscription;
 use super::caller::Caller;
 use super::{names, topic_type};

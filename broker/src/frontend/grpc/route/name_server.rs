@@ -35,6 +35,11 @@ struct Answer {
     missing: BTreeSet<String>,
 }
 
+/// The client address of the leader of a group that has `topic`.
+pub async fn leader_of(node: &Node, topic: &str, group: &str) -> Option<String> {
+    lookup(node, topic).await.groups.remove(group)?.0.leader_addr
+}
+
 /// Returns the topic's route, or the last known one if no name server answers.
 pub async fn lookup(node: &Node, topic: &str) -> CachedRoute {
     if node.config.network.namesrv_addrs.is_empty() {

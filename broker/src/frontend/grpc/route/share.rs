@@ -3,25 +3,19 @@
 //! A broker group reports lag only for the consumer groups that it knows. One that gRPC consumers cannot reach would
 //! never hear of them, so the node that they do reach has it store their start offsets.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
 use grpc::messages::Status;
-use protocol::signature::Credentials;
 use protocol::{RequestCode, ResponseCode, perm};
 use tracing::debug;
 
 use super::groups::{own_addresses, without_own_addresses};
 use super::name_server;
-use crate::access::authorize::authenticate_call;
 use crate::access::networks::needs_credentials;
 use crate::frontend::grpc::caller::Caller;
 use crate::frontend::grpc::receive::notification;
 use crate::node::services::route_cache::GroupRoute;
 use crate::node::services::subscriptions::{Coverage, Subscription};
 use crate::pop::requests::SUBSCRIBED_AT_FIELD;
-
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Shares the subscription of a receiving consumer in the background, if that is due.
 pub fn share_subscription(caller: &Caller, group: &str, topic: &str) {
@@ -74,14 +68,11 @@ async fn check(caller: &Caller, subscription: &Subscription, before: &Coverage) 
 
 /// Subscribes at `other` as the caller's user. Returns that group's name, unless another attempt may do better.
 async fn inform(caller: &Caller, subscription: &Subscription, other: &GroupRoute) -> Option<String> {
-    let (node, Subscription { group, topic, .. }) = (&caller.node, subscription);
+    let Subscription { group, topic, .. } = subscription;
     // This node knows no offset in the other group's commitlog, so the subscription counts from its end.
-    let mut request = notification(group, topic).with(SUBSCRIBED_AT_FIELD, i64::MAX);
-    if let Ok(user) = authenticate_call(node, &caller.metadata) {
-        request = Credentials::new(user.name.as_str(), user.password.0.as_str()).sign(request);
-    }
+    let request = notification(group, topic).with(SUBSCRIBED_AT_FIELD, i64::MAX);
     let addr = other.leader_addr.as_deref()?;
-    let response = node.client.call(addr, request, RESPONSE_TIMEOUT).await;
+    let response = caller.call_other_group(addr, request).await;
     let response =
         response.inspect_err(|error| debug!(addr, %error, "failed to share a subscription")).ok()?;
     // The consumer may be admitted where this node is not, and a restart of the other group can change that.

@@ -1,14 +1,18 @@
 //! Routes that span several broker groups, or several builds.
 
 use client::Admin;
-use grpc::messages::{Code, MessageQueue, MessageType, Permission};
+use grpc::messages::{
+    Code, MessageQueue, MessageType, Permission, QueryAssignmentRequest, QueryAssignmentResponse,
+    RecallMessageRequest, RecallMessageResponse,
+};
 use harness::views::Consistency;
 use harness::{Cluster, ClusterOptions, ClusterView, GROUP_NAME, WAIT_TIMEOUT, eventually};
 use protocol::command::access::UserInfo;
 
 use super::{addrs, assigned_ids, connect, members, topic, wait_for_addrs, wait_for_code, wait_for_route};
 use crate::fixture::{GROUP, REQUEST_TIMEOUT, TOPIC, TestGroup, permit, wait_for_alarm};
-use crate::grpc::support::{assert_code, message, message_with, receive_request};
+use crate::grpc::send::delayed;
+use crate::grpc::support::{assert_code, endpoints, message, message_with, receive_request, resource};
 
 /// Sorts before [`GROUP_NAME`].
 const OTHER: &str = "Another";
@@ -270,4 +274,33 @@ async fn a_node_of_release_0_1_is_left_out_until_it_is_upgraded() {
     cluster.start_node(1).await.unwrap();
     wait_for_addrs(&connect(&cluster, 2).await, &members(&cluster, 0..3)).await;
     cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_client_that_was_configured_with_another_group_receives_and_recalls() {
+    let group = TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("grpc-apart") }).await;
+    let other = start_other(&group.cluster, OTHER, ("traceOn", "true")).await;
+    let admin = Admin::start(group.cluster.namesrv_addr().as_str()).await.unwrap();
+    admin.create_topic_at(&other.broker_addr(0), &topic("remote", 1, 1, None)).await.unwrap();
+    let configured = connect(&group.cluster, 0).await;
+    let route =
+        wait_for_route(&configured, "remote", "the other group", |queues| names(queues) == [OTHER]).await;
+
+    let there = connect(&other, 0).await;
+    let request = QueryAssignmentRequest {
+        topic: resource("remote"),
+        group: resource(GROUP),
+        endpoints: Some(endpoints(&[&group.cluster.grpc_addr(0)])),
+    };
+    let mut response = there.call::<QueryAssignmentResponse>("QueryAssignment", &request).await;
+    let assigned = response.assignments.remove(0).message_queue.unwrap();
+    assert_eq!(addrs(&assigned), addrs(&route[0]));
+
+    let sent = there.send([delayed("remote", "oars", 600_000)]).await.entries.remove(0);
+    let request = RecallMessageRequest { topic: resource("remote"), recall_handle: sent.recall_handle };
+    let recalled = configured.call::<RecallMessageResponse>("RecallMessage", &request).await;
+    assert_eq!(recalled.message_id, sent.message_id, "{recalled:?}");
+    for cluster in [other, group.cluster] {
+        cluster.finish().await.unwrap();
+    }
 }
