@@ -72,11 +72,13 @@ pub async fn update(
     Ok(put(node, request.ticket(), groups, false).await?)
 }
 
-/// Whether [`update`] would leave every existing group as it is.
+/// Whether [`update`] would leave an existing group as it is, or create one that may consume.
 pub fn is_absent_or_same(node: &Node, request: &Command, requested: SubscriptionGroupConfig) -> bool {
     let existing = node.group.tables().group(&requested.group_name).cloned();
-    existing
-        .is_none_or(|existing| build_config(node, request, requested).is_ok_and(|group| group == existing))
+    match existing {
+        Some(existing) => build_config(node, request, requested).is_ok_and(|group| group == existing),
+        None => requested.consume_enable,
+    }
 }
 
 fn build_config(

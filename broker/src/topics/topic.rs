@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use protocol::command::admin::{CreateTopic, TopicOffset, TopicStatsTable};
 use protocol::names::{self, NameError};
+use protocol::perm;
 use protocol::route::TopicConfig as TopicJson;
 use raft::Priority;
 use serde_json::json;
@@ -103,12 +104,13 @@ pub async fn update(node: &Node, request: &Request, requested: Vec<CreateTopic>)
     Ok(put(node, request, topics, false).await?)
 }
 
-/// Whether [`update`] would leave every existing topic as it is.
+/// Whether [`update`] would leave an existing topic as it is, or create one that others can use too.
 pub fn is_absent_or_same(node: &Node, requested: CreateTopic) -> bool {
     let existing = node.group.tables().topic(&requested.topic).cloned();
-    existing.is_none_or(|existing| {
-        build_config(node, requested, Some(&existing)).is_ok_and(|topic| topic == existing)
-    })
+    match existing {
+        Some(existing) => build_config(node, requested, Some(&existing)).is_ok_and(|topic| topic == existing),
+        None => requested.perm == perm::READ_WRITE,
+    }
 }
 
 /// Creates a topic, and never changes an existing one.

@@ -204,6 +204,7 @@ async fn call_grpc(client: &GrpcClient, method: &str, received: &v2::Message) ->
     let (receipt_handle, message_id) = (system.receipt_handle().to_owned(), system.message_id.clone());
     macro_rules! send {
         ($kind:ident { $($field:ident: $value:expr),* }) => {{
+            #[allow(clippy::needless_update, reason = "only some requests have other fields")]
             let request = v2::$kind { $($field: $value,)* ..Default::default() };
             // Every response begins with its status.
             client.call::<v2::HeartbeatResponse>(method, &request).await.status
@@ -335,6 +336,10 @@ async fn a_client_creates_what_is_absent_and_changes_nothing() {
     let group = start("networks-create").await;
     let (leader, namesrv) = (group.leader_addr().await, group.cluster.namesrv_addr());
     let [client, admin] = [Who::Client, Who::Admin].map(|who| who.admin(&namesrv, None));
+    let closed = r#"{"groupName":"victim","consumeEnable":false}"#;
+    for closed in [create_topic("%RETRY%victim", 1).with("perm", 2), create_group(2).with_body(closed)] {
+        assert!(error_of(&client, &leader, closed).await.contains("adminNetworks"));
+    }
     for (first, other) in
         [(create_topic("own", 2), create_topic("own", 3)), (create_group(2), create_group(3))]
     {
