@@ -128,6 +128,11 @@ class UpgradeTest(unittest.TestCase):
             if first != trireme():
                 self.assert_asks_for(namesrv, "adminNetworks")
                 self.assert_asks_for(node, "clientNetworks")
+                # Neither setting lets Prometheus in.
+                namesrv.add(registerSecret="three banks of oars")
+                node.add(accessMode="enforce")
+                for server in (namesrv, node):
+                    self.assert_asks_for(server, "clientNetworks")
                 continue
             for server in (namesrv, node):
                 self.restart(server)

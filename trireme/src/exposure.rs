@@ -106,7 +106,9 @@ pub(crate) fn check_node(
     } else {
         has_run_open && config.is_set("trustedProxies")
     };
-    let lists = (has_remote_clients && config.access.mode != AccessMode::Enforce).then(|| refusal("node"));
+    // Under `enforce`, clients have credentials, but Prometheus used to need none.
+    let lists = has_remote_clients && (has_run_open || config.access.mode != AccessMode::Enforce);
+    let lists = lists.then(|| refusal("node"));
     let problems: Vec<_> =
         lists.into_iter().chain(config.quorum.lacks_secret.then(|| PEER_SECRET.to_owned())).collect();
     ensure!(problems.is_empty(), "{}", problems.join("\n\n"));
@@ -119,9 +121,12 @@ pub(crate) fn check_namesrv(disk: &dyn Disk, config: &namesrv::Config) -> anyhow
     let marker = Marker(state.with_extension(MARKER));
     let is_told_to_bind =
         config.effective.iter().any(|value| value.name == "bindAddress" && value.place.is_some());
-    let has_remote_brokers = !config.listen.ip().is_loopback()
-        && (is_told_to_bind || (disk.exists(&state) && !marker.exists(disk)));
-    if has_remote_brokers && !config.networks.is_set(Standing::Admin) && config.register_secret.is_none() {
+    let has_run_open = disk.exists(&state) && !marker.exists(disk);
+    // The secret lets brokers in, but not the tools and the monitoring that used to need nothing.
+    let is_covered =
+        config.register_secret.is_some() && (!has_run_open || config.networks.is_set(Standing::Client));
+    let has_remote_callers = !config.listen.ip().is_loopback() && (has_run_open || is_told_to_bind);
+    if has_remote_callers && !is_covered && !config.networks.is_set(Standing::Admin) {
         bail!(
             "{}\nHere, adminNetworks must include the brokers, unless they all have this name server's registerSecretFile.",
             refusal("name server")
