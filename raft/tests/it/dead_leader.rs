@@ -246,9 +246,14 @@ async fn a_peer_is_reachable_again_although_the_lane_that_failed_stays_unused() 
     })
     .await;
     firewall.refuse_new_connections().await;
-    node.call_peer(to, bytes::Bytes::new(), Duration::from_secs(5)).await.unwrap_err();
     let is_unreachable = || node.view().peers.iter().any(|peer| peer.id == to && peer.unreachable.is_some());
-    wait_for("the alarm", || is_unreachable().then_some(()).ok_or(())).await;
+    // A handshake that began before the refusal ends the alarm when it completes.
+    let raise_alarm = async {
+        while !is_unreachable() {
+            node.call_peer(to, bytes::Bytes::new(), Duration::from_secs(5)).await.unwrap_err();
+        }
+    };
+    tokio::time::timeout(TIMEOUT, raise_alarm).await.expect("an alarm");
     firewall.open().await;
     wait_for("the alarm to end", || (!is_unreachable()).then_some(()).ok_or(())).await;
 }
