@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context;
-use platform::{Disk, OpenMode, Platform};
+use platform::{Disk, OpenMode, OsRng, Platform, RngSource};
 use rand::Rng;
 
 use crate::machine;
@@ -24,8 +24,9 @@ pub(crate) fn create(disk: &dyn Disk, path: &Path) -> anyhow::Result<bool> {
     if disk.exists(path) {
         return Ok(false);
     }
-    let (secret, temp) =
-        (format!("{:032x}\n", rand::rng().random::<u128>()), path.with_added_extension("tmp"));
+    let secret = format!("{:032x}\n", OsRng.rng("secret").random::<u128>());
+    let mut temp = path.to_owned();
+    temp.as_mut_os_string().push(".tmp");
     let write = || {
         let file = disk.open(&temp, OpenMode::Create)?;
         file.write_all_at(&[IoSlice::new(secret.as_bytes())], 0)?;

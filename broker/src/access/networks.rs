@@ -93,8 +93,11 @@ pub fn refusal(node: &Node, ip: IpAddr, standing: Standing, denied: &AccessDenie
 
 /// Keeps the members' addresses up to date until shutdown.
 pub async fn resolve_members(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
+    if !node.config.quorum.is_group {
+        return;
+    }
     let mut ticks = Ticks::new(node.timer, RESOLVE_INTERVAL, shutdown);
-    while node.config.quorum.is_group {
+    loop {
         let peers: Vec<_> =
             node.group.views.borrow().members.values().map(|member| member.raft.clone()).collect();
         // Until a new node has joined, only its file knows the others.

@@ -21,6 +21,7 @@ pub fn is_in_own_subnet(ip: IpAddr) -> bool {
 }
 
 /// Nothing matches while the interfaces cannot be listed.
+#[expect(clippy::disallowed_methods, reason = "this is the platform layer")]
 fn any_interface(matches: impl Fn(&IpNet) -> bool) -> bool {
     static KNOWN: Mutex<Option<(Instant, Vec<IpNet>)>> = Mutex::new(None);
     let mut known = KNOWN.lock();

@@ -15,7 +15,7 @@ fn leader(port: u16, term: i64) -> Broker {
 
 async fn challenge(peer: &Peer, command: Command) -> String {
     let response = peer.call(command).await;
-    assert_eq!(response.code, response::SYSTEM_ERROR);
+    assert_eq!(response.code, response::NO_PERMISSION);
     let remark = response.remark.as_deref().unwrap_or_default();
     assert!(remark.contains("registerSecret"), "{remark}");
     response.ext.get(CHALLENGE).expect("a challenge").to_owned()

@@ -63,7 +63,7 @@ async fn switches_change_at_runtime() {
     let response = peer.call(update("listenPort=1")).await;
     assert_eq!(response.code, response::SYSTEM_ERROR);
     let text = peer.call(Command::request(request::GET_NAMESRV_CONFIG)).await.body;
-    assert!(text.starts_with(b"bindAddress=127.0.0.1\n"), "{text:?}");
+    assert!(text.starts_with(b"adminNetworks=local\nbindAddress=127.0.0.1\n"), "{text:?}");
 }
 
 #[tokio::test]

@@ -176,12 +176,9 @@ async fn nodes_with_different_secrets_do_not_fall_back_to_none() {
     });
     wait_for("the secrets to differ", || {
         let view = group.view(1);
-        let differs = |reason: &String| reason.contains("secret");
-        if view.peers.iter().any(|peer| peer.unreachable.as_ref().is_some_and(differs)) {
-            Ok(())
-        } else {
-            Err(view)
-        }
+        let has_alarm =
+            view.alarms.iter().any(|alarm| alarm.contains("does not know this node's peerSecret"));
+        if has_alarm && view.leader.is_none() { Ok(()) } else { Err(view) }
     })
     .await;
 }

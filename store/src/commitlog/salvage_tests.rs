@@ -237,14 +237,18 @@ fn write_payments(disk: &SimDisk) -> (Vec<StoredEntry>, Vec<usize>) {
     logs[0].append(draft(units(0, 1, payments.to_vec())), ignore()).unwrap();
     let written = logs[0].reader().entries(0..1, 1).unwrap();
     logs[1..].iter_mut().for_each(|log| follow(log, &written));
-    logs.into_iter().for_each(|log| log.close().unwrap());
+    for log in logs {
+        log.close().unwrap();
+    }
     let digits = messages(&written).iter().map(|(offset, unit)| *offset as usize + unit.len() - 4).collect();
     (written, digits)
 }
 
 fn alter(disk: &SimDisk, node: &str, positions: &[usize]) {
     let segment = Path::new(node).join("commitlog/commitlog/00000000000000000000");
-    positions.iter().for_each(|at| disk.corrupt(&segment, *at));
+    for at in positions {
+        disk.corrupt(&segment, *at);
+    }
 }
 
 fn doubtful_count(disk: &SimDisk, nodes: &[&str]) -> usize {

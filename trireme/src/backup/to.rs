@@ -53,6 +53,7 @@ Examples:
   trireme backup to s3://backups/broker-a --key-file backup.key
   # with trireme up
   trireme backup to backup"))]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct ToArgs {
     #[command(flatten)]
     storage: StorageArgs,

@@ -104,6 +104,7 @@ pub(crate) enum GrpcPort {
 
 /// Everything that will run.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each comes from its own option")]
 pub(crate) struct Plan {
     /// The absolute path of the directory.
     pub dir: PathBuf,

@@ -174,12 +174,15 @@ fn changes_are_accepted_only_under_the_names_in_http_names() {
 fn a_server_without_users_rejects_changes_from_other_hosts() {
     let output = run_isolated(
         r"
-        ip address add 192.0.2.1/32 dev lo
-        as_user namesrv &
+        mount -t tmpfs tmpfs /run && ip netns add other
+        ip link add here up type veth peer name there netns other
+        ip address add 192.0.2.1/24 dev here
+        ip -n other address add 192.0.2.2/24 dev there && ip -n other link set there up
+        as_user namesrv --set clientNetworks=192.0.2.2 &
         as_user ready --port 9879 --wait 60
-        fails ./trireme admin logLevel debug -a 192.0.2.1:9879
+        fails ip netns exec other ./trireme admin logLevel debug -a 192.0.2.1:9879
         ./trireme admin logLevel -a 192.0.2.1:9879 --json
         ",
     );
-    assert_contains(&output, &["accepts changes only from its own host", r#""filter":"info""#]);
+    assert_contains(&output, &["adminNetworks", r#""filter":"info""#]);
 }

@@ -81,7 +81,9 @@ fn samples_are_embedded_in_the_binary() {
         } else if kind == Some("conf") {
             let file = dir.path().join("sample.conf");
             std::fs::write(&file, &sample.stdout).unwrap();
-            check(&[program, "-c", file.to_str().unwrap(), "-p"], 0, "listenPort=", "");
+            // A group's sample cannot supply its networks or its secret.
+            let code = i32::from(name.starts_with("broker-a"));
+            check(&[program, "-c", file.to_str().unwrap(), "-p"], code, "listenPort=", "");
         } else if kind == Some("service") {
             assert!(String::from_utf8(sample.stdout).unwrap().contains(&format!("trireme {program} -c")));
         } else if name.starts_with("mq") {

@@ -10,7 +10,7 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
-use protocol::{message, names};
+use protocol::message;
 
 use super::super::entry::{StoredEntry, verify_crc};
 use super::super::layout::{
@@ -204,7 +204,7 @@ fn looks_intact(unit: &[u8], offset: u64) -> bool {
         view.physical_offset == offset as i64
             && view.verify_body().is_ok()
             && (0..QUEUES_MAX).contains(&view.queue_id)
-            && !matches!(names::validate_topic(view.topic), Err(names::NameError::IllegalCharacter(_)))
+            && view.topic.bytes().all(|byte| byte.is_ascii_graphic())
             && matches!(view.properties, Cow::Borrowed(properties) if !properties.contains('\0'))
     })
 }
