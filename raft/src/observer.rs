@@ -258,6 +258,7 @@ impl Observer {
             peers: self.peers(metrics),
             voters,
             fenced: self.network.is_fenced(),
+            forced_joins: self.network.forced_joins(),
             halted: halted.map(|halted| halted.reason),
             blocked_reason,
             checkpoint_error: warnings.checkpoint,

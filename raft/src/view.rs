@@ -108,6 +108,9 @@ pub struct View {
     /// Whether it may have lost acknowledged entries, and so does not vote or campaign until it has caught
     /// up.
     pub fenced: bool,
+    /// How often a former member has rejoined without the missing members since this node started. Committed entries may
+    /// be gone each time.
+    pub forced_joins: u64,
     /// Why it has stopped applying: a committed entry that this build or this node cannot apply. It keeps its
     /// log and still votes, but does not lead or serve clients.
     pub halted: Option<String>,

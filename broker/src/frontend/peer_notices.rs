@@ -23,10 +23,6 @@ pub(super) async fn handle(node: &Node, json: &str) -> PeerResponse {
             node.services.takeover.adopt(&rows);
             return PeerResponse::Accepted;
         }
-        Ok(Notice::Forced) => {
-            fork_points::report_forced_peer(node);
-            return PeerResponse::Accepted;
-        }
         Ok(Notice::FirstUser { username, password }) => {
             bootstrap_user::create_for_follower(node, &username, &password).await;
             return PeerResponse::Accepted;

@@ -43,8 +43,6 @@ pub enum Notice {
     },
     /// Rows that the log does not have yet.
     Verifications(Vec<(Fact, Occurrence)>),
-    /// The caller is joining the group without having heard from every member.
-    Forced,
     /// A follower's `initAuthenticationUser`, for the leader to create if there are no users.
     FirstUser {
         username: String,
@@ -55,7 +53,7 @@ pub enum Notice {
 impl Notice {
     /// The feature level of the builds that know it.
     fn since(&self) -> u16 {
-        if matches!(self, Self::Forced | Self::FirstUser { .. }) { 11 } else { NOTICES_SINCE }
+        if matches!(self, Self::FirstUser { .. }) { 11 } else { NOTICES_SINCE }
     }
 }
 

@@ -105,6 +105,10 @@ impl FenceTask {
                     missing @ FenceDecision::Missing(_) => {
                         self.seek_admission(&reports).await.unwrap_or(missing)
                     }
+                    join @ FenceDecision::Join(..) => {
+                        let unaware = self.announce_forced_join(&voters, &reports).await;
+                        if unaware.is_empty() { join } else { FenceDecision::Missing(unaware) }
+                    }
                     decision => decision,
                 };
                 if !matches!(decision, FenceDecision::Missing(_)) {
@@ -147,6 +151,24 @@ impl FenceTask {
         let responses =
             join_all(members.map(|(id, _)| self.network.request_admission(*id, REQUEST_TIMEOUT))).await;
         responses.into_iter().find_map(Result::ok).map(|fence| FenceDecision::Join(group_id, fence))
+    }
+
+    /// If this node was a member and skips others, it may have lost the last copy of committed entries. The members that
+    /// have reported must know that before one of them is elected. Returns those that did not respond.
+    async fn announce_forced_join(
+        &self,
+        voters: &BTreeSet<NodeId>,
+        reports: &BTreeMap<NodeId, PeerReport>,
+    ) -> Vec<NodeId> {
+        let skips_members = voters.iter().any(|id| *id != self.own_id() && !reports.contains_key(id));
+        let was_member = reports.values().any(|report| report.record_of_caller.incarnation.generation > 0);
+        if !(skips_members && was_member) {
+            return Vec::new();
+        }
+        let calls = reports.keys().map(|id| async {
+            self.network.announce_forced_join(*id, REQUEST_TIMEOUT).await.is_err().then_some(*id)
+        });
+        join_all(calls).await.into_iter().flatten().collect()
     }
 
     /// Raises an alarm if no voter has the latest committed entries, or any at all, because Raft cannot elect a

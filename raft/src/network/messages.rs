@@ -219,6 +219,9 @@ pub(crate) enum Request {
     Admission,
     /// Asks a member that is leaving whether it has handed over its clients.
     MayLeave,
+    /// Announces that the caller, a former member, is about to rejoin without the missing members' reports. Sent only to
+    /// builds of feature level 11 and above.
+    ForcedJoin,
 }
 
 /// The response to a control request, an append or a snapshot chunk.
@@ -277,6 +280,7 @@ pub(crate) enum Response {
     /// Like `Appended`, from a follower that has no readers, and so can wait for the commit index. Only sent to
     /// a leader that [accepts it](accepts_no_readers).
     AppendedNoReaders(Option<WireLogId>),
+    ForcedJoinCounted,
 }
 
 impl Record for Request {
@@ -304,7 +308,8 @@ impl Request {
             | Self::IsLeader(_)
             | Self::Health
             | Self::Admission
-            | Self::MayLeave => None,
+            | Self::MayLeave
+            | Self::ForcedJoin => None,
         }
     }
 

@@ -15,6 +15,8 @@ use crate::types::{LogId, Vote};
 use crate::view::PeerHealth;
 use crate::{NodeId, node_name};
 
+const FORCED_JOIN_SINCE: u16 = 11;
+
 impl Network {
     /// Requests a peer's last entry, term and membership.
     pub(crate) async fn request_report(
@@ -85,6 +87,21 @@ impl Network {
     ) -> Result<bool, PeerError> {
         match self.send_request(id, &Request::MayLeave, time_limit).await? {
             Response::MayLeave(may_leave) => Ok(may_leave),
+            other => Err(other.into_unexpected().into()),
+        }
+    }
+
+    /// Announces this node's forced join to a peer, if its build knows the request.
+    pub(crate) async fn announce_forced_join(
+        &self,
+        id: NodeId,
+        time_limit: Duration,
+    ) -> Result<(), PeerError> {
+        if self.peer(id).is_some_and(|peer| peer.feature_level() < FORCED_JOIN_SINCE) {
+            return Ok(());
+        }
+        match self.send_request(id, &Request::ForcedJoin, time_limit).await? {
+            Response::ForcedJoinCounted => Ok(()),
             other => Err(other.into_unexpected().into()),
         }
     }

@@ -141,6 +141,10 @@ impl Responder {
             Request::MayLeave => Response::MayLeave(
                 network.is_ready_to_leave() || !self.monitor.views().borrow().is_caught_up(),
             ),
+            Request::ForcedJoin => {
+                network.count_forced_join();
+                Response::ForcedJoinCounted
+            }
             Request::MayLead => network.cannot_lead().map_or(Response::MayLead, reject),
             Request::Transfer { from, to, last } => {
                 network.term_end.record(from.term(), TermEnd::Transferred);

@@ -98,6 +98,8 @@ pub(crate) struct Network {
     pub(crate) peer_level_changed: Notify,
     /// Whether the operator has allowed this node to proceed without the missing members.
     pub(super) is_forced: AtomicBool,
+    /// See [`crate::View::forced_joins`].
+    forced_joins: AtomicU64,
     /// Active conditions that need an operator's attention.
     pub(super) alarms: Mutex<BTreeMap<Alarm, String>>,
     /// Incremented to make every outbound connection repeat its handshake.
@@ -214,6 +216,7 @@ impl Network {
             view_trigger: Notify::new(),
             peer_level_changed: Notify::new(),
             is_forced: AtomicBool::new(false),
+            forced_joins: AtomicU64::new(0),
             alarms: Mutex::default(),
             handshake_epoch: watch::Sender::new(0),
             raft: OnceLock::new(),
@@ -303,6 +306,15 @@ impl Network {
     /// Sets or clears the operator's override.
     pub(crate) fn set_forced(&self, is_forced: bool) {
         self.is_forced.store(is_forced, Ordering::Relaxed);
+    }
+
+    pub(crate) fn forced_joins(&self) -> u64 {
+        self.forced_joins.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_forced_join(&self) {
+        self.forced_joins.fetch_add(1, Ordering::Relaxed);
+        self.invalidate_view();
     }
 
     /// Waits until the fence is raised, or returns immediately if it was raised since the last call.

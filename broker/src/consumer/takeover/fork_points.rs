@@ -23,8 +23,6 @@ use crate::node::ticks::Ticks;
 use crate::state::Change;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Shorter than an election and the lifting of a fence together.
-const FORCED_INTERVAL: Duration = Duration::from_millis(20);
 const RECORDED_MAX: usize = 64;
 const HOUR: Duration = Duration::from_secs(3_600);
 /// A short retention does not shorten the guard.
@@ -43,15 +41,6 @@ pub(super) fn is_takeover_unknown(node: &Node) -> bool {
 pub fn report_takeover(node: &Node) {
     if !is_takeover_recorded(node) {
         node.services.takeover.begin(node.group.applied_end());
-    }
-}
-
-/// Handles [`Notice::Forced`]. The entries that only the lost log and the missing members had are gone. In a new group,
-/// nobody has lost a log.
-pub fn report_forced_peer(node: &Node) {
-    let has_lost_log = node.group.views.borrow().peers.iter().any(|peer| peer.has_lost_log);
-    if has_lost_log {
-        report_takeover(node);
     }
 }
 
@@ -92,7 +81,7 @@ pub async fn run(node: Arc<Node>, shutdown: watch::Receiver<bool>) {
     tokio::select! {
         biased;
         () = detect_lost_majorities(&node) => {}
-        () = announce_forced_joins(&node) => {}
+        () = detect_forced_joins(&node) => {}
         () = keep_recorded(Arc::clone(&node), shutdown) => {}
     }
 }
@@ -108,18 +97,14 @@ async fn detect_lost_majorities(node: &Node) {
     }
 }
 
-/// After `bootstrap --force`, informs the peers until this node has caught up. They may start only later.
-async fn announce_forced_joins(node: &Node) {
-    loop {
-        node.services.takeover.was_forced.notified().await;
-        while node.group.raft.view().fenced {
-            let view = node.group.raft.view();
-            // A missing member would hold up each round.
-            for peer in view.peers.iter().filter(|peer| peer.health.is_some()) {
-                notice::send(&node.group.raft, peer.id, &Notice::Forced).await;
-            }
-            tokio::time::sleep(FORCED_INTERVAL).await;
-        }
+/// Begins a takeover whenever a peer rejoins after `bootstrap --force`. The entries that only its lost log and the missing
+/// members had are gone.
+async fn detect_forced_joins(node: &Node) {
+    let (mut views, mut seen) = (node.group.raft.views(), 0);
+    while let Ok(count) = views.wait_for(|view| view.forced_joins > seen).await.map(|view| view.forced_joins)
+    {
+        seen = count;
+        node.services.takeover.begin(node.group.applied_end());
     }
 }
 

@@ -153,7 +153,6 @@ pub async fn bootstrap(State(node): State<Arc<Node>>, Query(query): Query<Bootst
     }
     match node.group.raft.skip_missing_members() {
         Ok(()) => {
-            node.services.takeover.was_forced.notify_one();
             let text = "forced to proceed without the missing members";
             node.events.record("operator", text, json!({}));
             web::json(StatusCode::OK, &json!({"node": node_name(node.group.node_id()), "forced": true}))

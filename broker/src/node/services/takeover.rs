@@ -80,8 +80,6 @@ pub struct Takeover {
     pub stash_loaded: OnceLock<()>,
     pub has_new_peer: AtomicBool,
     pub has_new_rows: Notify,
-    /// Signaled when an operator lets this node proceed without the missing members.
-    pub was_forced: Notify,
 }
 
 impl Takeover {
