@@ -107,6 +107,7 @@ fn time_ms(effect: &Effect) -> Option<u64> {
             | Change::Forbid { now_ms, .. }
             | Change::SetProperties { now_ms, .. },
         ) => return Some(*now_ms),
+        Effect::AddTopicAttribute(added) => return Some(added.now_ms),
         Effect::ChangeArchive(change) => return change.abandoned_at_ms,
         Effect::HalvesChecked(checked) => return Some(checked.now_ms),
         Effect::Pop(pop) => pop.now_ms,
@@ -123,6 +124,7 @@ fn time_ms(effect: &Effect) -> Option<u64> {
 fn describe(effect: &Effect) -> Option<String> {
     Some(match effect {
         Effect::Change(change) => describe_change(change)?,
+        Effect::AddTopicAttribute(added) => format!("update topic {}", added.topic),
         Effect::SetUser(set) if set.user.is_some() => format!("update user {}", set.name),
         Effect::SetUserAttributes(set) => format!("update the attributes of user {}", set.name),
         Effect::SetUser(set) => format!("delete user {}", set.name),

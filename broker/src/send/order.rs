@@ -6,18 +6,22 @@ use std::sync::Arc;
 
 use protocol::command::send::SendRequest;
 use protocol::{Command, RequestCode, names};
+use raft::Proposal;
 use serde_json::json;
+use store::codec::{self, Record};
 
 use crate::node::Node;
+use crate::node::group::SUBMIT_TIMEOUT;
+use crate::node::submit::{SubmitError, submit_effect};
 use crate::request::{HandlerResult, Request, success};
 use crate::send::leader::check;
-use crate::state::{Change, TopicConfig};
+use crate::state::{AddTopicAttribute, Outcome, TopicConfig};
 use crate::topics::attributes::{FIFO_MESSAGES, has_type};
 use crate::topics::create;
 use crate::topics::topic::is_system;
 
 /// The feature level at which every leader knows the request.
-const SINCE: u16 = 11;
+const SINCE: u16 = AddTopicAttribute::SINCE;
 const QUEUES_FIELD: &str = "defaultTopicQueueNums";
 
 /// Whether a FIFO message for `topic` must be preceded by [`request`].
@@ -47,11 +51,15 @@ pub async fn order_topic(node: Arc<Node>, request: Arc<Request>) -> HandlerResul
         topic
     };
     create::create(&node, destination.new_topics.into_iter().map(ordered).collect(), Vec::new()).await?;
-    let existing = node.group.tables().topic(&send.topic).cloned();
-    if let Some(topic) = existing.filter(|topic| is_needed(&node, &topic.name)) {
-        let change =
-            Change::PutTopics { topics: vec![ordered(topic)], only_new: false, now_ms: node.now_ms() };
-        node.group.submit_with(request.ticket(), vec![change]).await?;
+    if !is_needed(&node, &send.topic) {
+        return Ok(success(&request).into());
+    }
+    let (name, value) = (FIFO_MESSAGES.to_owned(), "true".to_owned());
+    let effect = AddTopicAttribute { topic: send.topic.clone(), name, value, now_ms: node.now_ms() };
+    let record = codec::encode(&effect).map_err(|error| SubmitError::Refused(error.to_string()))?;
+    let proposal = Proposal::default().with_effect(record);
+    let outcome = submit_effect(&node.group.raft, request.ticket(), proposal, SUBMIT_TIMEOUT).await?;
+    if outcome == (Outcome::Done { changed: true }) {
         let (client, topic) = (request.origin.client(), send.topic);
         let text = format!("topic {topic} is now ordered, because {client} sent a FIFO message to it");
         node.events.record("configuration", text, json!({"by": client.to_string(), "topic": topic}));

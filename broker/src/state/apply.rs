@@ -359,6 +359,10 @@ impl BrokerApply {
                 encode_outcome(&Outcome::Done { changed: true }, log_index)
             }
             Effect::Change(change) => encode_outcome(&self.apply_change(change, term), log_index),
+            Effect::AddTopicAttribute(effect) => {
+                let change = effect.to_change(self.tables.read().topic(&effect.topic));
+                encode_outcome(&self.apply_change(&change, term), log_index)
+            }
             _ => self.apply_pop_effect(effect, offsets, log_index),
         }
     }

@@ -12,9 +12,9 @@ use super::light_queues::ChangeLightQueues;
 use super::lite::change::ChangeLiteTopics;
 use super::verifications::ChangeVerifications;
 use super::{
-    Ack, AdvanceLogStart, CancelDelayed, Change, ChangeLease, GiveBack, HalfEnded, HalvesChecked,
-    HashContents, LettersResent, MarkDeletion, NumberedChange, Pop, Relocate, Renew, Revive, SendRange,
-    SetFilters, SetPopMode, SetUser, SetUserAttributes, TimersCompleted,
+    Ack, AddTopicAttribute, AdvanceLogStart, CancelDelayed, Change, ChangeLease, GiveBack, HalfEnded,
+    HalvesChecked, HashContents, LettersResent, MarkDeletion, NumberedChange, Pop, Relocate, Renew, Revive,
+    SendRange, SetFilters, SetPopMode, SetUser, SetUserAttributes, TimersCompleted,
 };
 
 /// A decoded effect.
@@ -22,6 +22,8 @@ use super::{
 pub enum Effect {
     /// An administrative or consumer command.
     Change(Change),
+    /// Gives a topic an attribute that it lacks.
+    AddTopicAttribute(AddTopicAttribute),
     /// Delivers delayed messages, which are its units.
     LevelDelivered(LevelDelivered),
     /// Cancels the delayed messages of a deleted topic.
@@ -87,6 +89,7 @@ impl Effect {
     /// Fails if the record is corrupt, or has a kind or version that this build does not know.
     pub fn decode(record: &[u8]) -> Result<Self, CodecError> {
         match codec::kind_of(record) {
+            Some(AddTopicAttribute::KIND) => codec::decode(record).map(Self::AddTopicAttribute),
             Some(LevelDelivered::KIND) => codec::decode(record).map(Self::LevelDelivered),
             Some(CancelDelayed::KIND) => codec::decode(record).map(Self::CancelDelayed),
             Some(MarkDeletion::KIND) => codec::decode(record).map(Self::MarkDeletion),

@@ -91,7 +91,7 @@ pub use tables::{BYTES_MAX, Tables};
 pub use timers::TimersCompleted;
 pub use topic::{FilterType, TopicConfig};
 pub use topic_deletions::MarkDeletion;
-pub use topics::TopicSnapshot;
+pub use topics::{AddTopicAttribute, TopicSnapshot};
 pub use user::{Action, NamePattern, ResourceKind, ResourcePattern, Rule, RuleError, Rules, User};
 pub use user_attributes::SetUserAttributes;
 pub use users::SetUser;

@@ -1,14 +1,44 @@
 //! The topic table.
 
 use imbl::ordmap::DiffItem;
+use serde::{Deserialize, Serialize};
 use store::codec::Record;
 
 use super::configs::{ConfigTable, NamedConfig};
 use super::section::{FIXED_BYTES, SECTION_BYTES_MAX, Section, string_bytes, string_map_bytes};
-use super::{TopicConfig, Version};
+use super::{Change, TopicConfig, Version};
 
 /// All topics. The version also changes when `brokerPermission` does.
 pub(super) type Topics = ConfigTable<TopicConfig>;
+
+/// The effect that gives a topic an attribute, unless it has one of that name. It leaves the rest as it is by then, and
+/// does not bring a deleted topic back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddTopicAttribute {
+    pub topic: String,
+    pub name: String,
+    pub value: String,
+    /// Wall-clock time at the proposer.
+    pub now_ms: u64,
+}
+
+impl Record for AddTopicAttribute {
+    const KIND: u16 = 0x034a;
+    const NAME: &'static str = "add-topic-attribute";
+    const SINCE: u16 = 11;
+    const BYTES_MAX: usize = 4 << 10;
+}
+
+impl AddTopicAttribute {
+    /// The equivalent change, given the topic as it is when the effect is applied.
+    pub(super) fn to_change(&self, topic: Option<&TopicConfig>) -> Change {
+        let mut topic = topic.cloned();
+        if let Some(topic) = &mut topic {
+            topic.attributes.entry(self.name.clone()).or_insert_with(|| self.value.clone());
+        }
+        Change::PutTopics { topics: topic.into_iter().collect(), only_new: false, now_ms: self.now_ms }
+    }
+}
 
 /// The topic table at one moment.
 pub struct TopicSnapshot(pub(super) Topics);
@@ -91,8 +121,29 @@ mod tests {
         }
     }
 
+    fn added() -> AddTopicAttribute {
+        AddTopicAttribute { topic: "T".into(), name: "fifo.messages".into(), value: "true".into(), now_ms: 7 }
+    }
+
+    #[test]
+    fn an_added_attribute_undoes_no_earlier_change() {
+        let with = |value: &str| TopicConfig {
+            attributes: [(added().name, value.to_owned())].into(),
+            ..TopicConfig::new("T", 9, 4)
+        };
+        for (before, topics) in [
+            (Some(TopicConfig::new("T", 9, 4)), vec![with("true")]),
+            (Some(with("false")), vec![with("false")]),
+            (None, vec![]),
+        ] {
+            let expected = Change::PutTopics { topics, only_new: false, now_ms: 7 };
+            assert_eq!(added().to_change(before.as_ref()), expected);
+        }
+    }
+
     #[test]
     fn encoding_is_stable() {
         golden(&[filled().topics], &[]);
+        golden(&[added()], &[]);
     }
 }

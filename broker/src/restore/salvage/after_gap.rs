@@ -184,6 +184,7 @@ fn translate<S>(store: &mut NewStore<'_, S>, losses: &Losses, effect: Effect) ->
         }
         // The table has only half messages from before the gap, which keep their offsets.
         Effect::ChangeAbandoned(effect @ ChangeAbandoned::Resolve { .. }) => store.append_effect(&effect),
+        Effect::AddTopicAttribute(effect) => store.append_effect(&effect),
         Effect::CancelDelayed(effect) => store.append_effect(&effect),
         Effect::MarkDeletion(effect) => store.append_effect(&effect),
         Effect::ChangeLightQueues(effect) => store.append_effect(&effect),
