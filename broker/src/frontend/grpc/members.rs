@@ -9,9 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use grpc::Link;
-use grpc::messages::{
-    ClientType, Code, FilterExpression, HeartbeatRequest, PubSub, ReceiveMessageRequest, Settings, Status,
-};
+use grpc::messages::{ClientType, Code, HeartbeatRequest, PubSub, ReceiveMessageRequest, Settings, Status};
 use parking_lot::Mutex;
 use protocol::command::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
 use protocol::subscription::SubscriptionData;
@@ -22,6 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::caller::Caller;
+use super::filters::Filters;
 use super::pipeline::Pipeline;
 use super::{names, settings, status};
 use crate::pop::start::is_new_group;
@@ -81,15 +80,8 @@ pub struct Member {
     unlisted: Mutex<Unlisted>,
     /// Notified when the client's calls have revealed a topic or a filter.
     pub changed: Notify,
-    /// By topic, for a push consumer whose SDK keeps its first filter.
-    filters: Mutex<BTreeMap<String, Filters>>,
-}
-
-struct Filters {
-    /// From the first receive, or from the settings that were replaced before it.
-    first: Option<FilterExpression>,
-    /// From the latest settings, unless the first receive may be newer.
-    listed: Option<FilterExpression>,
+    /// Empty unless it is a push consumer whose SDK keeps its first filter.
+    filters: Mutex<Filters>,
 }
 
 /// What a client's calls reveal. Producers list only the topics that they were started with. Consumers report a
@@ -181,20 +173,15 @@ impl Members {
         }
     }
 
-    /// Gives a receive that still has its first filter the one from the consumer's latest settings.
+    /// Gives a receive that still has its first filter the consumer's current one.
     pub fn update_filter(&self, caller: &Caller, request: &mut ReceiveMessageRequest) {
         let topic = request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref());
         let Some((topic, filter)) = topic.zip(request.filter_expression.as_mut()) else { return };
-        let listed = self.find(caller).iter().rev().find_map(|member| {
-            let mut filters = member.filters.lock();
-            let Filters { first, listed } = filters.get_mut(&topic.name)?;
-            if first.is_none() {
-                (*first, *listed) = (Some(filter.clone()), None);
-            }
-            listed.clone().filter(|_| first.as_ref() == Some(filter))
-        });
-        if let Some(listed) = listed {
-            *filter = listed;
+        let members = self.find(caller);
+        let current =
+            members.iter().rev().find_map(|member| member.filters.lock().replacement(&topic.name, filter));
+        if let Some(current) = current {
+            *filter = current;
         }
     }
 
@@ -355,18 +342,9 @@ impl Member {
     /// Keeps the filters in `settings` for [`Members::update_filter`].
     pub fn record_filters(&self, settings: &Settings) {
         let Some(PubSub::Subscription(subscription)) = &settings.pub_sub else { return };
-        if settings.client_type() != ClientType::PushConsumer || !self.caller.sdk().keeps_first_filter {
-            return;
+        if settings.client_type() == ClientType::PushConsumer && self.caller.sdk().keeps_first_filter {
+            self.filters.lock().record(&subscription.subscriptions);
         }
-        let mut filters = self.filters.lock();
-        let mut earlier = std::mem::take(&mut *filters);
-        filters.extend(subscription.subscriptions.iter().filter_map(|entry| {
-            let topic = entry.topic.as_ref()?.name.clone();
-            let first = earlier.remove(&topic).and_then(|Filters { first, listed }| {
-                first.or(listed.filter(|listed| Some(listed) != entry.expression.as_ref()))
-            });
-            Some((topic, Filters { first, listed: entry.expression.clone() }))
-        }));
     }
 
     pub fn connection(&self) -> &Arc<LocalConnection> {

@@ -26,6 +26,7 @@ mod channel;
 mod commands;
 mod delivered;
 mod departures;
+mod filters;
 mod leased;
 mod lite_receive;
 mod lite_subscriptions;

@@ -16,7 +16,7 @@ use grpc::messages::{ClientType, Code, ReceiveMessageRequest, Status, Timestamp}
 use protocol::command::pop::{NotificationRequest, PopRequest, PopResponse};
 use protocol::message::{self, MessageView, properties};
 use protocol::pop::{Handle, MESSAGES_MAX, Origin, Parts};
-use protocol::subscription::SubscriptionData;
+use protocol::subscription::{SQL92, SubscriptionData};
 use protocol::{Command, RequestCode, ResponseCode as code};
 use rand::Rng;
 use remoting::Reply;
@@ -34,6 +34,7 @@ use super::receipt::{Consumer, Receipt, check_invisible_time};
 use super::renewal::{self, Renewals};
 use super::{names, parking, settings, status};
 use crate::filter::watch::FilterWatch;
+use crate::filter::{self, FilterError};
 use crate::node::services::pop::waiters::ANY_QUEUE;
 use crate::pop::check::ATTEMPT_BYTES_MAX;
 use crate::pop::requests::{
@@ -190,6 +191,13 @@ impl Poll {
             check_invisible_time(request.invisible_duration, INVISIBLE_MS_MIN)?
         };
         let subscription = settings::subscription_data(topic, request.filter_expression.as_ref())?;
+        // A poll may end before the leader has seen the filter.
+        if subscription.expression_type == SQL92
+            && let Err(error @ FilterError::Syntax(_)) =
+                filter::compile(&caller.node, SQL92, subscription.expression())
+        {
+            return Err(Status::new(Code::IllegalFilterExpression, error.to_string()));
+        }
         // With an attempt id, an ordered pop that is repeated after a failover gets the same messages.
         let attempt_id = request.attempt_id.filter(|id| !id.is_empty());
         let repeats_attempt_id = attempt_id.is_some() && caller.sdk().repeats_attempt_id;

@@ -1,7 +1,8 @@
 //! Consumers that widen their filter while a long poll with the old one is waiting.
 
 use grpc::messages::{
-    ClientType, Code, Command, FilterExpression, FilterType, PubSub, ReceiveMessageRequest, TelemetryCommand,
+    ClientType, Code, Command, FilterExpression, FilterType, PubSub, ReceiveMessageRequest, Settings,
+    TelemetryCommand,
 };
 use harness::raw_client::Queue;
 use harness::{ClusterOptions, WAIT_TIMEOUT};
@@ -25,6 +26,8 @@ async fn a_waiting_poll_skips_nothing_that_a_new_filter_matches() {
         ),
         a_push_consumer_keeps_its_filter(&stage, "kept"),
         only_the_settings_show_a_java_push_consumers_new_filter(&stage, "listed"),
+        an_older_receive_misses_nothing(&stage, "mixed", (FilterType::Sql, "TAGS = 'b'")),
+        an_older_receive_misses_nothing(&stage, "both", (FilterType::Tag, "b")),
         a_simple_consumer_widens_its_filter(&stage, "simple"),
         a_remoting_consumer_widens_its_filter(&stage, "remoting"),
     );
@@ -81,25 +84,36 @@ async fn a_push_consumer_keeps_its_filter(stage: &Stage, name: &str) {
     assert_empty(&client, push(name), 100).await;
 }
 
+fn push_settings(name: &str, (kind, expression): (FilterType, &str)) -> Settings {
+    let mut settings = consumer_settings(ClientType::PushConsumer, name, name);
+    let Some(PubSub::Subscription(subscription)) = &mut settings.pub_sub else { unreachable!() };
+    subscription.subscriptions[0].expression = filtered(push(name), kind, expression).filter_expression;
+    settings
+}
+
+/// After a reconnect, a Java consumer's settings have its current filter, and its receives the first one.
+async fn an_older_receive_misses_nothing(stage: &Stage, name: &str, current: (FilterType, &str)) {
+    let (client, request) =
+        (stage.prepare(name, &[]).await, filtered(push(name), FilterType::Tag, "a || it's"));
+    let mut stream = client.telemetry(push_settings(name, current)).await;
+    stream.next().await.unwrap();
+    send_tagged(&client, name, &["c", "b", "it's"]).await;
+    assert_eq!(deliveries(&collect(&client, &request, 2).await), [("b", 1), ("it's", 1)]);
+}
+
 async fn only_the_settings_show_a_java_push_consumers_new_filter(stage: &Stage, name: &str) {
     let (client, request) = (stage.prepare(name, &[]).await, filtered(push(name), FilterType::Tag, "a"));
-    let settings = |tags| {
-        let mut settings = consumer_settings(ClientType::PushConsumer, name, name);
-        let Some(PubSub::Subscription(subscription)) = &mut settings.pub_sub else { unreachable!() };
-        subscription.subscriptions[0].expression =
-            filtered(push(name), FilterType::Tag, tags).filter_expression;
-        settings
-    };
+    let settings = |tags| push_settings(name, (FilterType::Tag, tags));
     // The application subscribed again before its first receive.
     let mut stream = client.telemetry(settings("b")).await;
     stream.next().await.unwrap();
-    send_tagged(&client, name, &["b", "a"]).await;
+    send_tagged(&client, name, &["c", "a"]).await;
     assert_eq!(deliveries(&collect(&client, &request, 1).await), [("a", 1)]);
 
-    let command = TelemetryCommand { status: None, command: Some(Command::Settings(settings("a || b"))) };
+    let command = TelemetryCommand { status: None, command: Some(Command::Settings(settings("b"))) };
     stream.sender.send(&command).await.unwrap();
     stream.next().await.unwrap();
-    send_tagged(&client, name, &["c", "b"]).await;
+    send_tagged(&client, name, &["a", "b"]).await;
     assert_eq!(deliveries(&collect(&client, &request, 1).await), [("b", 1)]);
     // A receive with another filter is newer than the settings.
     send_tagged(&client, name, &["b", "c"]).await;
