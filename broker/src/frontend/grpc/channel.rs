@@ -45,6 +45,8 @@ pub struct Channel {
     /// Whether this is an SDK's own connection: a call without a forwarding header has overlapped one of those. nginx makes
     /// one call at a time, and Envoy adds such a header. The end of a gateway's connection says nothing about the client.
     is_direct: AtomicBool,
+    /// An SDK asks for routes only at its configured addresses, so those lead here.
+    has_asked_for_route: AtomicBool,
 }
 
 impl Channel {
@@ -65,6 +67,7 @@ impl Channel {
             can_move: AtomicBool::new(false),
             long_calls: Arc::default(),
             is_direct: AtomicBool::new(false),
+            has_asked_for_route: AtomicBool::new(false),
         }
     }
 
@@ -134,6 +137,7 @@ impl Messaging for Channel {
     ) -> Outcome<QueryRouteResponse> {
         Box::pin(async move {
             let caller = self.caller(metadata, &request.topic)?;
+            self.has_asked_for_route.store(true, Ordering::Relaxed);
             route::query_route(&caller, request).await
         })
     }
@@ -145,7 +149,7 @@ impl Messaging for Channel {
     ) -> Outcome<QueryAssignmentResponse> {
         Box::pin(async move {
             let caller = self.caller(metadata, request.topic.iter().chain(&request.group))?;
-            route::query_assignment(&caller, request).await
+            route::query_assignment(&caller, request, self.has_asked_for_route.load(Ordering::Relaxed)).await
         })
     }
 

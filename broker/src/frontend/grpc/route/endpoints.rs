@@ -62,15 +62,24 @@ impl Client {
         self.encode(&repeated, repeated.first()).or_else(|| self.direct(own))
     }
 
+    /// The same for a caller that may have come through the route of one of the `others`: what that route shows.
+    pub fn referred_group(&self, own: &GrpcGroup, others: &[&GrpcGroup]) -> Option<Endpoints> {
+        match others.iter().min_by_key(|other| self.is_indirect(other)) {
+            Some(first) if !balancer_of(own).is_some_and(|addr| self.is_configured(&addr)) => {
+                self.other_group(own, first)
+            }
+            _ => self.own_group(own, others),
+        }
+    }
+
+    fn is_configured(&self, addr: &Endpoint) -> bool {
+        self.configured.iter().any(|used| is_same(addr, used))
+    }
+
     /// The endpoints of a group other than `own`, or `None` if it does not serve gRPC.
     pub fn other_group(&self, group: &GrpcGroup, own: &GrpcGroup) -> Option<Endpoints> {
         // A caller that came through a load balancer probably cannot reach the other group's nodes either.
-        let balancer = || {
-            let port = Endpoint::parse(group.members.first()?)?.port;
-            Endpoint::parse(&format!("{}:{port}", group.group_host.as_ref()?))
-        };
-        let balancer =
-            balancer().filter(|balancer| !self.configured.iter().any(|addr| is_same(addr, balancer)));
+        let balancer = balancer_of(group).filter(|balancer| !self.is_configured(balancer));
         match balancer {
             Some(addr) if group.endpoints.is_empty() && self.is_indirect(own) => {
                 self.encode(&[], Some(&addr))
@@ -89,7 +98,7 @@ impl Client {
     fn direct(&self, group: &GrpcGroup) -> Option<Endpoints> {
         if !group.endpoints.is_empty() {
             let endpoints = parse_all(&group.endpoints);
-            let known = endpoints.iter().find(|addr| self.configured.iter().any(|used| is_same(addr, used)));
+            let known = endpoints.iter().find(|addr| self.is_configured(addr));
             return self.encode(&endpoints, known.or(endpoints.first()));
         }
         let mut members = parse_all(&group.members);
@@ -129,6 +138,12 @@ impl Client {
             addresses: addrs.iter().map(|addr| address(addr, self.sdk)).collect(),
         })
     }
+}
+
+/// The host of the group's `groupAddress`, with its gRPC port.
+fn balancer_of(group: &GrpcGroup) -> Option<Endpoint> {
+    let port = Endpoint::parse(group.members.first()?)?.port;
+    Endpoint::parse(&format!("{}:{port}", group.group_host.as_ref()?))
 }
 
 fn parse_all(addrs: &[String]) -> Vec<Endpoint> {
@@ -223,6 +238,10 @@ mod tests {
                 text(client(Java, configured).other_group(&other, &own)),
                 format!("DomainName {expected}")
             );
+        }
+        for (configured, expected) in [("a:1", "b:1"), ("mapped:1", "lb:1"), ("lb:1", "lb:1")] {
+            let referred = client(Java, configured).referred_group(&other, &[&own]);
+            assert_eq!(text(referred), format!("DomainName {expected}"));
         }
         assert_eq!(text(client(Java, "a:1").other_group(&GrpcGroup::default(), &own)), "none");
     }

@@ -36,7 +36,8 @@ pub struct TopicGroup {
 pub enum Listing {
     /// A route for this SDK. FIFO producers map message groups to positions in it.
     Route(Sdk),
-    Assignment,
+    /// If the connection `has_asked_for_route`, the client's configured addresses lead to this group.
+    Assignment { has_asked_for_route: bool },
 }
 
 /// Returns the groups that serve `topic` to gRPC clients, ordered by name. There is at least one.
@@ -65,13 +66,20 @@ pub async fn find(
         .collect();
     // Java asks for its assignment where the topic is, even if it was configured with a group that lacks the topic.
     let mut all = BTreeMap::new();
-    if matches!(listing, Listing::Assignment) && client.is_indirect(&own) {
+    if matches!(listing, Listing::Assignment { .. }) && client.is_indirect(&own) {
         all = name_server::lookup(node, names::SELF_TEST_TOPIC).await.groups;
-        all.retain(|name, (group, _)| name != node.group.name() && !group.is_assumed);
+        all.retain(|_, (group, _)| !group.is_assumed);
     }
+    let group_host = all.remove(node.group.name()).and_then(|(registered, _)| registered.grpc.group_host);
     let addresses: Vec<_> =
         others.iter().chain(all.values().map(|(group, _)| group)).map(|group| &group.grpc).collect();
-    if let Some((topic, endpoints)) = local.zip(client.own_group(&own, &addresses)) {
+    let endpoints =
+        if matches!(listing, Listing::Assignment { has_asked_for_route: false }) && !all.is_empty() {
+            client.referred_group(&GrpcGroup { group_host, ..own.clone() }, &addresses)
+        } else {
+            client.own_group(&own, &addresses)
+        };
+    if let Some((topic, endpoints)) = local.zip(endpoints) {
         groups.push(TopicGroup { name: node.group.name().to_owned(), endpoints, topic, is_stand_in: false });
     }
     if groups.is_empty() {

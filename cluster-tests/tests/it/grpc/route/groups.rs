@@ -287,14 +287,18 @@ async fn a_client_that_was_configured_with_another_group_receives_and_recalls() 
         wait_for_route(&configured, "remote", "the other group", |queues| names(queues) == [OTHER]).await;
 
     let there = connect(&other, 0).await;
-    let request = QueryAssignmentRequest {
-        topic: resource("remote"),
-        group: resource(GROUP),
-        endpoints: Some(endpoints(&[&group.cluster.grpc_addr(0)])),
+    let assigned = async |configured: &str| {
+        let (topic, group, endpoints) = (resource("remote"), resource(GROUP), Some(endpoints(&[configured])));
+        let request = QueryAssignmentRequest { topic, group, endpoints };
+        let mut response = there.call::<QueryAssignmentResponse>("QueryAssignment", &request).await;
+        response.assignments.remove(0).message_queue.unwrap()
     };
-    let mut response = there.call::<QueryAssignmentResponse>("QueryAssignment", &request).await;
-    let assigned = response.assignments.remove(0).message_queue.unwrap();
-    assert_eq!(addrs(&assigned), addrs(&route[0]));
+    for configured in [&group.cluster.grpc_addr(0), "192.0.2.1:8081"] {
+        assert_eq!(addrs(&assigned(configured).await), addrs(&route[0]), "{configured}");
+    }
+    // Now the balancer turns out to be this group's.
+    there.route("remote").await;
+    assert_eq!(addrs(&assigned("192.0.2.1:8081").await), ["192.0.2.1:8081"]);
 
     let sent = there.send([delayed("remote", "oars", 600_000)]).await.entries.remove(0);
     let request = RecallMessageRequest { topic: resource("remote"), recall_handle: sent.recall_handle };
