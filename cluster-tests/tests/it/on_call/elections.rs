@@ -83,8 +83,9 @@ async fn a_leader_whose_followers_hang_is_not_called_silent() {
             // Otherwise, it would almost always hear from the old leader before it starts an election.
             cluster.links().cut_one_way(old, follower);
         }
+        // The leader hung as a follower in the last round, and blames itself for elections for 3 s after that.
         eventually("the loss of the quorum", WAIT_TIMEOUT, async || {
-            cluster.status(old).await.ok()?.quorum_ack_age_ms.is_none_or(|ms| ms > 2_000).then_some(())
+            cluster.status(old).await.ok()?.quorum_ack_age_ms.is_none_or(|ms| ms > 3_000).then_some(())
         })
         .await;
         for follower in followers {
