@@ -80,7 +80,7 @@ impl Marker {
     }
 }
 
-/// Whether clients that are told to connect to `host` may be on other machines than this one and its neighbors.
+/// Whether the clients of the advertised `host` may be on other machines than this one and its neighbors.
 pub(crate) fn is_elsewhere(host: &str) -> bool {
     !(host, 0).to_socket_addrs().is_ok_and(|mut addrs| addrs.any(|addr| platform::is_own_address(addr.ip())))
 }

@@ -129,7 +129,11 @@ impl Gate {
         }
         let user = authorize_request(node, access, permissions, request);
         user.and_then(|user| user.ok_or(AccessDenied::NoUser)).map(Some).map_err(|denied| {
-            let denied = networks::refusal(node, ip, standing, &denied);
+            let denied = if standing == Standing::Admin && is_relayed() {
+                networks::relayed_refusal(node, ip, &denied)
+            } else {
+                networks::refusal(node, ip, standing, &denied)
+            };
             report::record(node, &Caller::of(request), vec![(None, denied.clone())]);
             denied.into()
         })

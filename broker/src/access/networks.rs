@@ -80,13 +80,19 @@ pub fn mode_for(node: &Node, request: &RawRequest) -> AccessMode {
 
 /// The refusal of a caller whose address lacks `standing`, and whose credentials failed with `denied`.
 pub fn refusal(node: &Node, ip: IpAddr, standing: Standing, denied: &AccessDenied) -> AccessDenied {
-    let remedy = if allows(node, ip, standing) {
-        "a client of a proxy administers by its address only if the proxy is in this node's trustedProxies, and the \
-         client in the adminNetworks of both"
-            .to_owned()
-    } else {
-        node.config.access.networks.refusal(ip, standing, "node")
-    };
+    with_remedy(node, ip, denied, node.config.access.networks.refusal(ip, standing, "node"))
+}
+
+/// The same for a change that came through a proxy which does not vouch for an admin.
+pub fn relayed_refusal(node: &Node, ip: IpAddr, denied: &AccessDenied) -> AccessDenied {
+    let remedy = format!(
+        "{ip} is not in this node's adminNetworks for requests through a proxy. List the proxy in the node's \
+         trustedProxies, and its client in the adminNetworks of both"
+    );
+    with_remedy(node, ip, denied, remedy)
+}
+
+fn with_remedy(node: &Node, ip: IpAddr, denied: &AccessDenied, remedy: String) -> AccessDenied {
     let text = if *denied == AccessDenied::NoUser { remedy } else { format!("{denied} Also, {remedy}") };
     AccessDenied::Address { text, is_client: allows(node, ip, Standing::Client) }
 }

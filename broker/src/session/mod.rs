@@ -15,15 +15,16 @@ use parking_lot::{Mutex, MutexGuard};
 use protocol::Command;
 use protocol::ResponseCode as code;
 use protocol::command::session::{
-    ENFORCES_ACCESS, GENERATED_NAMES, OpenRequest, OpenResponse, REQUIRES_CERTIFICATE, WATCH_HOLD_MS,
-    WatchRequest, WatchResponse,
+    CLIENT_REFUSAL, ENFORCES_ACCESS, GENERATED_NAMES, OpenRequest, OpenResponse, REQUIRES_CERTIFICATE,
+    WATCH_HOLD_MS, WatchRequest, WatchResponse,
 };
 use rand::Rng;
 use remoting::Connection;
-use settings::Endpoint;
+use settings::{Endpoint, Standing};
 use store::codec::{LEVEL_ADVICE, NUMBERED_SINCE};
 use tokio::time::{sleep, timeout};
 
+use crate::access::networks;
 use crate::config::AccessMode;
 use crate::node::Node;
 use crate::request::{Rejection, success};
@@ -159,11 +160,21 @@ pub async fn watch(
     if let Some(names) = node.services.tls_server.generated_names() {
         response = response.with(GENERATED_NAMES, names.join(";"));
     }
+    let ip = connection.peer().ip();
+    let is_trusted = node.config.network.trusted_proxies.contains(ip);
+    // The clients then share the proxy's address, and none can have credentials.
+    if !is_trusted
+        && !networks::allows(node, ip, Standing::Client)
+        && node.group.tables().users().next().is_none()
+    {
+        response =
+            response.with(CLIENT_REFUSAL, node.config.access.networks.refusal(ip, Standing::Client, "node"));
+    }
     Ok(response.with_header(&WatchResponse {
         broker_name: node.group.name().to_owned(),
         serving_term,
         applied_index,
-        is_trusted: node.config.network.trusted_proxies.contains(connection.peer().ip()),
+        is_trusted,
         grpc_port: grpc_addr.and_then(|addr| Endpoint::parse(&addr)).map(|addr| addr.port.into()),
         is_ready: Some(node.group.is_caught_up() && !node.group.is_disk_full()),
         voters: voter_addrs(node).filter(|_| serving_term != 0),

@@ -4,6 +4,7 @@
 //! and returns a `report::Report`, which is printed as a table, as JSON with `--json`, or in `mqadmin`'s
 //! format. This crate knows nothing about broker internals.
 
+mod absent;
 mod charset;
 mod classic;
 mod cli;

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use platform::watch;
-use protocol::command::session::{ENFORCES_ACCESS, WATCH_HOLD_MS, WATCH_LEADER, WatchRequest, WatchResponse};
+use protocol::command::session::{
+    CLIENT_REFUSAL, ENFORCES_ACCESS, WATCH_HOLD_MS, WATCH_LEADER, WatchRequest, WatchResponse,
+};
 use protocol::route::BrokerData;
 use protocol::{Command, ResponseCode};
 use remoting::{Connection, Handler, Responder};
@@ -95,6 +97,8 @@ struct Nodes {
     detour_reports: BTreeMap<String, u32>,
     /// Why the group takes no sends, according to its current leader.
     refusal: Option<String>,
+    /// Why that leader refuses all clients of this proxy.
+    client_refusal: Option<String>,
 }
 
 impl Nodes {
@@ -234,11 +238,23 @@ impl Group {
         self.lock().refusal.clone()
     }
 
-    /// Records what the node at `from` said about sends, if it is the leader.
-    fn set_refusal(&self, from: &str, refusal: Option<&str>) {
+    /// Why the leader refuses all clients of this proxy.
+    pub fn client_refusal(&self) -> Option<String> {
+        self.lock().client_refusal.clone()
+    }
+
+    /// Records the refusals in a response from the node at `from`, if it is the leader.
+    fn set_refusals(&self, from: &str, response: &Command) {
         let mut nodes = self.lock();
-        let is_leader = self.leader.borrow().as_ref().is_some_and(|leader| leader.addr == from);
-        if !is_leader || nodes.refusal.as_deref() == refusal {
+        if self.leader.borrow().as_ref().is_none_or(|leader| leader.addr != from) {
+            return;
+        }
+        let (refusal, client_refusal) = (response.remark.as_deref(), response.ext.get(CLIENT_REFUSAL));
+        if let Some(reason) = client_refusal.filter(|_| nodes.client_refusal.is_none()) {
+            warn!(group = self.name, addr = from, reason, "the leader refuses this proxy's clients");
+        }
+        nodes.client_refusal = client_refusal.map(str::to_owned);
+        if nodes.refusal.as_deref() == refusal {
             return;
         }
         nodes.refusal = refusal.map(str::to_owned);
@@ -300,7 +316,7 @@ impl Group {
                 );
             }
         }
-        nodes.refusal = None;
+        (nodes.refusal, nodes.client_refusal) = (None, None);
         self.leader.send_replace(leader);
     }
 
@@ -367,7 +383,7 @@ impl Group {
             known.serving_term = Some(status.serving_term);
             if status.serving_term == 0 {
                 self.set_following(addr, status.is_ready == Some(true), status.is_trusted);
-                self.set_refusal(addr, response.remark.as_deref());
+                self.set_refusals(addr, &response);
                 continue;
             }
             self.enforces_access.store(response.ext.bool(ENFORCES_ACCESS) == Some(true), Ordering::Relaxed);
@@ -376,7 +392,7 @@ impl Group {
                 addr,
                 NodeState::Leading { term: status.serving_term, trusts_proxy: status.is_trusted },
             );
-            self.set_refusal(addr, response.remark.as_deref());
+            self.set_refusals(addr, &response);
             self.set_voters(addr, status.voters.as_deref(), upstream);
         }
     }

@@ -32,23 +32,32 @@ pub(crate) fn router(directory: Arc<Directory>, is_stopping: watch::Receiver<boo
         .with_state(Context { directory, is_stopping })
 }
 
-/// The proxy is ready when every group in `groupPorts` has a leader or, if none are listed, when any group
-/// has one. A group that takes no sends is only named, because its consumers still need the proxy.
+/// The proxy is ready when every group in `groupPorts` serves its clients or, if none are listed, when any group
+/// does. A group that takes no sends is only named, because its consumers still need the proxy.
 async fn ready(State(Context { directory, is_stopping }): State<Context>) -> (StatusCode, String) {
     let (frontends, listed) = (directory.frontends(), &directory.config.group_ports);
-    let groups = frontends.iter().map(|frontend| &frontend.group);
-    let (led, leaderless): (Vec<_>, Vec<_>) = groups.partition(|group| group.leader.borrow().is_some());
-    let missing = leaderless.iter().find(|group| led.is_empty() || listed.contains_key(&group.name));
-    let reason = match missing {
+    let (mut serving, mut outages) = (Vec::new(), Vec::new());
+    for group in frontends.iter().map(|frontend| &frontend.group) {
+        let (name, has_leader) = (&group.name, group.leader.borrow().is_some());
+        match group.client_refusal() {
+            Some(refusal) => outages.push((name, format!("{name} refuses this proxy's clients: {refusal}"))),
+            None if has_leader => serving.push(group),
+            None => {
+                outages.push((name, format!("no leader for {name}: {}", directory.describe_outage(group))))
+            }
+        }
+    }
+    let outage = outages.into_iter().find(|(name, _)| serving.is_empty() || listed.contains_key(*name));
+    let reason = match outage {
         _ if *is_stopping.borrow() => "shutting down".to_owned(),
-        Some(group) => format!("no leader for {}: {}", group.name, directory.describe_outage(group)),
-        None if led.is_empty() => {
+        Some((_, reason)) => reason,
+        None if serving.is_empty() => {
             directory.namesrv_error().unwrap_or_else(|| "no name server lists a broker group".to_owned())
         }
         None => {
             let describe =
                 |group: &Group| Some(format!(", but {} takes no sends: {}", group.name, group.refusal()?));
-            let refusals: String = led.iter().filter_map(|group| describe(group)).collect();
+            let refusals: String = serving.iter().filter_map(|group| describe(group)).collect();
             return (StatusCode::OK, format!("ok{refusals}\n"));
         }
     };

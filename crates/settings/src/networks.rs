@@ -61,7 +61,7 @@ impl Networks {
         format!("{name} = {}", list.text())
     }
 
-    /// Tells a caller at `ip` what the `server` must be told to give it `standing`. It reveals no other address.
+    /// The refusal for a caller at `ip`, with the line that would give it `standing` on the `server`. It reveals no other address.
     pub fn refusal(&self, ip: IpAddr, standing: Standing, server: &str) -> String {
         let ((name, list), ip) = (self.list(standing), ip.to_canonical());
         let remedy = match (list.is_set, standing) {
@@ -99,6 +99,8 @@ impl List {
                 "" | "none" => {}
                 "local" => list.has_local = true,
                 "subnet" => list.has_subnet = true,
+                // It would look like every address, and match none.
+                "0.0.0.0" | "::" => return None,
                 range => list.ranges.push(parse_range(range)?),
             }
         }
@@ -186,6 +188,7 @@ mod tests {
         for text in [
             "*",
             "all",
+            "0.0.0.0",
             "app.example",
             "10.0.0.0/33",
             "10.0.0.*",

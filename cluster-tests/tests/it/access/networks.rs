@@ -426,11 +426,41 @@ async fn credentials_admit_a_stranger_within_their_rules() {
 #[tokio::test]
 async fn a_proxy_lends_its_address_to_nobody() {
     // The nodes do not take this proxy's word for its clients' addresses.
-    let group = TestGroup::start("networks-proxy").await;
+    let group =
+        TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("networks-proxy") }).await;
     let proxy = group.cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
     let (admin, addr) = (Who::Admin.admin(&proxy.namesrv_addr(), None), proxy.broker_addr());
-    assert_eq!(error_of(&admin, &addr, create_topic("own", 2)).await, "");
-    assert!(error_of(&admin, &addr, create_topic("own", 3)).await.contains("trustedProxies"));
+    for lists in ["adminNetworks=127.0.0.4\n", "adminNetworks=local\n"] {
+        group.cluster.restart_with(0, lists).await.unwrap();
+        eventually("the topic", WAIT_TIMEOUT, async || admin.call(&addr, create_topic("own", 2)).await.ok())
+            .await;
+        assert!(error_of(&admin, &addr, create_topic("own", 3)).await.contains("trustedProxies"), "{lists}");
+    }
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn no_proxy_or_command_takes_a_refusal_for_success() {
+    let group =
+        TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("networks-refused") }).await;
+    let (cluster, local) = (&group.cluster, super::admin(&group.cluster, None).await);
+    let proxy = cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
+    local.call(&cluster.broker_addr(0), create_topic("%RETRY%own", 1)).await.unwrap();
+    cluster.restart_with(0, "clientNetworks=none\nadminNetworks=none\n").await.unwrap();
+    eventually("the proxy's reason", WAIT_TIMEOUT, async || {
+        let error = proxy.get("/readyz").await.err()?.to_string();
+        error.contains("127.0.0.1 is not in this node's clientNetworks").then_some(())
+    })
+    .await;
+    eventually("a route", WAIT_TIMEOUT, async || local.topic_route("%RETRY%own").await.ok()).await;
+    for line in ["statsAll", "consumerProgress", "topicList -c", "clusterList", "status", "health", "usage"] {
+        let output = cluster.admin(&line.split(' ').collect::<Vec<_>>()).output().await.unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(!output.status.success() && text.contains("clientNetworks"), "{line}: {text}");
+        assert!(!text.contains("no response"), "{line}: {text}");
+    }
+    cluster.restart_with(0, "clientNetworks=local\nadminNetworks=local\n").await.unwrap();
+    eventually("a ready proxy", WAIT_TIMEOUT, async || proxy.get("/readyz").await.ok()).await;
     group.cluster.finish().await.unwrap();
 }
 

@@ -81,7 +81,7 @@ impl ClusterList {
                 let fields = match (stats, self.more) {
                     (Ok(stats), false) => load(&stats, context.now_ms()),
                     (Ok(stats), true) => totals(&stats),
-                    (Err(error), _) => json!({ "error": error.to_string() }),
+                    (Err(error), _) => json!({"error": error.to_string(), "code": error.code()}),
                 };
                 for (name, field) in fields.as_object().into_iter().flatten() {
                     node[name] = field.clone();
@@ -133,13 +133,13 @@ fn load_table(nodes: &[Value]) -> Table {
             let head_ms = &node[format!("{queue}QueueHeadWaitMs")];
             node[tps].as_f64().map(|tps| format!("{tps:.1} ({queued}, {head_ms} ms)"))
         };
-        let is_reachable = node["error"].is_null();
+        let failure = if node["code"].is_null() { "no response" } else { "refused" };
         table.push(vec![
             field("cluster"),
             field("brokerName"),
             field("brokerId"),
             field("addr"),
-            if is_reachable { field("version") } else { json!("no response") },
+            if node["error"].is_null() { field("version") } else { json!(failure) },
             field("role"),
             json!(load("inTps", "send")),
             json!(load("outTps", "pull")),

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::light_queue;
+use crate::absent;
 use crate::command::{AdminCommand, JavaBool};
 use crate::context::Context;
 use crate::report::{Report, Table};
@@ -212,11 +213,7 @@ async fn all_groups(admin: &Admin, is_classic: bool) -> anyhow::Result<Report> {
     ]);
     let topics = admin.topics().await?;
     for group in groups_of(&topics, is_classic) {
-        let stats = match admin.consume_stats(group, None).await {
-            Ok(stats) => stats,
-            Err(ClientError::Refused { .. }) => ConsumeStats::default(), // no offsets yet
-            Err(error) => return Err(error.into()),
-        };
+        let stats = absent::or_default(admin.consume_stats(group, None).await)?;
         let (count, version_name, kind, model) = match admin.consumer_connection(group).await {
             Ok(connection) => {
                 let version_name = connection
@@ -237,7 +234,7 @@ async fn all_groups(admin: &Admin, is_classic: bool) -> anyhow::Result<Report> {
                     json!(connection.message_model.name()),
                 )
             }
-            Err(ClientError::Refused { .. }) => (0, json!("OFFLINE"), Value::Null, Value::Null),
+            Err(error) if absent::is_absent(&error) => (0, json!("OFFLINE"), Value::Null, Value::Null),
             Err(error) => return Err(error.into()),
         };
         let tps = (stats.consume_tps * 100.0).round() / 100.0;

@@ -6,6 +6,7 @@ use client::{Admin, ClientError};
 use serde_json::{Value, json};
 
 use super::disk_usage::topic_size;
+use crate::absent;
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::{Report, Table};
@@ -53,7 +54,7 @@ impl AdminCommand for StatsAll {
                 admin.leaders_of_topic(&topic).await?.into_iter().map(|(_, addr)| addr).collect()
             };
             let [bytes, rate] = topic_size(admin, &leaders, &topic).await;
-            let groups = admin.groups_of_topic(&topic).await.unwrap_or_default();
+            let groups = absent::or_default(admin.groups_of_topic(&topic).await)?;
             if groups.is_empty() && (!self.active || incoming.day > 0) {
                 table.push(vec![
                     json!(topic),
@@ -72,7 +73,7 @@ impl AdminCommand for StatsAll {
                 if self.active && incoming.day == 0 && outgoing.day == 0 {
                     continue;
                 }
-                let stats = admin.consume_stats(&group, Some(&topic)).await.unwrap_or_default();
+                let stats = absent::or_default(admin.consume_stats(&group, Some(&topic)).await)?;
                 let lag: i64 = stats
                     .offset_table
                     .values()
@@ -123,11 +124,7 @@ pub(super) fn day_sum(data: &BrokerStatsData) -> i64 {
 async fn sum(admin: &Admin, topic: &str, name: &str, key: &str) -> Result<StatTotal, ClientError> {
     let mut sum = StatTotal::default();
     for (_, addr) in admin.leaders_of_topic(topic).await? {
-        match admin.broker_stats_at(&addr, name, key).await {
-            Ok(data) => sum.add(&data),
-            Err(ClientError::Refused { .. }) => {} // no statistics yet
-            Err(error) => return Err(error),
-        }
+        sum.add(&absent::or_default(admin.broker_stats_at(&addr, name, key).await)?);
     }
     Ok(sum)
 }

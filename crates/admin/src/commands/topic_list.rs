@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use client::ClientError;
-use client::protocol::names;
+use client::protocol::{ResponseCode, names};
 use serde_json::json;
 
 use crate::command::AdminCommand;
@@ -41,8 +41,11 @@ impl AdminCommand for TopicList {
             .retain(|topic| !topic.starts_with(names::RETRY_PREFIX) && !topic.starts_with(names::DLQ_PREFIX));
         for topic in topics {
             let clusters = clusters_of(context, &topic).await?;
-            // List the topic even if its leader is unreachable.
-            let groups = admin.groups_of_topic(&topic).await.unwrap_or_default();
+            let groups = match admin.groups_of_topic(&topic).await {
+                Err(error) if error.code() == Some(ResponseCode::NO_PERMISSION) => return Err(error.into()),
+                // List the topic even if its leader is unreachable.
+                groups => groups.unwrap_or_default(),
+            };
             for cluster in clusters {
                 if groups.is_empty() {
                     table.push(vec![json!(cluster), json!(topic), json!(null)]);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use client::Admin;
 use client::protocol::command::usage::GetUsage;
 use client::protocol::route::TopicConfig;
@@ -113,7 +113,9 @@ impl AdminCommand for UpdateTopic {
                 admin.topic_route(&self.topic).await?.queue_datas.into_iter().map(|data| data.broker_name);
             let conf: Vec<String> = broker_names.map(|name| format!("{name}:{write_queue_nums}")).collect();
             let conf = conf.join(";");
-            admin.put_kv(names::ORDER_TOPIC_NAMESPACE, &self.topic, &conf).await?;
+            let stored = admin.put_kv(names::ORDER_TOPIC_NAMESPACE, &self.topic, &conf).await;
+            stored
+                .context("the brokers have the topic, but the name servers lack its order configuration")?;
             let scope = if self.target.broker.is_some() { "broker" } else { "cluster" };
             classic.push(format!("set {scope} orderConf. isOrder=true, orderConf=[{conf}]"));
         }

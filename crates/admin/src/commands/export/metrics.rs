@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use super::super::broker_config::properties;
 use super::super::stats_all::day_sum;
 use super::{DIR_DEFAULT, user_groups, user_topics, write};
+use crate::absent;
 use crate::command::AdminCommand;
 use crate::context::Context;
 use crate::report::Report;
@@ -158,11 +159,8 @@ impl Traffic {
 
 /// The rate and daily total of messages written to a system topic.
 async fn topic_traffic(admin: &Admin, addr: &str, topic: &str) -> Result<(f64, i64), ClientError> {
-    match admin.broker_stats_at(addr, "TOPIC_PUT_NUMS", topic).await {
-        Ok(data) => Ok((data.stats_minute.tps, day_sum(&data))),
-        Err(ClientError::Refused { .. }) => Ok((0.0, 0)), // no statistics yet
-        Err(error) => Err(error),
-    }
+    let data = absent::or_default(admin.broker_stats_at(addr, "TOPIC_PUT_NUMS", topic).await)?;
+    Ok((data.stats_minute.tps, day_sum(&data)))
 }
 
 /// The language and version of every member of these groups.
