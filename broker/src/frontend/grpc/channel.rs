@@ -149,7 +149,10 @@ impl Messaging for Channel {
     ) -> Outcome<QueryAssignmentResponse> {
         Box::pin(async move {
             let caller = self.caller(metadata, request.topic.iter().chain(&request.group))?;
-            route::query_assignment(&caller, request, self.has_asked_for_route.load(Ordering::Relaxed)).await
+            // A gateway spreads a client's calls over its connections.
+            let may_be_referred =
+                self.is_direct.load(Ordering::Relaxed) && !self.has_asked_for_route.load(Ordering::Relaxed);
+            route::query_assignment(&caller, request, may_be_referred).await
         })
     }
 
@@ -215,8 +218,7 @@ impl Messaging for Channel {
             let _open = Arc::clone(&self.long_calls);
             let topic = names::topic(topic)?;
             route::share_subscription(&caller, names::group(request.group.as_ref())?, topic);
-            self.members.update_filter(&caller, &mut request);
-            self.members.record_receive(&caller, &request)?;
+            self.members.record_receive(&caller, &mut request)?;
             let subscribed_at = self.members.subscribed_at(&caller, &request);
             let client_type = self.members.client_type(&caller);
             let is_direct = self.is_direct.load(Ordering::Relaxed);

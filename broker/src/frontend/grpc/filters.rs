@@ -1,12 +1,15 @@
 //! The current filters of a push consumer whose SDK repeats a topic's first filter in every receive.
 //!
 //! Only its settings show a later one. If the first receive on a stream differs from them, either may be the newer, so both
-//! apply until the next settings.
+//! apply until the next settings. Without a stream, the group's subscription stands in for the settings.
 
 use std::collections::BTreeMap;
 
 use grpc::messages::{FilterExpression, FilterType, SubscriptionEntry};
-use protocol::subscription::ALL;
+use protocol::subscription::{ALL, SQL92, SubscriptionData};
+
+use crate::filter;
+use crate::node::Node;
 
 /// By topic.
 #[derive(Default)]
@@ -32,20 +35,50 @@ impl Filters {
         }));
     }
 
+    pub fn lists(&self, topic: &str) -> bool {
+        self.0.contains_key(topic)
+    }
+
+    /// Whether any receive needs another filter than it has.
+    pub fn has_changed(&self) -> bool {
+        self.0.values().any(|TopicFilters { first, current }| {
+            first.as_ref().zip(current.as_ref()).is_some_and(|(first, current)| first != current)
+        })
+    }
+
     /// The filter to apply in place of a receive's, unless that one is current.
-    pub fn replacement(&mut self, topic: &str, received: &FilterExpression) -> Option<FilterExpression> {
+    pub fn replacement(
+        &mut self,
+        node: &Node,
+        topic: &str,
+        received: &FilterExpression,
+    ) -> Option<FilterExpression> {
         let TopicFilters { first, current } = self.0.get_mut(topic)?;
         if first.is_none() {
             *first = Some(received.clone());
-            *current =
-                current.take().filter(|listed| listed != received).map(|listed| union(received, &listed));
+            *current = current.take().map(|listed| union(node, received, &listed));
         }
         current.clone().filter(|_| first.as_ref() == Some(received))
     }
 }
 
-/// A filter that matches whatever one of the two does.
-fn union(one: &FilterExpression, other: &FilterExpression) -> FilterExpression {
+pub fn of_subscription(subscription: &SubscriptionData) -> FilterExpression {
+    let kind = if subscription.expression_type == SQL92 { FilterType::Sql } else { FilterType::Tag };
+    FilterExpression { r#type: kind.into(), expression: subscription.expression().to_owned() }
+}
+
+/// A filter that matches whatever one of the two does. An invalid one matches nothing.
+pub fn union(node: &Node, one: &FilterExpression, other: &FilterExpression) -> FilterExpression {
+    let is_valid = |filter: &FilterExpression| match filter.r#type() {
+        FilterType::Sql => filter::compile(node, SQL92, &filter.expression).is_ok(),
+        _ => filter::parse_tags("", &filter.expression).is_ok(),
+    };
+    if one == other || !is_valid(other) {
+        return one.clone();
+    }
+    if !is_valid(one) {
+        return other.clone();
+    }
     let is_tags = |filter: &FilterExpression| filter.r#type() != FilterType::Sql;
     let is_all = |filter: &&FilterExpression| is_tags(filter) && matches!(filter.expression.trim(), "" | ALL);
     if let Some(all) = [one, other].into_iter().find(is_all) {

@@ -9,7 +9,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use grpc::Link;
-use grpc::messages::{ClientType, Code, HeartbeatRequest, PubSub, ReceiveMessageRequest, Settings, Status};
+use grpc::messages::{
+    ClientType, Code, FilterExpression, HeartbeatRequest, PubSub, ReceiveMessageRequest, Settings, Status,
+};
 use parking_lot::Mutex;
 use protocol::command::heartbeat::{ConsumerData, HeartbeatData, ProducerData};
 use protocol::subscription::SubscriptionData;
@@ -20,7 +22,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::caller::Caller;
-use super::filters::Filters;
+use super::filters::{self, Filters};
 use super::pipeline::Pipeline;
 use super::{names, settings, status};
 use crate::pop::start::is_new_group;
@@ -173,39 +175,56 @@ impl Members {
         }
     }
 
-    /// Gives a receive that still has its first filter the consumer's current one.
-    pub fn update_filter(&self, caller: &Caller, request: &mut ReceiveMessageRequest) {
-        let topic = request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref());
-        let Some((topic, filter)) = topic.zip(request.filter_expression.as_mut()) else { return };
-        let members = self.find(caller);
-        let current =
-            members.iter().rev().find_map(|member| member.filters.lock().replacement(&topic.name, filter));
-        if let Some(current) = current {
-            *filter = current;
+    /// Gives a receive that still has its first filter the consumer's current one. Returns the group's subscription, if
+    /// that has stood in for the consumer's settings.
+    fn update_filter(
+        &self,
+        caller: &Caller,
+        (group, topic): (&str, &str),
+        filter: &mut FilterExpression,
+    ) -> Option<SubscriptionData> {
+        let node = &caller.node;
+        if let Some(member) = self.find(caller).iter().rfind(|member| member.filters.lock().lists(topic)) {
+            if let Some(current) = member.filters.lock().replacement(node, topic, filter) {
+                *filter = current;
+            }
+            return None;
         }
+        let registered = node.clients().consumers.subscription(group, topic)?.clone();
+        *filter = filters::union(node, filter, &filters::of_subscription(&registered));
+        Some(registered)
     }
 
-    /// Registers a receiving consumer with its topic and filter, unless it already is. That happens in the
-    /// background, and a failure is left for the receive to report.
+    /// Brings a receive's filter up to date, and registers its consumer with the topic and filter, unless it already is.
+    /// That happens in the background, and a failure is left for the receive to report.
     ///
     /// # Errors
     /// Fails if a name or the filter is invalid.
     pub fn record_receive(
         self: &Arc<Self>,
         caller: &Caller,
-        request: &ReceiveMessageRequest,
+        request: &mut ReceiveMessageRequest,
     ) -> Result<(), Status> {
         let topic = names::topic(request.message_queue.as_ref().and_then(|queue| queue.topic.as_ref()))?;
-        let mut subscription = settings::subscription_data(topic, request.filter_expression.as_ref())?;
+        let group = names::group(request.group.as_ref())?;
+        let first = request
+            .filter_expression
+            .as_mut()
+            .filter(|_| request.auto_renew && caller.sdk().keeps_first_filter);
+        let subscription = match first.and_then(|filter| self.update_filter(caller, (group, topic), filter)) {
+            Some(registered) => registered,
+            None => SubscriptionData {
+                sub_version: caller.node.now_ms() as i64,
+                ..settings::subscription_data(topic, request.filter_expression.as_ref())?
+            },
+        };
         let members = self.find(caller);
         if !members.is_empty() && !members.iter().any(|member| member.unlisted.lock().lacks(&subscription)) {
             return Ok(());
         }
-        subscription.sub_version = caller.node.now_ms() as i64;
         let client_type =
             if request.auto_renew { ClientType::PushConsumer } else { ClientType::SimpleConsumer };
-        let consumer =
-            settings::consumer_data(client_type, names::group(request.group.as_ref())?, Vec::new())?;
+        let consumer = settings::consumer_data(client_type, group, Vec::new())?;
         let (members, caller) = (Arc::clone(self), caller.clone());
         platform::spawn(async move {
             let group = Some(consumer.group_name.as_str());
@@ -329,7 +348,11 @@ impl Members {
         let members = members.values().flatten().filter_map(Weak::upgrade);
         for member in members.filter(|member| ends_all || member.has_stream) {
             let connection = member.connection().connection();
-            if is_displaced { connection.displace() } else { connection.close() }
+            if is_displaced || member.has_changed_filter() {
+                connection.displace()
+            } else {
+                connection.close()
+            }
         }
     }
 }
@@ -345,6 +368,11 @@ impl Member {
         if settings.client_type() == ClientType::PushConsumer && self.caller.sdk().keeps_first_filter {
             self.filters.lock().record(&subscription.subscriptions);
         }
+    }
+
+    /// Such a consumer's registration outlasts its stream by the grace period, because only that has its filter.
+    fn has_changed_filter(&self) -> bool {
+        self.filters.lock().has_changed()
     }
 
     pub fn connection(&self) -> &Arc<LocalConnection> {
@@ -413,6 +441,14 @@ impl Member {
             beat.without_sub = listed.is_empty();
         }
         heartbeat_command(&beat)
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        if self.has_changed_filter() && self.connection().connection().is_open() {
+            self.connection().connection().displace();
+        }
     }
 }
 

@@ -36,8 +36,8 @@ pub struct TopicGroup {
 pub enum Listing {
     /// A route for this SDK. FIFO producers map message groups to positions in it.
     Route(Sdk),
-    /// If the connection `has_asked_for_route`, the client's configured addresses lead to this group.
-    Assignment { has_asked_for_route: bool },
+    /// A client that `may_be_referred` has possibly come through another group's route.
+    Assignment { may_be_referred: bool },
 }
 
 /// Returns the groups that serve `topic` to gRPC clients, ordered by name. There is at least one.
@@ -73,12 +73,11 @@ pub async fn find(
     let group_host = all.remove(node.group.name()).and_then(|(registered, _)| registered.grpc.group_host);
     let addresses: Vec<_> =
         others.iter().chain(all.values().map(|(group, _)| group)).map(|group| &group.grpc).collect();
-    let endpoints =
-        if matches!(listing, Listing::Assignment { has_asked_for_route: false }) && !all.is_empty() {
-            client.referred_group(&GrpcGroup { group_host, ..own.clone() }, &addresses)
-        } else {
-            client.own_group(&own, &addresses)
-        };
+    let endpoints = if matches!(listing, Listing::Assignment { may_be_referred: true }) && !all.is_empty() {
+        client.referred_group(&GrpcGroup { group_host, ..own.clone() }, &addresses)
+    } else {
+        client.own_group(&own, &addresses)
+    };
     if let Some((topic, endpoints)) = local.zip(endpoints) {
         groups.push(TopicGroup { name: node.group.name().to_owned(), endpoints, topic, is_stand_in: false });
     }

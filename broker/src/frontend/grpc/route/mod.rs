@@ -70,12 +70,12 @@ pub async fn query_route(caller: &Caller, request: QueryRouteRequest) -> Result<
 pub async fn query_assignment(
     caller: &Caller,
     request: QueryAssignmentRequest,
-    has_asked_for_route: bool,
+    may_be_referred: bool,
 ) -> Result<QueryAssignmentResponse, Status> {
     let (topic, consumer_group) =
         (names::topic(request.topic.as_ref())?, names::group(request.group.as_ref())?);
     caller.authorize(RequestCode::CHECK_CONSUME_ACCESS, topic, Some(consumer_group)).await?;
-    let listing = Listing::Assignment { has_asked_for_route };
+    let listing = Listing::Assignment { may_be_referred };
     let groups = find_groups(caller, topic, request.endpoints.as_ref(), listing).await?;
     let config = caller.node.group.tables().group(consumer_group).cloned();
     let mut queues = Queues::new(request.topic.clone());

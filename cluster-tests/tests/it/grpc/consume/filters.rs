@@ -28,6 +28,7 @@ async fn a_waiting_poll_skips_nothing_that_a_new_filter_matches() {
         only_the_settings_show_a_java_push_consumers_new_filter(&stage, "listed"),
         an_older_receive_misses_nothing(&stage, "mixed", (FilterType::Sql, "TAGS = 'b'")),
         an_older_receive_misses_nothing(&stage, "both", (FilterType::Tag, "b")),
+        a_receive_without_a_stream_gets_the_reported_filter(&stage, "moved"),
         a_simple_consumer_widens_its_filter(&stage, "simple"),
         a_remoting_consumer_widens_its_filter(&stage, "remoting"),
     );
@@ -99,6 +100,22 @@ async fn an_older_receive_misses_nothing(stage: &Stage, name: &str, current: (Fi
     stream.next().await.unwrap();
     send_tagged(&client, name, &["c", "b", "it's"]).await;
     assert_eq!(deliveries(&collect(&client, &request, 2).await), [("b", 1), ("it's", 1)]);
+}
+
+/// Go reopens its stream only minutes after a reconnect. This consumer has also corrected its first filter.
+async fn a_receive_without_a_stream_gets_the_reported_filter(stage: &Stage, name: &str) {
+    let (client, request) = (stage.prepare(name, &[]).await, filtered(push(name), FilterType::Sql, "a >"));
+    let mut stream = client.telemetry(push_settings(name, (FilterType::Tag, "b"))).await;
+    stream.next().await.unwrap();
+    send_tagged(&client, name, &["c", "b"]).await;
+    assert_eq!(deliveries(&collect(&client, &request, 1).await), [("b", 1)]);
+    drop((stream, client));
+
+    let client = stage.connect(stage.group.leader().await, name).await;
+    for _ in 0..2 {
+        send_tagged(&client, name, &["c", "b"]).await;
+        assert_eq!(deliveries(&collect(&client, &request, 1).await), [("b", 1)]);
+    }
 }
 
 async fn only_the_settings_show_a_java_push_consumers_new_filter(stage: &Stage, name: &str) {

@@ -293,6 +293,12 @@ async fn a_client_that_was_configured_with_another_group_receives_and_recalls() 
         let mut response = there.call::<QueryAssignmentResponse>("QueryAssignment", &request).await;
         response.assignments.remove(0).message_queue.unwrap()
     };
+    // A gateway makes one call at a time on each of its connections.
+    assert_eq!(addrs(&assigned("192.0.2.1:8081").await), ["192.0.2.1:8081"]);
+    let settings =
+        crate::grpc::support::consumer_settings(grpc::messages::ClientType::PushConsumer, "remote", GROUP);
+    let mut stream = there.telemetry(settings).await;
+    stream.next().await.unwrap();
     for configured in [&group.cluster.grpc_addr(0), "192.0.2.1:8081"] {
         assert_eq!(addrs(&assigned(configured).await), addrs(&route[0]), "{configured}");
     }
