@@ -104,7 +104,8 @@ pub(crate) fn check_node(
     } else if is_reachable {
         has_run_open || config.quorum.has_remote_peer() || host.is_some_and(|host| !is_loopback(host))
     } else {
-        has_run_open && config.is_set("trustedProxies")
+        let serves_http = network.http_listen.is_some_and(|addr| !addr.ip().is_loopback());
+        has_run_open && (serves_http || config.is_set("trustedProxies"))
     };
     // Under `enforce`, clients have credentials, but Prometheus used to need none.
     let lists = has_remote_clients && (has_run_open || config.access.mode != AccessMode::Enforce);
@@ -125,7 +126,8 @@ pub(crate) fn check_namesrv(disk: &dyn Disk, config: &namesrv::Config) -> anyhow
     // The secret lets brokers in, but not the tools and the monitoring that used to need nothing.
     let is_covered =
         config.register_secret.is_some() && (!has_run_open || config.networks.is_set(Standing::Client));
-    let has_remote_callers = !config.listen.ip().is_loopback() && (has_run_open || is_told_to_bind);
+    let has_remote_callers = (!config.listen.ip().is_loopback() && (has_run_open || is_told_to_bind))
+        || (has_run_open && !config.http.ip().is_loopback() && !config.networks.is_set(Standing::Client));
     if has_remote_callers && !is_covered && !config.networks.is_set(Standing::Admin) {
         bail!(
             "{}\nHere, adminNetworks must include the brokers, unless they all have this name server's registerSecretFile.",

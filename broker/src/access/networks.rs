@@ -80,7 +80,13 @@ pub fn mode_for(node: &Node, request: &RawRequest) -> AccessMode {
 
 /// The refusal of a caller whose address lacks `standing`, and whose credentials failed with `denied`.
 pub fn refusal(node: &Node, ip: IpAddr, standing: Standing, denied: &AccessDenied) -> AccessDenied {
-    with_remedy(node, ip, denied, node.config.access.networks.refusal(ip, standing, "node"))
+    let mut remedy = node.config.access.networks.refusal(ip, standing, "node");
+    if node.config.network.trusted_proxies.contains(ip) {
+        remedy.push_str(
+            ". That would apply to every client of a proxy there, so rather have it send the PROXY header",
+        );
+    }
+    with_remedy(node, ip, denied, remedy)
 }
 
 /// The same for a change that came through a proxy which does not vouch for an admin.

@@ -134,6 +134,7 @@ fn denials(node: &Node) -> Vec<Denial> {
         if row.last_ms >= denial.last_ms {
             denial.last_ms = row.last_ms;
             denial.reason = row.denied.to_string();
+            denial.is_unlisted = matches!(row.denied, AccessDenied::Address { is_client: false, .. });
         }
     }
     let mut denials: Vec<_> = merged.into_values().collect();

@@ -15,8 +15,8 @@ use parking_lot::{Mutex, MutexGuard};
 use protocol::Command;
 use protocol::ResponseCode as code;
 use protocol::command::session::{
-    CLIENT_REFUSAL, ENFORCES_ACCESS, GENERATED_NAMES, OpenRequest, OpenResponse, REQUIRES_CERTIFICATE,
-    WATCH_HOLD_MS, WatchRequest, WatchResponse,
+    CLIENT_REFUSAL, ENFORCES_ACCESS, GENERATED_NAMES, HAS_USERS, OpenRequest, OpenResponse,
+    REQUIRES_CERTIFICATE, WATCH_HOLD_MS, WatchRequest, WatchResponse,
 };
 use rand::Rng;
 use remoting::Connection;
@@ -162,13 +162,11 @@ pub async fn watch(
     }
     let ip = connection.peer().ip();
     let is_trusted = node.config.network.trusted_proxies.contains(ip);
-    // The clients then share the proxy's address, and none can have credentials.
-    if !is_trusted
-        && !networks::allows(node, ip, Standing::Client)
-        && node.group.tables().users().next().is_none()
-    {
-        response =
-            response.with(CLIENT_REFUSAL, node.config.access.networks.refusal(ip, Standing::Client, "node"));
+    // Its clients then share its address.
+    if !is_trusted && !enforces_access && !networks::allows(node, ip, Standing::Client) {
+        response = response
+            .with(CLIENT_REFUSAL, node.config.access.networks.refusal(ip, Standing::Client, "node"))
+            .with(HAS_USERS, node.group.tables().users().next().is_some());
     }
     Ok(response.with_header(&WatchResponse {
         broker_name: node.group.name().to_owned(),

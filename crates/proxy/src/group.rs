@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use platform::watch;
 use protocol::command::session::{
-    CLIENT_REFUSAL, ENFORCES_ACCESS, WATCH_HOLD_MS, WATCH_LEADER, WatchRequest, WatchResponse,
+    CLIENT_REFUSAL, ENFORCES_ACCESS, HAS_USERS, WATCH_HOLD_MS, WATCH_LEADER, WatchRequest, WatchResponse,
 };
 use protocol::route::BrokerData;
 use protocol::{Command, ResponseCode};
@@ -97,8 +97,15 @@ struct Nodes {
     detour_reports: BTreeMap<String, u32>,
     /// Why the group takes no sends, according to its current leader.
     refusal: Option<String>,
-    /// Why that leader refuses all clients of this proxy.
-    client_refusal: Option<String>,
+    client_refusal: Option<ClientRefusal>,
+}
+
+/// The leader's refusal of this proxy's address.
+#[derive(Clone)]
+pub(crate) struct ClientRefusal {
+    pub reason: String,
+    /// Whether clients with credentials can still get in.
+    pub has_users: bool,
 }
 
 impl Nodes {
@@ -238,8 +245,7 @@ impl Group {
         self.lock().refusal.clone()
     }
 
-    /// Why the leader refuses all clients of this proxy.
-    pub fn client_refusal(&self) -> Option<String> {
+    pub fn client_refusal(&self) -> Option<ClientRefusal> {
         self.lock().client_refusal.clone()
     }
 
@@ -251,9 +257,16 @@ impl Group {
         }
         let (refusal, client_refusal) = (response.remark.as_deref(), response.ext.get(CLIENT_REFUSAL));
         if let Some(reason) = client_refusal.filter(|_| nodes.client_refusal.is_none()) {
-            warn!(group = self.name, addr = from, reason, "the leader refuses this proxy's clients");
+            warn!(
+                group = self.name,
+                addr = from,
+                reason,
+                "the leader refuses this proxy's clients without credentials"
+            );
         }
-        nodes.client_refusal = client_refusal.map(str::to_owned);
+        let has_users = response.ext.bool(HAS_USERS) == Some(true);
+        nodes.client_refusal =
+            client_refusal.map(|reason| ClientRefusal { reason: reason.to_owned(), has_users });
         if nodes.refusal.as_deref() == refusal {
             return;
         }

@@ -14,7 +14,7 @@ use web::AddressGuard;
 use web::metrics::{Families, Format};
 
 use crate::directory::Directory;
-use crate::group::{Counters, Group};
+use crate::group::{ClientRefusal, Counters, Group};
 
 #[derive(Clone)]
 struct Context {
@@ -40,11 +40,11 @@ async fn ready(State(Context { directory, is_stopping }): State<Context>) -> (St
     for group in frontends.iter().map(|frontend| &frontend.group) {
         let (name, has_leader) = (&group.name, group.leader.borrow().is_some());
         match group.client_refusal() {
-            Some(refusal) => outages.push((name, format!("{name} refuses this proxy's clients: {refusal}"))),
-            None if has_leader => serving.push(group),
-            None => {
-                outages.push((name, format!("no leader for {name}: {}", directory.describe_outage(group))))
+            Some(ClientRefusal { reason, has_users: false }) => {
+                outages.push((name, format!("{name} refuses this proxy's clients: {reason}")));
             }
+            _ if has_leader => serving.push(group),
+            _ => outages.push((name, format!("no leader for {name}: {}", directory.describe_outage(group)))),
         }
     }
     let outage = outages.into_iter().find(|(name, _)| serving.is_empty() || listed.contains_key(*name));
@@ -55,13 +55,21 @@ async fn ready(State(Context { directory, is_stopping }): State<Context>) -> (St
             directory.namesrv_error().unwrap_or_else(|| "no name server lists a broker group".to_owned())
         }
         None => {
-            let describe =
-                |group: &Group| Some(format!(", but {} takes no sends: {}", group.name, group.refusal()?));
-            let refusals: String = serving.iter().filter_map(|group| describe(group)).collect();
+            let refusals: String = serving.iter().filter_map(|group| describe_refusal(group)).collect();
             return (StatusCode::OK, format!("ok{refusals}\n"));
         }
     };
     (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {reason}\n"))
+}
+
+fn describe_refusal(group: &Group) -> Option<String> {
+    let name = &group.name;
+    match group.client_refusal() {
+        Some(refusal) => {
+            Some(format!(", but {name} refuses clients without credentials: {}", refusal.reason))
+        }
+        None => Some(format!(", but {name} takes no sends: {}", group.refusal()?)),
+    }
 }
 
 async fn metrics(State(Context { directory, .. }): State<Context>, headers: HeaderMap) -> Response {

@@ -349,9 +349,9 @@ impl Members {
         for member in members.filter(|member| ends_all || member.has_stream) {
             let connection = member.connection().connection();
             if is_displaced || member.has_changed_filter() {
-                connection.displace()
+                connection.displace();
             } else {
-                connection.close()
+                connection.close();
             }
         }
     }

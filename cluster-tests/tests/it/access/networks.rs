@@ -7,7 +7,7 @@ use std::sync::Arc;
 use client::{Admin, ClientConfig, Credentials};
 use grpc::messages::{self as v2, ClientType};
 use harness::{ClientProxyOptions, ClusterOptions, WAIT_TIMEOUT, eventually};
-use platform::Platform;
+use platform::{Disk, OsDisk, Platform};
 use protocol::code::{dry_run, request_name};
 use protocol::proof::RegisterSecret;
 use protocol::{Command, RequestCode, ResponseCode};
@@ -445,7 +445,9 @@ async fn no_proxy_or_command_takes_a_refusal_for_success() {
         TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("networks-refused") }).await;
     let (cluster, local) = (&group.cluster, super::admin(&group.cluster, None).await);
     let proxy = cluster.start_proxy(ClientProxyOptions::default()).await.unwrap();
-    local.call(&cluster.broker_addr(0), create_topic("%RETRY%own", 1)).await.unwrap();
+    for topic in ["%RETRY%own", "%DLQ%own"] {
+        local.call(&cluster.broker_addr(0), create_topic(topic, 1)).await.unwrap();
+    }
     cluster.restart_with(0, "clientNetworks=none\nadminNetworks=none\n").await.unwrap();
     eventually("the proxy's reason", WAIT_TIMEOUT, async || {
         let error = proxy.get("/readyz").await.err()?.to_string();
@@ -453,7 +455,18 @@ async fn no_proxy_or_command_takes_a_refusal_for_success() {
     })
     .await;
     eventually("a route", WAIT_TIMEOUT, async || local.topic_route("%RETRY%own").await.ok()).await;
-    for line in ["statsAll", "consumerProgress", "topicList -c", "clusterList", "status", "health", "usage"] {
+    for line in [
+        "statsAll",
+        "consumerProgress",
+        "topicList -c",
+        "clusterList",
+        "status",
+        "health",
+        "usage",
+        "deadLetters list",
+        "clusterRT -a 1 --rounds 1",
+        &format!("checkMsgSendRT -t {TOPIC} -a 1"),
+    ] {
         let output = cluster.admin(&line.split(' ').collect::<Vec<_>>()).output().await.unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(!output.status.success() && text.contains("clientNetworks"), "{line}: {text}");
@@ -461,6 +474,62 @@ async fn no_proxy_or_command_takes_a_refusal_for_success() {
     }
     cluster.restart_with(0, "clientNetworks=local\nadminNetworks=local\n").await.unwrap();
     eventually("a ready proxy", WAIT_TIMEOUT, async || proxy.get("/readyz").await.ok()).await;
+
+    local.create_user_at(&cluster.broker_addr(0), &user("root", "password", "Super")).await.unwrap();
+    cluster.restart_with(0, "clientNetworks=none\nadminNetworks=none\n").await.unwrap();
+    eventually("the proxy's warning", WAIT_TIMEOUT, async || {
+        proxy.get("/readyz").await.ok()?.contains("refuses clients without credentials").then_some(())
+    })
+    .await;
+    cluster.restart_with(0, "clientNetworks=local\nadminNetworks=local\n").await.unwrap();
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_unlisted_caller_does_not_hold_up_enforcement() {
+    let options = ClusterOptions { nodes: 1, ..ClusterOptions::new("networks-enforce") };
+    let group =
+        TestGroup::start_with(options.with("adminNetworks", "127.0.0.1").with("clientNetworks", "none"))
+            .await;
+    let (cluster, addr) = (&group.cluster, group.leader_addr().await);
+    super::admin(cluster, None)
+        .await
+        .create_user_at(&addr, &user("root", "password", "Super"))
+        .await
+        .unwrap();
+    let stranger = Who::Stranger.admin(&cluster.namesrv_addr(), None);
+    assert!(is_refusal(&error_of(&stranger, &addr, create_topic("own", 1)).await, Who::Stranger));
+    let mut enforce = cluster.admin(&["access", "enforce"]);
+    let output =
+        enforce.env("TRIREME_USER", "root").env("TRIREME_PASSWORD", "password").output().await.unwrap();
+    // That check comes after the one for denials.
+    assert!(String::from_utf8_lossy(&output.stderr).contains("run access observe"), "{output:?}");
+    group.cluster.finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_old_server_that_only_serves_http_to_others_needs_a_list() {
+    let group =
+        TestGroup::start_with(ClusterOptions { nodes: 1, ..ClusterOptions::new("networks-http") }).await;
+    let (cluster, store) = (&group.cluster, group.cluster.store_dir(0));
+    OsDisk.remove_file(&store.join("closed-by-default")).unwrap();
+    harness::files::write(&cluster.dir().join("old.groups-9876.json"), r#"{"configTable":{}}"#).unwrap();
+    for (server, state) in [
+        ("broker", format!("storePathRootDir={}", store.display())),
+        ("namesrv", format!("kvConfigPath={}", cluster.dir().join("old.json").display())),
+    ] {
+        for (extra, may_start) in [
+            (&["httpAddress=127.0.0.1"][..], true),
+            (&["httpAddress=0.0.0.0"], false),
+            (&["httpAddress=0.0.0.0", "clientNetworks=10.0.0.0/8"], true),
+        ] {
+            let mut command = tokio::process::Command::new(cluster.admin(&[]).as_std().get_program());
+            command.args([server, "-p", "--set=bindAddress=127.0.0.1", "--set", &state]);
+            let output =
+                command.args(extra.iter().map(|line| format!("--set={line}"))).output().await.unwrap();
+            assert_eq!(output.status.success(), may_start, "{server} {extra:?}: {output:?}");
+        }
+    }
     group.cluster.finish().await.unwrap();
 }
 
@@ -482,6 +551,18 @@ async fn the_register_secret_lets_a_tool_change_a_name_server() {
         let admin = Who::Stranger.admin(&namesrv, None).with_register_secret(secret.map(RegisterSecret::new));
         assert_eq!(admin.put_kv("space", "key", "value").await.is_ok(), is_accepted, "{secret:?}");
     }
+    let cluster_name = Who::Client
+        .admin(&namesrv, None)
+        .cluster_info()
+        .await
+        .unwrap()
+        .cluster_addr_table
+        .into_keys()
+        .next()
+        .unwrap();
+    let mut delete = group.cluster.admin(&["deleteTopic", "-c", &cluster_name, "-t", TOPIC]);
+    let error = delete.env("TRIREME_REGISTER_SECRET_FILE", "").output().await.unwrap().stderr;
+    assert!(String::from_utf8_lossy(&error).contains("but failed to update the name servers"));
     let file = group.cluster.dir().join("register-secret");
     harness::files::write(&file, SECRET).unwrap();
     for (file, is_accepted) in [(std::path::Path::new(""), false), (&file, true)] {

@@ -1,5 +1,6 @@
 //! `deleteTopic`: deletes a topic and its messages from a cluster.
 
+use anyhow::Context as _;
 use client::Admin;
 use client::protocol::{Command, RequestCode, ResponseCode, names};
 
@@ -41,7 +42,14 @@ impl AdminCommand for DeleteTopic {
             changes::validate(admin, &addrs, request).await?;
             return Ok(Report::planned(&format!("delete {subject}")));
         }
-        admin.delete_topic(&cluster, &topic).await?;
+        for addr in &addrs {
+            admin.delete_topic_at(addr, &topic).await?;
+        }
+        let forget = async {
+            admin.delete_topic_in_namesrv(&topic, Some(&cluster)).await?;
+            admin.delete_kv(names::ORDER_TOPIC_NAMESPACE, &topic).await
+        };
+        forget.await.with_context(|| format!("deleted {subject}, but failed to update the name servers"))?;
         let classic = format!(
             "delete topic [{topic}] from cluster [{cluster}] success.\ndelete topic [{topic}] from NameServer success."
         );

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::bail;
+use client::protocol::ResponseCode;
 use client::{ClientError, Message, Producer, QueueChoice, SendError, SendOptions, SendResult};
 use serde_json::{Value, json};
 
@@ -66,6 +67,7 @@ impl CheckMsgSendRt {
             let options = SendOptions { queue: QueueChoice::Queue(queue.clone()), ..SendOptions::default() };
             let message = Message::new(&self.topic, body(self.size));
             let (result, elapsed) = timed(context, producer.send_with(message, options)).await;
+            let result = unless_denied(result)?;
             stats.add(&result, elapsed);
             table.push(vec![
                 json!(queue.broker_name),
@@ -225,7 +227,7 @@ impl ClusterRt {
                 continue;
             }
             for group in groups {
-                let (stats, last_error) = self.send_all(context, producer, group).await;
+                let (stats, last_error) = self.send_all(context, producer, group).await?;
                 let now = time::format(context.now_ms());
                 let average = stats.average_ms();
                 lines.push(format!("{now}|{}|{cluster}|{group}|{average:.0}", self.room));
@@ -245,17 +247,23 @@ impl ClusterRt {
         Ok(if self.lines.0 { Report::Done(lines.join("\n")) } else { Report::Table(table) })
     }
 
-    async fn send_all(&self, context: &Context, producer: &Producer, group: &str) -> (SendStats, Value) {
+    async fn send_all(
+        &self,
+        context: &Context,
+        producer: &Producer,
+        group: &str,
+    ) -> Result<(SendStats, Value), SendError> {
         let mut stats = SendStats::default();
         let mut last_error = Value::Null;
         for _ in 0..self.amount {
             let (result, elapsed) = timed(context, producer.send(Message::new(group, body(self.size)))).await;
+            let result = unless_denied(result)?;
             stats.add(&result, elapsed);
             if result.is_err() {
                 last_error = error(&result);
             }
         }
-        (stats, last_error)
+        Ok((stats, last_error))
     }
 }
 
@@ -295,8 +303,16 @@ async fn timed(
     (result, context.monotonic().saturating_sub(start))
 }
 
+/// A denied send ends the measurement, because its time says nothing about the broker.
+fn unless_denied<T>(result: Result<T, SendError>) -> Result<Result<T, SendError>, SendError> {
+    match result {
+        Err(error) if error.code() == Some(ResponseCode::NO_PERMISSION) => Err(error),
+        result => Ok(result),
+    }
+}
+
 fn error<T>(result: &Result<T, SendError>) -> Value {
-    result.as_ref().err().map_or(Value::Null, |error| json!(error.to_string()))
+    result.as_ref().err().map_or(Value::Null, |error| json!(format!("{error}: {}", error.source)))
 }
 
 /// Milliseconds, rounded to two decimal places.

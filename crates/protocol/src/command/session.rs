@@ -24,8 +24,11 @@ pub const CODES: RangeInclusive<i32> = WATCH_LEADER..=CLOSE_SESSION;
 /// A field beside [`WatchResponse`]: whether clients need credentials. Absent from older builds.
 pub const ENFORCES_ACCESS: &str = "enforcesAccess";
 
-/// A field beside [`WatchResponse`]: why the node refuses every client of this proxy. Absent if it does not.
+/// A field beside [`WatchResponse`]: why the node refuses this proxy's address. Absent if it does not.
 pub const CLIENT_REFUSAL: &str = "clientRefusal";
+
+/// A field beside [`CLIENT_REFUSAL`]: whether there are users, whose clients are admitted all the same.
+pub const HAS_USERS: &str = "hasUsers";
 /// A field beside [`WatchResponse`]: the names in the node's certificate, separated by semicolons. Present only if
 /// its TLS authenticates neither side: the certificate is generated, and clients are not asked for one.
 pub const GENERATED_NAMES: &str = "generatedNames";

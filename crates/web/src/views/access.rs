@@ -63,6 +63,8 @@ pub struct Denial {
     pub resource: String,
     /// The reason for the denial.
     pub reason: String,
+    /// Whether the client is outside the node's lists, and so is refused in every mode.
+    pub is_unlisted: bool,
     /// The number of such requests.
     pub count: u64,
     /// The time of the first one, in milliseconds since the epoch.

@@ -121,9 +121,10 @@ impl AccessMode {
         loop {
             // Each node records only its own clients.
             let nodes = [self.nodes.find(context).await?, self.nodes.omitted(context).await?].concat();
-            let status = AccessStatus::query(context, nodes, 0)
+            let mut status = AccessStatus::query(context, nodes, 0)
                 .await
                 .context("cannot check every node for denied clients; use --force to enforce anyway")?;
+            status.denials.retain(|denial| !denial.is_unlisted);
             ensure!(
                 status.denials.is_empty(),
                 "{}; run accessReport for details, or use --force to enforce anyway",

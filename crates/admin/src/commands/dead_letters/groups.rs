@@ -11,7 +11,8 @@ use crate::context::Context;
 use crate::report::{Report, Table};
 use crate::{terminal, time};
 
-/// Lists the groups whose letters the user may read. If a broker group fails, lists the others and then fails.
+/// Lists the groups whose letters the user may read. Fails if that is none, or after listing the others if a broker group
+/// fails.
 pub(super) async fn list(context: &Context) -> anyhow::Result<Report> {
     let admin = context.admin().await?;
     let mut topics = admin.topics().await?;
@@ -33,11 +34,12 @@ pub(super) async fn list(context: &Context) -> anyhow::Result<Report> {
     if !context.is_json() {
         if !is_empty {
             context.print(&Report::Table(table))?;
-        } else if census.failures.is_empty() && !census.has_denials {
+        } else if census.failures.is_empty() && census.denial.is_none() {
             Context::print_line("no group has dead letters")?;
         }
     }
-    if census.has_denials {
+    if let Some(denial) = census.denial {
+        ensure!(census.has_read, denial);
         terminal::print_error("dead-letter topics that you may not read are left out");
     }
     let failures: Vec<_> = census
@@ -54,7 +56,8 @@ pub(super) async fn list(context: &Context) -> anyhow::Result<Report> {
 struct Census {
     /// The broker groups that failed, which are not asked again.
     failures: BTreeMap<String, ClientError>,
-    has_denials: bool,
+    denial: Option<ClientError>,
+    has_read: bool,
 }
 
 impl Census {
@@ -72,12 +75,13 @@ impl Census {
             };
             match stats {
                 Ok(stats) => {
+                    self.has_read = true;
                     for queue in stats.offset_table.values() {
                         count += queue.max_offset - queue.min_offset;
                         newest_ms = newest_ms.max(queue.last_update_timestamp);
                     }
                 }
-                Err(error) if error.code() == Some(ResponseCode::NO_PERMISSION) => self.has_denials = true,
+                Err(error) if error.code() == Some(ResponseCode::NO_PERMISSION) => self.denial = Some(error),
                 Err(error) => drop(self.failures.insert(name.clone(), error)),
             }
         }
