@@ -107,6 +107,8 @@ impl FenceTask {
                     }
                     join @ FenceDecision::Join(..) => {
                         let unaware = self.announce_forced_join(&voters, &reports).await;
+                        // They must report again, or be skipped too.
+                        reports.retain(|id, _| !unaware.contains(id));
                         if unaware.is_empty() { join } else { FenceDecision::Missing(unaware) }
                     }
                     decision => decision,
