@@ -23,8 +23,8 @@ Add these lines with your own networks, and start it again:
     clientNetworks = 10.0.0.0/16
     # Operators and their tools. \"local\" is this machine.
     adminNetworks = local;10.0.9.0/24
-
-If it is reached over HTTP under another name than its own, add that to httpNames.";
+    # Any DNS names other than its own under which Prometheus or scripts reach it.
+    httpNames = mq.example.com";
 
 const PEER_SECRET: &str = "\
 dLegerPeers has an address beyond loopback, and without a secret anyone who can reach the peer port would be a member.
