@@ -308,6 +308,7 @@ fn open_store(
         large_pops: Arc::new(tokio::sync::Semaphore::new(crate::node::services::LARGE_POP_BYTES_MAX)),
         half_claims: TermClaims::default(),
         dead_letter_claims: TermClaims::default(),
+        topic_updates: tokio::sync::RwLock::default(),
         recent_removals: RecentRemovals::default(),
         routes: Routes::default(),
         group_address_alarm: Mutex::default(),

@@ -38,6 +38,10 @@ pub fn request(topic: &str, queues: i32) -> Command {
 
 /// Handles `ORDER_TOPIC` (7148).
 pub async fn order_topic(node: Arc<Node>, request: Arc<Request>) -> HandlerResult {
+    if node.group.views.borrow().group_feature_level < SINCE {
+        return Err(SubmitError::Refused(codec::LEVEL_ADVICE.to_owned()).into());
+    }
+    let _exclusive = node.services.topic_updates.write().await;
     let send = SendRequest {
         topic: request.ext.get("topic").unwrap_or_default().to_owned(),
         default_topic: names::AUTO_CREATE_TOPIC.to_owned(),

@@ -91,6 +91,7 @@ pub enum TopicError {
 /// # Errors
 /// See [`TopicError`].
 pub async fn update(node: &Node, request: &Request, requested: Vec<CreateTopic>) -> Result<(), TopicError> {
+    let _shared = node.services.topic_updates.read().await;
     let (mut topics, is_forced) = (Vec::new(), request.ext.bool("force") == Some(true));
     for requested in requested {
         let existing = node.group.tables().topic(&requested.topic).cloned();

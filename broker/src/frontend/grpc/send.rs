@@ -52,10 +52,16 @@ pub async fn send(
         Err(status) => return authorize().await.and(Err(status)),
     };
     let command = to_command(&topic, queue_id, first, &messages)?;
-    if first.kind == MessageType::Fifo && order::is_needed(&caller.node, &topic) {
-        caller.request(order::request(&topic, NEW_TOPIC_QUEUES)).await?;
-    }
+    let order_topic = async || {
+        if first.kind == MessageType::Fifo && order::is_needed(&caller.node, &topic) {
+            caller.request(order::request(&topic, NEW_TOPIC_QUEUES)).await?;
+        }
+        Ok::<_, Status>(())
+    };
+    order_topic().await?;
     let response = caller.request(command).await.map_err(|status| known_to(caller, status))?;
+    // If the topic was deleted in between, the send has created it again.
+    order_topic().await?;
     if first.kind == MessageType::Transaction {
         members.record_transaction(caller, &topic);
     }

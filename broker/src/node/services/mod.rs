@@ -118,6 +118,8 @@ pub struct Services {
     /// The popped messages that are being moved to a dead-letter topic, by queue and queue offset.
     /// They are keyed by offset and pop time, so that an unknown outcome does not block a later lease.
     pub dead_letter_claims: TermClaims<(PoppedQueue, i64, i64)>,
+    /// Shared by the updates of topics, which write back what they have read. Ordering a topic excludes them.
+    pub topic_updates: tokio::sync::RwLock<()>,
     /// Topic and group attributes that were just removed.
     pub recent_removals: RecentRemovals,
     /// Which nodes clients may still have in their routes.
